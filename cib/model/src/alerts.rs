@@ -37,7 +37,7 @@ pub struct Alert {
 
 /// A problem that the cluster cannot repair itself.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Trouble {
+pub enum UnresolvedProblem {
     /// This node was lost, and is not confirmed to be down.
     NotFenced(String),
     /// This resource is blocked by a failure.

@@ -11,10 +11,10 @@ use crate::time::Time;
 /// Holds the most recently read configuration. Most cluster events change only the status, and a large
 /// configuration is slower to validate and read than a status.
 #[derive(Debug, Default)]
-pub struct ModelCache(Option<Known>);
+pub struct ModelCache(Option<CachedConfiguration>);
 
 #[derive(Debug)]
-struct Known {
+struct CachedConfiguration {
     /// The latest CIB with this configuration.
     doc: Arc<Doc>,
     read: Arc<Configuration>,
@@ -31,18 +31,18 @@ impl ModelCache {
         self.0 = None;
         // An upgrade that rewrites the configuration may also rewrite the status.
         let mut is_latest = true;
-        let latest = cib_schema::latest_told(doc, &mut |step| {
+        let latest = cib_schema::latest_with_progress(doc, &mut |step| {
             is_latest &= !matches!(step, Step::Rejected(..) | Step::Rewritten(..));
         });
         let read = Arc::new(Configuration::read(latest.root(), now));
-        self.0 = if is_latest { Known::new(doc, &read) } else { None };
+        self.0 = if is_latest { CachedConfiguration::new(doc, &read) } else { None };
         Model::new(read, &latest, now)
     }
 }
 
-impl Known {
+impl CachedConfiguration {
     /// Returns `None` if the configuration depends on the time or the status.
-    fn new(doc: &Arc<Doc>, read: &Arc<Configuration>) -> Option<Known> {
+    fn new(doc: &Arc<Doc>, read: &Arc<Configuration>) -> Option<CachedConfiguration> {
         let configuration = doc.root().child("configuration")?;
         // Dates depend on the time, and a reference may name an element of the status.
         let depends =
@@ -51,7 +51,7 @@ impl Known {
         if may_depend && configuration.descendants().any(depends) {
             return None;
         }
-        Some(Known { doc: Arc::clone(doc), read: Arc::clone(read) })
+        Some(CachedConfiguration { doc: Arc::clone(doc), read: Arc::clone(read) })
     }
 
     fn is_of(&self, root: Node<'_>) -> bool {

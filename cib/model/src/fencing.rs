@@ -171,7 +171,7 @@ pub fn fencing_on(cib: Node<'_>, now: Time, node: Option<&str>) -> Fencing {
 /// Whether a patchset leaves fence devices and alerts unchanged, apart from cluster options; `cib` is the
 /// patched CIB. This holds for changes to cluster options, root attributes and non-fencing resources, unless
 /// the CIB may contain references.
-pub fn keeps_devices_and_alerts(patch: Node<'_>, cib: Node<'_>) -> bool {
+pub fn preserves_devices_and_alerts(patch: Node<'_>, cib: Node<'_>) -> bool {
     let refers = cib.doc().names().any(|name| name == "id-ref");
     let is_option = |change: Node<'_>| {
         let path = change.attr("path").unwrap_or_default();
@@ -337,7 +337,7 @@ mod tests {
             };
             let changes: String = changes.iter().map(change).collect();
             let patch = Doc::parse(&format!("<diff format='2'>{changes}</diff>")).unwrap();
-            keeps_devices_and_alerts(patch.root(), Doc::parse(cib).unwrap().root())
+            preserves_devices_and_alerts(patch.root(), Doc::parse(cib).unwrap().root())
         };
         let (root, config) = (("modify", "/cib"), "/cib/configuration/crm_config");
         let set = ("create", &*format!("{config}/cluster_property_set[@id='a']"));
@@ -484,7 +484,7 @@ mod tests {
                 let patch = patch::from_journal(&doc, &journal).map(|delta| delta.patch);
                 let after = read(&doc);
                 changed += usize::from(after != before);
-                if patch.is_some_and(|patch| keeps_devices_and_alerts(patch.root(), doc.root())) {
+                if patch.is_some_and(|patch| preserves_devices_and_alerts(patch.root(), doc.root())) {
                     kept += 1;
                     assert_eq!(after, before, "{}", doc.root().to_xml(cib_xml::Style::Pretty));
                 }

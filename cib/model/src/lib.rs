@@ -39,7 +39,7 @@ mod unsupported;
 pub mod write;
 
 pub use agent::{AgentTraits, ParameterDigest, operation_digest, unit_name};
-pub use alerts::{Alert, AlertEvents, PROBLEM_PREFIX, Trouble, alerts};
+pub use alerts::{Alert, AlertEvents, PROBLEM_PREFIX, UnresolvedProblem, alerts};
 pub use attrs::{Attrs, Str};
 pub use cache::ModelCache;
 pub use constraint::{
@@ -50,7 +50,7 @@ pub use duration::misread_duration;
 pub use fence_agent::FenceAgent;
 pub use fencing::{
     FenceDevice, FenceLevel, FenceTarget, Fencing, NamePattern, WATCHDOG_AGENT, fencing,
-    fencing_on, keeps_devices_and_alerts,
+    fencing_on, preserves_devices_and_alerts,
 };
 pub use maintained::{
     AttributeEdit, MaintainedChange, RecordedNode, RemoteNode, TransientAttribute,
@@ -61,7 +61,7 @@ pub use model::{
     has_access_control, has_resource_value, remote_port,
 };
 pub use nvpair::{Block, Blocks, Nvpair};
-pub use options::{NoQuorumPolicy, OPTIONS, OptionDef, Options, Part, keeps_options};
+pub use options::{NoQuorumPolicy, OPTIONS, OptionDef, Options, Part, preserves_options};
 pub use reader::Note;
 pub use resource::{
     AgentClass, BundleDef, Mount, OpDef, PortMapping, ResourceDef, ResourceKind, capabilities,

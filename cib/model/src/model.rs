@@ -283,8 +283,8 @@ pub(crate) fn remote_connection(
     if !params.is_empty() {
         def.params = Blocks::of(&params);
     }
-    def.ops.push(OpDef::made_up(name, "monitor", "30s", Some("30s")));
-    def.ops.extend(start_timeout.map(|t| OpDef::made_up(name, "start", "0", Some(t))));
+    def.ops.push(OpDef::implicit_op(name, "monitor", "30s", Some("30s")));
+    def.ops.extend(start_timeout.map(|t| OpDef::implicit_op(name, "start", "0", Some(t))));
     def
 }
 

@@ -475,7 +475,7 @@ impl Options {
 
 /// Whether a patchset leaves all [`OPTIONS`] unchanged; `cib` is the patched CIB. This holds for other names
 /// in `crm_config` and for other sections, unless the CIB may contain rules or references.
-pub fn keeps_options(patch: Node<'_>, cib: Node<'_>) -> bool {
+pub fn preserves_options(patch: Node<'_>, cib: Node<'_>) -> bool {
     let refers = cib.doc().names().any(|name| name == "id-ref");
     !refers && !has_rules(cib) && patch.children_named("change").all(is_of_no_option)
 }
@@ -556,7 +556,7 @@ mod tests {
                 let of_journal = patch::from_journal(&doc, &journal).map(|delta| delta.patch);
                 let compared = patch::make(&before, &doc, Positions::Count);
                 for patch in [of_journal, compared].into_iter().flatten() {
-                    if keeps_options(patch.root(), doc.root()) {
+                    if preserves_options(patch.root(), doc.root()) {
                         kept += 1;
                         assert!(is_same, "{}", patch.root().to_xml(cib_xml::Style::Pretty));
                     }
@@ -570,7 +570,7 @@ mod tests {
     fn with_rules_or_references_any_change_may_matter() {
         let patch =
             Doc::parse("<diff><change operation='modify' path='/cib/status'/></diff>").unwrap();
-        let keeps = |cib: &str| keeps_options(patch.root(), Doc::parse(cib).unwrap().root());
+        let keeps = |cib: &str| preserves_options(patch.root(), Doc::parse(cib).unwrap().root());
         assert!(keeps(CIB));
         for other in ["<rule/>", "<nvpair id-ref='r'/>"] {
             assert!(

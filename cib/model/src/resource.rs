@@ -329,7 +329,7 @@ fn read_op(reader: &Reader<'_>, node: Node<'_>) -> OpDef {
 
 impl OpDef {
     /// An implicit operation created by the cluster.
-    pub fn made_up(prefix: &str, name: &str, interval: &str, timeout: Option<&str>) -> OpDef {
+    pub fn implicit_op(prefix: &str, name: &str, interval: &str, timeout: Option<&str>) -> OpDef {
         let id: Str = format!("{prefix}-{name}-{interval}").into();
         let mut attrs: Vec<(Str, Str)> = vec![
             ("id".into(), id.clone()),

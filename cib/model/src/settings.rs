@@ -294,7 +294,7 @@ struct Place<'a> {
 }
 
 /// Messages about ignored settings, each with whether the cause is an invalid value.
-type Found = BTreeMap<String, bool>;
+type IgnoredSettings = BTreeMap<String, bool>;
 
 /// Lists the ignored settings and unsupported resources in a CIB, CIB fragment or patchset, with reasons.
 /// `section` is the section that a fragment belongs to.
@@ -308,9 +308,9 @@ pub fn invalid_values(cib: Node<'_>) -> Vec<String> {
     found.map(|(text, _)| text).collect()
 }
 
-fn find_idle(element: Node<'_>, section: Option<&str>) -> Found {
+fn find_idle(element: Node<'_>, section: Option<&str>) -> IgnoredSettings {
     let outside = Place { kind: Kind::Free, resource: None, in_operation: false, in_alert: false };
-    let mut found = Found::new();
+    let mut found = IgnoredSettings::new();
     let place = section.map_or(outside, |name| outside.enter(name, None));
     place.search(element, &mut found);
     found
@@ -339,7 +339,7 @@ impl<'a> Place<'a> {
         }
     }
 
-    fn search(self, element: Node<'a>, found: &mut Found) {
+    fn search(self, element: Node<'a>, found: &mut IgnoredSettings) {
         match element.name() {
             "status" => return,
             "cib" => self.attributes(element, CIB, "the CIB", found),
@@ -362,7 +362,7 @@ impl<'a> Place<'a> {
         element.children().for_each(|child| inside.search(child, found));
     }
 
-    fn attributes(self, element: Node<'a>, table: &[OptionDef], whose: &str, found: &mut Found) {
+    fn attributes(self, element: Node<'a>, table: &[OptionDef], whose: &str, found: &mut IgnoredSettings) {
         let known = |(name, value)| Some((find(table, name)?, name, value));
         for (def, name, value) in element.attrs().filter_map(known) {
             found.extend(idle(def, name, value, whose));

@@ -84,14 +84,14 @@ struct Recorded {
 /// The document that a history is read from, with the positions of the relevant attribute names.
 pub(crate) struct HistorySource {
     doc: Arc<Doc>,
-    words: [Option<u32>; Word::NAMES.len()],
+    words: [Option<u32>; LazyAttr::NAMES.len()],
     /// Maps each attribute name to its eagerly parsed field, if any.
-    facts: Vec<Option<Fact>>,
+    facts: Vec<Option<ParsedAttr>>,
 }
 
 /// Attributes that are read lazily, as written.
 #[derive(Clone, Copy)]
-enum Word {
+enum LazyAttr {
     Id,
     Operation,
     Key,
@@ -119,9 +119,9 @@ enum Word {
     ShutdownLock,
 }
 
-impl Word {
+impl LazyAttr {
     /// The attribute names, in the order above.
-    const NAMES: [&str; Word::ShutdownLock as usize + 1] = [
+    const NAMES: [&str; LazyAttr::ShutdownLock as usize + 1] = [
         "id",
         "operation",
         "operation_key",
@@ -156,7 +156,7 @@ const USUAL: [&str; 7] =
 
 /// Attributes of an `<lrm_rsc_op>` that are parsed eagerly.
 #[derive(Clone, Copy)]
-enum Fact {
+enum ParsedAttr {
     Id,
     Interval,
     CallId,
@@ -166,16 +166,16 @@ enum Fact {
     Operation,
 }
 
-impl Fact {
-    fn named(name: &str) -> Option<Fact> {
+impl ParsedAttr {
+    fn named(name: &str) -> Option<ParsedAttr> {
         Some(match name {
-            "id" => Fact::Id,
-            "interval" => Fact::Interval,
-            "call-id" => Fact::CallId,
-            "rc-code" => Fact::Rc,
-            "op-status" => Fact::Status,
-            "transition-key" => Fact::Key,
-            "operation" => Fact::Operation,
+            "id" => ParsedAttr::Id,
+            "interval" => ParsedAttr::Interval,
+            "call-id" => ParsedAttr::CallId,
+            "rc-code" => ParsedAttr::Rc,
+            "op-status" => ParsedAttr::Status,
+            "transition-key" => ParsedAttr::Key,
+            "operation" => ParsedAttr::Operation,
             _ => return None,
         })
     }
@@ -183,13 +183,13 @@ impl Fact {
 
 impl HistorySource {
     pub(crate) fn new(doc: &Arc<Doc>) -> Arc<HistorySource> {
-        let mut words = [None; Word::NAMES.len()];
+        let mut words = [None; LazyAttr::NAMES.len()];
         let mut facts = Vec::new();
         for (number, name) in (0..).zip(doc.names()) {
-            if let Some(word) = Word::NAMES.iter().position(|known| *known == name) {
+            if let Some(word) = LazyAttr::NAMES.iter().position(|known| *known == name) {
                 words[word] = Some(number);
             }
-            facts.push(Fact::named(name));
+            facts.push(ParsedAttr::named(name));
         }
         Arc::new(HistorySource { doc: doc.clone(), words, facts })
     }
@@ -204,7 +204,7 @@ impl Recorded {
         self.source.doc.node(self.element).numbered_attrs()
     }
 
-    fn word(&self, word: Word) -> Option<&str> {
+    fn word(&self, word: LazyAttr) -> Option<&str> {
         let name = self.source.words[word as usize]?;
         self.source.doc.node(self.element).numbered_attr(name)
     }
@@ -218,7 +218,7 @@ impl fmt::Debug for Recorded {
 
 impl HistoryOp {
     pub fn id(&self) -> Option<&str> {
-        self.recorded.word(Word::Id)
+        self.recorded.word(LazyAttr::Id)
     }
 
     /// Whether it is the entry for an operation's last failure (`ID_last_failure_0`); `None` if it has no id.
@@ -228,87 +228,87 @@ impl HistoryOp {
 
     /// Name of the operation.
     pub fn operation(&self) -> Option<&str> {
-        self.usual.or_else(|| self.recorded.word(Word::Operation))
+        self.usual.or_else(|| self.recorded.word(LazyAttr::Operation))
     }
 
     /// The operation key, or the id for old entries without one.
     pub fn key(&self) -> Option<&str> {
-        self.recorded.word(Word::Key).filter(|key| !key.is_empty()).or_else(|| self.id())
+        self.recorded.word(LazyAttr::Key).filter(|key| !key.is_empty()).or_else(|| self.id())
     }
 
     /// The transition magic.
     pub fn magic(&self) -> Option<&str> {
-        self.recorded.word(Word::Magic)
+        self.recorded.word(LazyAttr::Magic)
     }
 
     /// Node that it ran on, as recorded.
     pub fn on_node(&self) -> Option<&str> {
-        self.recorded.word(Word::OnNode)
+        self.recorded.word(LazyAttr::OnNode)
     }
 
     /// The agent's failure message.
     pub fn exit_reason(&self) -> Option<&str> {
-        self.recorded.word(Word::ExitReason)
+        self.recorded.word(LazyAttr::ExitReason)
     }
 
     /// Whether fencing is withheld for this failure because it did not help on another node.
     pub fn is_fence_held(&self) -> bool {
-        self.recorded.word(Word::FenceHeld) == Some("true")
+        self.recorded.word(LazyAttr::FenceHeld) == Some("true")
     }
 
     /// Digest over all parameters.
     pub fn digest(&self) -> Option<&str> {
-        self.recorded.word(Word::Digest)
+        self.recorded.word(LazyAttr::Digest)
     }
 
     /// Digest over parameters that need a restart.
     pub fn restart_digest(&self) -> Option<&str> {
-        self.recorded.word(Word::RestartDigest)
+        self.recorded.word(LazyAttr::RestartDigest)
     }
 
     /// Digest over parameters that are not secret.
     pub fn secure_digest(&self) -> Option<&str> {
-        self.recorded.word(Word::SecureDigest)
+        self.recorded.word(LazyAttr::SecureDigest)
     }
 
     /// Names of parameters that need a restart.
     pub fn force_restart(&self) -> Option<&str> {
-        self.recorded.word(Word::ForceRestart)
+        self.recorded.word(LazyAttr::ForceRestart)
     }
 
     /// Names of secret parameters.
     pub fn secure_params(&self) -> Option<&str> {
-        self.recorded.word(Word::SecureParams)
+        self.recorded.word(LazyAttr::SecureParams)
     }
 
     /// Feature set of the node that recorded it.
     pub fn feature_set(&self) -> Option<&str> {
-        self.recorded.word(Word::FeatureSet)
+        self.recorded.word(LazyAttr::FeatureSet)
     }
 
     /// A migration's source node.
     pub fn migrate_source(&self) -> Option<&str> {
-        self.recorded.word(Word::MigrateSource)
+        self.recorded.word(LazyAttr::MigrateSource)
     }
 
     /// A migration's target node.
     pub fn migrate_target(&self) -> Option<&str> {
-        self.recorded.word(Word::MigrateTarget)
+        self.recorded.word(LazyAttr::MigrateTarget)
     }
 
     /// When the result changed last, seconds since the epoch.
     pub fn last_rc_change(&self) -> Option<i64> {
-        self.recorded.word(Word::LastRcChange).and_then(scan_int)
+        self.recorded.word(LazyAttr::LastRcChange).and_then(scan_int)
     }
 
     /// Execution time in milliseconds, as written.
     pub fn exec_time(&self) -> Option<&str> {
-        self.recorded.word(Word::ExecTime)
+        self.recorded.word(LazyAttr::ExecTime)
     }
 
     /// Queue time in milliseconds, as written.
     pub fn queue_time(&self) -> Option<&str> {
-        self.recorded.word(Word::QueueTime)
+        self.recorded.word(LazyAttr::QueueTime)
     }
 
     /// Whether this is a probe.
@@ -343,16 +343,16 @@ impl HistoryOp {
             let Some(fact) = source.facts[attr.name_index()] else { continue };
             let value = attr.value();
             match fact {
-                Fact::Id => op.last_failure = Some(value.ends_with("_last_failure_0")),
-                Fact::Interval => {
+                ParsedAttr::Id => op.last_failure = Some(value.ends_with("_last_failure_0")),
+                ParsedAttr::Interval => {
                     let interval = scan_int(value).and_then(|n| u32::try_from(n).ok());
                     op.interval_ms = interval.unwrap_or(0);
                 }
-                Fact::CallId => op.call_id = scan_int(value).map_or(-1, clamped),
-                Fact::Rc => op.rc = scan_int(value).map(clamped),
-                Fact::Status => op.status = scan_int(value).map(clamped),
-                Fact::Key => op.target_rc = decode_key(value).map_or(-1, |d| clamped(d.1)),
-                Fact::Operation => op.usual = USUAL.into_iter().find(|name| *name == value),
+                ParsedAttr::CallId => op.call_id = scan_int(value).map_or(-1, clamped),
+                ParsedAttr::Rc => op.rc = scan_int(value).map(clamped),
+                ParsedAttr::Status => op.status = scan_int(value).map(clamped),
+                ParsedAttr::Key => op.target_rc = decode_key(value).map_or(-1, |d| clamped(d.1)),
+                ParsedAttr::Operation => op.usual = USUAL.into_iter().find(|name| *name == value),
             }
         }
         op
@@ -400,37 +400,37 @@ impl ResourceHistory {
 
     /// The resource's id as the executor knows it.
     pub fn id(&self) -> Option<&str> {
-        self.recorded.word(Word::Id)
+        self.recorded.word(LazyAttr::Id)
     }
 
     /// Class of the agent.
     pub fn class(&self) -> Option<&str> {
-        self.recorded.word(Word::Class)
+        self.recorded.word(LazyAttr::Class)
     }
 
     /// Provider of the agent.
     pub fn provider(&self) -> Option<&str> {
-        self.recorded.word(Word::Provider)
+        self.recorded.word(LazyAttr::Provider)
     }
 
     /// Name of the agent.
     pub fn agent(&self) -> Option<&str> {
-        self.recorded.word(Word::Type)
+        self.recorded.word(LazyAttr::Type)
     }
 
     /// The container that it ran in.
     pub fn container(&self) -> Option<&str> {
-        self.recorded.word(Word::Container)
+        self.recorded.word(LazyAttr::Container)
     }
 
     /// When the resource was locked to this node, seconds since the epoch, 0 if it was not.
     pub fn shutdown_lock(&self) -> i64 {
-        self.recorded.word(Word::ShutdownLock).and_then(scan_int).unwrap_or(0)
+        self.recorded.word(LazyAttr::ShutdownLock).and_then(scan_int).unwrap_or(0)
     }
 
     /// Which of `start` and `promote` still have to be notified to the clone's instances.
     pub fn untold(&self) -> impl Iterator<Item = &'static str> {
-        let known = [("start", Word::UntoldStart), ("promote", Word::UntoldPromotion)];
+        let known = [("start", LazyAttr::UntoldStart), ("promote", LazyAttr::UntoldPromotion)];
         let untold =
             known.into_iter().filter(move |(_, word)| self.recorded.word(*word) == Some("true"));
         untold.map(|(name, _)| name)

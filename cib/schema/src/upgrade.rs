@@ -80,56 +80,56 @@ pub enum Dropped {
 /// # Errors
 /// If no schema accepts it, or it names an unknown one.
 pub fn upgrade(doc: &mut Doc, max: Option<&str>) -> Result<bool, UpgradeError> {
-    upgrade_told(doc, max, &mut |_| {})
+    upgrade_with_progress(doc, max, &mut |_| {})
 }
 
 /// The CIB in the latest schema, as planning reads it. One that no schema accepts is returned as it
 /// is.
 pub fn latest(doc: &Arc<Doc>) -> Arc<Doc> {
-    latest_told(doc, &mut |_| {})
+    latest_with_progress(doc, &mut |_| {})
 }
 
-/// As [`latest`], and reports each step of the upgrade to `tell`.
-pub fn latest_told(doc: &Arc<Doc>, tell: &mut dyn FnMut(Step<'_>)) -> Arc<Doc> {
+/// As [`latest`], and reports each step of the upgrade to `on_step`.
+pub fn latest_with_progress(doc: &Arc<Doc>, on_step: &mut dyn FnMut(Step<'_>)) -> Arc<Doc> {
     let named = doc.root().attr("validate-with").and_then(Schema::named);
     let mut latest = Arc::clone(doc);
     if named.is_some_and(|schema| schema < Schema::LATEST) {
         let mut copy = Doc::clone(doc);
-        if upgrade_told(&mut copy, None, tell).is_ok() {
+        if upgrade_with_progress(&mut copy, None, on_step).is_ok() {
             latest = Arc::new(copy);
         }
     }
     latest
 }
 
-/// As [`upgrade`], and reports each step to `tell`.
+/// As [`upgrade`], and reports each step to `on_step`.
 ///
 /// # Errors
 /// As for [`upgrade`].
-pub fn upgrade_told(
+pub fn upgrade_with_progress(
     doc: &mut Doc,
     max: Option<&str>,
-    tell: &mut dyn FnMut(Step<'_>),
+    on_step: &mut dyn FnMut(Step<'_>),
 ) -> Result<bool, UpgradeError> {
-    climb(doc, max, grammar(), tell)
+    climb(doc, max, grammar(), on_step)
 }
 
-/// Like [`upgrade_told`] to the latest schema, but with strict validation, as in Pacemaker.
+/// Like [`upgrade_with_progress`] to the latest schema, but with strict validation, as in Pacemaker.
 ///
 /// # Errors
 /// As for [`upgrade`].
 pub fn upgrade_strictly(
     doc: &mut Doc,
-    tell: &mut dyn FnMut(Step<'_>),
+    on_step: &mut dyn FnMut(Step<'_>),
 ) -> Result<bool, UpgradeError> {
-    climb(doc, None, strict_grammar(), tell)
+    climb(doc, None, strict_grammar(), on_step)
 }
 
 fn climb(
     doc: &mut Doc,
     max: Option<&str>,
     grammar: &'static Grammar,
-    tell: &mut dyn FnMut(Step<'_>),
+    on_step: &mut dyn FnMut(Step<'_>),
 ) -> Result<bool, UpgradeError> {
     let named = doc.root().attr("validate-with").and_then(Schema::named);
     let original = named.ok_or(UpgradeError::UnknownSchema)?;
@@ -144,19 +144,19 @@ fn climb(
         let again = best.is_some() && grammar.same_as_before(schema);
         let found = if again { Vec::new() } else { validate_by(doc, schema, grammar) };
         if found.is_empty() {
-            tell(Step::Accepted(schema));
+            on_step(Step::Accepted(schema));
             best = Some(schema);
         } else if let Some(from) = best {
-            let Some(changed) = rewritten(doc, from, schema, grammar, tell) else {
-                tell(Step::Rejected(schema, &found));
+            let Some(changed) = rewritten(doc, from, schema, grammar, on_step) else {
+                on_step(Step::Rejected(schema, &found));
                 break;
             };
             adopt(doc, &changed);
-            tell(Step::Rewritten(from, schema));
-            tell(Step::Accepted(schema));
+            on_step(Step::Rewritten(from, schema));
+            on_step(Step::Accepted(schema));
             best = Some(schema);
         } else {
-            tell(Step::Rejected(schema, &found));
+            on_step(Step::Rejected(schema, &found));
             if problems.is_empty() {
                 problems = found;
             }
@@ -167,7 +167,7 @@ fn climb(
     if best > original {
         let root = doc.root_id();
         doc.set_attr(root, "validate-with", &best.to_string());
-        tell(Step::Raised(best));
+        on_step(Step::Raised(best));
     }
     Ok(best > original)
 }
@@ -178,24 +178,24 @@ fn rewritten(
     from: Schema,
     to: Schema,
     grammar: &'static Grammar,
-    tell: &mut dyn FnMut(Step<'_>),
+    on_step: &mut dyn FnMut(Step<'_>),
 ) -> Option<Doc> {
     let mut changed = Doc::default();
     copy_without_history(doc.root(), &mut changed);
     match from.to_string().as_str() {
         "pacemaker-1.3" => {
-            tell(Step::Rewriting(from, to, 0));
+            on_step(Step::Rewriting(from, to, 0));
             v2::transform(&mut changed);
         }
         "pacemaker-2.10" => {
             for (number, pass) in v3::PASSES.iter().enumerate() {
-                tell(Step::Rewriting(from, to, number as u8));
-                pass(&mut changed, &mut |dropped| tell(Step::Dropped(&dropped)));
+                on_step(Step::Rewriting(from, to, number as u8));
+                pass(&mut changed, &mut |dropped| on_step(Step::Dropped(&dropped)));
             }
         }
         "pacemaker-3.10" => {
-            tell(Step::Rewriting(from, to, 0));
-            v4::transform(&mut changed, &mut |dropped| tell(Step::Dropped(&dropped)));
+            on_step(Step::Rewriting(from, to, 0));
+            v4::transform(&mut changed, &mut |dropped| on_step(Step::Dropped(&dropped)));
         }
         _ => return None,
     }

@@ -184,13 +184,13 @@ impl<'a> Check<'a> {
         allowed
     }
 
-    fn say(&mut self, node: Node<'_>, message: String) {
+    fn report_problem(&mut self, node: Node<'_>, message: String) {
         if self.problems.len() < PROBLEMS_MAX {
             self.problems.push(problem(node, message));
         }
     }
 
-    fn say_of(&mut self, node: Node<'_>, attribute: &str, message: String) {
+    fn report_attr_problem(&mut self, node: Node<'_>, attribute: &str, message: String) {
         if self.problems.len() < PROBLEMS_MAX {
             let attribute = Some(attribute.to_string());
             self.problems.push(Problem { attribute, ..problem(node, message) });
@@ -221,13 +221,13 @@ impl<'a> Check<'a> {
             let Some(first) = known.next() else {
                 let names = rules.attrs.iter().filter(|a| a.range.holds(schema));
                 let hint = hint(name, names.map(|a| a.name));
-                self.say_of(node, name, format!("attribute {name} is not allowed here{hint}"));
+                self.report_attr_problem(node, name, format!("attribute {name} is not allowed here{hint}"));
                 continue;
             };
             let mut rules = std::iter::once(first).chain(known);
             let mismatch = rules.clone().map(|a| self.mismatch(&a.kind, value)).min();
             if let Some(expected) = mismatch.flatten() {
-                self.say_of(node, name, format!("{name}={value:?}: expected {expected}"));
+                self.report_attr_problem(node, name, format!("{name}={value:?}: expected {expected}"));
             }
             if rules.clone().any(|a| matches!(a.kind, Type::Id)) {
                 self.unique(node, value.trim());
@@ -243,7 +243,7 @@ impl<'a> Check<'a> {
         }
         for attr in required {
             if node.attr(attr.name).is_none() {
-                self.say(node, format!("attribute {} is missing", attr.name));
+                self.report_problem(node, format!("attribute {} is missing", attr.name));
             }
         }
     }
@@ -254,7 +254,7 @@ impl<'a> Check<'a> {
                 Some(p) => format!("line {}", p.line),
                 None => cib_xml::path_of(first),
             };
-            self.say(node, format!("id {id:?} is already in use, see {place}"));
+            self.report_problem(node, format!("id {id:?} is already in use, see {place}"));
         }
     }
 
@@ -373,7 +373,7 @@ impl<'a> Check<'a> {
                     }
                 };
                 let list: Vec<String> = alternatives.iter().map(text).collect();
-                self.say(node, format!("needs {}", list.join(", or ")));
+                self.report_problem(node, format!("needs {}", list.join(", or ")));
                 continue;
             };
             let stray = alternatives
@@ -382,14 +382,14 @@ impl<'a> Check<'a> {
                 .map(|(name, _)| *name)
                 .find(|name| present(name) && chosen.iter().all(|(own, _)| own != name));
             if let (Some(stray), Some((first, _))) = (stray, chosen.first()) {
-                self.say(node, format!("{stray} is not allowed together with {first}"));
+                self.report_problem(node, format!("{stray} is not allowed together with {first}"));
             }
         }
         for names in &rules.at_most_one {
             let there: Vec<&str> =
                 names.iter().copied().filter(|n| node.attr(n).is_some()).collect();
             if there.len() > 1 {
-                self.say(node, format!("only one of {} is allowed", there.join(", ")));
+                self.report_problem(node, format!("only one of {} is allowed", there.join(", ")));
             }
         }
     }
@@ -400,7 +400,7 @@ impl<'a> Check<'a> {
             && node.attr("value").is_none()
             && node.attr("id-ref").is_none()
         {
-            self.say(node, "attribute value is missing".into());
+            self.report_problem(node, "attribute value is missing".into());
         }
         let denies = !rules.deny_names.is_empty() || !rules.deny_pairs.is_empty();
         if let Some(name) = node.attr("name").filter(|_| denies) {
@@ -408,7 +408,7 @@ impl<'a> Check<'a> {
                 range.holds(schema) && names.contains(&name)
             };
             if rules.deny_names.iter().any(|d| denied(&d)) {
-                self.say(node, format!("option {name} is no longer supported"));
+                self.report_problem(node, format!("option {name} is no longer supported"));
             }
             let value = node.attr("value").unwrap_or_default();
             let pair = rules
@@ -416,16 +416,16 @@ impl<'a> Check<'a> {
                 .iter()
                 .find(|(names, range)| range.holds(schema) && names.first() == Some(&name));
             if pair.is_some_and(|(names, _)| names[1..].contains(&value)) {
-                self.say(node, format!("{name}={value:?} is no longer supported"));
+                self.report_problem(node, format!("{name}={value:?} is no longer supported"));
             }
         }
         if rules.ocf_provider {
             match (node.attr("class"), node.attr("provider")) {
                 (Some("ocf"), None) => {
-                    self.say(node, "attribute provider is missing (class ocf needs one)".into());
+                    self.report_problem(node, "attribute provider is missing (class ocf needs one)".into());
                 }
                 (Some(class), Some(_)) if class != "ocf" => {
-                    self.say(node, format!("class {class} has no provider"));
+                    self.report_problem(node, format!("class {class} has no provider"));
                 }
                 _ => {}
             }
@@ -453,7 +453,7 @@ impl<'a> Check<'a> {
             _ => None,
         };
         if let Some(wrong) = wrong {
-            self.say(node, format!("operation {operation} {wrong}"));
+            self.report_problem(node, format!("operation {operation} {wrong}"));
         }
     }
 
@@ -484,7 +484,7 @@ impl<'a> Check<'a> {
             match child.kind() {
                 Kind::Comment => continue,
                 Kind::Text => {
-                    self.say(node, format!("text is not allowed here: {:?}", child.text().trim()));
+                    self.report_problem(node, format!("text is not allowed here: {:?}", child.text().trim()));
                     continue;
                 }
                 Kind::Element => {}
@@ -509,7 +509,7 @@ impl<'a> Check<'a> {
                     let hint = hint(child.name(), tags);
                     let inside = node.name();
                     let name = child.name();
-                    self.say(child, format!("<{name}> is not allowed in <{inside}>{hint}"));
+                    self.report_problem(child, format!("<{name}> is not allowed in <{inside}>{hint}"));
                 }
             }
         }
@@ -525,7 +525,7 @@ impl<'a> Check<'a> {
             } else {
                 format!("has {n} {tags}, expected one")
             };
-            self.say(node, text);
+            self.report_problem(node, text);
         }
     }
 }

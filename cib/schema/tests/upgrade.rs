@@ -1,6 +1,6 @@
 //! Tests upgrades from earlier major versions to the latest.
 
-use cib_schema::{Dropped, Step, upgrade, upgrade_told, validate};
+use cib_schema::{Dropped, Step, upgrade, upgrade_with_progress, validate};
 use cib_xml::{Doc, Style};
 
 /// A CIB with these properties, resources and constraints.
@@ -76,7 +76,7 @@ fn dropped_items_are_reported() {
                      value=\"ignore\"/></meta_attributes></primitive>";
     let constraints = "<rsc_order id=\"o\" first=\"r\" then=\"n\"/>";
     let mut told = Vec::new();
-    upgrade_told(&mut cib("3.10", options, resources, constraints), None, &mut |step| {
+    upgrade_with_progress(&mut cib("3.10", options, resources, constraints), None, &mut |step| {
         if let Step::Dropped(Dropped::Unsupported(what)) = step {
             told.push(what.clone());
         }

@@ -11,7 +11,7 @@ use cib_xml::patch::{self, Positions};
 use cib_xml::{Budget, Doc, Found, Node, NodeId, XPath, XPathError};
 
 use crate::error::{ErrorKind, StoreError};
-use crate::operation::Who;
+use crate::operation::Requester;
 use crate::unconfirmed;
 
 pub use view::AclView;
@@ -53,7 +53,7 @@ impl Marks {
 }
 
 /// Whether rules apply to this user at all.
-pub fn required(who: &Who) -> bool {
+pub fn required(who: &Requester) -> bool {
     !who.internal && !who.user.is_empty() && !PRIVILEGED.contains(&who.user.as_str())
 }
 
@@ -64,7 +64,7 @@ pub fn enabled(doc: &Doc) -> bool {
 
 impl Rules {
     /// The permissions that `doc` grants to `who`.
-    pub fn of(doc: &Doc, who: &Who) -> Rules {
+    pub fn of(doc: &Doc, who: &Requester) -> Rules {
         let mut rules = Rules::default();
         let acls = doc.root().child("configuration").and_then(|c| c.child("acls"));
         let Some(acls) = acls else { return rules };
@@ -199,7 +199,7 @@ impl Rules {
 ///
 /// # Errors
 /// If the user may read nothing.
-pub fn readable_copy(doc: &Doc, who: &Who) -> Result<Option<Doc>, StoreError> {
+pub fn readable_copy(doc: &Doc, who: &Requester) -> Result<Option<Doc>, StoreError> {
     if !required(who) || !enabled(doc) {
         return Ok(None);
     }
@@ -244,7 +244,7 @@ pub enum Access {
 
 /// The access that `who` has to each node of `doc`, by its index, whether or not access control is
 /// enabled.
-pub fn access(doc: &Doc, who: &Who) -> Vec<Access> {
+pub fn access(doc: &Doc, who: &Requester) -> Vec<Access> {
     access_by(doc, &Rules::of(doc, who).marks(doc))
 }
 
@@ -277,7 +277,7 @@ pub enum StatePart<'a> {
 }
 
 /// Whether `who` may write this part of a node's state, or of every node's.
-pub fn may_write_state(doc: &Doc, who: &Who, node: Option<&str>, part: StatePart<'_>) -> bool {
+pub fn may_write_state(doc: &Doc, who: &Requester, node: Option<&str>, part: StatePart<'_>) -> bool {
     if !required(who) || !enabled(doc) {
         return true;
     }
@@ -312,7 +312,7 @@ pub struct Decision {
 
 /// The decisions of access control about every difference between two states of a CIB: denied
 /// changes, and all creations. Empty if `who` may do everything.
-pub fn decisions(before: &Doc, after: &Doc, who: &Who) -> Vec<Decision> {
+pub fn decisions(before: &Doc, after: &Doc, who: &Requester) -> Vec<Decision> {
     if !required(who) || !enabled(before) {
         return Vec::new();
     }
@@ -335,7 +335,7 @@ struct Decisions<'a> {
 }
 
 impl Decisions<'_> {
-    fn say(&mut self, creation: bool, text: String) {
+    fn add_decision(&mut self, creation: bool, text: String) {
         self.out.push(Decision { creation, text });
     }
 
@@ -353,7 +353,7 @@ impl Decisions<'_> {
             let attr = attr.map_or(String::new(), |a| format!("[@{a}]"));
             let user = self.user;
             let access = "read/write access";
-            self.say(false, format!("{kind} ACL denies user '{user}' {access} to {path}{attr}"));
+            self.add_decision(false, format!("{kind} ACL denies user '{user}' {access} to {path}{attr}"));
         }
         allowed
     }
@@ -390,11 +390,11 @@ impl Decisions<'_> {
         let id = node.attr("id").map_or(String::new(), |id| format!(" with id=\"{id}\""));
         if scaffolding(node) {
             let text = format!("Creation of <{name}> scaffolding{id} is implicitly allowed");
-            self.say(true, text);
+            self.add_decision(true, text);
         } else if self.check(node, None, true) {
-            self.say(true, format!("ACLs allow creation of <{name}>{id}"));
+            self.add_decision(true, format!("ACLs allow creation of <{name}>{id}"));
         } else {
-            self.say(true, format!("ACLs disallow creation of <{name}>{id}"));
+            self.add_decision(true, format!("ACLs disallow creation of <{name}>{id}"));
             return;
         }
         node.children().for_each(|child| self.creation(child));
@@ -402,7 +402,7 @@ impl Decisions<'_> {
 }
 
 /// The rules that apply to a change by `who`; `None` if there are none.
-pub(crate) fn guard(doc: &Doc, who: &Who) -> Option<Guard> {
+pub(crate) fn guard(doc: &Doc, who: &Requester) -> Option<Guard> {
     if !required(who) || !enabled(doc) {
         return None;
     }
@@ -556,7 +556,7 @@ fn may_create(node: Node<'_>, marks: &[Marks]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{ErrorKind, Who};
+    use super::{ErrorKind, Requester};
     use crate::{Context, Operation, Target, apply, query};
     use cib_xml::{Doc, Style};
 
@@ -564,7 +564,7 @@ mod tests {
 
     fn run(user: &str, op: &Operation) -> Result<String, ErrorKind> {
         let mut doc = Doc::parse(CIB).unwrap();
-        let who = Who { user: user.into(), ..Who::default() };
+        let who = Requester { user: user.into(), ..Requester::default() };
         let cx = Context { validate: true, ..Context::of(&who) };
         let before = doc.root().to_xml(Style::Compact);
         let result = apply(&mut doc, op, &cx).map_err(|e| e.kind);
@@ -582,7 +582,7 @@ mod tests {
     #[test]
     fn reading_is_filtered() {
         let doc = Doc::parse(CIB).unwrap();
-        let mut who = Who { user: "ann".into(), ..Who::default() };
+        let mut who = Requester { user: "ann".into(), ..Requester::default() };
         let text =
             query(&doc, &who, &Target::Whole, false, false).unwrap().root().to_xml(Style::Compact);
         assert!(text.contains("id=\"a\"") && !text.contains("id=\"secret\""));
@@ -610,7 +610,7 @@ mod tests {
             let many = format!("<nodes>{}</nodes>", "<node/>".repeat(300));
             let cib = CIB.replace(deny, &format!("kind=\"deny\" xpath=\"{xpath}\""));
             let doc = Doc::parse(&cib.replace("<nodes/>", &many)).unwrap();
-            let who = Who { user: "ann".into(), ..Who::default() };
+            let who = Requester { user: "ann".into(), ..Requester::default() };
             let refused = query(&doc, &who, &Target::Whole, false, false).unwrap_err();
             assert_eq!(refused.kind, ErrorKind::Denied, "{xpath}");
             assert!(refused.detail.contains("cannot be evaluated"), "{refused}");
@@ -628,7 +628,7 @@ mod tests {
             .replace("id=\"secret\" class=\"x\"", "id=\"secret\" class=\"y\"")
             .replace("<nodes/>", "<nodes><node id=\"1\" uname=\"n\"/></nodes>");
         let after = Doc::parse(&changed).unwrap();
-        let who = |user: &str| Who { user: user.into(), ..Who::default() };
+        let who = |user: &str| Requester { user: user.into(), ..Requester::default() };
         let text = |user: &str| -> Vec<String> {
             super::decisions(&before, &after, &who(user)).into_iter().map(|d| d.text).collect()
         };
@@ -721,7 +721,7 @@ mod tests {
             </lrm_resources></lrm></node_state><node_state id=\"2\" uname=\"n2\"/></status>";
         let may = |user: &str, xpath: &str, node: Option<&str>, part: StatePart<'_>| {
             let cib = CIB.replace("//resources", xpath).replace("<status/>", status);
-            let who = Who { user: user.into(), ..Who::default() };
+            let who = Requester { user: user.into(), ..Requester::default() };
             may_write_state(&Doc::parse(&cib).unwrap(), &who, node, part)
         };
         let (a, b) = (StatePart::Resource("a"), StatePart::Resource("b"));
@@ -743,7 +743,7 @@ mod tests {
                 .replace("kind=\"read\" xpath=\"/cib\"", "kind=\"read\" xpath=\"//node\""),
         )
         .unwrap();
-        let who = Who { user: "ann".into(), ..Who::default() };
+        let who = Requester { user: "ann".into(), ..Requester::default() };
         let text =
             query(&doc, &who, &Target::Whole, false, false).unwrap().root().to_xml(Style::Compact);
         assert!(text.contains("<node id=\"1\"/>") && !text.contains("rack"), "{text}");

@@ -21,7 +21,7 @@ use self::limits::{Limits, query_budget, refused};
 use crate::acl;
 use crate::error::{ErrorKind, StoreError};
 use crate::journal::NOT_STORED;
-use crate::operation::{Operation, Target, Who};
+use crate::operation::{Operation, Target, Requester};
 use crate::version::Version;
 
 /// The maximum number of steps of a transaction.
@@ -48,7 +48,7 @@ const SECTIONS: [(&str, &str); 13] = [
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
     /// The requesting user.
-    pub who: &'a Who,
+    pub who: &'a Requester,
     /// The originating node's name, for `update-origin`; may be empty.
     pub origin: &'a str,
     /// The wall clock in seconds since 1970, for `cib-last-written`; with `None`, the author and
@@ -64,7 +64,7 @@ pub struct Context<'a> {
 
 impl<'a> Context<'a> {
     /// A change by `who` outside of a cluster: it is neither validated nor recorded.
-    pub fn of(who: &'a Who) -> Context<'a> {
+    pub fn of(who: &'a Requester) -> Context<'a> {
         Context {
             who,
             origin: "",
@@ -142,7 +142,7 @@ pub fn apply(doc: &mut Doc, op: &Operation, cx: &Context<'_>) -> Run<Applied> {
 ///
 /// # Errors
 /// If the target does not exist, the user may read nothing, or the search takes too long.
-pub fn query(doc: &Doc, who: &Who, target: &Target, no_children: bool, paths: bool) -> Run<Doc> {
+pub fn query(doc: &Doc, who: &Requester, target: &Target, no_children: bool, paths: bool) -> Run<Doc> {
     let (readable, budget) = (acl::readable_copy(doc, who)?, query_budget(who));
     select(readable.as_ref().unwrap_or(doc), target, no_children, paths, &budget)
 }
@@ -197,7 +197,7 @@ fn perform(doc: &mut Doc, op: &Operation, limits: &Limits) -> Run<()> {
         Operation::Patch { xml } => {
             let patch = input(xml)?;
             limits.spend(acl::CHANGE_VISITS * patch.root().children_named("change").count())?;
-            if limits.guard.is_some() && !touches_only_what_is_seen(doc, &patch, limits) {
+            if limits.guard.is_some() && !touches_only_readable(doc, &patch, limits) {
                 return Err(ErrorKind::Denied.into());
             }
             patch::apply(doc, &patch, true).map_err(|error| match error {
@@ -233,7 +233,7 @@ fn input(xml: &str) -> Run<Doc> {
 }
 
 /// Whether the user may read every element that a patchset names.
-fn touches_only_what_is_seen(doc: &Doc, patch: &Doc, limits: &Limits) -> bool {
+fn touches_only_readable(doc: &Doc, patch: &Doc, limits: &Limits) -> bool {
     let paths = patch.root().children_named("change").filter_map(|change| change.attr("path"));
     paths.filter_map(|path| patch::find_path(doc, path)).all(|id| limits.sees(id))
 }

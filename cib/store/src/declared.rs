@@ -8,13 +8,13 @@ use cib_xml::Doc;
 
 use crate::apply::{Context, apply};
 use crate::error::{ErrorKind, StoreError};
-use crate::operation::{Operation, Who};
+use crate::operation::{Operation, Requester};
 
 /// Rejects a change that uses a feature of a later schema than the declared one.
 ///
 /// # Errors
 /// Names the feature. All other checks are left to [`apply`].
-pub fn fits_declared_schema(doc: &Doc, op: &Operation, who: &Who) -> Result<(), StoreError> {
+pub fn fits_declared_schema(doc: &Doc, op: &Operation, who: &Requester) -> Result<(), StoreError> {
     let is_old =
         doc.root().attr("validate-with").and_then(Schema::named).is_some_and(lacks_additions);
     if who.internal || op.is_query() || op.is_status_only() || !(is_old || may_name_old_schema(op))

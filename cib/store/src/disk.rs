@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cib_xml::{Doc, Kind, NodeId, Style, digest};
 
 use crate::journal::{self, NOT_STORED};
-pub use crate::journal::{Change, Found, Tail};
+pub use crate::journal::{Change, ReplayResult, Tail};
 use crate::version::{Standing, Term, Version};
 
 /// A write request.
@@ -133,7 +133,7 @@ pub struct Recovered {
     /// The digest of `cib.xml`.
     pub digest: String,
     /// The result of replaying the journal.
-    pub journal: Found,
+    pub journal: ReplayResult,
 }
 
 impl Recovered {
@@ -167,7 +167,7 @@ pub fn recover(xml: &[u8], sig: &[u8], journal: &[u8]) -> Result<Recovered, Disk
         let expected = other.into_iter().next().unwrap_or_default();
         return Err(DiskError::Digest { expected, found: digest });
     }
-    let mut found = Found::Nothing;
+    let mut found = ReplayResult::Nothing;
     if !journal.is_empty() {
         let standing = take_standing(&mut doc);
         let (in_journal, last) = journal::replay(&mut doc, &digest, &other, journal);

@@ -81,7 +81,7 @@ fn sign(before: &str, json: &str) -> String {
 
 /// The result of replaying a journal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Found {
+pub enum ReplayResult {
     /// There is no journal, or `cib.xml` already contains all of it.
     #[default]
     Nothing,
@@ -106,16 +106,16 @@ pub(crate) fn replay(
     of: &str,
     earlier: &[String],
     journal: &[u8],
-) -> (Found, Option<Change>) {
+) -> (ReplayResult, Option<Change>) {
     let mut lines = journal.split_inclusive(|byte| *byte == b'\n');
     // An incomplete first line means a crash while the journal was being created.
     let Some(continued) = lines.next().and_then(|line| line.strip_suffix(b"\n")) else {
-        return (Found::Nothing, None);
+        return (ReplayResult::Nothing, None);
     };
     if continued != of.as_bytes() {
         // A crash occurred between replacing `cib.xml` and emptying the journal.
         let is_included = earlier.iter().any(|digest| digest.as_bytes() == continued);
-        return (if is_included { Found::Nothing } else { Found::Foreign }, None);
+        return (if is_included { ReplayResult::Nothing } else { ReplayResult::Foreign }, None);
     }
     let (mut digest, mut last) = (of.to_owned(), None);
     let (mut made, mut read) = (0, of.len() + 1);
@@ -129,7 +129,7 @@ pub(crate) fn replay(
         read += line.len();
     }
     let rest = &journal[read..];
-    (Found::Changes { made, unreadable: rest.len(), lost: rest.contains(&b'\n') }, last)
+    (ReplayResult::Changes { made, unreadable: rest.len(), lost: rest.contains(&b'\n') }, last)
 }
 
 /// Parses a line and returns its digest, if it chains to the digest `before`.

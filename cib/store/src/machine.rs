@@ -56,7 +56,7 @@ use crate::apply::{Applied, Context, apply};
 use crate::disk;
 use crate::error::{ErrorKind, StoreError};
 use crate::message::{Done, Lineage, Message, State, Write, WriteId};
-use crate::operation::{Operation, Who};
+use crate::operation::{Operation, Requester};
 use crate::version::{Standing, Term, Version};
 
 /// Error for configuration changes in an [outnumbered](View::outnumbered) partition.
@@ -124,7 +124,7 @@ pub enum Input {
     Request {
         /// Identifies the request in the reply; unique among pending requests.
         id: u64,
-        who: Who,
+        who: Requester,
         op: Operation,
         /// Make the change even without quorum.
         force: bool,
@@ -184,7 +184,7 @@ pub enum Effect {
 /// The author, kind and time of a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Requested {
-    pub who: Who,
+    pub who: Requester,
     /// The name of the operation, see [`Operation::name`].
     pub operation: &'static str,
     /// The wall clock of the origin, in seconds since 1970.
@@ -256,7 +256,7 @@ pub struct Store {
     /// This view's progress in starting its own generation.
     generation: Generation,
     /// Whether this view has logged that acknowledgements are waiting for other nodes to be confirmed down.
-    said_unsettled: bool,
+    logged_unsettled: bool,
     view_committed: Version,
     /// The version of the last change in a quorate view, or of the CIB at the start of one.
     committed: Version,
@@ -308,7 +308,7 @@ impl Store {
             met: BTreeSet::new(),
             reserved,
             generation: Generation::Inherited,
-            said_unsettled: false,
+            logged_unsettled: false,
             states_due: None,
             view_committed: committed,
             committed,
@@ -382,7 +382,7 @@ impl Store {
             self.persist();
         }
         self.check_write();
-        self.ask_for_states();
+        self.request_states();
     }
 
     pub fn poll_effect(&mut self) -> Option<Effect> {
@@ -410,14 +410,14 @@ impl Store {
         self.met.extend(view.members.iter().chain(&view.met).filter(|node| **node != self.local));
         let outnumbered = view.quorate && view.outnumbered;
         self.view = View { quorate: view.quorate && !outnumbered, outnumbered, ..view };
-        (self.generation, self.said_unsettled) = (Generation::Inherited, false);
+        (self.generation, self.logged_unsettled) = (Generation::Inherited, false);
         self.states_due = Some((self.now + STATES_WAIT, STATES_WAIT));
         self.phase = Phase::Comparing { states: BTreeMap::new() };
         let pending = std::mem::take(&mut self.pending);
         let (overtaken, repeated) = pending.into_iter().partition(|p| p.write.who.internal);
         self.pending = repeated;
         self.overtaken(overtaken);
-        self.tell_state();
+        self.broadcast_state();
     }
 
     /// Fails the writes that are not resent in the new view.
@@ -466,7 +466,7 @@ impl Store {
         self.emit(Effect::Synced { version: self.version });
         self.resolve_pending();
         self.persist();
-        self.tell_durable();
+        self.broadcast_durable();
         self.send_pending();
     }
 
@@ -503,7 +503,7 @@ impl Store {
 
     // Requests
 
-    fn on_request(&mut self, id: u64, who: Who, op: Operation, force: bool, now_seconds: i64) {
+    fn on_request(&mut self, id: u64, who: Requester, op: Operation, force: bool, now_seconds: i64) {
         if op.is_query() {
             let reason = "queries are read-only and are answered from a snapshot";
             return self.reply(id, Err(StoreError::new(ErrorKind::Invalid, reason)));
@@ -602,7 +602,7 @@ impl Store {
 
     fn applied(&mut self, write: Write, applied: Applied, request: Option<u64>) {
         let Applied { old, new, config_changed, patch, edits, .. } = applied;
-        let told_down = if write.who.internal { disks::told_down(&write.op) } else { Vec::new() };
+        let reported_down = if write.who.internal { disks::reported_down(&write.op) } else { Vec::new() };
         self.version = new;
         self.valid |= config_changed && !write.op.is_status_only();
         if self.view.quorate {
@@ -645,7 +645,7 @@ impl Store {
         if stored {
             self.persist_soon();
         }
-        self.told_down(&told_down);
+        self.reported_down(&reported_down);
         self.settle();
     }
 

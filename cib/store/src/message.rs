@@ -6,7 +6,7 @@ use membership_base::{Incarnation, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::error::ErrorKind;
-use crate::operation::{Operation, Who};
+use crate::operation::{Operation, Requester};
 use crate::version::{Term, Version};
 
 /// Results of past writes remembered per node; more than a node can have in flight.
@@ -33,7 +33,7 @@ pub struct Write {
     pub quorate: bool,
     /// The name of the node that broadcast it.
     pub uname: String,
-    pub who: Who,
+    pub who: Requester,
     /// Apply even without quorum.
     pub force: bool,
     /// Wall clock of the origin, in seconds since 1970, for `cib-last-written`.

@@ -182,7 +182,7 @@ impl Operation {
 
 /// The identity of a requester.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Who {
+pub struct Requester {
     /// The user name, as reported by the local system or the tool.
     pub user: String,
     /// The user's groups, for access control.

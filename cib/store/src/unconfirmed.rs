@@ -101,7 +101,7 @@ pub fn leave_out(patchset: &mut Doc) {
 ///
 /// # Errors
 /// If a later change conflicts with the rollback.
-pub fn taken_back(cib: &Doc) -> Result<Operation, String> {
+pub fn rollback_operation(cib: &Doc) -> Result<Operation, String> {
     let read = |name: &str| Doc::parse(value(holder(cib)?, name)?).ok();
     let (Some(change), Some(back)) = (read(CHANGE), read(BACK)) else {
         return Err(format!("a later change damaged the rollback data in the options '{BLOCK}'"));
@@ -134,7 +134,7 @@ pub fn taken_back(cib: &Doc) -> Result<Operation, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Context, ErrorKind, StoreError, Who, apply, query};
+    use crate::{Context, ErrorKind, StoreError, Requester, apply, query};
 
     const CIB: &str = "<cib validate-with=\"pacemaker-4.0\" admin_epoch=\"0\" epoch=\"1\" num_updates=\"0\">\
         <configuration><crm_config><cluster_property_set id=\"o\"><nvpair id=\"o-a\" name=\"enable-acl\" \
@@ -146,7 +146,7 @@ mod tests {
     const UNTIL: &str = "2026-12-21 10:00:00 +01:00";
 
     fn done_by(user: &str, cib: &Doc, operation: &Operation) -> Result<Doc, StoreError> {
-        let (mut after, who) = (cib.clone(), Who { user: user.to_owned(), ..Who::default() });
+        let (mut after, who) = (cib.clone(), Requester { user: user.to_owned(), ..Requester::default() });
         apply(&mut after, operation, &Context { validate: true, ..Context::of(&who) })?;
         Ok(after)
     }
@@ -176,11 +176,11 @@ mod tests {
     fn rollback_keeps_later_changes() {
         let (before, now) = waiting("old", "new");
         assert_eq!(deadline(&now).unwrap().text(), "2026-12-21 09:00:00Z");
-        assert_eq!(told(&done(&now, &taken_back(&now).unwrap())), told(&before));
+        assert_eq!(told(&done(&now, &rollback_operation(&now).unwrap())), told(&before));
         let target = Target::Section("resources".to_owned());
         let later = done(&now, &Operation::Create { target, xml: B.to_owned() });
         let expected = told(&before).replace("</resources>", &format!("{B}</resources>"));
-        assert_eq!(told(&done(&later, &taken_back(&later).unwrap())), expected);
+        assert_eq!(told(&done(&later, &rollback_operation(&later).unwrap())), expected);
     }
 
     #[test]
@@ -192,7 +192,7 @@ mod tests {
         let target = Target::Section("resources".to_owned());
         let newer = Operation::Modify { target, xml, allow_create: false, score: false };
         for first in [confirmed, done(&now, &newer)] {
-            let refused = done_by("root", &first, &taken_back(&now).unwrap()).unwrap_err();
+            let refused = done_by("root", &first, &rollback_operation(&now).unwrap()).unwrap_err();
             assert_eq!(refused.kind, ErrorKind::NoSuchItem);
         }
     }
@@ -203,7 +203,7 @@ mod tests {
         let pairs = Operation::DeleteAll { xpath: format!("{PATH}/nvpair") };
         let damaged = done(&now, &pairs);
         assert_eq!(deadline(&damaged), Some(Time::from_epoch(0)));
-        assert!(taken_back(&damaged).unwrap_err().contains(BLOCK));
+        assert!(rollback_operation(&damaged).unwrap_err().contains(BLOCK));
     }
 
     #[test]
@@ -216,23 +216,23 @@ mod tests {
     #[test]
     fn later_overlapping_change_is_not_lost() {
         let (before, now) = waiting("old", "new");
-        let refused = taken_back(&changed(&now, "type=\"new\"", "type=\"newer\"")).unwrap_err();
+        let refused = rollback_operation(&changed(&now, "type=\"new\"", "type=\"newer\"")).unwrap_err();
         assert!(refused.contains("primitive[@id='a']"), "{refused}");
         // The change was reverted manually.
         let undone = changed(&now, "type=\"new\"", "type=\"old\"");
-        assert_eq!(told(&done(&undone, &taken_back(&undone).unwrap())), told(&before));
+        assert_eq!(told(&done(&undone, &rollback_operation(&undone).unwrap())), told(&before));
 
         let (_, now) = waiting("</resources>", &format!("{B}</resources>"));
         let location = "<rsc_location id=\"l\" rsc=\"b\" node=\"n\" score=\"1\"/>";
         let located = format!("<constraints>{location}</constraints>");
-        let refused = taken_back(&changed(&now, "<constraints/>", &located)).unwrap_err();
+        let refused = rollback_operation(&changed(&now, "<constraints/>", &located)).unwrap_err();
         assert!(refused.starts_with("a later change depends on it"), "{refused}");
     }
 
     #[test]
     fn acl_users_cannot_read_or_write_the_reverse_patch() {
         let (before, now) = waiting("old", "new");
-        let ann = Who { user: "ann".to_owned(), ..Who::default() };
+        let ann = Requester { user: "ann".to_owned(), ..Requester::default() };
         let seen = query(&now, &ann, &Target::Whole, false, false).unwrap();
         assert!(told(&seen).contains("new") && !told(&seen).contains("unconfirmed"));
         let own = change(&before, &changed(&before, "old", "new"), UNTIL).unwrap();

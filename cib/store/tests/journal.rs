@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use cib_store::disk::{self, Found, Recovered, Save, Tail};
-use cib_store::{Effect, Input, Message, Operation, Setup, Store, Target, Who};
+use cib_store::disk::{self, ReplayResult, Recovered, Save, Tail};
+use cib_store::{Effect, Input, Message, Operation, Setup, Store, Target, Requester};
 use cib_xml::{Doc, Style};
 use membership_base::{Incarnation, Instant, NodeId, View};
 
@@ -85,7 +85,7 @@ impl Node {
     }
 
     fn change(&mut self, op: Operation) {
-        let who = Who { user: "root".into(), ..Who::default() };
+        let who = Requester { user: "root".into(), ..Requester::default() };
         self.input(Input::Request { id: 1, who, op, force: false, now_seconds: 1_700_000_000 });
     }
 
@@ -128,7 +128,7 @@ fn changes_are_journaled_and_checkpointed_when_idle() {
     assert_eq!(node.states.len(), 5, "the whole CIB, and four changes");
     assert!(!node.journal.is_empty());
     let found = node.read(&node.journal);
-    assert_eq!(found.journal, Found::Changes { made: 4, unreadable: 0, lost: false });
+    assert_eq!(found.journal, ReplayResult::Changes { made: 4, unreadable: 0, lost: false });
     assert_eq!(text(&found.stored), text(node.store.doc()));
     node.rest();
     assert!(node.journal.is_empty());
@@ -178,8 +178,8 @@ fn corrupt_byte_preserves_earlier_entries() {
             let (_, expected) = kept.expect("the first state needs no journal");
             assert_eq!(text(&found.stored), *expected, "byte {at}");
             match found.journal {
-                Found::Foreign | Found::Nothing => assert!(at < header, "byte {at}"),
-                Found::Changes { unreadable, .. } => assert!(unreadable > 0, "byte {at}"),
+                ReplayResult::Foreign | ReplayResult::Nothing => assert!(at < header, "byte {at}"),
+                ReplayResult::Changes { unreadable, .. } => assert!(unreadable > 0, "byte {at}"),
             }
         }
     }
@@ -200,12 +200,12 @@ fn journal_applies_only_to_its_base_file() {
     // Crash between the renames of the two files.
     assert_eq!(
         read(&old, &sig),
-        (now.clone(), Found::Changes { made: 4, unreadable: 0, lost: false })
+        (now.clone(), ReplayResult::Changes { made: 4, unreadable: 0, lost: false })
     );
     // Crash before the journal was emptied.
-    assert_eq!(read(&node.xml, &sig), (now.clone(), Found::Nothing));
+    assert_eq!(read(&node.xml, &sig), (now.clone(), ReplayResult::Nothing));
     // The file was replaced manually.
-    assert_eq!(read(&node.xml, &[]), (now, Found::Foreign));
+    assert_eq!(read(&node.xml, &[]), (now, ReplayResult::Foreign));
 }
 
 /// Stale lines of an earlier journal follow those of a later one.
@@ -221,7 +221,7 @@ fn stale_journal_lines_are_ignored() {
     for journal in [both, whole] {
         let found = node.read(&journal);
         assert_eq!(text(&found.stored), text(node.store.doc()));
-        assert!(matches!(found.journal, Found::Changes { made: 1, unreadable: 1.., .. }));
+        assert!(matches!(found.journal, ReplayResult::Changes { made: 1, unreadable: 1.., .. }));
     }
 }
 
@@ -295,6 +295,6 @@ fn changes_after_a_stored_file_was_loaded_are_read() {
     load(&mut node, 200);
     node.change(resource(7));
     let found = node.read(&node.journal);
-    assert!(matches!(found.journal, Found::Changes { unreadable: 0, .. }), "{:?}", found.journal);
+    assert!(matches!(found.journal, ReplayResult::Changes { unreadable: 0, .. }), "{:?}", found.journal);
     assert_eq!(text(&found.stored), text(node.store.doc()));
 }

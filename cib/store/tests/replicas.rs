@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use cib_store::{Effect, Input, Message, Operation, Setup, Store, Target, Version, Who, disk};
+use cib_store::{Effect, Input, Message, Operation, Setup, Store, Target, Version, Requester, disk};
 use cib_xml::{Doc, Style};
 use membership_base::{Instant, NodeId, Rng, View};
 
@@ -43,8 +43,8 @@ struct Cluster {
 
 const NOW: Instant = Instant(0);
 
-fn who() -> Who {
-    Who { user: "root".into(), client: "test".into(), ..Who::default() }
+fn who() -> Requester {
+    Requester { user: "root".into(), client: "test".into(), ..Requester::default() }
 }
 
 fn configuration(doc: &Doc) -> String {
@@ -279,7 +279,7 @@ impl Cluster {
         self.request_as(who(), n, name, op, force);
     }
 
-    fn request_as(&mut self, who: Who, n: u32, name: &str, op: Operation, force: bool) {
+    fn request_as(&mut self, who: Requester, n: u32, name: &str, op: Operation, force: bool) {
         let id = self.next_request;
         self.next_request += 1;
         self.open.insert(id, name.to_string());
@@ -463,7 +463,7 @@ fn resent_write_is_applied_once() {
 fn internal_writes_are_not_resent_after_view_change() {
     let mut rng = Rng::new(1);
     let mut c = Cluster::new(3);
-    let internal = || Who { internal: true, ..who() };
+    let internal = || Requester { internal: true, ..who() };
     c.partition(&[vec![1, 2, 3]], &mut rng);
     c.deliver_all();
     c.request_as(internal(), 1, "lost", create_op("lost"), true);
@@ -694,7 +694,7 @@ fn split_of_two() -> (Cluster, Rng) {
     cluster.partition(&[vec![1, 2]], &mut rng);
     cluster.deliver_all();
     for n in [1, 2] {
-        let internal = Who { internal: true, ..who() };
+        let internal = Requester { internal: true, ..who() };
         cluster.request_as(internal, 1, &format!("state{n}"), status(n, "member"), true);
     }
     cluster.deliver_all();
@@ -716,7 +716,7 @@ fn two_node_acknowledges_after_peer_is_down_and_wins_merge() {
     assert!(cluster.said.iter().any(|t| t.contains("node 1 is not known to be down")));
     // Node 2 fences node 1.
     cluster.crash(1);
-    let internal = Who { internal: true, ..who() };
+    let internal = Requester { internal: true, ..who() };
     cluster.request_as(internal, 2, "fenced", status(1, "down"), true);
     cluster.deliver_all();
     assert!(cluster.acknowledged.contains(&"right".to_owned()), "{:?}", cluster.acknowledged);
@@ -737,7 +737,7 @@ fn two_node_acknowledges_after_peer_is_down_and_wins_merge() {
 fn node_seen_after_fencing_counts_as_up() {
     let (mut cluster, mut rng) = split_of_two();
     let down = |cluster: &mut Cluster| {
-        let internal = Who { internal: true, ..who() };
+        let internal = Requester { internal: true, ..who() };
         cluster.request_as(internal, 2, "fenced", status(1, "down"), true);
         cluster.deliver_all();
     };
@@ -772,7 +772,7 @@ fn two_node_acknowledges_immediately_without_fencing_or_after_clean_leave() {
     cluster.two_node = true;
     cluster.partition(&[vec![1, 2]], &mut rng);
     cluster.deliver_all();
-    let internal = Who { internal: true, ..who() };
+    let internal = Requester { internal: true, ..who() };
     cluster.request_as(internal, 1, "left", status(1, "down"), true);
     cluster.deliver_all();
     cluster.crash(1);

@@ -40,7 +40,7 @@ pub struct Splice {
 /// An edit does not apply to the document.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("position {0:?} does not exist in the document, or the content to add there is not XML")]
-pub struct Misfit(Vec<u32>);
+pub struct EditMismatch(Vec<u32>);
 
 /// The edits made to `doc` between [`Doc::begin`] and the [`Doc::commit`] that returned `journal`. Root
 /// attributes and root children named `ignored` are omitted and do not count as positions. The cost depends
@@ -217,12 +217,12 @@ impl Doc {
     ///
     /// # Errors
     /// If an edit does not apply, in which case the document is unchanged.
-    pub fn edit(&mut self, edits: &[Edit], ignored: &str) -> Result<(), Misfit> {
+    pub fn edit(&mut self, edits: &[Edit], ignored: &str) -> Result<(), EditMismatch> {
         self.begin();
         for edit in edits {
             if self.edit_one(edit, ignored).is_none() {
                 self.rollback();
-                return Err(Misfit(edit.at.clone()));
+                return Err(EditMismatch(edit.at.clone()));
             }
         }
         self.commit();

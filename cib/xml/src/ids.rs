@@ -30,7 +30,7 @@ impl Ids {
         self.0.get_or_init(|| {
             let mut index = Index::default();
             all.for_each(|(node, id)| index.push(node, hash(id)));
-            index.made_of = index.entries.len();
+            index.initial_len = index.entries.len();
             Box::new(index)
         })
     }
@@ -43,7 +43,7 @@ impl Ids {
             return;
         }
         index.push(node, hash);
-        if index.entries.len() > 2 * index.made_of + RENEW_MIN {
+        if index.entries.len() > 2 * index.initial_len + RENEW_MIN {
             *self = Ids::default();
         }
     }
@@ -55,7 +55,7 @@ pub(crate) struct Index {
     last: FxHashMap<u64, u32>,
     entries: Vec<Entry>,
     /// Number of entries when the index was built.
-    made_of: usize,
+    initial_len: usize,
 }
 
 #[derive(Debug)]

@@ -23,7 +23,7 @@ mod write;
 mod xpath;
 
 pub use arena::Kind;
-pub use edits::{Edit, Misfit, Splice, attributes, edits};
+pub use edits::{Edit, EditMismatch, Splice, attributes, edits};
 pub use journal::Journal;
 pub use read::{ParseError, Position};
 pub use tree::{Attr, Children, Doc, Node, NodeId};

@@ -215,7 +215,7 @@ impl ProcessHandle {
         }
     }
 
-    pub(crate) fn wait_for_end(&self) {
+    pub(crate) fn wait_for_exit(&self) {
         let mut wait = [PollFd::new(self.0.as_fd(), PollFlags::POLLIN)];
         while poll(&mut wait, PollTimeout::NONE) == Err(nix::errno::Errno::EINTR) {}
     }
@@ -240,11 +240,11 @@ fn find_program(program: &OsStr, env: &[(OsString, OsString)]) -> Result<PathBuf
     if program.as_bytes().contains(&b'/') {
         return Ok(path.to_owned());
     }
-    let folders = env.iter().find(|(name, _)| name == "PATH").map(|(_, value)| value.as_os_str());
+    let directories = env.iter().find(|(name, _)| name == "PATH").map(|(_, value)| value.as_os_str());
     let is_program = |path: &PathBuf| {
         path.metadata().is_ok_and(|data| data.is_file() && data.permissions().mode() & 0o111 != 0)
     };
-    std::env::split_paths(folders.unwrap_or_default())
+    std::env::split_paths(directories.unwrap_or_default())
         .map(|folder| folder.join(path))
         .find(is_program)
         .ok_or_else(|| Error::Config(format!("{} not found in PATH", path.display())))

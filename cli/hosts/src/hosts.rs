@@ -43,7 +43,7 @@ impl Hosts {
     pub fn new(config: Config) -> Result<Self, Error> {
         config.check()?;
         fs::create_dir_all(&config.work).context(|| format!("create {}", config.work.display()))?;
-        let lock = lock_folder(&config.work)?;
+        let lock = lock_directory(&config.work)?;
         let mut hosts = Vec::new();
         let mut names = Vec::new();
         for (number, host) in (1_u8..).zip(config.hosts.iter().cloned()) {
@@ -129,7 +129,7 @@ impl Hosts {
 
     /// Location on the machine of a host's persistent directory.
     pub fn disk(&self, name: &str, path: &Path) -> Result<PathBuf, Error> {
-        Ok(crate::mounts::disk_folder(&self.folder(name)?, path))
+        Ok(crate::mounts::disk_directory(&self.folder(name)?, path))
     }
 
     /// Whether a host is on.
@@ -325,7 +325,7 @@ fn signal_each(pids: &[i32], signal: Signal) {
 }
 
 /// Only one run may use a directory at a time.
-fn lock_folder(work: &Path) -> Result<Flock<File>, Error> {
+fn lock_directory(work: &Path) -> Result<Flock<File>, Error> {
     let path = work.join("lock");
     let file = File::create(&path).context(|| format!("open {}", path.display()))?;
     Flock::lock(file, FlockArg::LockExclusiveNonblock)

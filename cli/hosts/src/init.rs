@@ -101,7 +101,7 @@ impl RawPlan {
             libc::sigemptyset(&mut signals);
             libc::sigprocmask(libc::SIG_SETMASK, &signals, ptr::null_mut());
             if self.command_is_init {
-                self.hand_over(mounted);
+                self.exec_init(mounted);
             }
             if !self.path.is_null() && libc::fork() == 0 {
                 libc::setsid();
@@ -110,12 +110,12 @@ impl RawPlan {
             libc::sigaddset(&mut signals, libc::SIGCHLD);
             libc::sigprocmask(libc::SIG_SETMASK, &signals, ptr::null_mut());
             let children = libc::signalfd(-1, &signals, libc::SFD_CLOEXEC | libc::SFD_NONBLOCK);
-            self.say_ready(mounted);
+            self.signal_ready(mounted);
             self.live(children)
         }
     }
 
-    unsafe fn say_ready(&self, mounted: bool) {
+    unsafe fn signal_ready(&self, mounted: bool) {
         let word = if mounted { READY } else { READY_WITHOUT_PROC };
         // SAFETY: an owned descriptor and a local byte.
         unsafe {
@@ -129,18 +129,18 @@ impl RawPlan {
         // SAFETY: the lists are null-terminated and were prepared before the fork.
         unsafe {
             libc::execve(self.path, self.arguments, self.environment);
-            say(b"host: the command cannot be started\n");
+            write_console(b"host: the command cannot be started\n");
             libc::_exit(127)
         }
     }
 
     /// Execs the command as PID 1, leaving a child that terminates the host when the creator exits.
-    unsafe fn hand_over(&self, mounted: bool) -> ! {
+    unsafe fn exec_init(&self, mounted: bool) -> ! {
         // SAFETY: system calls on owned descriptors and local memory. `reboot` terminates only the calling
         // namespace, not the machine, because we are its PID 1.
         unsafe {
             if libc::getpid() != 1 {
-                say(b"host: not the first process of its namespace\n");
+                write_console(b"host: not the first process of its namespace\n");
                 libc::_exit(127);
             }
             if libc::fork() == 0 {
@@ -152,7 +152,7 @@ impl RawPlan {
                 libc::reboot(libc::RB_POWER_OFF);
                 libc::_exit(0);
             }
-            self.say_ready(mounted);
+            self.signal_ready(mounted);
             self.execute()
         }
     }
@@ -191,7 +191,7 @@ impl RawPlan {
 }
 
 /// Writes to the console.
-unsafe fn say(text: &[u8]) {
+unsafe fn write_console(text: &[u8]) {
     // SAFETY: the pointer and length describe `text`.
     unsafe { libc::write(2, text.as_ptr().cast(), text.len()) };
 }

@@ -46,7 +46,7 @@ impl Inner {
         let watched = ProcessHandle::open(init)?;
         let hosts = Arc::downgrade(self);
         let restart = move || {
-            watched.wait_for_end();
+            watched.wait_for_exit();
             if let Some(hosts) = hosts.upgrade() {
                 hosts.restarted(at, init);
             }

@@ -23,21 +23,21 @@ fn bind(from: &Path, at: &Path) -> Result<(), Error> {
 }
 
 /// Backing location of a persistent directory.
-pub(crate) fn disk_folder(host_folder: &Path, target: &Path) -> PathBuf {
-    host_folder.join("disk").join(target.strip_prefix("/").unwrap_or(target))
+pub(crate) fn disk_directory(host_directory: &Path, target: &Path) -> PathBuf {
+    host_directory.join("disk").join(target.strip_prefix("/").unwrap_or(target))
 }
 
 /// Mounts a private empty `/run` and `/dev/shm`, the persistent directories from the host's disk, and single
 /// files over the machine's. All mounts stay within this namespace.
-pub(crate) fn set_up(config: &HostConfig, host_folder: &Path) -> Result<(), Error> {
+pub(crate) fn set_up(config: &HostConfig, host_directory: &Path) -> Result<(), Error> {
     // Keep the following mounts from propagating to the machine.
     mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_PRIVATE, NONE)
         .context(|| "make the host's mounts private".into())?;
-    let folders = config.persistent.iter().map(|target| (target, disk_folder(host_folder, target)));
-    let mut folders: Vec<_> = folders.collect();
+    let directories = config.persistent.iter().map(|target| (target, disk_directory(host_directory, target)));
+    let mut directories: Vec<_> = directories.collect();
     // A mount hides any mounts below it, so mount outer directories first.
-    folders.sort_by_key(|(target, _)| nearest(target).components().count());
-    for (_, disk) in &folders {
+    directories.sort_by_key(|(target, _)| nearest(target).components().count());
+    for (_, disk) in &directories {
         fs::create_dir_all(disk).context(|| format!("create {}", disk.display()))?;
     }
     // The work directory may be inside a directory that is about to be covered.
@@ -49,10 +49,10 @@ pub(crate) fn set_up(config: &HostConfig, host_folder: &Path) -> Result<(), Erro
     for folder in ["/run/lock", "/run/resource-agents"] {
         fs::create_dir(folder).context(|| format!("create {folder}"))?;
     }
-    let mut cover = Cover { scratch, overlays: Vec::new(), folders: vec!["/run".into()] };
-    for (target, disk) in &folders {
+    let mut cover = Overlays { scratch, overlays: Vec::new(), directories: vec!["/run".into()] };
+    for (target, disk) in &directories {
         if !target.is_dir() {
-            cover.make_folder(target)?;
+            cover.create_directory(target)?;
         }
         bind(disk, target)?;
         cover.overlays.push((*target).clone());
@@ -63,7 +63,7 @@ pub(crate) fn set_up(config: &HostConfig, host_folder: &Path) -> Result<(), Erro
             continue;
         }
         if let Some(folder) = target.parent() {
-            cover.make_folder(folder)?;
+            cover.create_directory(folder)?;
         }
         fs::copy(content, target)
             .context(|| format!("copy {} to {}", content.display(), target.display()))?;
@@ -73,31 +73,31 @@ pub(crate) fn set_up(config: &HostConfig, host_folder: &Path) -> Result<(), Erro
 
 /// Creates missing directories without modifying the machine, by covering the nearest existing parent with an
 /// overlay.
-struct Cover {
+struct Overlays {
     scratch: PathBuf,
     /// Directories that are private to the host, recursively.
     overlays: Vec<PathBuf>,
     /// Directories that are private to the host, excluding their subdirectories.
-    folders: Vec<PathBuf>,
+    directories: Vec<PathBuf>,
 }
 
-impl Cover {
-    fn make_folder(&mut self, target: &Path) -> Result<(), Error> {
+impl Overlays {
+    fn create_directory(&mut self, target: &Path) -> Result<(), Error> {
         let above = nearest(target);
-        let is_ours = self.folders.iter().any(|folder| above == folder)
+        let is_ours = self.directories.iter().any(|folder| above == folder)
             || self.overlays.iter().any(|folder| above.starts_with(folder));
         if !is_ours {
             if above == Path::new("/") {
                 let target = target.display();
                 return Err(Error::Config(format!("no parent directory of {target} exists")));
             }
-            let number = self.overlays.len() + self.folders.len();
+            let number = self.overlays.len() + self.directories.len();
             let scratch = self.scratch.join(number.to_string());
             if overlay(above, &scratch).is_ok() {
                 self.overlays.push(above.to_owned());
             } else {
-                cover_one_by_one(above, &scratch)?;
-                self.folders.push(above.to_owned());
+                bind_entries(above, &scratch)?;
+                self.directories.push(above.to_owned());
             }
         }
         fs::create_dir_all(target).context(|| format!("create {}", target.display()))
@@ -131,7 +131,7 @@ fn overlay(over: &Path, scratch: &Path) -> Result<(), Error> {
 
 /// Fallback for kernels that deny unprivileged overlays: an empty directory into which each original entry is
 /// mounted.
-fn cover_one_by_one(over: &Path, scratch: &Path) -> Result<(), Error> {
+fn bind_entries(over: &Path, scratch: &Path) -> Result<(), Error> {
     let original = scratch.join("original");
     fs::create_dir_all(&original).context(|| format!("create {}", original.display()))?;
     bind(over, &original)?;

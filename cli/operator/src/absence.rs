@@ -9,7 +9,7 @@ use crate::{Cluster, time};
 
 /// The known timeline of a node outage.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Away {
+pub struct Outage {
     #[serde(flatten)]
     pub story: Absence,
     /// Remaining grace period.
@@ -21,10 +21,10 @@ pub struct Away {
 ///
 /// # Errors
 /// As [`Cluster::ask`].
-pub fn latest(cluster: &mut Cluster, info: &Info) -> anyhow::Result<Vec<Away>> {
-    match cluster.ask_if_allowed(Request::Absences)? {
+pub fn latest(cluster: &mut Cluster, info: &Info) -> anyhow::Result<Vec<Outage>> {
+    match cluster.request_if_allowed(Request::Absences)? {
         Some(Response::Absences(stories)) => {
-            Ok(stories.into_iter().map(|story| Away::new(story, info)).collect())
+            Ok(stories.into_iter().map(|story| Outage::new(story, info)).collect())
         }
         None => Ok(Vec::new()),
         Some(_) => bail!("unexpected response from the daemon"),
@@ -35,21 +35,21 @@ pub fn latest(cluster: &mut Cluster, info: &Info) -> anyhow::Result<Vec<Away>> {
 ///
 /// # Errors
 /// As [`Cluster::ask`].
-pub fn present(cluster: &mut Cluster, info: &Info) -> anyhow::Result<Vec<Away>> {
+pub fn present(cluster: &mut Cluster, info: &Info) -> anyhow::Result<Vec<Outage>> {
     let mut all = latest(cluster, info)?;
     all.retain(|away| away.story.back_ms.is_none());
     Ok(all)
 }
 
-impl Away {
-    fn new(story: Absence, info: &Info) -> Away {
+impl Outage {
+    fn new(story: Absence, info: &Info) -> Outage {
         let awaited = info.awaited.iter().find(|(node, _)| *node == story.node);
         let left_ms = awaited.filter(|_| story.back_ms.is_none()).map(|(_, left_ms)| *left_ms);
-        Away { story, left_ms }
+        Outage { story, left_ms }
     }
 
     /// The remaining grace period, as a clause.
-    pub fn patience(&self) -> Option<String> {
+    pub fn grace_period_note(&self) -> Option<String> {
         let left_ms = self.left_ms?;
         Some(format!("grace period ends in {}.{} s", left_ms / 1000, left_ms % 1000 / 100))
     }
@@ -59,14 +59,14 @@ impl Away {
         let mut parts = vec![format!("since {}", time(self.story.since_ms))];
         parts.extend(self.story.announced.then(|| "it was shut down".to_owned()));
         parts.extend(self.story.events());
-        parts.extend(self.patience());
+        parts.extend(self.grace_period_note());
         parts.join("; ")
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use crm_history::{GivenUp, Reason};
+    use crm_history::{DeclaredLost, Reason};
 
     use super::*;
 
@@ -78,14 +78,14 @@ mod tests {
             since_ms: 86_400_000,
             ..Absence::default()
         };
-        let away = Away::new(story("n2"), &info);
+        let away = Outage::new(story("n2"), &info);
         let since = format!("since {}", time(86_400_000));
         assert_eq!(away.since(), format!("{since}; grace period ends in 2.1 s"));
         assert_eq!(serde_json::to_value(&away).unwrap()["left_ms"], 2150);
 
         let reason = Reason::TimeOver;
-        let given_up = Some(GivenUp { at_ms: 86_403_650, by: "n1".to_owned(), reason });
-        let away = Away::new(Absence { given_up, ..story("n3") }, &info);
+        let given_up = Some(DeclaredLost { at_ms: 86_403_650, by: "n1".to_owned(), reason });
+        let away = Outage::new(Absence { given_up, ..story("n3") }, &info);
         let told = "n1 declared it lost after 3.6 s, because it did not return in time";
         assert_eq!(away.since(), format!("{since}; {told}"));
         let json = serde_json::to_value(&away).unwrap();

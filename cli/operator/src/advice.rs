@@ -16,7 +16,7 @@ pub fn of(cib: &Doc) -> Vec<String> {
         cli_tools::verify(cib.clone()).into_iter().map(|(_, text)| text).collect();
     let (model, _) = model_of(cib.clone());
     found.extend(unfenceable(cib, &model));
-    found.extend(hasty_starts(&model));
+    found.extend(short_start_timeouts(&model));
     found.extend(pasted(cib));
     found
 }
@@ -75,7 +75,7 @@ pub(crate) fn uncovered(cib: &Doc, model: &Model) -> Vec<String> {
         };
         let list = param("pcmk_host_list").map(|text| listed(text, &[',', ';'], &[]));
         let map = param("pcmk_host_map").map(|text| listed(text, &[';'], &[':', '=']));
-        let is_listener = device.agent.as_deref().is_some_and(crm_fencer::hears_dumps);
+        let is_listener = device.agent.as_deref().is_some_and(crm_fencer::listens_for_dumps);
         match (list, map) {
             _ if is_listener => false,
             // The fencer queries such a device for its targets.
@@ -125,7 +125,7 @@ fn longest_starts(model: &Model) -> BTreeMap<&str, i64> {
 }
 
 /// Warns about start timeouts shorter than a recorded start.
-fn hasty_starts(model: &Model) -> Vec<String> {
+fn short_start_timeouts(model: &Model) -> Vec<String> {
     let default = value(&model.op_defaults.0, "timeout");
     let longest = longest_starts(model);
     let mut found = Vec::new();
@@ -160,7 +160,7 @@ mod tests {
         );
         let doc = Arc::new(Doc::parse(&xml).unwrap());
         let mut all = unfenceable(&doc, &Model::from_doc(&doc, Time::from_epoch(0)));
-        all.extend(hasty_starts(&Model::from_doc(&doc, Time::from_epoch(0))));
+        all.extend(short_start_timeouts(&Model::from_doc(&doc, Time::from_epoch(0))));
         all
     }
 

@@ -14,7 +14,7 @@ use crate::edit::free_id;
 /// Resets each agent-owned item in `wanted` to its value in `live`, or removes it if `live` lacks it. Returns
 /// one line per discarded change.
 pub fn keep(live: &Doc, wanted: &mut Doc) -> Vec<String> {
-    marks::carry_over(wanted, live);
+    marks::copy_missing_marks(wanted, live);
     let asked = wanted.clone();
     let owned = owned(&[live, &asked]);
     let mut versions: BTreeMap<Key<'_>, [Vec<Item<'_>>; 2]> = BTreeMap::new();

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 /// An agent's metadata.
 #[derive(Clone, Debug, Serialize)]
-pub struct Described {
+pub struct AgentMetadata {
     /// Fully qualified name.
     pub agent: String,
     pub version: Option<String>,
@@ -127,7 +127,7 @@ pub fn installed(word: &str) -> anyhow::Result<Agent> {
 ///
 /// # Errors
 /// If the metadata is missing or unreadable.
-pub fn describe(agent: &Agent) -> anyhow::Result<Described> {
+pub fn describe(agent: &Agent) -> anyhow::Result<AgentMetadata> {
     described(agent, &agent.any_metadata().map_err(|reason| anyhow!(reason))?)
 }
 
@@ -135,7 +135,7 @@ pub fn describe(agent: &Agent) -> anyhow::Result<Described> {
 ///
 /// # Errors
 /// If `text` is not valid XML.
-pub fn described(agent: &Agent, text: &str) -> anyhow::Result<Described> {
+pub fn described(agent: &Agent, text: &str) -> anyhow::Result<AgentMetadata> {
     let root = text.find("<resource-agent").unwrap_or(0);
     let doc = Doc::parse(&text[root..])
         .with_context(|| format!("cannot parse the metadata of {agent}"))?;
@@ -165,7 +165,7 @@ pub fn described(agent: &Agent, text: &str) -> anyhow::Result<Described> {
             role: owned(node, "role"),
         })
     };
-    Ok(Described {
+    Ok(AgentMetadata {
         agent: agent.to_string(),
         version: owned(root, "version"),
         // Fence agents put the summary in an attribute.

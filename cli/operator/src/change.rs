@@ -1,7 +1,7 @@
 //! Previews the effects of a configuration change.
 
 use anyhow::{Context as _, bail};
-use cib_store::{Context, ErrorKind, Operation, StoreError, Version, Who, unconfirmed};
+use cib_store::{Context, ErrorKind, Operation, StoreError, Version, Requester, unconfirmed};
 use cib_xml::patch::{self, Positions};
 use cib_xml::{Doc, Node, NodeId};
 use cli_tools::agent_state::marks;
@@ -13,7 +13,7 @@ use crate::changes::words;
 use crate::model_of;
 
 /// Options that the cluster maintains; a file need not contain them.
-pub const OWN_OPTIONS: [&str; 4] =
+pub const CLUSTER_MAINTAINED_OPTIONS: [&str; 4] =
     ["have-watchdog", "dc-version", "cluster-infrastructure", "cluster-name"];
 
 /// The predicted effects of a change.
@@ -32,7 +32,7 @@ pub struct Preview {
 /// # Errors
 /// If the operation cannot be applied.
 pub fn after(before: &Doc, operation: &Operation) -> Result<Doc, StoreError> {
-    let who = Who { user: "root".to_owned(), ..Who::default() };
+    let who = Requester { user: "root".to_owned(), ..Requester::default() };
     let mut after = before.clone();
     cib_store::apply(&mut after, operation, &Context::of(&who))?;
     Ok(after)
@@ -115,11 +115,11 @@ pub fn with_file(live: &Doc, file: &Doc) -> anyhow::Result<Doc> {
         }
         doc.attach(configuration, new, before);
         if section.name() == "crm_config" {
-            keep_own_options(&mut doc, live, new);
+            keep_maintained_options(&mut doc, live, new);
             keep_unconfirmed(&mut doc, live, new);
         }
     }
-    marks::carry_over(&mut doc, live);
+    marks::copy_missing_marks(&mut doc, live);
     Ok(doc)
 }
 
@@ -137,12 +137,12 @@ fn keep_unconfirmed(doc: &mut Doc, live: &Doc, new: NodeId) {
 }
 
 /// Keeps options that the cluster maintains and that the file does not set.
-fn keep_own_options(doc: &mut Doc, live: &Doc, new: NodeId) {
+fn keep_maintained_options(doc: &mut Doc, live: &Doc, new: NodeId) {
     let sets = cib_model::section(live.root(), "crm_config");
     for set in sets.into_iter().flat_map(|c| c.children_named("cluster_property_set")) {
         let said = |name| doc.node(new).descendants().any(|n| n.attr("name") == Some(name));
         let pairs = set.children_named("nvpair").filter(|pair| {
-            pair.attr("name").is_some_and(|name| OWN_OPTIONS.contains(&name) && !said(name))
+            pair.attr("name").is_some_and(|name| CLUSTER_MAINTAINED_OPTIONS.contains(&name) && !said(name))
         });
         let pairs: Vec<Node<'_>> = pairs.collect();
         if pairs.is_empty() {
@@ -169,7 +169,7 @@ fn keep_own_options(doc: &mut Doc, live: &Doc, new: NodeId) {
 /// The actions that the cluster would take for the CIB `after`.
 pub fn effects(after: &Doc) -> Vec<String> {
     let (model, now) = model_of(after.clone());
-    let plan = schedule_model(model, now, PlanFlags::to_carry_out(), 0);
+    let plan = schedule_model(model, now, PlanFlags::for_live_cluster(), 0);
     explain::effects(&plan)
 }
 
@@ -227,7 +227,7 @@ mod tests {
         let after = Doc::parse(&text.replace("type=\"y\"", "type=\"z\"")).unwrap();
         let waits = unconfirmed::change(&live, &after, "2030-01-01 00:00:00Z").unwrap();
         let mut waiting = live.clone();
-        let who = Who::default();
+        let who = Requester::default();
         cib_store::apply(&mut waiting, &waits, &Context::of(&who)).unwrap();
         assert!(unconfirmed::holder(&with_file(&waiting, &live).unwrap()).is_some());
         assert!(unconfirmed::holder(&with_file(&live, &waiting).unwrap()).is_none());

@@ -71,7 +71,7 @@ impl Cluster {
     }
 
     fn answer(&mut self, request: &Request) -> Result<Response, Error> {
-        if let Some(reason) = self.frozen.filter(|_| !only_reads(request)) {
+        if let Some(reason) = self.frozen.filter(|_| !is_read_only(request)) {
             return Err(Error::Failed { code: exit::USAGE, reason: reason.to_owned() });
         }
         match &mut self.source {
@@ -84,7 +84,7 @@ impl Cluster {
     ///
     /// # Errors
     /// As [`Cluster::ask`].
-    pub fn ask_if_allowed(&mut self, request: Request) -> anyhow::Result<Option<Response>> {
+    pub fn request_if_allowed(&mut self, request: Request) -> anyhow::Result<Option<Response>> {
         match self.answer(&request) {
             Err(Error::Failed { code: exit::INSUFFICIENT_PRIVILEGES, .. }) => Ok(None),
             Err(_) if !self.is_live() => Ok(None),
@@ -169,7 +169,7 @@ impl Cluster {
 }
 
 /// Whether a request is read-only.
-fn only_reads(request: &Request) -> bool {
+fn is_read_only(request: &Request) -> bool {
     match request {
         Request::Cib { operation, .. } => operation.is_query(),
         Request::QueryAttributes { .. }

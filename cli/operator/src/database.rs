@@ -28,7 +28,7 @@ const AGENT: &str = "ocf:systole:postgresql";
 const POLL: Duration = Duration::from_millis(50);
 
 /// Gets a line about each step of a command that takes a while.
-pub type Tell<'a> = &'a mut dyn FnMut(&str);
+pub type ProgressFn<'a> = &'a mut dyn FnMut(&str);
 
 fn primitives(cib: &Doc) -> impl Iterator<Item = Node<'_>> {
     let all = resource::resources(cib).into_iter().flat_map(Node::descendants);
@@ -125,7 +125,7 @@ fn attributes(cluster: &mut Cluster, name: String) -> anyhow::Result<Vec<(String
     }
 }
 
-fn ask_member(
+fn request_on_member(
     cluster: &mut Cluster,
     id: &str,
     node: &str,

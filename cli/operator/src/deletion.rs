@@ -18,7 +18,7 @@ use crm_scheduler::DELETING;
 use crm_scheduler::overview::{Overview, RscView};
 
 use crate::change::after;
-use crate::disruption::{self, Consent};
+use crate::disruption::{self, DisruptionPolicy};
 use crate::edit::{KINDS, refusal};
 use crate::status::view_of;
 use crate::{Cluster, node};
@@ -35,10 +35,10 @@ const POLL: Duration = Duration::from_millis(500);
 pub fn change(
     cluster: &mut Cluster,
     cib: Doc,
-    consent: Consent,
+    consent: DisruptionPolicy,
     plan: &mut dyn FnMut(&Doc) -> anyhow::Result<Operation>,
 ) -> anyhow::Result<Doc> {
-    if matches!(consent, Consent::Forced) || !cluster.is_live() {
+    if matches!(consent, DisruptionPolicy::Forced) || !cluster.is_live() {
         return disruption::change(cluster, cib, consent, plan);
     }
     with_stops(cluster, |cluster, stops| {
@@ -106,7 +106,7 @@ impl Stops {
             disruption::ensure_none(before, &stopping)?;
         }
         // Without permission to write node attributes, delete directly, as cibadmin does.
-        if cluster.ask_if_allowed(Request::UpdateAttributes(updates))?.is_none() {
+        if cluster.request_if_allowed(Request::UpdateAttributes(updates))?.is_none() {
             return Ok(false);
         }
         self.0.extend(ids.iter().cloned());

@@ -18,27 +18,27 @@ use crate::edit::refusal;
 use crate::{Cluster, node};
 
 /// Retry interval.
-const LOOK: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of retries after a concurrent CIB change.
 const TRIES_MAX: u32 = 10;
 
 /// The policy for a disruptive change.
 #[derive(Clone, Copy)]
-pub enum Consent {
+pub enum DisruptionPolicy {
     /// Apply the change anyway.
     Forced,
     /// Wait if the objections may clear.
-    Awaited {
+    Wait {
         /// Maximum time to wait.
-        patience: Duration,
+        max_wait: Duration,
         /// Receives the reasons for waiting.
         tell: fn(&str),
     },
 }
 
-impl Consent {
+impl DisruptionPolicy {
     /// Reject immediately.
-    pub const NOW: Consent = Consent::Awaited { patience: Duration::ZERO, tell: |_| {} };
+    pub const NOW: DisruptionPolicy = DisruptionPolicy::Wait { max_wait: Duration::ZERO, tell: |_| {} };
 }
 
 /// Objections to the change from `before` to `after`.
@@ -86,11 +86,11 @@ fn refused(reasons: &str) -> anyhow::Error {
 pub fn change(
     cluster: &mut Cluster,
     mut cib: Doc,
-    consent: Consent,
+    consent: DisruptionPolicy,
     plan: &mut dyn FnMut(&Doc) -> anyhow::Result<Operation>,
 ) -> anyhow::Result<Doc> {
-    let (patience, tell) = match consent {
-        Consent::Awaited { patience, tell } if cluster.is_live() => (patience, tell),
+    let (max_wait, tell) = match consent {
+        DisruptionPolicy::Wait { max_wait, tell } if cluster.is_live() => (max_wait, tell),
         // Changing a CIB file disrupts nothing.
         _ => {
             let operation = plan(&cib)?;
@@ -114,14 +114,14 @@ pub fn change(
             }
         } else {
             let reasons = listed(&found);
-            if since.elapsed() >= patience || !found.iter().all(Objection::may_pass) {
+            if since.elapsed() >= max_wait || !found.iter().all(Objection::may_pass) {
                 return Err(refused(&reasons));
             }
             if told != reasons {
                 tell(&reasons);
                 told = reasons;
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(RETRY_INTERVAL);
         }
         cib = cluster.cib()?;
     }

@@ -16,8 +16,8 @@ use crm_scheduler::explain::explain_plan;
 use crm_scheduler::overview::{Overview, RscView, overview};
 use serde::Serialize;
 
-use crate::disruption::{self, Consent};
-use crate::node::{self, left_on, others_have_quorum};
+use crate::disruption::{self, DisruptionPolicy};
+use crate::node::{self, remaining_on, others_have_quorum};
 use crate::{Cluster, edit, model_of};
 
 /// The attribute with the result of a node's last drill: date and time in UTC, `passed` or `failed`, and details.
@@ -26,7 +26,7 @@ const DAY_S: i64 = 86_400;
 /// Default number of days after which a drill is overdue.
 pub const EVERY_DAYS: u32 = 90;
 /// Default timeout for a node to hand over its resources, and to rejoin.
-pub const PATIENCE: Duration = Duration::from_secs(900);
+pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(900);
 /// Poll interval.
 const PAUSE: Duration = Duration::from_millis(500);
 /// Number of consecutive polls in which the cluster must be idle.
@@ -73,7 +73,7 @@ fn recorded(node: &str, text: Option<&str>, now: i64, every: u32) -> Last {
 
 /// A progress message during a drill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Said<'a> {
+pub enum ProgressMessage<'a> {
     /// The next step.
     Step(&'a str),
     /// A non-fatal failure.
@@ -82,7 +82,7 @@ pub enum Said<'a> {
 
 /// Timings of a passed drill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Passed {
+pub struct DrillTimings {
     /// Time until the fence was confirmed.
     pub fenced: Duration,
     /// Time from then until the node rejoined.
@@ -94,32 +94,32 @@ pub struct Passed {
 /// # Errors
 /// If the drill would do harm or cannot succeed.
 pub fn check(cluster: &mut Cluster, node: &str) -> anyhow::Result<()> {
-    let seen = look(cluster)?;
-    check_as_seen(cluster, node, &seen)
+    let seen = snapshot(cluster)?;
+    check_snapshot(cluster, node, &seen)
 }
 
 /// Drains a node, fences it, and waits until it rejoins. Draining and rejoining each time out after
-/// `patience`.
+/// `max_wait`.
 ///
 /// # Errors
 /// If the drill fails; the error includes the node's resulting state.
-pub fn carry_out(
+pub fn execute(
     cluster: &mut Cluster,
     node: &str,
-    patience: Duration,
-    consent: Consent,
-    mut tell: impl FnMut(Said<'_>),
-) -> anyhow::Result<Passed> {
-    Drill { cluster, node, patience, consent, tell: &mut tell }.run()
+    max_wait: Duration,
+    consent: DisruptionPolicy,
+    mut on_progress: impl FnMut(ProgressMessage<'_>),
+) -> anyhow::Result<DrillTimings> {
+    Drill { cluster, node, max_wait, consent, on_progress: &mut on_progress }.run()
 }
 
 /// A snapshot of the cluster state.
-struct Seen {
+struct Snapshot {
     model: Arc<Model>,
     view: Overview,
 }
 
-impl Seen {
+impl Snapshot {
     /// Active resources, excluding fence devices, which are usable even when stopped.
     fn services(&self) -> BTreeSet<String> {
         let is_active = |rsc: &&RscView| rsc.children.is_empty() && !rsc.nodes.is_empty();
@@ -129,12 +129,12 @@ impl Seen {
     }
 }
 
-fn look(cluster: &mut Cluster) -> anyhow::Result<Seen> {
+fn snapshot(cluster: &mut Cluster) -> anyhow::Result<Snapshot> {
     let (model, now) = model_of(cluster.cib()?);
-    Ok(Seen { view: overview(model.clone(), now), model })
+    Ok(Snapshot { view: overview(model.clone(), now), model })
 }
 
-fn check_as_seen(cluster: &mut Cluster, node: &str, seen: &Seen) -> anyhow::Result<()> {
+fn check_snapshot(cluster: &mut Cluster, node: &str, seen: &Snapshot) -> anyhow::Result<()> {
     let info = cluster.info()?;
     ensure!(
         info.nodes.iter().any(|(_, name, member)| name == node && *member),
@@ -163,24 +163,24 @@ fn check_as_seen(cluster: &mut Cluster, node: &str, seen: &Seen) -> anyhow::Resu
 struct Drill<'a> {
     cluster: &'a mut Cluster,
     node: &'a str,
-    patience: Duration,
-    consent: Consent,
-    tell: &'a mut dyn FnMut(Said<'_>),
+    max_wait: Duration,
+    consent: DisruptionPolicy,
+    on_progress: &'a mut dyn FnMut(ProgressMessage<'_>),
 }
 
 impl Drill<'_> {
-    fn say(&mut self, text: &str) {
-        (self.tell)(Said::Step(text));
+    fn report_progress(&mut self, text: &str) {
+        (self.on_progress)(ProgressMessage::Step(text));
     }
 
-    fn run(mut self) -> anyhow::Result<Passed> {
+    fn run(mut self) -> anyhow::Result<DrillTimings> {
         let node = self.node;
-        let before = look(self.cluster)?;
-        check_as_seen(self.cluster, node, &before)?;
+        let before = snapshot(self.cluster)?;
+        check_snapshot(self.cluster, node, &before)?;
         let known = before.view.nodes.iter().find(|known| *known.name == *node);
         let was_standby = known.is_some_and(|known| known.standby);
         if !was_standby {
-            self.say(&format!(
+            self.report_progress(&format!(
                 "Moving resources off {node}. If interrupted, run: systole node unstandby {node}"
             ));
             let (cib, info) = (self.cluster.cib()?, self.cluster.info()?);
@@ -189,8 +189,8 @@ impl Drill<'_> {
             })?;
         }
         // The state may have changed since the first check.
-        let handed_over = self.hand_over(&before);
-        if let Err(error) = handed_over.and_then(|seen| check_as_seen(self.cluster, node, &seen)) {
+        let handed_over = self.drain(&before);
+        if let Err(error) = handed_over.and_then(|seen| check_snapshot(self.cluster, node, &seen)) {
             self.end_standby(was_standby)?;
             bail!("{error:#}; {node} was not fenced and can run resources as before");
         }
@@ -218,11 +218,11 @@ impl Drill<'_> {
     }
 
     /// Waits until the node is empty, all its resources run elsewhere, and no action is in flight.
-    fn hand_over(&mut self, before: &Seen) -> anyhow::Result<Seen> {
+    fn drain(&mut self, before: &Snapshot) -> anyhow::Result<Snapshot> {
         let (since, mut idle) = (Instant::now(), 0);
         loop {
-            let seen = look(self.cluster)?;
-            let here = left_on(&seen.view, self.node);
+            let seen = snapshot(self.cluster)?;
+            let here = remaining_on(&seen.view, self.node);
             let services = seen.services();
             let lost: Vec<String> = before.services().difference(&services).cloned().collect();
             let busy = seen.view.resources.iter().any(|rsc| rsc.pending.is_some())
@@ -231,7 +231,7 @@ impl Drill<'_> {
                 return Ok(seen);
             }
             idle = if busy { 0 } else { idle + 1 };
-            if idle >= IDLE || since.elapsed() > self.patience {
+            if idle >= IDLE || since.elapsed() > self.max_wait {
                 ensure!(here.is_empty(), "{} cannot be moved off the node", here.join(", "));
                 ensure!(lost.is_empty(), "{} cannot run on another node", lost.join(", "));
                 bail!("the cluster still has pending actions: see 'systole status'");
@@ -241,10 +241,10 @@ impl Drill<'_> {
     }
 
     /// Fences the node and waits until it rejoins.
-    fn fence(&mut self) -> anyhow::Result<Passed> {
+    fn fence(&mut self) -> anyhow::Result<DrillTimings> {
         let node = self.node.to_owned();
         let before = self.cluster.membership()?.ring;
-        self.say(&format!("Fencing {node}"));
+        self.report_progress(&format!("Fencing {node}"));
         let begun = Instant::now();
         self.cluster.ask(Request::Fence {
             target: node.clone(),
@@ -254,17 +254,17 @@ impl Drill<'_> {
             tag: Some("drill".to_owned()),
         })?;
         let fenced = begun.elapsed();
-        self.say(&format!("The fence device confirmed the fencing. Waiting for {node} to rejoin"));
+        self.report_progress(&format!("The fence device confirmed the fencing. Waiting for {node} to rejoin"));
         let since = Instant::now();
         loop {
             // An unchanged ring means that the other nodes have not yet noticed the node's loss.
             let ring = self.cluster.membership()?;
             let returned = ring.ring != before && ring.members.iter().any(|m| m.1 == node);
-            let is_online = |seen: &Seen| {
+            let is_online = |seen: &Snapshot| {
                 seen.view.nodes.iter().any(|n| *n.name == *node && n.online && !n.pending)
             };
-            if returned && is_online(&look(self.cluster)?) {
-                return Ok(Passed { fenced, back: since.elapsed() });
+            if returned && is_online(&snapshot(self.cluster)?) {
+                return Ok(DrillTimings { fenced, back: since.elapsed() });
             }
             if let Response::Fencing(history) = self.cluster.ask(Request::FencingHistory)? {
                 let last = history
@@ -277,10 +277,10 @@ impl Drill<'_> {
                 }
             }
             ensure!(
-                since.elapsed() < self.patience,
+                since.elapsed() < self.max_wait,
                 "the node was fenced after {:.1} s, but did not rejoin within {} s",
                 fenced.as_secs_f64(),
-                self.patience.as_secs()
+                self.max_wait.as_secs()
             );
             std::thread::sleep(PAUSE);
         }
@@ -307,7 +307,7 @@ impl Drill<'_> {
         let value = format!("{} {result}", Date::now().utc().text(true));
         if let Err(error) = self.set(ATTRIBUTE, &value) {
             let text = format!("the result of the drill cannot be recorded ({value}): {error:#}");
-            (self.tell)(Said::Warning(&text));
+            (self.on_progress)(ProgressMessage::Warning(&text));
         }
     }
 }

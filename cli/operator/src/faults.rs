@@ -11,7 +11,7 @@ use std::sync::Arc;
 use cib_model::Model;
 use cib_xml::Doc;
 use cli_tools::dates::Date;
-use cli_tools::{Course, simulate};
+use cli_tools::{SimulationResult, simulate};
 use crm_scheduler::overview::NodeSort;
 use serde::Serialize;
 
@@ -148,18 +148,18 @@ impl Report {
         &mut self,
         fault: &Fault,
         consequences: Vec<Consequence>,
-        tell: &mut dyn FnMut(&Finding),
+        on_progress: &mut dyn FnMut(&Finding),
     ) {
         if !consequences.is_empty() {
             let finding = Finding { fault: fault.to_string(), consequences };
-            tell(&finding);
+            on_progress(&finding);
             self.findings.push(finding);
         }
     }
 }
 
 /// The consequences of combined faults that no single fault had.
-fn news(mut all: Vec<Consequence>, known: &[&Consequence]) -> Vec<Consequence> {
+fn new_consequences(mut all: Vec<Consequence>, known: &[&Consequence]) -> Vec<Consequence> {
     for one in &mut all {
         let outcome = one.outcome;
         let same = known.iter().filter(|other| other.outcome == outcome);
@@ -171,30 +171,30 @@ fn news(mut all: Vec<Consequence>, known: &[&Consequence]) -> Vec<Consequence> {
 }
 
 /// Simulates events, given as `crm_simulate` options.
-fn play(cib: &Arc<Doc>, events: &[String]) -> anyhow::Result<Course> {
+fn simulate_events(cib: &Arc<Doc>, events: &[String]) -> anyhow::Result<SimulationResult> {
     simulate(Arc::clone(cib), events).map_err(|error| refusal(error.exit, error.text))
 }
 
 /// Simulates faults: loss of each member, standby of each node, one failure of each resource and, with
 /// `pairs`, loss of two members if the rest keep quorum. Pending actions are simulated first; services not
-/// running after that are the first finding. `tell` receives each finding immediately.
+/// running after that are the first finding. `on_progress` receives each finding immediately.
 ///
 /// # Errors
 /// As [`Cluster::ask`].
 pub fn explore(
     cluster: &mut Cluster,
     pairs: bool,
-    mut tell: impl FnMut(&Finding),
+    mut on_progress: impl FnMut(&Finding),
 ) -> anyhow::Result<Report> {
     let info = cluster.info()?;
     let cib = cib_schema::latest(&Arc::new(cluster.cib()?));
-    let mut before = play(&cib, &[])?;
+    let mut before = simulate_events(&cib, &[])?;
     let assumed_up = !before.view.nodes.iter().any(|node| node.online);
     if assumed_up {
         let members = before.view.nodes.iter().filter(|node| node.sort == NodeSort::Cluster);
         let up = members.map(|node| format!("--node-up={}", node.name));
         let events: Vec<String> = up.chain(["--quorum=1".to_owned()]).collect();
-        before = play(&cib, &events)?;
+        before = simulate_events(&cib, &events)?;
     }
     let ring = match cluster.is_live() {
         true => cluster.membership()?,
@@ -202,7 +202,7 @@ pub fn explore(
     };
     let mut report = Report { assumed_up, ..Report::default() };
     let missing = consequences::of(&Fault::Nothing, &info, &ring, &before)?;
-    report.add(&Fault::Nothing, missing, &mut tell);
+    report.add(&Fault::Nothing, missing, &mut on_progress);
     if services::running(&before.view).is_empty() {
         return Ok(report);
     }
@@ -225,10 +225,10 @@ pub fn explore(
                 alone.insert(node, consequences.clone());
             } else {
                 let known = nodes.iter().filter_map(|node| alone.get(node.as_str())).flatten();
-                consequences = news(consequences, &known.collect::<Vec<_>>());
+                consequences = new_consequences(consequences, &known.collect::<Vec<_>>());
             }
         }
-        report.add(fault, consequences, &mut tell);
+        report.add(fault, consequences, &mut on_progress);
     }
     Ok(report)
 }

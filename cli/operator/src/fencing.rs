@@ -7,7 +7,7 @@ use crm_fencer::{Record, State};
 use crm_scheduler::overview::Overview;
 use serde::Serialize;
 
-use crate::absence::Away;
+use crate::absence::Outage;
 use crate::{Cluster, change};
 
 /// A completed or pending fencing operation.
@@ -60,11 +60,11 @@ pub fn history(cluster: &mut Cluster) -> anyhow::Result<Vec<Entry>> {
 }
 
 /// Warns about a node that could not be powered on after fencing, unless it has rejoined since.
-pub(crate) fn left_off(failure: &Record, view: &Overview, away: &[Away]) -> Option<String> {
+pub(crate) fn left_off(failure: &Record, view: &Overview, away: &[Outage]) -> Option<String> {
     let is_online = view.nodes.iter().any(|node| node.online && *node.name == *failure.target);
     let at_ms = failure.at_s.saturating_mul(1000);
     // A node fenced while still a member is recorded as absent slightly later.
-    let has_left_again = |away: &Away| {
+    let has_left_again = |away: &Outage| {
         away.story.node == failure.target && away.story.since_ms > at_ms.saturating_add(10_000)
     };
     failure.left_off().filter(|_| !is_online && !away.iter().any(has_left_again))

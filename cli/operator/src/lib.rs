@@ -70,7 +70,7 @@ pub fn time(at_ms: u64) -> String {
 }
 
 /// Formats an elapsed time approximately, in a single unit.
-pub fn rough(seconds: i64) -> String {
+pub fn approximate_duration(seconds: i64) -> String {
     match seconds {
         ..60 => "< 1 min".to_owned(),
         60..7200 => format!("{} min", seconds / 60),
@@ -81,10 +81,10 @@ pub fn rough(seconds: i64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::rough;
+    use super::approximate_duration;
 
     #[test]
     fn rough_times_have_one_unit() {
-        assert_eq!([59, 61, 7200, 172_800].map(rough), ["< 1 min", "1 min", "2 h", "2 days"]);
+        assert_eq!([59, 61, 7200, 172_800].map(approximate_duration), ["< 1 min", "1 min", "2 h", "2 days"]);
     }
 }

@@ -52,7 +52,7 @@ pub fn others_have_quorum(ring: &Membership, without: &[impl AsRef<str>]) -> boo
 }
 
 /// Resources still active on a node being drained, each with the reason.
-pub fn left_on(view: &Overview, node: &str) -> Vec<String> {
+pub fn remaining_on(view: &Overview, node: &str) -> Vec<String> {
     let is_there = |rsc: &&RscView| {
         rsc.children.is_empty() && rsc.nodes.iter().any(|ix| *view.nodes[*ix].name == *node)
     };
@@ -191,8 +191,8 @@ mod tests {
                  </node_state><node_state id=\"2\" uname=\"b\" {state}/></status></cib>"
             );
             let view = status::view_of(Doc::parse(&text).unwrap());
-            assert_eq!(left_on(&view, "b"), [""; 0]);
-            left_on(&view, "a")
+            assert_eq!(remaining_on(&view, "b"), [""; 0]);
+            remaining_on(&view, "a")
         };
         let unmanaged = "<nvpair id=\"n\" name=\"is-managed\" value=\"false\"/>";
         let stop = "<lrm_rsc_op id=\"db_stop_0\" operation_key=\"db_stop_0\" operation=\"stop\" \

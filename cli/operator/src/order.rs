@@ -10,9 +10,9 @@ use cli_tools::checks::Installed;
 use crm_api::Info;
 
 use crate::change::{self, Preview};
-use crate::disruption::{self, Consent};
+use crate::disruption::{self, DisruptionPolicy};
 use crate::edit::refused;
-use crate::resource::{self, Wish};
+use crate::resource::{self, PlacementKind};
 use crate::{Cluster, node};
 
 /// Timeout for the stop of a restart; after it, the resource may start again regardless.
@@ -20,7 +20,7 @@ const STOP_TIME: Duration = Duration::from_secs(60);
 
 /// An operator action.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Order {
+pub enum OperatorAction {
     /// Move a resource to a node, and keep it there.
     Move { resource: String, node: String },
     /// Clear the constraint created by a move.
@@ -50,47 +50,47 @@ pub enum Order {
 
 /// The predicted effects of an action.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Prospect {
+pub struct ActionPreview {
     pub preview: Preview,
     /// The configuration version that the prediction is based on.
     version: (u64, u64),
 }
 
-impl fmt::Display for Order {
+impl fmt::Display for OperatorAction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Order::Move { resource, node } => write!(f, "Move {resource} to {node}"),
-            Order::Clear { resource } => {
+            OperatorAction::Move { resource, node } => write!(f, "Move {resource} to {node}"),
+            OperatorAction::Clear { resource } => {
                 write!(f, "Clear the move and ban constraints of {resource}")
             }
-            Order::Restart { resource } => write!(f, "Restart {resource}"),
-            Order::CleanUp { resource, node } => {
+            OperatorAction::Restart { resource } => write!(f, "Restart {resource}"),
+            OperatorAction::CleanUp { resource, node } => {
                 f.write_str("Clear the failures")?;
                 resource.iter().try_for_each(|resource| write!(f, " of {resource}"))?;
                 node.iter().try_for_each(|node| write!(f, " on {node}"))
             }
-            Order::Standby { node, on: true } => write!(f, "Move all resources off {node}"),
-            Order::Standby { node, on: false } => write!(f, "Take {node} out of standby"),
-            Order::Maintenance { node, on: true } => write!(f, "Put {node} into maintenance"),
-            Order::Maintenance { node, on: false } => write!(f, "Take {node} out of maintenance"),
+            OperatorAction::Standby { node, on: true } => write!(f, "Move all resources off {node}"),
+            OperatorAction::Standby { node, on: false } => write!(f, "Take {node} out of standby"),
+            OperatorAction::Maintenance { node, on: true } => write!(f, "Put {node} into maintenance"),
+            OperatorAction::Maintenance { node, on: false } => write!(f, "Take {node} out of maintenance"),
         }
     }
 }
 
-impl Order {
+impl OperatorAction {
     /// A caveat about what the prediction omits.
     pub fn note(&self) -> &'static str {
         match self {
-            Order::Move { .. } => "The resource stays on that node until you clear the move.",
-            Order::Restart { .. } => "The resource starts again once everything has stopped.",
-            Order::CleanUp { .. } => {
+            OperatorAction::Move { .. } => "The resource stays on that node until you clear the move.",
+            OperatorAction::Restart { .. } => "The resource starts again once everything has stopped.",
+            OperatorAction::CleanUp { .. } => {
                 "The cluster clears the failures, probes the current state, and retries the failed \
                  operations. Further actions depend on the probe results."
             }
-            Order::Standby { on: true, .. } => {
+            OperatorAction::Standby { on: true, .. } => {
                 "The node remains a member, but runs no resources until you take it out of standby."
             }
-            Order::Maintenance { on: true, .. } => {
+            OperatorAction::Maintenance { on: true, .. } => {
                 "Resources on the node keep running, but the cluster does not monitor or recover them."
             }
             _ => "",
@@ -102,16 +102,16 @@ impl Order {
         let attribute =
             |node: &str, name: &str, value: &str| node::set(cib, info, node, name, value).map(Some);
         match self {
-            Order::Move { resource, node } => {
-                resource::place(cib, info, resource, node, Wish::Prefer).map(Some)
+            OperatorAction::Move { resource, node } => {
+                resource::place(cib, info, resource, node, PlacementKind::Prefer).map(Some)
             }
-            Order::Clear { resource } => resource::clear(cib, resource).map(Some),
-            Order::Restart { resource } => {
+            OperatorAction::Clear { resource } => resource::clear(cib, resource).map(Some),
+            OperatorAction::Restart { resource } => {
                 resource::set(cib, resource, "meta_attributes", &["target-role=Stopped".to_owned()])
             }
-            Order::CleanUp { .. } => Ok(None),
-            Order::Standby { node, on: true } => attribute(node, "standby", "on"),
-            Order::Standby { node, on: false } => {
+            OperatorAction::CleanUp { .. } => Ok(None),
+            OperatorAction::Standby { node, on: true } => attribute(node, "standby", "on"),
+            OperatorAction::Standby { node, on: false } => {
                 let done = attribute(node, "standby", "");
                 done.map_err(|error| {
                     error.context(format!(
@@ -120,7 +120,7 @@ impl Order {
                     ))
                 })
             }
-            Order::Maintenance { node, on } => {
+            OperatorAction::Maintenance { node, on } => {
                 attribute(node, "maintenance", if *on { "true" } else { "" })
             }
         }
@@ -130,39 +130,39 @@ impl Order {
     ///
     /// # Errors
     /// If the action is invalid, too disruptive, or has no effect.
-    pub fn predict(&self, cluster: &mut Cluster) -> anyhow::Result<Prospect> {
+    pub fn predict(&self, cluster: &mut Cluster) -> anyhow::Result<ActionPreview> {
         let (cib, info) = (cluster.cib()?, cluster.info()?);
         let version = Version::of(&cib).config();
         let Some(operation) = self.operation(&cib, &info)? else {
-            return Ok(Prospect { preview: Preview::default(), version });
+            return Ok(ActionPreview { preview: Preview::default(), version });
         };
         let after = change::after(&cib, &operation).map_err(refused)?;
         let preview = change::preview(&cib, &after, &Installed)?;
         ensure!(!preview.changes.is_empty(), "already in that state: nothing to do");
         disruption::ensure_none(&cib, &after)?;
-        Ok(Prospect { preview, version })
+        Ok(ActionPreview { preview, version })
     }
 
     /// Executes the action, unless the configuration has changed since the preview.
     ///
     /// # Errors
     /// If the configuration has changed, or the cluster rejects the action.
-    pub fn carry_out(&self, cluster: &mut Cluster, seen: &Prospect) -> anyhow::Result<()> {
+    pub fn execute(&self, cluster: &mut Cluster, seen: &ActionPreview) -> anyhow::Result<()> {
         let (cib, info) = (cluster.cib()?, cluster.info()?);
         ensure!(
             Version::of(&cib).config() == seen.version,
             "nothing was done: the configuration has changed since the preview; review the effects again"
         );
         match self {
-            Order::Restart { resource } => {
-                resource::restart(cluster, resource, STOP_TIME, Consent::NOW)
+            OperatorAction::Restart { resource } => {
+                resource::restart(cluster, resource, STOP_TIME, DisruptionPolicy::NOW)
             }
-            Order::CleanUp { resource, node } => {
+            OperatorAction::CleanUp { resource, node } => {
                 resource::clean_up(cluster, resource.as_deref(), node.clone())
             }
             _ => match self.operation(&cib, &info)? {
                 Some(operation) => {
-                    disruption::change(cluster, cib, Consent::NOW, &mut |_| Ok(operation.clone()))
+                    disruption::change(cluster, cib, DisruptionPolicy::NOW, &mut |_| Ok(operation.clone()))
                         .map(drop)
                 }
                 None => Ok(()),

@@ -10,7 +10,7 @@ use crate::edit::{self, merge, pair, xml_id};
 use crate::{entry, object};
 
 /// The block for newly set options; other tools use the same one.
-const OWN_BLOCK: &str = "cib-bootstrap-options";
+const DEFAULT_BLOCK: &str = "cib-bootstrap-options";
 
 /// The options that are set, with their values.
 pub fn list(cib: &Doc) -> Vec<(String, String)> {
@@ -116,8 +116,8 @@ fn assignments(cib: &Doc, pairs: &[String]) -> anyhow::Result<Doc> {
             }
         }
         if places.is_empty() {
-            let id = xml_id(&format!("{OWN_BLOCK}-{name}"));
-            places.push((OWN_BLOCK.to_owned(), id, name.to_owned()));
+            let id = xml_id(&format!("{DEFAULT_BLOCK}-{name}"));
+            places.push((DEFAULT_BLOCK.to_owned(), id, name.to_owned()));
         }
         for (block, id, name) in places {
             let known = doc.root().children().find(|known| known.attr("id") == Some(&block));

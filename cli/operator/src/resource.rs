@@ -15,7 +15,7 @@ use cli_tools::pause::{Pause, end_after};
 use crm_api::{Info, Request};
 use crm_scheduler::overview::{Overview, RscView};
 
-use crate::disruption::{self, Consent};
+use crate::disruption::{self, DisruptionPolicy};
 pub use crate::edit::KINDS;
 use crate::edit::{self, add_pairs, free_id, merge, pair, unknown, xml_id};
 use crate::{Cluster, entry, status};
@@ -329,7 +329,7 @@ fn extend(element: &Doc) -> Operation {
 
 /// The kind of a manual placement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wish {
+pub enum PlacementKind {
     /// Prefer the node.
     Prefer,
     /// Ban the resource from the node.
@@ -346,9 +346,9 @@ pub fn place(
     info: &Info,
     id: &str,
     node: &str,
-    wish: Wish,
+    placement_kind: PlacementKind,
 ) -> anyhow::Result<Operation> {
-    placement::place(cib, info, id, &placement::Wanted { wish, node, promoted: false, end: None })
+    placement::place(cib, info, id, &placement::PlacementRequest { placement_kind, node, promoted: false, end: None })
 }
 
 /// Builds the operation that removes the `move` and `ban` constraints.
@@ -397,11 +397,11 @@ pub fn clean_up(
 }
 
 /// Poll interval while a restart waits for the stop.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum attempts to release a stopped resource immediately.
 const TRIES: u32 = 20;
 
-/// Stops a resource and starts it again once it has stopped. It starts again after `patience` at the latest,
+/// Stops a resource and starts it again once it has stopped. It starts again after `max_wait` at the latest,
 /// even if this process or its node is lost.
 ///
 /// # Errors
@@ -409,8 +409,8 @@ const TRIES: u32 = 20;
 pub fn restart(
     cluster: &mut Cluster,
     id: &str,
-    patience: Duration,
-    consent: Consent,
+    max_wait: Duration,
+    consent: DisruptionPolicy,
 ) -> anyhow::Result<()> {
     let cib = cluster.cib()?;
     find(&cib, id)?;
@@ -420,14 +420,14 @@ pub fn restart(
     disruption::change(cluster, cib, consent, &mut |cib| {
         // Another restart may have begun during the wait.
         ensure_restartable(cib, id)?;
-        end = end_after(patience);
+        end = end_after(max_wait);
         let pause = Pause::of(find(cib, id)?, &end);
         resume = pause.end;
         Ok(pause.begin)
     })?;
-    let stopped = release(cluster, &resume, patience, |cib| active(cib, id).is_none())
+    let stopped = release(cluster, &resume, max_wait, |cib| active(cib, id).is_none())
         .with_context(|| format!("{id} cannot be started before {end}"))?;
-    ensure!(stopped, "{id} did not stop within {} s; it is allowed to start again", patience.as_secs());
+    ensure!(stopped, "{id} did not stop within {} s; it is allowed to start again", max_wait.as_secs());
     Ok(())
 }
 
@@ -454,12 +454,12 @@ fn ensure_restartable(cib: &Doc, id: &str) -> anyhow::Result<()> {
     }
 }
 
-/// Waits up to `patience` for a resource to stop, then deletes the settings that keep it stopped. Returns
+/// Waits up to `max_wait` for a resource to stop, then deletes the settings that keep it stopped. Returns
 /// whether it stopped.
 fn release(
     cluster: &mut Cluster,
     resume: &Operation,
-    patience: Duration,
+    max_wait: Duration,
     is_stopped: impl Fn(Doc) -> bool,
 ) -> anyhow::Result<bool> {
     let since = Instant::now();
@@ -467,10 +467,10 @@ fn release(
         if cluster.cib().is_ok_and(&is_stopped) {
             break true;
         }
-        if since.elapsed() >= patience {
+        if since.elapsed() >= max_wait {
             break false;
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     };
     let mut tries = 1;
     while let Err(error) = ask(cluster, resume.clone()) {
@@ -478,7 +478,7 @@ fn release(
             return Err(error);
         }
         tries += 1;
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
     Ok(stopped)
 }

@@ -28,24 +28,24 @@ pub fn outstanding(cib: &Doc) -> Vec<String> {
     pending.chain(planned).collect()
 }
 
-/// Waits until the cluster is idle, and returns its CIB. Reports [`outstanding`] actions to `tell` meanwhile.
+/// Waits until the cluster is idle, and returns its CIB. Reports [`outstanding`] actions to `on_progress` meanwhile.
 ///
 /// # Errors
 /// On timeout, or if the cluster is unreachable.
 pub fn settle(
     cluster: &mut Cluster,
-    patience: Duration,
-    mut tell: impl FnMut(&[String]),
+    max_wait: Duration,
+    mut on_progress: impl FnMut(&[String]),
 ) -> anyhow::Result<Doc> {
     let mut last = None;
-    let waited = idle::wait(patience, |timeout| {
+    let waited = idle::wait(max_wait, |timeout| {
         let idle = cluster.await_idle(timeout)?;
         let cib = cluster.cib()?;
         // An idle DC may have abandoned an action, such as a fence that keeps failing.
         let left = outstanding(&cib);
         let is_done = left.is_empty();
         if !is_done {
-            tell(&left);
+            on_progress(&left);
         }
         last = Some((cib, left));
         anyhow::Ok((idle, is_done))
@@ -53,7 +53,7 @@ pub fn settle(
     let (cib, left) = last.expect("the cluster is checked at least once");
     let Waited::TimedOut(why) = waited else { return Ok(cib) };
     let left = why.filter(|_| left.is_empty()).unwrap_or_else(|| left.join(", "));
-    let reason = format!("the cluster did not finish within {} s: {left}", patience.as_secs());
+    let reason = format!("the cluster did not finish within {} s: {left}", max_wait.as_secs());
     Err(refusal(exit::TIMEOUT, reason))
 }
 

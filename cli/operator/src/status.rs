@@ -7,13 +7,13 @@ use cib_model::{HistoryOp, Role};
 use cib_xml::Doc;
 use cli_tools::dates::Date;
 use crm_api::{Info, Membership, Request, Response};
-use crm_fencer::{Ready, Record, State, Verdict, hears_dumps};
+use crm_fencer::{Ready, Record, State, Verdict, listens_for_dumps};
 use crm_scheduler::disruption::{Hold, holds, unreadable};
 use crm_scheduler::overview::{NodeView, Overview, RscView, overview};
 use serde::{Deserialize, Serialize};
 
 use self::attention::{attention, blocked, dumping, problems, waiting};
-use crate::absence::{self, Away};
+use crate::absence::{self, Outage};
 use crate::fencing::left_off;
 use crate::{Cluster, model_of, settings, time};
 
@@ -56,7 +56,7 @@ pub struct Node {
     pub dc: bool,
     /// Start of the node's outage, and the decisions about it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub absence: Option<Away>,
+    pub absence: Option<Outage>,
     /// Whether the other members can fence this node, if verified.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fence_ready: Option<Ready>,
@@ -166,7 +166,7 @@ pub fn of(cluster: &mut Cluster) -> anyhow::Result<Status> {
     let waiting = waiting(&cib, Date::now().epoch());
     let blocked = blocked(&cib, &info);
     let view = view_of(cib);
-    let ring = match cluster.ask_if_allowed(Request::Membership)? {
+    let ring = match cluster.request_if_allowed(Request::Membership)? {
         Some(Response::Membership(ring)) => Some(ring),
         _ => None,
     };
@@ -191,7 +191,7 @@ pub fn of(cluster: &mut Cluster) -> anyhow::Result<Status> {
     shown.nodes.extend(voters);
     let is_listener = |device: &str| {
         let agents = view.resources.iter().filter(|rsc| *rsc.def.id == *device);
-        agents.filter_map(|rsc| rsc.def.agent.as_deref()).any(hears_dumps)
+        agents.filter_map(|rsc| rsc.def.agent.as_deref()).any(listens_for_dumps)
     };
     for away in away {
         let mut fences = fencing.iter().rev().map(|(record, _)| record);

@@ -16,7 +16,7 @@ use cli_tools::agent_state::marks;
 use cli_tools::exit;
 use serde::Serialize;
 
-use crate::change::{OWN_OPTIONS, with_file};
+use crate::change::{CLUSTER_MAINTAINED_OPTIONS, with_file};
 use crate::edit::{KINDS, refusal};
 use crate::entry::{self, ids_in, with_ids, without_others};
 
@@ -50,14 +50,14 @@ pub struct Object {
 }
 
 /// An element of the configuration and its text.
-struct Shown {
+struct RenderedEntry {
     section: &'static str,
     element: NodeId,
     /// Tokens per line; `None` if the element is written as XML.
     lines: Option<Vec<Vec<String>>>,
 }
 
-impl Shown {
+impl RenderedEntry {
     /// The entry, without a trailing newline.
     fn text(&self, cib: &Doc) -> String {
         match &self.lines {
@@ -103,14 +103,14 @@ fn section<'a>(cib: &'a Doc, name: &str) -> Option<Node<'a>> {
 }
 
 /// All elements that have an entry, child resources before their parents.
-fn all(cib: &Doc) -> Vec<Shown> {
-    fn add(section: &'static str, element: Node<'_>, all: &mut Vec<Shown>) {
+fn all(cib: &Doc) -> Vec<RenderedEntry> {
+    fn add(section: &'static str, element: Node<'_>, all: &mut Vec<RenderedEntry>) {
         let lines = entry::lines(section, element);
         if lines.is_some() {
             let members = element.children().filter(|child| KINDS.contains(&child.name()));
             members.for_each(|member| add(section, member, all));
         }
-        all.push(Shown { section, element: element.id(), lines });
+        all.push(RenderedEntry { section, element: element.id(), lines });
     }
     let mut shown = Vec::new();
     for name in SECTIONS {
@@ -125,7 +125,7 @@ fn is_maintained(element: Node<'_>) -> bool {
     let mut children = element.children().peekable();
     let is_own = element.name() == "cluster_property_set"
         && children.peek().is_some()
-        && children.all(|child| child.attr("name").is_some_and(|n| OWN_OPTIONS.contains(&n)));
+        && children.all(|child| child.attr("name").is_some_and(|n| CLUSTER_MAINTAINED_OPTIONS.contains(&n)));
     is_own || unconfirmed::is_holder(element) || marks::is_block(element)
 }
 
@@ -151,7 +151,7 @@ pub fn print(cib: &Doc) -> String {
 
 /// The configuration as individual entries.
 pub fn objects(cib: &Doc) -> Vec<Object> {
-    let object = |shown: Shown| {
+    let object = |shown: RenderedEntry| {
         let element = cib.node(shown.element);
         let kind = entry::kind(shown.section, element.name()).unwrap_or(element.name());
         let id = element.attr("uname").or(element.attr("id")).map(str::to_owned);
@@ -162,7 +162,7 @@ pub fn objects(cib: &Doc) -> Vec<Object> {
 
 /// The configuration as shell-quoted entries for a command line.
 pub fn commands(cib: &Doc) -> Vec<String> {
-    let command = |shown: Shown| match shown.lines {
+    let command = |shown: RenderedEntry| match shown.lines {
         Some(lines) => for_shell(&lines.concat()),
         None => {
             let xml = printable_xml(cib.node(shown.element), Style::Compact);
@@ -183,7 +183,7 @@ pub fn words_of(line: &str) -> anyhow::Result<Vec<String>> {
 }
 
 /// A parsed entry and the origin of its element.
-struct Read {
+struct ParsedEntry {
     line: usize,
     section: &'static str,
     /// The element, with ids; `None` if unchanged.
@@ -225,15 +225,15 @@ pub fn with_entry(cib: &Doc, words: &[String]) -> anyhow::Result<Doc> {
     assemble(cib, shown, entries)
 }
 
-fn assemble(cib: &Doc, shown: Vec<Shown>, entries: Vec<words::Entry>) -> anyhow::Result<Doc> {
-    let mut shown: Vec<Option<Shown>> = shown.into_iter().map(Some).collect();
+fn assemble(cib: &Doc, shown: Vec<RenderedEntry>, entries: Vec<words::Entry>) -> anyhow::Result<Doc> {
+    let mut shown: Vec<Option<RenderedEntry>> = shown.into_iter().map(Some).collect();
     // Unchanged entries keep their element, even if they have no distinguishing id.
     let mut by_words: BTreeMap<Vec<String>, VecDeque<usize>> = BTreeMap::new();
     for (ix, shown) in shown.iter().flatten().enumerate() {
         by_words.entry(shown.words(cib)).or_default().push_back(ix);
     }
     let keep = |entry: &words::Entry| shown[by_words.get_mut(&entry.words)?.pop_front()?].take();
-    let kept: Vec<Option<Shown>> = entries.iter().map(keep).collect();
+    let kept: Vec<Option<RenderedEntry>> = entries.iter().map(keep).collect();
     let rest = shown.iter().flatten().map(|shown| (shown.section, cib.node(shown.element)));
     let mut unmatched = Unmatched::of(rest);
     let mut lines = BTreeMap::new();
@@ -247,7 +247,7 @@ fn assemble(cib: &Doc, shown: Vec<Shown>, entries: Vec<words::Entry>) -> anyhow:
         let read = match kept {
             Some(kept) => {
                 let element = cib.node(kept.element);
-                Read {
+                ParsedEntry {
                     line: entry.line,
                     section: kept.section,
                     new: None,
@@ -282,7 +282,7 @@ fn changed(
     entry: &words::Entry,
     unmatched: &mut Unmatched<'_>,
     used: &mut BTreeSet<String>,
-) -> anyhow::Result<Read> {
+) -> anyhow::Result<ParsedEntry> {
     if let [kind, section, xml] = &entry.words[..]
         && kind == "xml"
     {
@@ -292,7 +292,7 @@ fn changed(
         let new = Doc::parse(xml).context("invalid XML element")?;
         let id = new.root().attr("id").map(str::to_owned);
         let (line, members) = (entry.line, Vec::new());
-        return Ok(Read {
+        return Ok(ParsedEntry {
             line,
             section,
             new: Some(new),
@@ -320,7 +320,7 @@ fn changed(
     let own = former.map(|former| without_others(cib.node(former)).0);
     let element = with_ids(element.root(), own.as_ref().map(Doc::root), used);
     let id = element.root().attr("id").map(str::to_owned);
-    Ok(Read {
+    Ok(ParsedEntry {
         line: entry.line,
         section: read.section,
         new: Some(element),
@@ -332,7 +332,7 @@ fn changed(
 }
 
 /// Assembles all entries into a `<configuration>`, nesting resources in their parents.
-fn configuration(cib: &Doc, mut all: Vec<Read>) -> anyhow::Result<Doc> {
+fn configuration(cib: &Doc, mut all: Vec<ParsedEntry>) -> anyhow::Result<Doc> {
     let resources = all.iter().enumerate().filter(|(_, read)| read.section == "resources");
     let resources: BTreeMap<String, usize> =
         resources.filter_map(|(ix, read)| Some((read.id.clone()?, ix))).collect();
@@ -393,7 +393,7 @@ fn place(
     cib: &Doc,
     doc: &mut Doc,
     parent: NodeId,
-    all: &mut [Read],
+    all: &mut [ParsedEntry],
     resources: &BTreeMap<String, usize>,
     ix: usize,
 ) {

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use cli_tools::print::{complain, exit_status, print};
-use cli_verbs::Outer;
+use cli_verbs::BinaryCommand;
 
 fn main() -> ExitCode {
     let args: Vec<OsString> = std::env::args_os().collect();
@@ -51,15 +51,15 @@ fn main() -> ExitCode {
     }
     match cli_verbs::run(args) {
         Ok(status) => exit(status),
-        Err(Outer::Daemon(args)) => exit(daemon(args)),
-        Err(Outer::Witness(args)) => exit(witness(args)),
-        Err(Outer::Remote(args)) => exit(remote(args.run_dir, args.port, None)),
-        Err(Outer::Keygen(path, json)) => {
+        Err(BinaryCommand::Daemon(args)) => exit(daemon(args)),
+        Err(BinaryCommand::Witness(args)) => exit(witness(args)),
+        Err(BinaryCommand::Remote(args)) => exit(remote(args.run_dir, args.port, None)),
+        Err(BinaryCommand::Keygen(path, json)) => {
             let made = membership_transport::keygen(&path).map_err(|error| error.to_string());
-            exit(cli_verbs::tell_key(&path, made, json))
+            exit(cli_verbs::report_keygen(&path, made, json))
         }
-        Err(Outer::WatchDisks(disks, node)) => exit(watch_disks(&disks, node)),
-        Err(Outer::Doctor(args, json)) => exit(cli_verbs::doctor(&args, json, &PROBES)),
+        Err(BinaryCommand::WatchDisks(disks, node)) => exit(watch_disks(&disks, node)),
+        Err(BinaryCommand::Doctor(args, json)) => exit(cli_verbs::doctor(&args, json, &PROBES)),
     }
 }
 
@@ -104,23 +104,23 @@ fn by_name(name: &str, words: &[String]) -> Option<i32> {
         return Some(watchdog::run(name, words));
     }
     if fence_agents_sbd::NAMES.contains(&name) || name == fence_agents_sbd::OLD_NAME {
-        return Some(fence_agents_sbd::run_apart(name, words));
+        return Some(fence_agents_sbd::run_in_worker(name, words));
     }
     if let Some(alone) = cli_tools::alone(name, words) {
-        return Some(daemon_alone(&alone));
+        return Some(standalone_daemon(&alone));
     }
     if let Some(given) = cli_tools::remote(name, words) {
         return Some(remote(None, given.port, given.log.as_deref()));
     }
     cli_tools::TOOLS.contains(&name).then(|| {
-        keep_memory();
+        retain_freed_memory();
         cli_tools::run(name, words)
     })
 }
 
 /// Makes the allocator retain freed memory instead of returning it to the kernel: acquiring fresh memory
 /// costs a tool more than most of its work.
-fn keep_memory() {
+fn retain_freed_memory() {
     #[cfg(target_env = "gnu")]
     // SAFETY: sets two allocator parameters before any other thread exists.
     unsafe {
@@ -153,11 +153,11 @@ fn daemon(args: cli_verbs::DaemonArgs) -> i32 {
 }
 
 /// Runs one of Pacemaker's daemons stand-alone.
-fn daemon_alone(alone: &cli_tools::Alone) -> i32 {
+fn standalone_daemon(alone: &cli_tools::Alone) -> i32 {
     let run_dir = crm_daemon::Options::default().run_dir;
     let log = crm_daemon::Log::start();
     alone.log.iter().for_each(|path| log.also_to(path));
-    let result = crm_daemon::run_alone(alone.name, &run_dir, &log);
+    let result = crm_daemon::run_standalone(alone.name, &run_dir, &log);
     log.finish();
     result.unwrap_or_else(|error| {
         complain(format_args!("{}: {error:#}\n", alone.name));

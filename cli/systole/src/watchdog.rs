@@ -3,7 +3,7 @@
 
 use cli_tools::print::{complain, exit_status, print};
 use fence_agents_options::Kind::{Switch, Text};
-use fence_agents_options::{Agent, Given, Spec, metadata, spec, usage};
+use fence_agents_options::{Agent, RawOptions, Spec, metadata, spec, usage};
 
 pub(crate) const NAMES: &[&str] = &["fence_watchdog"];
 
@@ -31,7 +31,7 @@ const SPECS: &[Spec] = &[
 /// Runs the agent with the command line `args`, or with options from standard input if there is none.
 /// Returns the exit code: 0 success, 1 failure.
 pub(crate) fn run(name: &str, args: &[String]) -> i32 {
-    let result = Given::read(SPECS, args).and_then(|given| {
+    let result = RawOptions::read(SPECS, args).and_then(|given| {
         for warning in given.warnings() {
             complain(format_args!("{name}: {warning}\n"));
         }
@@ -49,7 +49,7 @@ pub(crate) fn run(name: &str, args: &[String]) -> i32 {
     }
 }
 
-fn answer(name: &str, given: &Given) -> Result<String, String> {
+fn answer(name: &str, given: &RawOptions) -> Result<String, String> {
     match given.text("action").unwrap_or_default() {
         _ if given.is_on("usage") => Ok(usage(name, &AGENT) + "\n"),
         _ if given.is_on("version") => Ok(format!("{name} {}\n", env!("CARGO_PKG_VERSION"))),

@@ -26,7 +26,7 @@ fn tool_surface_is_compatible() {
     let mut surface = Surface::default();
     output(&["--tool-names"]).lines().for_each(|name| surface.add(name, "program"));
     for tool in TABLE {
-        if tool.takes_words {
+        if tool.accepts_positional {
             surface.add(tool.name, "takes arguments");
         }
         let mut seen = Vec::new();

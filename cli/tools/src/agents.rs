@@ -23,7 +23,7 @@ const UNITS: [&str; 5] = [
     "/lib/systemd/system",
 ];
 /// Timeout and size limit for an agent's metadata.
-const PATIENCE: Duration = Duration::from_secs(10);
+const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
 const TEXT_MAX: u64 = 1 << 20;
 
 /// A qualified agent name.
@@ -253,8 +253,8 @@ impl Agent {
             command.env(format!("OCF_RESKEY_{name}"), value);
         }
         command.env("OCF_RESOURCE_INSTANCE", "test").env("OCF_RESOURCE_TYPE", &self.name);
-        let (status, said) = devices::judge(&mut command, &Vec::new(), PATIENCE).ok()?;
-        let reason = said.lines().rev().find_map(|line| line.strip_prefix("ocf-exit-reason:"));
+        let (status, stderr_output) = devices::run_with_timeout(&mut command, &Vec::new(), METADATA_TIMEOUT).ok()?;
+        let reason = stderr_output.lines().rev().find_map(|line| line.strip_prefix("ocf-exit-reason:"));
         // OCF Resource Agent API 1.1, "Return codes".
         let is_missing = status.code() == Some(5);
         is_missing.then(|| reason.unwrap_or("a required component is not installed").trim().to_owned())
@@ -340,7 +340,7 @@ fn ask(command: &mut Command) -> std::io::Result<String> {
         read.transpose().map(|_| String::from_utf8_lossy(&text).into_owned())
     });
     let begun = Instant::now();
-    while child.try_wait()?.is_none() && begun.elapsed() < PATIENCE {
+    while child.try_wait()?.is_none() && begun.elapsed() < METADATA_TIMEOUT {
         if reader.is_finished() && begun.elapsed() > Duration::from_secs(1) {
             break;
         }
@@ -349,7 +349,7 @@ fn ask(command: &mut Command) -> std::io::Result<String> {
     // The child may have already exited.
     let _ = child.kill();
     child.wait()?;
-    match begun.elapsed() < PATIENCE {
+    match begun.elapsed() < METADATA_TIMEOUT {
         true => reader.join().unwrap_or_else(|_| Ok(String::new())),
         false => Err(std::io::Error::other("the agent timed out")),
     }

@@ -95,13 +95,13 @@ pub const COMMON: [Opt; 13] = [
 
 /// Parsed arguments, in order.
 #[derive(Clone, Debug, Default)]
-pub struct Given {
+pub struct ParsedArgs {
     options: Vec<(&'static str, Option<String>)>,
     /// Arguments that are not options.
     pub rest: Vec<String>,
 }
 
-impl Given {
+impl ParsedArgs {
     /// Whether the option was given.
     pub fn has(&self, long: &str) -> bool {
         self.options.iter().any(|(name, _)| *name == long)
@@ -142,7 +142,7 @@ impl Given {
 ///
 /// # Errors
 /// A message describing the usage error.
-pub fn parse(options: &[Opt], args: &[String]) -> Result<Given, String> {
+pub fn parse(options: &[Opt], args: &[String]) -> Result<ParsedArgs, String> {
     parse_with(options, args, false)
 }
 
@@ -166,11 +166,11 @@ pub(crate) fn parse_with(
     options: &[Opt],
     args: &[String],
     abbreviations: bool,
-) -> Result<Given, String> {
+) -> Result<ParsedArgs, String> {
     let known = |test: &dyn Fn(&Opt) -> bool| {
         options.iter().find(|o| test(o)).or_else(|| COMMON.iter().find(|o| test(o))).copied()
     };
-    let mut given = Given::default();
+    let mut given = ParsedArgs::default();
     let mut args = args.iter().peekable();
     while let Some(arg) = args.next() {
         if arg == "--" {

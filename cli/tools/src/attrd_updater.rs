@@ -7,10 +7,10 @@ use crm_attributes::{Change, Dampening, Update};
 use crm_ipc::ATTRIBUTES;
 use regex::Regex;
 
-use crate::args::{Given, Opt, Value, flag, opt, value};
+use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
 use crate::error::ToolError;
 use crate::exit;
-use crate::live::ask_part;
+use crate::live::request_component;
 use crate::nvattrs;
 use crate::output::{Element, Out};
 
@@ -45,12 +45,12 @@ pub(crate) fn change(name: String, node: &str, value: Option<String>) -> Update 
     Update::new(node, &name, change)
 }
 
-pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
     let done = perform(given, out).map(|()| exit::OK);
     out.status(done)
 }
 
-fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
+fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     // PAF always passes "reboot", which is the lifetime of transient attributes anyway.
     if given.get("lifetime").is_some_and(|lifetime| lifetime != "reboot") {
         out.fail(
@@ -97,7 +97,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
 
 /// Sends a request to the attribute manager.
 fn ask(request: &Request) -> Result<Response, ToolError> {
-    ask_part(ATTRIBUTES, request)
+    request_component(ATTRIBUTES, request)
 }
 
 /// Selects the attributes to operate on.
@@ -107,7 +107,7 @@ enum Names {
 }
 
 impl Names {
-    fn of(given: &Given) -> Result<Names, ToolError> {
+    fn of(given: &ParsedArgs) -> Result<Names, ToolError> {
         match (given.get("name"), given.get("pattern")) {
             (Some(name), None) => Ok(Names::One(name.to_string())),
             (None, Some(pattern)) => Regex::new(pattern).map(Names::Matching).map_err(|e| {
@@ -144,7 +144,7 @@ impl std::fmt::Display for Names {
 }
 
 /// The update to apply to each attribute.
-fn update(given: &Given, node: &str) -> Result<Update, ToolError> {
+fn update(given: &ParsedArgs, node: &str) -> Result<Update, ToolError> {
     let usage = |text: &str| ToolError::new(exit::USAGE, text);
     let command = given.last_of(&["update", "attr-value", "update-both", "update-delay", "delete"]);
     let none = || {

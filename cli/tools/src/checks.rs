@@ -13,7 +13,7 @@ use crate::agents::Agent;
 use crate::messages::added;
 use cib_model::{CLONE_META, META};
 use cib_schema::similar;
-use cib_store::{Context, Operation, Who};
+use cib_store::{Context, Operation, Requester};
 use cib_xml::{Doc, Node, Style};
 
 /// The agents on this machine.
@@ -88,7 +88,7 @@ fn changed_elements<'a>(before: &Doc, after: &'a Doc) -> Vec<Node<'a>> {
 }
 
 fn of_elements(doc: &Doc, elements: Vec<Node<'_>>, agents: &dyn Agents) -> Vec<String> {
-    let mut answers = params::Answers::default();
+    let mut answers = params::AgentCache::default();
     let remote = LazyCell::new(|| cib_model::remote_nodes(doc.root()).map(|n| n.name).collect());
     let is_remote = |name: &str| BTreeSet::<String>::contains(&remote, name);
     let mut found = Vec::new();
@@ -108,7 +108,7 @@ fn of_elements(doc: &Doc, elements: Vec<Node<'_>>, agents: &dyn Agents) -> Vec<S
 
 /// The CIB after an operation, if the operation is possible.
 pub fn changed(before: &Doc, operation: &Operation) -> Option<Doc> {
-    let who = Who { user: "root".to_owned(), ..Who::default() };
+    let who = Requester { user: "root".to_owned(), ..Requester::default() };
     let context = Context::of(&who);
     let mut after = before.clone();
     cib_store::apply(&mut after, operation, &context).ok()?;

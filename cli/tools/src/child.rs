@@ -17,7 +17,7 @@ const READ_MAX: u64 = 1 << 20;
 const POLL: Duration = Duration::from_millis(5);
 
 /// The result of a program run.
-pub(crate) struct Ended {
+pub(crate) struct ChildOutput {
     /// `None` if it was killed after the timeout.
     pub(crate) status: Option<ExitStatus>,
     pub(crate) stdout: String,
@@ -49,7 +49,7 @@ impl<R: Read + AsFd> Stream<R> {
 
 /// Runs `command`, and kills its process group after `timeout`. Does not wait for EOF, because a daemon
 /// started by the program may keep the pipes open.
-pub(crate) fn run(command: &mut Command, timeout: Duration) -> io::Result<Ended> {
+pub(crate) fn run(command: &mut Command, timeout: Duration) -> io::Result<ChildOutput> {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.process_group(0).spawn()?;
     let mut stdout = Stream::new(child.stdout.take())?;
@@ -68,14 +68,14 @@ pub(crate) fn run(command: &mut Command, timeout: Duration) -> io::Result<Ended>
         }
         std::thread::sleep(POLL);
     };
-    Ok(Ended { status, stdout: stdout.text(), stderr: stderr.text() })
+    Ok(ChildOutput { status, stdout: stdout.text(), stderr: stderr.text() })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn shell(script: &str, timeout: Duration) -> Ended {
+    fn shell(script: &str, timeout: Duration) -> ChildOutput {
         run(Command::new("sh").args(["-c", script]), timeout).unwrap()
     }
 

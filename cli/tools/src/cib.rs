@@ -5,7 +5,7 @@
 
 use std::path::PathBuf;
 
-use cib_store::{Applied, Context, ErrorKind, Operation, StoreError, Target, Version, Who, apply};
+use cib_store::{Applied, Context, ErrorKind, Operation, StoreError, Target, Version, Requester, apply};
 use cib_xml::{Doc, Style};
 
 use crate::log::{self, Level};
@@ -73,7 +73,7 @@ pub(crate) fn merging(section: &str, xml: String) -> Operation {
 pub struct FileCib {
     path: Option<PathBuf>,
     doc: Doc,
-    who: Who,
+    who: Requester,
     /// Whether each step of a change increments the version, as in Pacemaker. True for a shadow CIB, whose
     /// versions no cluster sees; the file is still written only once.
     counts_steps: bool,
@@ -84,7 +84,7 @@ impl FileCib {
     ///
     /// # Errors
     /// If it cannot be read or is not XML.
-    pub fn open(path: &str, who: Who) -> Result<FileCib, StoreError> {
+    pub fn open(path: &str, who: Requester) -> Result<FileCib, StoreError> {
         let text = crate::input::read(path.as_ref());
         let text = text.map_err(|e| StoreError::new(ErrorKind::NoSuchItem, e.cause.to_string()))?;
         let mut doc =
@@ -111,7 +111,7 @@ impl FileCib {
             return;
         }
         let mut after = self.doc.clone();
-        let everything = Who::default();
+        let everything = Requester::default();
         if apply(&mut after, op, &Context { who: &everything, ..*cx }).is_err() {
             return;
         }
@@ -168,21 +168,21 @@ pub fn write_file(path: &std::path::Path, text: &str) -> std::io::Result<()> {
 }
 
 /// The effective user for a CIB file: `CIB_user` if set, otherwise no specific user.
-pub fn user() -> Who {
-    let Some(user) = env("CIB_user") else { return Who::default() };
-    let groups = given_groups().unwrap_or_else(|| groups_of(&user));
-    Who { user, groups, ..Who::default() }
+pub fn user() -> Requester {
+    let Some(user) = env("CIB_user") else { return Requester::default() };
+    let groups = groups_from_env().unwrap_or_else(|| groups_of(&user));
+    Requester { user, groups, ..Requester::default() }
 }
 
 /// The groups of the user in `CIB_user`, if the environment has them.
-pub(crate) fn given_groups() -> Option<Vec<String>> {
+pub(crate) fn groups_from_env() -> Option<Vec<String>> {
     let groups = env("CIB_user_groups")?;
     Some(groups.split_whitespace().map(str::to_owned).collect())
 }
 
 /// Looks up a user in the system databases.
-pub(crate) fn user_named(name: &str) -> Who {
-    Who { user: name.to_owned(), groups: groups_of(name), ..Who::default() }
+pub(crate) fn user_named(name: &str) -> Requester {
+    Requester { user: name.to_owned(), groups: groups_of(name), ..Requester::default() }
 }
 
 /// The groups that the user belongs to, by `/etc/group` and `/etc/passwd`.

@@ -4,7 +4,7 @@ use cib_store::acl::{Access, access};
 use cib_store::{Operation, StoreError, Target};
 use cib_xml::{Doc, Node, Style, digest};
 
-use crate::args::{Given, Opt, Value, flag, opt, value};
+use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
 use crate::cib::Cib;
 use crate::connect::connect;
 use crate::error::ToolError;
@@ -70,7 +70,7 @@ const DANGEROUS: &str = "The supplied command is considered dangerous. To preven
                          destruction of the cluster, the --force flag is required in order to \
                          proceed.";
 
-pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
     if given.has("features") {
         out.line(&crate::daemons::features_text());
         return exit::OK;
@@ -79,7 +79,7 @@ pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
     out.status(done)
 }
 
-fn perform(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
+fn perform(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
     if let Some(word) = given.rest.first() {
         return Err(ToolError::new(exit::USAGE, format!("unexpected argument '{word}'")));
     }
@@ -95,7 +95,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
         _ => {}
     }
     if let Some(user) = given.get("user") {
-        if !may_act_for_others() {
+        if !may_impersonate() {
             return Err(ToolError::new(
                 exit::INSUFFICIENT_PRIV,
                 "only root and hacluster may act as another user",
@@ -112,7 +112,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
         }
     }
     let op = operation(given, command)?;
-    crate::live::limit_time(given)?;
+    crate::live::set_time_limit(given)?;
     let mut cib = connect().map_err(|e| {
         if !e.detail.is_empty() {
             complain!("{}", e.detail);
@@ -126,7 +126,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
         && !cib.is_live()
         && let Ok(doc) = cib.read()
     {
-        crate::schema::tell_all(&doc, out.verbose);
+        crate::schema::log_upgrade(&doc, out.verbose);
     }
     let op = with_status(op, cib.as_mut())?;
     match cib.apply(&op, given.has("force")) {
@@ -142,7 +142,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
 
 /// Whether impersonation is allowed. The daemon also checks this, but the tool must not silently fall back to
 /// its own identity.
-fn may_act_for_others() -> bool {
+fn may_impersonate() -> bool {
     let user = nix::unistd::geteuid();
     let name = || nix::unistd::User::from_uid(user).ok().flatten().map(|user| user.name);
     user.is_root() || name().as_deref() == Some("hacluster")
@@ -181,7 +181,7 @@ fn print_xml(out: &mut Out, text: &str) {
     out.xml(Element::new("output").raw(text));
 }
 
-fn print_result(given: &Given, out: &mut Out, doc: &Doc) {
+fn print_result(given: &ParsedArgs, out: &mut Out, doc: &Doc) {
     if given.has("node-path") {
         for path in doc.root().children_named("xpath-query-path") {
             let path = path.attr("id").unwrap_or_default();
@@ -193,7 +193,7 @@ fn print_result(given: &Given, out: &mut Out, doc: &Doc) {
     print_xml(out, &doc.root().to_xml(Style::Pretty));
 }
 
-fn print_empty(given: &Given, out: &mut Out) -> i32 {
+fn print_empty(given: &ParsedArgs, out: &mut Out) -> i32 {
     let mut doc = cib_store::empty_cib();
     let root = doc.root_id();
     doc.set_attr(root, "epoch", "1");
@@ -204,8 +204,8 @@ fn print_empty(given: &Given, out: &mut Out) -> i32 {
     exit::OK
 }
 
-fn print_digest(given: &Given, out: &mut Out, command: &str) -> Result<i32, ToolError> {
-    let text = input::given_text(given)?;
+fn print_digest(given: &ParsedArgs, out: &mut Out, command: &str) -> Result<i32, ToolError> {
+    let text = input::xml_argument(given)?;
     let Some(text) = text else {
         return Err(ToolError::new(exit::USAGE, "Please supply XML to process with -X, -x, or -p"));
     };
@@ -219,7 +219,7 @@ fn print_digest(given: &Given, out: &mut Out, command: &str) -> Result<i32, Tool
     Ok(exit::OK)
 }
 
-fn operation(given: &Given, command: &str) -> Result<Operation, ToolError> {
+fn operation(given: &ParsedArgs, command: &str) -> Result<Operation, ToolError> {
     let target = match given.last_of(&["scope", "xpath"]) {
         Some("scope") => {
             let section = given.get("scope").unwrap_or_default();
@@ -234,7 +234,7 @@ fn operation(given: &Given, command: &str) -> Result<Operation, ToolError> {
         Some(_) => Target::XPath(given.get("xpath").unwrap_or_default().into()),
         None => Target::Whole,
     };
-    let text = input::given_text(given)?;
+    let text = input::xml_argument(given)?;
     let xml = || {
         let text = text.clone().ok_or(ToolError::new(
             exit::DATAERR,
@@ -271,7 +271,7 @@ fn operation(given: &Given, command: &str) -> Result<Operation, ToolError> {
 }
 
 /// Prints the CIB, annotated with the access rights of `user`.
-fn show_access(given: &Given, out: &mut Out, user: &str) -> Result<i32, ToolError> {
+fn show_access(given: &ParsedArgs, out: &mut Out, user: &str) -> Result<i32, ToolError> {
     let mut cib = connect().map_err(|e| ToolError::new(e.exit_code(), e.kind.text()))?;
     let doc = cib.read()?;
     let rights = access(&doc, &crate::cib::user_named(user));

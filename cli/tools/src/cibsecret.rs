@@ -7,7 +7,7 @@ use std::io::IsTerminal;
 use crm_api::secret::{Change, MARK, Place, Secret};
 use crm_api::{Request, Response};
 
-use crate::args::{self, Given, Opt, flag};
+use crate::args::{self, ParsedArgs, Opt, flag};
 use crate::error::ToolError;
 use crate::exit;
 use crate::live::ask;
@@ -20,12 +20,12 @@ const USAGE: &str = "a command is required: set RESOURCE PARAMETER [VALUE] (if V
     read from standard input, which keeps it out of process lists), get, check, stash, unstash or delete \
     RESOURCE PARAMETER, or sync";
 
-pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
     let done = perform(given, out).map(|()| exit::OK);
     out.status(done)
 }
 
-fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
+fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     let words: Vec<&str> = given.rest.iter().map(String::as_str).collect();
     if words[..] == ["sync"] {
         return sync(out);
@@ -36,7 +36,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
         _ => return Err(ToolError::new(exit::USAGE, USAGE)),
     };
     let place = Place::new(resource, parameter).map_err(|e| ToolError::new(exit::USAGE, e))?;
-    let work = Work { resource, parameter, place, cib: !given.has("no-cib") };
+    let work = SecretContext { resource, parameter, place, cib: !given.has("no-cib") };
     if matches!(command, "stash" | "unstash") && !work.cib {
         return Err(ToolError::new(
             exit::USAGE,
@@ -59,7 +59,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
 }
 
 /// One parameter of one resource.
-struct Work<'a> {
+struct SecretContext<'a> {
     resource: &'a str,
     parameter: &'a str,
     place: Place,
@@ -67,7 +67,7 @@ struct Work<'a> {
     cib: bool,
 }
 
-impl Work<'_> {
+impl SecretContext<'_> {
     fn set(&self, value: Option<&str>, out: &mut Out) -> Result<(), ToolError> {
         let value = match value {
             Some(value) => value.to_string(),
@@ -82,7 +82,7 @@ impl Work<'_> {
             );
             return Err(ToolError::new(exit::CONFIG, text));
         }
-        self.keep(value, out)
+        self.store(value, out)
     }
 
     fn stash(&self, out: &mut Out) -> Result<(), ToolError> {
@@ -91,15 +91,15 @@ impl Work<'_> {
             Some(value) if value == MARK => {
                 Err(ToolError::new(exit::EXISTS, format!("{} is already a secret", self.place)))
             }
-            Some(value) => self.keep(value, out),
+            Some(value) => self.store(value, out),
         }
     }
 
-    fn keep(&self, value: String, out: &mut Out) -> Result<(), ToolError> {
+    fn store(&self, value: String, out: &mut Out) -> Result<(), ToolError> {
         let secret = Secret::new(value).map_err(|e| ToolError::new(exit::DATAERR, e))?;
         change(&self.place, Some(secret))?;
         self.configure(&["--set-parameter", self.parameter, "--parameter-value", MARK])?;
-        tell_absent(out);
+        warn_offline_nodes(out);
         Ok(())
     }
 
@@ -118,7 +118,7 @@ impl Work<'_> {
         let (name, value) = (self.parameter, secret.expose());
         self.configure(&["--set-parameter", name, "--parameter-value", value])?;
         change(&self.place, None)?;
-        tell_absent(out);
+        warn_offline_nodes(out);
         Ok(())
     }
 
@@ -127,7 +127,7 @@ impl Work<'_> {
         // This order ensures that the CIB never refers to a deleted secret.
         self.configure(&["--delete-parameter", self.parameter])?;
         change(&self.place, None)?;
-        tell_absent(out);
+        warn_offline_nodes(out);
         Ok(())
     }
 
@@ -189,7 +189,7 @@ fn change(place: &Place, value: Option<Secret>) -> Result<(), ToolError> {
 }
 
 /// Warns about offline nodes, which do not receive the change.
-fn tell_absent(out: &mut Out) {
+fn warn_offline_nodes(out: &mut Out) {
     let Ok(Response::Info(info)) = ask(&Request::Info) else { return };
     let absent: Vec<&str> =
         info.nodes.iter().filter(|(_, _, here)| !here).map(|(_, name, _)| name.as_str()).collect();
@@ -210,6 +210,6 @@ fn sync(out: &mut Out) -> Result<(), ToolError> {
     }
     let plural = if all.len() == 1 { "" } else { "s" };
     out.line(&format!("{} secret{plural} synchronized to all cluster nodes", all.len()));
-    tell_absent(out);
+    warn_offline_nodes(out);
     Ok(())
 }

@@ -14,7 +14,7 @@ use crm_ipc::remote::{Certificates, Server};
 use crm_ipc::{Client, Error};
 use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
 
-use crate::cib::{env, given_groups};
+use crate::cib::{env, groups_from_env};
 
 /// Connects to the cluster.
 ///
@@ -22,11 +22,11 @@ use crate::cib::{env, given_groups};
 /// If no daemon is reachable, or it denies the impersonation.
 pub fn connect() -> Result<Client, Error> {
     if let Some(port) = env("CIB_port") {
-        return connect_from_afar(&port);
+        return connect_remote(&port);
     }
     if env("CIB_server").is_some() {
-        static TOLD: Once = Once::new();
-        TOLD.call_once(|| {
+        static WARNED: Once = Once::new();
+        WARNED.call_once(|| {
             complain!(
                 "warning: CIB_server has no effect without CIB_port: using the local cluster"
             );
@@ -34,12 +34,12 @@ pub fn connect() -> Result<Client, Error> {
     }
     let mut client = Client::connect()?;
     let Some(user) = env("CIB_user") else { return Ok(client) };
-    match client.ask(&Request::ActFor { user, groups: given_groups() }) {
+    match client.ask(&Request::ActFor { user, groups: groups_from_env() }) {
         // As in Pacemaker, unprivileged users keep their own identity.
         Err(Error::Failed { code: exit::INSUFFICIENT_PRIVILEGES, reason }) => {
             // Warn only once: some tools reconnect repeatedly.
-            static TOLD: Once = Once::new();
-            TOLD.call_once(|| complain!("warning: CIB_user has no effect: {reason}"));
+            static WARNED: Once = Once::new();
+            WARNED.call_once(|| complain!("warning: CIB_user has no effect: {reason}"));
         }
         Err(error) => return Err(error),
         Ok(_) => {}
@@ -51,7 +51,7 @@ fn wrong(reason: impl Into<String>) -> Error {
     Error::Failed { code: exit::USAGE, reason: reason.into() }
 }
 
-fn connect_from_afar(port: &str) -> Result<Client, Error> {
+fn connect_remote(port: &str) -> Result<Client, Error> {
     let port = port.trim().parse().ok().filter(|port| *port != 0);
     let port = port.ok_or_else(|| wrong("CIB_port is not a valid port number"))?;
     if env("CIB_encrypted").is_some_and(|text| !cib_model::is_true(Some(&text))) {
@@ -76,7 +76,7 @@ fn connect_from_afar(port: &str) -> Result<Client, Error> {
     let host = env("CIB_server").unwrap_or_else(|| "localhost".to_owned());
     let user = env("CIB_user").unwrap_or_else(|| "hacluster".to_owned());
     let password = password(&user, &host)?;
-    Client::connect_from_afar(&Server { host, port, certificates }, &Login { user, password })
+    Client::connect_remote(&Server { host, port, certificates }, &Login { user, password })
 }
 
 /// The password from the environment or the terminal. Prompts only once, as a tool may connect several times.

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use crm_api::{Request, Response};
 use membership_api::{self as api, Library};
 
-use crate::args::{Given, Opt, Value, flag, opt, value};
+use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
 use crate::corosync::finish;
 use crate::error::ToolError;
 use crate::exit;
 use crate::libraries::Connection;
-use crate::live::ask_for_oneself as ask;
+use crate::live::request_as_self as ask;
 use crate::output::Out;
 
 pub(crate) const OPTIONS: &[Opt] = &[
@@ -32,12 +32,12 @@ const WAIT_FOR_ALL: &str = "quorum.cancel_wait_for_all";
 /// Key to type and value.
 type Keys = BTreeMap<String, (String, String)>;
 
-pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
     let result = perform(given, out);
     finish(result, out)
 }
 
-fn perform(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
+fn perform(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
     if given.has("set") {
         return set(given);
     }
@@ -55,11 +55,11 @@ fn perform(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
     // This may fail: library access is restricted, and a daemon running on Corosync does not serve the
     // libraries.
     let programs = Connection::open(Library::Cmap).ok();
-    let look = || read(given, programs.as_ref());
+    let read_keys = || read(given, programs.as_ref());
     if given.has("track") || given.has("track-prefix") {
-        return track(given, out, look);
+        return track(given, out, read_keys);
     }
-    let keys = look()?;
+    let keys = read_keys()?;
     if !given.has("get") {
         let wanted = |key: &str| {
             given.rest.is_empty() || given.rest.iter().any(|prefix| key.starts_with(prefix))
@@ -88,7 +88,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
     Ok(exit::OK)
 }
 
-fn set(given: &Given) -> Result<i32, ToolError> {
+fn set(given: &ParsedArgs) -> Result<i32, ToolError> {
     match &given.rest[..] {
         [key, _, value] if key == WAIT_FOR_ALL && value == "1" => {
             ask(&Request::CancelWaitForAll)?;
@@ -108,7 +108,7 @@ fn set(given: &Given) -> Result<i32, ToolError> {
     }
 }
 
-fn read(given: &Given, programs: Option<&Connection>) -> Result<Keys, ToolError> {
+fn read(given: &ParsedArgs, programs: Option<&Connection>) -> Result<Keys, ToolError> {
     let of_stats = match given.get("map") {
         None | Some("icmap") => false,
         Some("stats") => true,
@@ -121,12 +121,12 @@ fn read(given: &Given, programs: Option<&Connection>) -> Result<Keys, ToolError>
         return Err(ToolError::unexpected_response());
     };
     let keys = keys.into_iter().map(|(key, kind, value)| (key, (kind, value)));
-    let all = of_programs(programs).into_iter().chain(keys);
+    let all = client_stats(programs).into_iter().chain(keys);
     Ok(all.filter(|(key, _)| key.starts_with("stats.") == of_stats).collect())
 }
 
 /// The keys as library clients see them, including client-set keys and connection keys.
-fn of_programs(programs: Option<&Connection>) -> Keys {
+fn client_stats(programs: Option<&Connection>) -> Keys {
     let asked = programs.map(|daemon| daemon.ask(&api::Request::Keys(String::new())));
     // The daemon's own keys, which agents rely on, are still shown.
     let Some(Ok(api::Response::Keys(keys))) = asked else { return Keys::new() };
@@ -157,18 +157,18 @@ fn shown(value: &api::Value) -> Option<(String, String)> {
 
 /// Prints changes until the daemon exits.
 fn track(
-    given: &Given,
+    given: &ParsedArgs,
     out: &mut Out,
-    look: impl Fn() -> Result<Keys, ToolError>,
+    read_keys: impl Fn() -> Result<Keys, ToolError>,
 ) -> Result<i32, ToolError> {
     let wanted = |key: &String| match given.has("track") {
         true => given.rest.contains(key),
         false => given.rest.iter().any(|prefix| key.starts_with(prefix)),
     };
-    let mut last = look()?;
+    let mut last = read_keys()?;
     loop {
         std::thread::sleep(std::time::Duration::from_millis(500));
-        let now = look()?;
+        let now = read_keys()?;
         for (key, (kind, value)) in now.iter().filter(|(key, _)| wanted(key)) {
             if last.get(key).is_none_or(|(_, old)| old != value) {
                 out.line(&format!("{key} ({kind}) = {value}"));

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 use crm_api::{Membership, Request, Response};
 use membership_base::NodeId;
 
-use crate::args::{Given, Opt, Value, flag, opt, value};
+use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
 use crate::error::ToolError;
 use crate::exit;
-use crate::live::ask_for_oneself as ask;
+use crate::live::request_as_self as ask;
 use crate::output::Out;
 
 pub(crate) fn finish(result: Result<i32, ToolError>, out: &mut Out) -> i32 {
@@ -45,12 +45,12 @@ pub(crate) const QUORUM_OPTIONS: &[Opt] = &[
     opt("version", 'V', Value::No, ""),
 ];
 
-pub(crate) fn quorumtool(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn quorumtool(given: &ParsedArgs, out: &mut Out) -> i32 {
     let result = quorum(given, out);
     finish(result, out)
 }
 
-fn quorum(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
+fn quorum(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
     if let Some(votes) = given.get("expected") {
         let votes =
             votes.parse().map_err(|_| ToolError::new(exit::USAGE, "invalid number of votes"))?;
@@ -81,7 +81,7 @@ fn quorum(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
     }
 }
 
-fn quorum_once(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
+fn quorum_once(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
     let mut all = membership()?;
     let id = |id: u32| match given.has("hexadecimal") {
         true => format!("{id:#010x}"),
@@ -171,12 +171,12 @@ pub(crate) const CFG_OPTIONS: &[Opt] = &[
     opt("help", 'h', Value::No, ""),
 ];
 
-pub(crate) fn cfgtool(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn cfgtool(given: &ParsedArgs, out: &mut Out) -> i32 {
     let result = cfg(given, out);
     finish(result, out)
 }
 
-fn cfg(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
+fn cfg(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
     if given.has("shutdown") {
         ask(&Request::Shutdown)?;
         return Ok(exit::OK);
@@ -246,7 +246,7 @@ fn reload() -> Result<(), ToolError> {
     }
 }
 
-fn links(given: &Given, all: &Membership, out: &mut Out) -> Result<i32, ToolError> {
+fn links(given: &ParsedArgs, all: &Membership, out: &mut Out) -> Result<i32, ToolError> {
     let wanted = given.get("interface");
     let mut faulty = false;
     for (number, address, peers) in &all.links {

@@ -2,7 +2,7 @@
 
 use membership_api::{Address, Library, Node, Request, Response};
 
-use crate::args::{Given, Opt, flag, value};
+use crate::args::{ParsedArgs, Opt, flag, value};
 use crate::error::ToolError;
 use crate::exit;
 use crate::libraries::Connection;
@@ -17,7 +17,7 @@ pub(crate) const OPTIONS: &[Opt] = &[
 /// The name of a group, and its members.
 type Group = (Vec<u8>, Vec<Address>);
 
-pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
     let done = read().map(|(groups, nodes)| {
         out.print(&table(given, &groups, &nodes));
         exit::OK
@@ -33,7 +33,7 @@ fn read() -> Result<(Vec<Group>, Vec<Node>), ToolError> {
     }
 }
 
-fn table(given: &Given, groups: &[Group], nodes: &[Node]) -> String {
+fn table(given: &ParsedArgs, groups: &[Group], nodes: &[Node]) -> String {
     let delimiter = given.get("delimiter").and_then(|text| text.chars().next());
     let mut text = match delimiter {
         _ if given.has("names") => String::new(),

@@ -3,7 +3,7 @@
 use cib_store::ErrorKind;
 use regex::Regex;
 
-use crate::args::{Given, Opt, Value, flag, opt, value};
+use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
 use crate::cib::{Cib, env};
 use crate::connect::connect;
 use crate::error::ToolError;
@@ -43,7 +43,7 @@ pub(crate) const OPTIONS: &[Opt] = &[
     flag("inhibit-policy-engine", '!', "").idle("the cluster reacts to every change"),
 ];
 
-pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
     let done = perform(given, out).map(|()| exit::OK);
     out.status(done)
 }
@@ -67,7 +67,7 @@ struct Job {
     default: Option<String>,
 }
 
-fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
+fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     if let Some(kind) = given.get("list-options") {
         if kind != "cluster" {
             let text = format!("Invalid --list-options value '{kind}'. Allowed values: cluster");
@@ -144,7 +144,7 @@ pub(crate) fn show_several(pairs: &[Pair], name: &str, out: &mut Out) {
 }
 
 fn prepare(
-    given: &Given,
+    given: &ParsedArgs,
     cib: &mut dyn Cib,
     command: Command,
     name: Option<String>,
@@ -308,11 +308,11 @@ fn update(job: &Job, value: &str, cib: &mut dyn Cib, out: &mut Out) -> Result<()
 }
 
 /// Whether the search completed, with or without a match.
-trait Worked {
+trait SearchResultExt {
     fn is_ok_or_missing(&self) -> bool;
 }
 
-impl<T> Worked for Result<T, cib_store::StoreError> {
+impl<T> SearchResultExt for Result<T, cib_store::StoreError> {
     fn is_ok_or_missing(&self) -> bool {
         match self {
             Ok(_) => true,

@@ -3,7 +3,7 @@
 use cib_xml::patch::{self, PatchError, Positions};
 use cib_xml::{Doc, Style};
 
-use crate::args::{Given, Opt, Value, flag, opt, value};
+use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
 use crate::error::ToolError;
 use crate::exit;
 use crate::input;
@@ -21,12 +21,12 @@ pub(crate) const OPTIONS: &[Opt] = &[
     opt("filter", 'f', Value::No, "").idle("all differences are shown"),
 ];
 
-pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
     let done = perform(given, out);
     out.status(done)
 }
 
-fn xml(given: &Given, string: &str, file: &str) -> Result<Option<Doc>, ToolError> {
+fn xml(given: &ParsedArgs, string: &str, file: &str) -> Result<Option<Doc>, ToolError> {
     match given.last_of(&[string, file]) {
         None if given.has("stdin") => {
             let text = input::read_text("-")?;
@@ -43,7 +43,7 @@ fn xml(given: &Given, string: &str, file: &str) -> Result<Option<Doc>, ToolError
     }
 }
 
-fn perform(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
+fn perform(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
     let as_cib = given.has("cib");
     let no_version = given.has("no-version");
     if as_cib && no_version {

@@ -2,7 +2,7 @@
 
 use nix::errno::Errno;
 
-use crate::args::{Given, Opt, flag};
+use crate::args::{ParsedArgs, Opt, flag};
 use crate::exit::{self, EXITS, LEGACY, RETURNS};
 use crate::output::{Element, Out};
 
@@ -24,7 +24,7 @@ fn system(code: i32) -> Option<(String, String)> {
     Some((format!("{errno:?}"), text))
 }
 
-fn lookup(code: i32, given: &Given) -> (String, String) {
+fn lookup(code: i32, given: &ParsedArgs) -> (String, String) {
     let row = |rows: &[exit::Row], code: i32| {
         rows.iter().find(|r| r.0 == code).map(|r| (r.1.to_string(), r.2.to_string()))
     };
@@ -44,7 +44,7 @@ fn lookup(code: i32, given: &Given) -> (String, String) {
     }
 }
 
-pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
     let with_name = given.has("name");
     let listing = given.has("list");
     let mut codes = Vec::new();

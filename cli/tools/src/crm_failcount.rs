@@ -1,6 +1,6 @@
 //! `crm_failcount`: reads and clears the fail count of a resource on a node.
 
-use crate::args::{Given, Opt, Value, flag, opt, value};
+use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
 use crate::connect::connect;
 use crate::error::ToolError;
 use crate::exit;
@@ -26,7 +26,7 @@ pub(crate) const OPTIONS: &[Opt] = &[
 
 /// Whether to clear the failures; `None` if no command is given. Old scripts clear them by setting the count
 /// to 0.
-fn clears(given: &Given, out: &mut Out) -> Option<bool> {
+fn clears(given: &ParsedArgs, out: &mut Out) -> Option<bool> {
     let mut clears = None;
     for option in given.iter() {
         match option {
@@ -41,7 +41,7 @@ fn clears(given: &Given, out: &mut Out) -> Option<bool> {
     clears
 }
 
-pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
     let Some(resource) = given.get("resource") else {
         out.fail("resource name required");
         return exit::USAGE;

@@ -1,6 +1,6 @@
 //! `crm_master`: `crm_attribute` for promotion scores.
 
-use crate::args::{Given, Opt, Value, flag, opt, value};
+use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
 use crate::crm_attribute::as_attribute;
 use crate::output::Out;
 
@@ -20,7 +20,7 @@ pub(crate) const OPTIONS: &[Opt] = &[
     opt("quiet", 'Q', Value::No, ""),
 ];
 
-pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
     let mut args = vec!["-p"];
     args.extend(given.get("resource"));
     // Agents always specify the lifetime; manually set scores default to permanent.

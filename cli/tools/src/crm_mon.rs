@@ -7,7 +7,7 @@ use crm_api::{Request, Response};
 use crm_fencer::Ready;
 use notify::Notify;
 
-use crate::args::{Given, Opt, Value, flag, opt, value};
+use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
 use crate::cib::{Cib, FileCib, user};
 use crate::connect::connect;
 use crate::error::ToolError;
@@ -118,13 +118,13 @@ fn default_sections(xml: bool) -> Vec<Section> {
     all
 }
 
-struct Choice {
+struct DisplayOptions {
     sections: Vec<Section>,
     bans: Option<String>,
     xml: bool,
 }
 
-impl Choice {
+impl DisplayOptions {
     fn include(&mut self, list: &str) -> Result<(), String> {
         for name in list.split(',') {
             match name {
@@ -168,9 +168,9 @@ impl Choice {
 }
 
 /// The sections selected on the command line.
-fn choose(given: &Given, out: &Out) -> Result<Choice, ToolError> {
+fn choose(given: &ParsedArgs, out: &Out) -> Result<DisplayOptions, ToolError> {
     let xml = out.is_xml();
-    let mut choice = Choice { sections: default_sections(xml), bans: None, xml };
+    let mut choice = DisplayOptions { sections: default_sections(xml), bans: None, xml };
     let level = given.get("fence-history").unwrap_or("2");
     if given.has("fence-history") {
         match level {
@@ -201,12 +201,12 @@ fn choose(given: &Given, out: &Out) -> Result<Choice, ToolError> {
     Ok(choice)
 }
 
-pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
     let done = perform(given, out).map(|()| exit::OK);
     out.status(done)
 }
 
-fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
+fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     if given.has("as-xml") {
         out.format = Format::Xml;
         out.as_crm_mon = true;
@@ -252,7 +252,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
 }
 
 /// Shows the state repeatedly.
-fn watch(given: &Given, out: &mut Out, show: Show, choice: &Choice) -> Result<(), ToolError> {
+fn watch(given: &ParsedArgs, out: &mut Out, show: Show, choice: &DisplayOptions) -> Result<(), ToolError> {
     if let Some(agent) = given.get("external-agent") {
         let recipient = given.get("external-recipient").unwrap_or_default().to_string();
         let fencing = given.has("watch-fencing");
@@ -290,7 +290,7 @@ fn watch(given: &Given, out: &mut Out, show: Show, choice: &Choice) -> Result<()
 }
 
 /// Shows the state; returns whether it came from a running cluster.
-fn show_once(given: &Given, out: &mut Out, show: Show, choice: &Choice) -> Result<bool, ToolError> {
+fn show_once(given: &ParsedArgs, out: &mut Out, show: Show, choice: &DisplayOptions) -> Result<bool, ToolError> {
     let (cluster, live) = load(given)?;
     let fencing = live && choice.sections.iter().any(|section| FENCING.contains(section));
     let report = Report {
@@ -309,7 +309,7 @@ fn show_once(given: &Given, out: &mut Out, show: Show, choice: &Choice) -> Resul
     Ok(live)
 }
 
-fn fencing_history(given: &Given) -> Result<Fencing, ToolError> {
+fn fencing_history(given: &ParsedArgs) -> Result<Fencing, ToolError> {
     let Response::Fencing(events) = ask(&Request::FencingHistory)? else {
         return Err(ToolError::unexpected_response());
     };
@@ -334,7 +334,7 @@ fn add_readiness(cluster: &mut Cluster) {
 }
 
 /// The state, and whether it came from a running cluster.
-fn load(given: &Given) -> Result<(Cluster, bool), ToolError> {
+fn load(given: &ParsedArgs) -> Result<(Cluster, bool), ToolError> {
     let failed = |e: cib_store::StoreError| {
         let code = e.exit_code();
         ToolError::new(code, format!("Connection to cluster failed: {}", e.kind.text()))

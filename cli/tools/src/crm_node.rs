@@ -3,7 +3,7 @@
 use cib_store::Operation;
 use crm_api::{Request, Response};
 
-use crate::args::{Given, Opt, Value, flag, opt, value};
+use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
 use crate::connect::connect;
 use crate::error::ToolError;
 use crate::exit;
@@ -23,17 +23,17 @@ pub(crate) const OPTIONS: &[Opt] = &[
     opt("quiet", 'Q', Value::No, "Print only essential output"),
 ];
 
-pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
     let commands = ["name", "name-for-id", "cluster-id", "quorum", "list", "partition", "remove"];
     let result = match given.last_of(&commands) {
         None => Err(ToolError::new(exit::USAGE, "No command specified")),
         Some("remove") => remove(given),
-        Some(command) => ask_info().and_then(|info| show(command, given, &info, out)),
+        Some(command) => query_info().and_then(|info| show(command, given, &info, out)),
     };
     out.status(result.map(|()| exit::OK))
 }
 
-fn ask_info() -> Result<crm_api::Info, ToolError> {
+fn query_info() -> Result<crm_api::Info, ToolError> {
     match ask(&Request::Info)? {
         Response::Info(info) => Ok(*info),
         _ => Err(ToolError::unexpected_response()),
@@ -42,7 +42,7 @@ fn ask_info() -> Result<crm_api::Info, ToolError> {
 
 fn show(
     command: &str,
-    given: &Given,
+    given: &ParsedArgs,
     info: &crm_api::Info,
     out: &mut Out,
 ) -> Result<(), ToolError> {
@@ -97,7 +97,7 @@ fn show(
 }
 
 /// Removes a former node from the configuration and the status.
-fn remove(given: &Given) -> Result<(), ToolError> {
+fn remove(given: &ParsedArgs) -> Result<(), ToolError> {
     if !given.has("force") {
         let text = "The supplied command is considered dangerous. To prevent accidental \
                     destruction of the cluster, the --force flag is required in order to proceed.";

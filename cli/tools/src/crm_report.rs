@@ -16,7 +16,7 @@ use crm_settings::environment::{self, Environment};
 use regex::Regex;
 use text_files::SETTINGS_MAX;
 
-use crate::args::{Given, Opt, Value, flag, opt, value};
+use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
 use crate::connect::connect;
 use crate::dates::Date;
 use crate::error::ToolError;
@@ -61,13 +61,13 @@ const JOURNAL_LINES_MAX: u64 = LOG_MAX / 128;
 const CONFIG: &str = "/etc/corosync/corosync.conf";
 const SAVED_CIB: &str = "/var/lib/pacemaker/cib/cib.xml";
 
-pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
     let done = perform(given, out).map(|()| exit::OK);
     out.status(done)
 }
 
 struct Report<'a> {
-    given: &'a Given,
+    given: &'a ParsedArgs,
     secret: Regex,
     from: SystemTime,
     to: SystemTime,
@@ -79,7 +79,7 @@ fn io<T>(path: &Path, result: std::io::Result<T>) -> Result<T, ToolError> {
     })
 }
 
-fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
+fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     if given.has("features") {
         out.line(&crate::daemons::features_text());
         return Ok(());
@@ -236,7 +236,7 @@ impl Report<'_> {
             ("cmap.txt", "corosync-cmapctl", &[]),
             ("fencing.txt", "stonith_admin", &["-H", "*", "-V"]),
         ] {
-            put(name, &own(tool, args))?;
+            put(name, &own_tool_output(tool, args))?;
         }
         put("journal.log", &self.journal())?;
         let mut logs = configured_logs();
@@ -334,8 +334,8 @@ fn configured_logs() -> Vec<(String, PathBuf)> {
 }
 
 fn logs_of(environment: &Environment, ring: Option<&str>) -> Vec<(String, PathBuf)> {
-    let own = environment.get("PCMK_logfile").unwrap_or(LOGFILE);
-    let all = [("pacemaker.log", Some(own)), ("corosync.log", ring.filter(|path| *path != own))];
+    let own_tool_output = environment.get("PCMK_logfile").unwrap_or(LOGFILE);
+    let all = [("pacemaker.log", Some(own_tool_output)), ("corosync.log", ring.filter(|path| *path != own_tool_output))];
     let files = all.into_iter().filter_map(|(name, path)| Some((name, path?)));
     let files = files.filter(|(_, path)| path.starts_with('/') && *path != "/dev/null");
     files.map(|(name, path)| (name.to_owned(), PathBuf::from(path))).collect()
@@ -369,7 +369,7 @@ fn output(command: &mut Command) -> Option<String> {
 }
 
 /// The output of one of our own tools, including errors.
-fn own(tool: &str, args: &[&str]) -> String {
+fn own_tool_output(tool: &str, args: &[&str]) -> String {
     let Ok(program) = std::env::current_exe() else { return String::new() };
     match Command::new(program).arg(tool).args(args).stdin(Stdio::null()).output() {
         Ok(done) => {
@@ -400,7 +400,7 @@ mod tests {
     use regex::Regex;
 
     use super::{Report, SECRET_NAMES, end_of, logs_of};
-    use crate::args::Given;
+    use crate::args::ParsedArgs;
 
     #[test]
     fn collects_configured_logs() {
@@ -430,7 +430,7 @@ mod tests {
 
     #[test]
     fn secrets_are_redacted() {
-        let given = Given::default();
+        let given = ParsedArgs::default();
         let secret = Regex::new(&format!("(?i){SECRET_NAMES}")).expect("it is one");
         let now = SystemTime::now();
         let report = Report { given: &given, secret, from: now, to: now };

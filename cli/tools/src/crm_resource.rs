@@ -17,7 +17,7 @@ use cib_store::{Operation, StoreError};
 use cib_xml::{Doc, Node, Style};
 use crm_scheduler::overview::RscView;
 
-use crate::args::{Given, Opt, Value, flag, opt, value};
+use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
 use crate::cib::{Cib, FileCib};
 use crate::connect::connect;
 use crate::error::ToolError;
@@ -169,8 +169,8 @@ const CHANGING: [&str; 12] = [
 ];
 
 /// The context of a command.
-struct Work<'a> {
-    given: &'a Given,
+struct CommandContext<'a> {
+    given: &'a ParsedArgs,
     cib: Box<dyn Cib>,
     cluster: Cluster,
     /// The name of the resource, as given.
@@ -182,7 +182,7 @@ struct Work<'a> {
     checked: bool,
 }
 
-impl Work<'_> {
+impl CommandContext<'_> {
     fn rsc(&self) -> Result<usize, ToolError> {
         self.rsc.ok_or(ToolError::new(exit::USAGE, "Must supply a resource ID with -r/--resource"))
     }
@@ -238,12 +238,12 @@ fn refused(error: StoreError) -> ToolError {
     ToolError::silent(error.exit_code())
 }
 
-pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
     result_of(perform(given, true, out), out)
 }
 
 /// Like [`run`], for a tool with its own rules about which parameters it sets.
-pub(crate) fn run_unchecked(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn run_unchecked(given: &ParsedArgs, out: &mut Out) -> i32 {
     result_of(perform(given, false, out), out)
 }
 
@@ -266,7 +266,7 @@ fn usage<T>(text: &str) -> Result<T, ToolError> {
     Err(ToolError::new(exit::USAGE, text))
 }
 
-fn perform(given: &Given, checked: bool, out: &mut Out) -> Result<(), ToolError> {
+fn perform(given: &ParsedArgs, checked: bool, out: &mut Out) -> Result<(), ToolError> {
     let names: Vec<&'static str> = COMMANDS.iter().chain(&MORE).map(|c| c.option).collect();
     let chosen = given.last_of(&names).unwrap_or("list");
     let command = COMMANDS.iter().chain(&MORE).find(|c| c.option == chosen);
@@ -335,13 +335,13 @@ fn perform(given: &Given, checked: bool, out: &mut Out) -> Result<(), ToolError>
         rsc = Some(at);
     }
     let force = given.has("force");
-    let mut work = Work { given, cib, cluster, name, rsc, node, force, checked };
+    let mut work = CommandContext { given, cib, cluster, name, rsc, node, force, checked };
     dispatch(command.option, &mut work, out)
 }
 
 /// The CIB to change, and the state of the cluster. `--xml-file` only replaces the latter.
 fn open(
-    given: &Given,
+    given: &ParsedArgs,
     command: &Command,
     out: &mut Out,
 ) -> Result<(Box<dyn Cib>, Cluster), ToolError> {
@@ -368,7 +368,7 @@ fn open(
     Ok((cib, cluster))
 }
 
-fn dispatch(command: &str, work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
+fn dispatch(command: &str, work: &mut CommandContext<'_>, out: &mut Out) -> Result<(), ToolError> {
     match command {
         "list" => {
             list(work, out);
@@ -403,7 +403,7 @@ fn dispatch(command: &str, work: &mut Work<'_>, out: &mut Out) -> Result<(), Too
     }
 }
 
-fn list(work: &Work<'_>, out: &mut Out) {
+fn list(work: &CommandContext<'_>, out: &mut Out) {
     let all = Filter::all();
     let show = Show { inactive: true, pending: true, ..Show::default() };
     if out.is_xml() {
@@ -415,7 +415,7 @@ fn list(work: &Work<'_>, out: &mut Out) {
     }
 }
 
-fn list_options(given: &Given, out: &mut Out) -> Result<(), ToolError> {
+fn list_options(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     let kind = match given.get("list-options") {
         Some("fencing") => crate::options::Kind::Fencing,
         Some("primitive") => crate::options::Kind::Primitive,
@@ -429,7 +429,7 @@ fn list_options(given: &Given, out: &mut Out) -> Result<(), ToolError> {
     Ok(())
 }
 
-fn delete(work: &mut Work<'_>) -> Result<(), ToolError> {
+fn delete(work: &mut CommandContext<'_>) -> Result<(), ToolError> {
     let Some(kind) = work.given.get("resource-type") else {
         return usage("You need to specify a resource type with -t");
     };

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use cib_xml::{Doc, Node};
 
-use crate::args::{Given, Opt, flag, value};
+use crate::args::{ParsedArgs, Opt, flag, value};
 use crate::connect::connect;
 use crate::dates::{Date, Duration};
 use crate::error::ToolError;
@@ -28,12 +28,12 @@ enum Verdict {
     Unknown(i32, &'static str),
 }
 
-pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
     let done = perform(given, out);
     out.status(done)
 }
 
-fn perform(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
+fn perform(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
     if !given.has("check") {
         return Err(ToolError::new(exit::USAGE, "No mode operation given"));
     }

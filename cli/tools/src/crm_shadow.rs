@@ -6,7 +6,7 @@ use cib_store::{Operation, Target};
 use cib_xml::patch::{self, Positions};
 use cib_xml::{Doc, Style};
 
-use crate::args::{Given, Opt, Value, flag, opt, value};
+use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
 use crate::cib::{Cib, env, shadow_file, write_file};
 use crate::connect::connect_real;
 use crate::error::ToolError;
@@ -48,7 +48,7 @@ const COMMANDS: [&str; 11] = [
     "switch",
 ];
 
-pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
     let result = match given.last_of(&COMMANDS) {
         None => Err(ToolError::new(exit::USAGE, "No query or command option supplied")),
         Some("which") => active().map(|name| {
@@ -142,7 +142,7 @@ fn edit() -> Result<i32, ToolError> {
 }
 
 /// Explains how to use the shadow CIB, or starts a shell that uses it.
-fn enter(given: &Given, out: &mut Out, name: &str, why: &str) -> Result<i32, ToolError> {
+fn enter(given: &ParsedArgs, out: &mut Out, name: &str, why: &str) -> Result<i32, ToolError> {
     if given.has("batch") || !std::io::IsTerminal::is_terminal(&std::io::stdin()) {
         let text =
             format!("{why}, enter the following into your shell:\n\texport CIB_shadow={name}");
@@ -176,7 +176,7 @@ fn write(path: &Path, doc: &Doc, name: &str) -> Result<(), ToolError> {
     })
 }
 
-fn must_not_exist(given: &Given, name: &str) -> Result<(), ToolError> {
+fn must_not_exist(given: &ParsedArgs, name: &str) -> Result<(), ToolError> {
     if given.has("force") || !shadow_file(name).exists() {
         return Ok(());
     }
@@ -189,7 +189,7 @@ fn must_not_exist(given: &Given, name: &str) -> Result<(), ToolError> {
 
 const CREATED: &str = "A new shadow instance was created. To begin using it";
 
-fn create(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
+fn create(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
     let name = given.get("create").unwrap_or_default();
     must_not_exist(given, name)?;
     let doc = read_real()?;
@@ -197,7 +197,7 @@ fn create(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
     enter(given, out, name, CREATED)
 }
 
-fn create_empty(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
+fn create_empty(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
     let name = given.get("create-empty").unwrap_or_default();
     must_not_exist(given, name)?;
     let mut doc = cib_store::empty_cib();
@@ -212,7 +212,7 @@ fn create_empty(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
 }
 
 /// Rejects a dangerous command without `--force`.
-fn unless_forced(given: &Given, name: &str, what: &str, of: &str) -> Result<(), ToolError> {
+fn unless_forced(given: &ParsedArgs, name: &str, what: &str, of: &str) -> Result<(), ToolError> {
     if given.has("force") {
         return Ok(());
     }
@@ -230,7 +230,7 @@ fn unless_forced(given: &Given, name: &str, what: &str, of: &str) -> Result<(), 
     Err(ToolError::new(exit::USAGE, text))
 }
 
-fn reset(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
+fn reset(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
     let name = given.get("reset").unwrap_or_default();
     let what = "The reset command overwrites the active shadow configuration.";
     unless_forced(given, name, what, "shadow file")?;
@@ -239,13 +239,13 @@ fn reset(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
     enter(given, out, name, CREATED)
 }
 
-fn switch(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
+fn switch(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
     let name = given.get("switch").unwrap_or_default();
     must_exist(name)?;
     enter(given, out, name, "To switch to the named shadow instance")
 }
 
-fn commit(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
+fn commit(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
     let name = given.get("commit").unwrap_or_default();
     let what = "The commit command overwrites the active cluster configuration.";
     unless_forced(given, name, what, "cluster")?;
@@ -268,7 +268,7 @@ fn commit(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
     Ok(exit::OK)
 }
 
-fn delete(given: &Given, out: &mut Out) -> Result<i32, ToolError> {
+fn delete(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
     let name = given.get("delete").unwrap_or_default();
     let what = "The delete command removes the specified shadow file.";
     unless_forced(given, name, what, "shadow file")?;

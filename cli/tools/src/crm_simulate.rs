@@ -14,7 +14,7 @@ use cib_xml::{Doc, Style};
 use crm_scheduler::overview::Present;
 use crm_scheduler::{Change, Note, Plan, PlanFlags, schedule_present};
 
-use crate::args::{Given, Opt, Value, flag, opt, value};
+use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
 use crate::cib;
 use crate::connect::connect;
 use crate::error::ToolError;
@@ -27,7 +27,7 @@ use crate::show::{Cluster, Filter, Report, Section, Show};
 
 use state::State;
 
-pub use course::{Course, simulate};
+pub use course::{SimulationResult, simulate};
 
 pub(crate) const OPTIONS: &[Opt] = &[
     flag("run", 'R', "Show the planned actions"),
@@ -66,13 +66,13 @@ pub(crate) const OPTIONS: &[Opt] = &[
 
 /// State shared by all steps.
 struct Session<'a> {
-    given: &'a Given,
+    given: &'a ParsedArgs,
     out: &'a mut Out,
     quiet: bool,
     flags: PlanFlags,
 }
 
-pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
     let flags = PlanFlags {
         show_scores: given.has("show-scores"),
         show_utilization: given.has("show-utilization"),
@@ -103,14 +103,14 @@ impl Session<'_> {
         let place = self.result_file()?;
         let doc = Arc::new(self.input()?);
         let mut state = State { doc, add_nodes: given.has("node-up") };
-        let (mut cluster, mut present) = self.take_in(&state)?;
+        let (mut cluster, mut present) = self.load_state(&state)?;
         for text in given.all("op-fail") {
             inject::Spec::parse(text)?.check(given, &cluster)?;
         }
         self.show_current(&cluster);
         if inject::wanted(given) {
             self.inject(&mut state, &cluster)?;
-            (cluster, present) = self.take_in(&state)?;
+            (cluster, present) = self.load_state(&state)?;
         }
         let text = |doc: &Doc| doc.root().to_xml(Style::Pretty);
         if let Some(path) = given.get("save-input") {
@@ -145,7 +145,7 @@ impl Session<'_> {
             self.out.error("An invalid transition was produced");
         }
         if !self.quiet {
-            let (after, present) = self.take_in(state)?;
+            let (after, present) = self.load_state(state)?;
             self.show_status(("Revised Cluster Status", "revised_cluster_status"), &after, false);
             left_over((after, present));
         }
@@ -154,7 +154,7 @@ impl Session<'_> {
 
     /// The state that the simulation changes.
     fn input(&mut self) -> Result<Doc, ToolError> {
-        match input::given_text(self.given)?.filter(|_| !self.given.has("live-check")) {
+        match input::xml_argument(self.given)?.filter(|_| !self.given.has("live-check")) {
             Some(text) => {
                 let mut doc = input::parse(&text, "the state")?;
                 drop(text);
@@ -201,7 +201,7 @@ impl Session<'_> {
         Ok(cib::local_path().map(|path| path.to_string_lossy().into_owned()))
     }
 
-    fn take_in(&mut self, state: &State) -> Result<(Cluster, Present), ToolError> {
+    fn load_state(&mut self, state: &State) -> Result<(Cluster, Present), ToolError> {
         // The output uses the latest schema as well.
         let doc = cib_schema::latest(&state.doc);
         let now = self.effective_time(&doc, true)?;

@@ -1,6 +1,6 @@
 //! `crm_standby`: `crm_attribute` for the node attribute `standby`.
 
-use crate::args::{Given, Opt, Value, flag, opt, value};
+use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
 use crate::connect::connect;
 use crate::crm_attribute::as_attribute;
 use crate::exit;
@@ -22,7 +22,7 @@ pub(crate) const OPTIONS: &[Opt] = &[
     opt("quiet", 'Q', Value::No, ""),
 ];
 
-pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
     let node = given.get("node").map(str::to_string);
     let node = node.unwrap_or_else(nvattrs::local_node);
     let mut args = vec!["-N", &node, "-n", "standby"];

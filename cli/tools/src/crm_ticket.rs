@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cib_store::StoreError;
 use cib_xml::{Doc, Style};
 
-use crate::args::{Given, Opt, Value, flag, opt, value};
+use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
 use crate::cib::Cib;
 use crate::connect::connect;
 use crate::error::ToolError;
@@ -53,7 +53,7 @@ const COMMANDS: [&str; 13] = [
     "cleanup",
 ];
 
-pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
     let done = perform(given, out).map(|()| exit::OK);
     out.status(done)
 }
@@ -66,7 +66,7 @@ fn is_true(attrs: &BTreeMap<String, String>, name: &str) -> bool {
     cib_model::is_true(attrs.get(name).map(String::as_str))
 }
 
-fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
+fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     let ticket = given.get("ticket");
     let Some(command) = given.last_of(&COMMANDS) else {
         return Err(ToolError::new(exit::USAGE, "Must supply a command"));
@@ -111,7 +111,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
 
 /// New attribute values; `None` deletes. Several may change atomically, as when booth grants a ticket and
 /// records its expiry.
-fn changes(given: &Given) -> Result<Vec<(&str, Option<&str>)>, ToolError> {
+fn changes(given: &ParsedArgs) -> Result<Vec<(&str, Option<&str>)>, ToolError> {
     let mut changes = Vec::new();
     let counts = |name: &str| COMMANDS.contains(&name) || name == "attr-value";
     let mut options = given.iter().filter(|(name, _)| counts(name)).peekable();
@@ -255,7 +255,7 @@ fn constraints(doc: &Doc, ticket: Option<&str>, out: &mut Out) -> Result<(), Too
     Ok(())
 }
 
-fn get(given: &Given, doc: &Doc, ticket: &str, out: &mut Out) -> Result<(), ToolError> {
+fn get(given: &ParsedArgs, doc: &Doc, ticket: &str, out: &mut Out) -> Result<(), ToolError> {
     let name = given.get("get-attr").unwrap_or_default();
     let all = tickets::all(doc);
     let value = all.get(ticket).and_then(|attrs| attrs.get(name)).map(String::as_str);

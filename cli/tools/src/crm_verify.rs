@@ -8,7 +8,7 @@ use cib_schema::{Dropped, Step};
 use cib_xml::{Doc, Style};
 use crm_scheduler::{PlanFlags, schedule_model};
 
-use crate::args::{Given, Opt, flag, value};
+use crate::args::{ParsedArgs, Opt, flag, value};
 use crate::cib::write_file;
 use crate::connect::connect;
 use crate::dates::Date;
@@ -25,7 +25,7 @@ pub(crate) const OPTIONS: &[Opt] = &[
     value("save-xml", 'S', "Save the checked CIB to this file"),
 ];
 
-pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
     match load(given) {
         Ok(doc) => {
             if let Some(path) = given.get("save-xml") {
@@ -35,13 +35,13 @@ pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
                     return exit::CANTCREAT;
                 }
             }
-            verify_and_tell(doc, out)
+            verify_and_report(doc, out)
         }
         Err(error) => out.status(Err(error)),
     }
 }
 
-fn load(given: &Given) -> Result<Doc, ToolError> {
+fn load(given: &ParsedArgs) -> Result<Doc, ToolError> {
     let unreadable = |e: cib_xml::ParseError| {
         ToolError::new(exit::DATAERR, format!("Verification failed: Unable to parse CIB XML: {e}"))
     };
@@ -123,7 +123,7 @@ pub fn verify(doc: Doc) -> Vec<(bool, String)> {
     found.lines
 }
 
-fn verify_and_tell(doc: Doc, out: &mut Out) -> i32 {
+fn verify_and_report(doc: Doc, out: &mut Out) -> i32 {
     let mut found = check(doc);
     if let Some(text) = &found.unusable {
         out.error(text);
@@ -189,7 +189,7 @@ fn check(mut doc: Doc) -> Findings {
 /// Upgrades the configuration to the latest schema. Returns whether that succeeded.
 fn upgrade(doc: &mut Doc, found: &mut Findings) -> bool {
     let mut dropped = Vec::new();
-    let upgraded = cib_schema::upgrade_told(doc, None, &mut |step| {
+    let upgraded = cib_schema::upgrade_with_progress(doc, None, &mut |step| {
         if let Step::Dropped(Dropped::Unsupported(what)) = step {
             dropped.push(what.clone());
         }

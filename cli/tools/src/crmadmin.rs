@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use cib_model::RemoteNode;
 use crm_api::{Info, Pong, Request, Response};
 
-use crate::args::{Given, Opt, Value, flag, opt, value};
+use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
 use crate::connect::connect;
 use crate::dates::Date;
 use crate::error::ToolError;
@@ -32,12 +32,12 @@ pub(crate) const OPTIONS: &[Opt] = &[
     opt("quiet", 'q', Value::No, "Print only names"),
 ];
 
-pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
-    let done = crate::live::limit_time(given).and_then(|()| perform(given, out));
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
+    let done = crate::live::set_time_limit(given).and_then(|()| perform(given, out));
     out.status(done.map(|()| exit::OK))
 }
 
-fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
+fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     if given.has("health") {
         let text = "--health is not supported, as in Pacemaker; use 'systole status'";
         return Err(ToolError::new(exit::USAGE, text));
@@ -51,7 +51,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
     }
 }
 
-fn nodes(given: &Given, out: &mut Out) -> Result<(), ToolError> {
+fn nodes(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     let kinds = given.get("nodes").unwrap_or("all");
     let kinds: Vec<&str> = kinds.split(',').collect();
     if let Some(bad) = kinds.iter().find(|k| !matches!(**k, "all" | "cluster" | "guest" | "remote"))
@@ -103,7 +103,7 @@ fn info() -> Result<Info, ToolError> {
 
 /// Pings the node that `choose` picks until it responds or the timeout expires. Scripts such as DRBD's fence
 /// handler treat a response as proof of liveness, so the local membership view is not enough.
-fn ping(given: &Given, choose: impl Fn(&Info) -> Option<String>) -> Result<Pong, ToolError> {
+fn ping(given: &ParsedArgs, choose: impl Fn(&Info) -> Option<String>) -> Result<Pong, ToolError> {
     let ms = given.get("timeout").map(|text| cib_model::parse_interval_ms(Some(text)));
     let timeout = ms.map_or(TIMEOUT, |ms| Duration::from_millis(ms.into()));
     let deadline = Instant::now() + timeout;
@@ -127,7 +127,7 @@ fn ping(given: &Given, choose: impl Fn(&Info) -> Option<String>) -> Result<Pong,
     }
 }
 
-fn dc(given: &Given, out: &mut Out) -> Result<(), ToolError> {
+fn dc(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     if info()?.dc.is_none() {
         return Err(ToolError::new(exit::NO_DC, "no DC has been elected yet"));
     }
@@ -154,7 +154,7 @@ fn daemon(out: &mut Out) -> Result<(), ToolError> {
     Ok(())
 }
 
-fn status(given: &Given, out: &mut Out) -> Result<(), ToolError> {
+fn status(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     let info = info()?;
     let (node, state) = match given.get("status") {
         Some(node) if !node.eq_ignore_ascii_case(&info.name) => state_of(given, node, &info)?,
@@ -170,7 +170,7 @@ fn status(given: &Given, out: &mut Out) -> Result<(), ToolError> {
 }
 
 /// The name of another node, and the state of its controller.
-fn state_of(given: &Given, node: &str, info: &Info) -> Result<(String, String), ToolError> {
+fn state_of(given: &ParsedArgs, node: &str, info: &Info) -> Result<(String, String), ToolError> {
     let mut names = info.nodes.iter().map(|(_, name, _)| name);
     let Some(name) = names.find(|name| name.eq_ignore_ascii_case(node)) else {
         let text = format!("{node} is not a cluster node known to {}", info.name);

@@ -9,7 +9,7 @@ use crm_api::{Request, Response};
 use crm_ipc::{Client, EXECUTOR, Error};
 
 use crate::agents;
-use crate::args::{Given, Opt, flag, value};
+use crate::args::{ParsedArgs, Opt, flag, value};
 use crate::error::ToolError;
 use crate::exit;
 use crate::output::Out;
@@ -47,14 +47,14 @@ pub(crate) const OPTIONS: &[Opt] = &[
 ];
 
 /// Default timeout.
-const PATIENCE_MS: u64 = 30_000;
+const DEFAULT_TIMEOUT_MS: u64 = 30_000;
 
-pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
     let done = perform(given, out).map(|()| exit::OK);
     out.status(done)
 }
 
-fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
+fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     let call = if given.has("is-running") { Some("exec") } else { given.get("call") };
     match call {
         Some("metadata") => {
@@ -80,7 +80,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
         }
         _ => {}
     }
-    let timeout_ms = number(given, "timeout")?.unwrap_or(PATIENCE_MS);
+    let timeout_ms = number(given, "timeout")?.unwrap_or(DEFAULT_TIMEOUT_MS);
     limit(timeout_ms);
     // Subscribe before the call, so that no event is missed.
     let mut events = connect()?;
@@ -122,7 +122,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
     }
 }
 
-fn command(call: &str, given: &Given, timeout_ms: u64) -> Result<Command, ToolError> {
+fn command(call: &str, given: &ParsedArgs, timeout_ms: u64) -> Result<Command, ToolError> {
     let needed = |name: &str| {
         let usage = || ToolError::new(exit::ERROR, format!("--{name} is required for {call}"));
         given.get(name).map(str::to_owned).ok_or_else(usage)
@@ -166,7 +166,7 @@ fn configured_params(id: &str) -> Result<Vec<(String, String)>, ToolError> {
     Ok(crate::crm_resource::agent_params(&cluster, cluster.find(id).ok_or_else(unknown)?, None))
 }
 
-fn agent(given: &Given) -> Result<agents::Agent, ToolError> {
+fn agent(given: &ParsedArgs) -> Result<agents::Agent, ToolError> {
     let wrong = |text: &str| ToolError::new(exit::ERROR, text);
     let class = given.get("class").ok_or_else(|| wrong("--class is required"))?.to_owned();
     let name = given.get("type").ok_or_else(|| wrong("--type is required"))?.to_owned();
@@ -177,7 +177,7 @@ fn agent(given: &Given) -> Result<agents::Agent, ToolError> {
     Ok(agents::Agent { class, provider, name })
 }
 
-fn number(given: &Given, name: &str) -> Result<Option<u64>, ToolError> {
+fn number(given: &ParsedArgs, name: &str) -> Result<Option<u64>, ToolError> {
     let parse = |text: &str| {
         let wrong = |_| ToolError::new(exit::ERROR, format!("--{name}={text} is not a number"));
         text.trim().parse().map_err(wrong)
@@ -187,7 +187,7 @@ fn number(given: &Given, name: &str) -> Result<Option<u64>, ToolError> {
 
 fn connect() -> Result<Client, ToolError> {
     let none = || ToolError::new(exit::ERROR, "no standalone executor is running on this host");
-    Client::connect_to_alone(EXECUTOR).ok_or_else(none)
+    Client::connect_to_standalone(EXECUTOR).ok_or_else(none)
 }
 
 fn ask(client: &mut Client, command: Command) -> Result<Response, ToolError> {

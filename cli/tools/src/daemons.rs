@@ -3,15 +3,15 @@
 use cib_model::{FENCE_DEVICE, OPTIONS, OptionDef, Part};
 use crm_api::Request;
 
-use crate::args::{self, Given, Opt, flag, value};
+use crate::args::{self, ParsedArgs, Opt, flag, value};
 use crate::exit;
 use crate::live::ask;
 use crate::output::{Element, Out, RELEASE};
 
-pub(crate) const OPTIONS_OF_DAEMONS: &[Opt] =
+pub(crate) const DAEMON_OPTIONS: &[Opt] =
     &[flag("standalone", 's', "").idle("all components run in a single daemon")];
 
-pub(crate) const ALONE_OPTIONS: &[Opt] = &[
+pub(crate) const STANDALONE_OPTIONS: &[Opt] = &[
     flag("stand-alone", 's', "Run standalone, without a cluster"),
     flag("stand-alone-w-cpg", 'c', "").idle("a standalone daemon does not join a cluster"),
     value("logfile", 'l', "Log to this file as well"),
@@ -30,7 +30,7 @@ pub struct Alone {
 /// handles.
 pub fn alone(name: &str, args: &[String]) -> Option<Alone> {
     let name = crm_ipc::ALONE.into_iter().find(|known| *known == name)?;
-    let given = args::parse(ALONE_OPTIONS, args).ok().filter(|given| given.rest.is_empty())?;
+    let given = args::parse(STANDALONE_OPTIONS, args).ok().filter(|given| given.rest.is_empty())?;
     let log = given.get("logfile").map(str::to_owned);
     // Pacemaker's executor behaves the same in a cluster and stand-alone.
     let asked = given.has("stand-alone") || (name == crm_ipc::EXECUTOR && log.is_some());
@@ -69,7 +69,7 @@ pub fn remote(name: &str, args: &[String]) -> Option<Remote> {
 }
 
 /// Handles invocations of the remote node daemon that [`remote`] does not accept.
-pub(crate) fn remote_refused(_: &Given, out: &mut Out) -> i32 {
+pub(crate) fn remote_refused(_: &ParsedArgs, out: &mut Out) -> i32 {
     out.fail(
         "--port requires a number from 1 to 65535, and no other arguments are allowed; see --help",
     );
@@ -124,7 +124,7 @@ pub(crate) fn version_text(name: &str) -> Option<String> {
 
 /// Handles a daemon invoked by its Pacemaker name. All daemons run as `systole daemon`, so this only answers
 /// queries.
-pub(crate) fn daemon(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn daemon(given: &ParsedArgs, out: &mut Out) -> i32 {
     let name = out.tool.clone();
     match given.rest.first().map(String::as_str) {
         Some("metadata") => {
@@ -142,12 +142,12 @@ pub(crate) fn daemon(given: &Given, out: &mut Out) -> i32 {
 }
 
 /// Handles a daemon that has no cluster options.
-pub(crate) fn silent_daemon(_: &Given, out: &mut Out) -> i32 {
+pub(crate) fn silent_daemon(_: &ParsedArgs, out: &mut Out) -> i32 {
     let name = out.tool.clone();
     not_started(&name, out)
 }
 
-pub(crate) fn pacemakerd(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn pacemakerd(given: &ParsedArgs, out: &mut Out) -> i32 {
     if given.has("shutdown") {
         return out.status(ask(&Request::Shutdown).map(|_| exit::OK));
     }
@@ -170,7 +170,7 @@ pub(crate) fn pacemakerd(given: &Given, out: &mut Out) -> i32 {
     exit::OK
 }
 
-pub(crate) fn corosync(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn corosync(given: &ParsedArgs, out: &mut Out) -> i32 {
     if given.has("test-config") {
         return test_config(given.get("config").unwrap_or(CONFIG), out);
     }

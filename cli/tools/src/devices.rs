@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 
 use cib_model::FenceAgent;
 use crm_fencer::{
-    AGENT_FOLDERS, BUILT_IN, Configuration, Device, HostCheck, complaint, is_agent_name,
+    AGENT_DIRS, BUILT_IN, Configuration, Device, HostCheck, complaint, is_agent_name,
     lacks_sbd_disks,
 };
 use nix::sys::memfd::{MFdFlags, memfd_create};
 
-use crate::args::Given;
+use crate::args::ParsedArgs;
 use crate::error::ToolError;
 use crate::exit;
 use crate::output::{Element, Out};
@@ -39,7 +39,7 @@ pub(crate) fn program() -> PathBuf {
 pub(crate) fn installed() -> Vec<String> {
     let mut names: Vec<String> = BUILT_IN.map(str::to_string).to_vec();
     for entry in
-        AGENT_FOLDERS.iter().filter_map(|dir| std::fs::read_dir(dir).ok()).flatten().flatten()
+        AGENT_DIRS.iter().filter_map(|dir| std::fs::read_dir(dir).ok()).flatten().flatten()
     {
         let name = entry.file_name().to_string_lossy().into_owned();
         if name.starts_with("fence_") {
@@ -78,7 +78,7 @@ pub(crate) fn command(agent: &str) -> Result<Command, ToolError> {
         ));
     }
     let found =
-        AGENT_FOLDERS.iter().map(|dir| Path::new(dir).join(agent)).find(|path| path.exists());
+        AGENT_DIRS.iter().map(|dir| Path::new(dir).join(agent)).find(|path| path.exists());
     match found {
         Some(path) => Ok(Command::new(path)),
         None if BUILT_IN.contains(&agent) => {
@@ -113,11 +113,11 @@ fn start(command: &mut Command, options: &Options) -> std::io::Result<Child> {
     Ok(child)
 }
 
-fn named(given: &Given) -> Result<&str, ToolError> {
+fn named(given: &ParsedArgs) -> Result<&str, ToolError> {
     given.get("agent").ok_or_else(|| ToolError::new(exit::USAGE, "--agent is required"))
 }
 
-pub(crate) fn metadata(given: &Given, out: &mut Out) -> Result<(), ToolError> {
+pub(crate) fn metadata(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     let agent = named(given)?;
     let done = call(agent, &vec![("action".into(), "metadata".into())])?;
     let text = String::from_utf8_lossy(&done.stdout).into_owned();
@@ -130,7 +130,7 @@ pub(crate) fn metadata(given: &Given, out: &mut Out) -> Result<(), ToolError> {
 }
 
 /// The parameters in `--option` and `--env-option`.
-pub(crate) fn parameters(given: &Given) -> Result<Options, ToolError> {
+pub(crate) fn parameters(given: &ParsedArgs) -> Result<Options, ToolError> {
     let mut options = Options::new();
     for text in given.all("option") {
         let bad = || {
@@ -147,7 +147,7 @@ pub(crate) fn parameters(given: &Given) -> Result<Options, ToolError> {
     Ok(options)
 }
 
-pub(crate) fn validate(given: &Given, out: &mut Out) -> Result<(), ToolError> {
+pub(crate) fn validate(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     let agent = named(given)?;
     let mut options = vec![("action".to_string(), "validate-all".to_string())];
     options.extend(parameters(given)?);
@@ -194,14 +194,14 @@ fn agent_for<'a>(device: &'a Device, options: &Options) -> &'a str {
 ///
 /// # Errors
 /// The reason for the failure.
-pub fn answers(device: &Device, patience: Duration) -> Result<(), String> {
+pub fn answers(device: &Device, time_limit: Duration) -> Result<(), String> {
     let options = device.options("monitor", None, None);
     let options = secrets::fill_in(&device.id, options).map_err(|error| error.text)?;
     let mut command = command(agent_for(device, &options)).map_err(|error| error.text)?;
-    let (status, said) = judge(&mut command, &options, patience)?;
+    let (status, stderr_output) = run_with_timeout(&mut command, &options, time_limit)?;
     match status.success() {
         true => Ok(()),
-        false => Err(complaint(&said).unwrap_or("the agent reported no reason").to_owned()),
+        false => Err(complaint(&stderr_output).unwrap_or("the agent reported no reason").to_owned()),
     }
 }
 
@@ -209,36 +209,36 @@ pub fn answers(device: &Device, patience: Duration) -> Result<(), String> {
 ///
 /// # Errors
 /// If the agent cannot be executed or times out.
-pub(crate) fn judge(
+pub(crate) fn run_with_timeout(
     agent: &mut Command,
     options: &Options,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Result<(ExitStatus, String), String> {
     // Use a memfd: processes that outlive the agent could keep a pipe open indefinitely.
-    let said = memfd_create("complaints", MFdFlags::MFD_CLOEXEC).map_err(|e| e.to_string())?;
-    let mut said = File::from(said);
-    agent.stderr(said.try_clone().map_err(|e| e.to_string())?).stdout(Stdio::null());
+    let stderr_output = memfd_create("complaints", MFdFlags::MFD_CLOEXEC).map_err(|e| e.to_string())?;
+    let mut stderr_output = File::from(stderr_output);
+    agent.stderr(stderr_output.try_clone().map_err(|e| e.to_string())?).stdout(Stdio::null());
     let mut child = start(agent, options).map_err(|e| e.to_string())?;
     let begun = Instant::now();
     let status = loop {
         match child.try_wait().map_err(|e| e.to_string())? {
             Some(status) => break status,
-            None if begun.elapsed() < patience => std::thread::sleep(Duration::from_millis(20)),
+            None if begun.elapsed() < time_limit => std::thread::sleep(Duration::from_millis(20)),
             None => {
                 // The agent may have just exited.
                 let _ = child.kill().and_then(|()| child.wait());
-                return Err(format!("timed out after {} s", patience.as_secs()));
+                return Err(format!("timed out after {} s", time_limit.as_secs()));
             }
         }
     };
     let mut text = Vec::new();
-    let read = said.rewind().and_then(|()| said.take(TEXT_MAX).read_to_end(&mut text));
+    let read = stderr_output.rewind().and_then(|()| stderr_output.take(TEXT_MAX).read_to_end(&mut text));
     read.map_err(|e| e.to_string())?;
     Ok((status, String::from_utf8_lossy(&text).into_owned()))
 }
 
 /// The output of a device.
-fn asked(device: &Device, action: &str) -> Result<String, ToolError> {
+fn action_output(device: &Device, action: &str) -> Result<String, ToolError> {
     let options = secrets::fill_in(&device.id, device.options(action, None, None))?;
     let done = call(agent_for(device, &options), &options)?;
     if done.status.success() {
@@ -254,7 +254,7 @@ fn asked(device: &Device, action: &str) -> Result<String, ToolError> {
 
 pub(crate) fn query(id: &str, out: &mut Out) -> Result<(), ToolError> {
     let device = device(id)?;
-    asked(&device, "monitor")?;
+    action_output(&device, "monitor")?;
     out.line(&format!("Device {id} is responding"));
     Ok(())
 }
@@ -266,7 +266,7 @@ pub(crate) fn list_targets(id: &str, out: &mut Out) -> Result<(), ToolError> {
     let names = match device.host_check(agent.as_ref()) {
         HostCheck::StaticList => device.hosts(),
         HostCheck::DynamicList => {
-            let names = asked(&device, "list")?;
+            let names = action_output(&device, "list")?;
             let first = |line: &str| line.split([',', ' ', '\t']).next().map(str::to_string);
             names.lines().filter_map(first).filter(|name| !name.is_empty()).collect()
         }

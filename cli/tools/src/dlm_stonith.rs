@@ -9,7 +9,7 @@ use std::time::Duration;
 use crm_api::{Info, Request, Response};
 use crm_fencer::{Record, State};
 
-use crate::args::Given;
+use crate::args::ParsedArgs;
 use crate::error::ToolError;
 use crate::exit;
 use crate::input::read_text;
@@ -21,14 +21,14 @@ use crate::output::Out;
 /// restarted node is about to join, and then no action is needed.
 const GRACE_S: u32 = 10;
 /// Overall timeout; `dlm_controld` retries.
-const PATIENCE_S: u32 = 300;
+const TIMEOUT_S: u32 = 300;
 /// Timeout for one fence agent run.
 const TIMEOUT_MS: u64 = 120_000;
 /// Delay that resolves a fence race between two briefly partitioned nodes. The lower node id goes first, as
 /// in the cluster's own fencing.
 const YIELD_MS: u64 = 5000;
 
-pub(crate) fn run(_: &Given, out: &mut Out) -> i32 {
+pub(crate) fn run(_: &ParsedArgs, out: &mut Out) -> i32 {
     let done = read_text("-").and_then(|text| Loss::read(&text)?.fence());
     out.status(done.map(|()| exit::OK))
 }
@@ -78,7 +78,7 @@ impl Loss {
     /// Waits until the node has been fenced, requesting the fence if the cluster does not.
     fn fence(&self) -> Result<(), ToolError> {
         let mut idle_s = 0;
-        for _ in 0..PATIENCE_S {
+        for _ in 0..TIMEOUT_S {
             let Response::Info(info) = ask(&Request::Info)? else {
                 return Err(ToolError::unexpected_response());
             };
@@ -103,7 +103,7 @@ impl Loss {
             }
             sleep(Duration::from_secs(1));
         }
-        let text = format!("node {} was not fenced within {PATIENCE_S} s", self.node);
+        let text = format!("node {} was not fenced within {TIMEOUT_S} s", self.node);
         Err(ToolError::new(exit::TIMEOUT, text))
     }
 

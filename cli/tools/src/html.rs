@@ -2,7 +2,7 @@
 
 use cib_xml::{escape_text, open_tag};
 
-use crate::args::Given;
+use crate::args::ParsedArgs;
 
 /// The options of a page.
 #[derive(Default)]
@@ -17,7 +17,7 @@ pub(crate) struct Page {
 
 impl Page {
     /// The options on the command line.
-    pub(crate) fn of(given: &Given) -> Page {
+    pub(crate) fn of(given: &ParsedArgs) -> Page {
         Page {
             title: given.get("html-title").map(str::to_string),
             stylesheet: given.get("html-stylesheet").map(str::to_string),

@@ -6,7 +6,7 @@ use std::path::Path;
 use bzip2::read::BzDecoder;
 use cib_xml::Doc;
 
-use crate::args::Given;
+use crate::args::ParsedArgs;
 use crate::error::ToolError;
 use crate::exit;
 
@@ -83,7 +83,7 @@ pub fn complete(doc: &mut Doc) {
 ///
 /// # Errors
 /// If it cannot be read.
-pub fn given_text(given: &Given) -> Result<Option<String>, ToolError> {
+pub fn xml_argument(given: &ParsedArgs) -> Result<Option<String>, ToolError> {
     if let Some(path) = given.get("xml-file") {
         return read_text(path).map(Some);
     }

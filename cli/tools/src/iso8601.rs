@@ -1,6 +1,6 @@
 //! `iso8601`: shows dates, durations and periods.
 
-use crate::args::{Given, Opt, flag, value};
+use crate::args::{ParsedArgs, Opt, flag, value};
 use crate::dates::{Date, Duration, parse_period};
 use crate::exit;
 use crate::output::{Element, Out};
@@ -21,7 +21,7 @@ pub(crate) const OPTIONS: &[Opt] = &[
 /// Seconds from the start of the year 0 to 1970.
 const YEAR_ZERO: i64 = 62_167_219_200;
 
-fn show(date: Date, given: &Given) -> String {
+fn show(date: Date, given: &ParsedArgs) -> String {
     if given.has("seconds") {
         (date.epoch() + YEAR_ZERO).to_string()
     } else if given.has("epoch") {
@@ -35,7 +35,7 @@ fn show(date: Date, given: &Given) -> String {
     }
 }
 
-pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
     let wrong = |out: &mut Out, what: &str, text: &str| {
         out.fail(&format!("Invalid {what} specified: {text}"));
         exit::INVALID_PARAM

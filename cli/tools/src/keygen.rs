@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
-use crate::args::{Given, Opt, Value, flag, opt, value};
+use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
 use crate::exit;
 use crate::output::Out;
 
@@ -20,7 +20,7 @@ pub(crate) const OPTIONS: &[Opt] = &[
 
 const KEY_FILE: &str = "/etc/corosync/authkey";
 
-pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
     match perform(given, out) {
         Ok(()) => exit::OK,
         Err(text) => {
@@ -30,7 +30,7 @@ pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
     }
 }
 
-fn perform(given: &Given, out: &mut Out) -> Result<(), String> {
+fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), String> {
     let path = given.get("key-file").unwrap_or(KEY_FILE);
     let size = match given.get("size").map(|text| (text, text.parse::<usize>())) {
         None => 256,

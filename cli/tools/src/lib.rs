@@ -72,15 +72,15 @@ mod stonith_admin;
 pub mod tickets;
 
 pub use crm_report::COLLECTED;
-pub use crm_simulate::{Course, simulate};
+pub use crm_simulate::{SimulationResult, simulate};
 pub use crm_verify::verify;
 pub use daemons::{Alone, Remote, alone, remote};
 pub use devices::answers;
 
-use args::{Given, Opt};
+use args::{ParsedArgs, Opt};
 use output::Out;
 
-type Run = fn(&Given, &mut Out) -> i32;
+type Run = fn(&ParsedArgs, &mut Out) -> i32;
 
 /// One of the tools.
 pub struct Tool {
@@ -91,19 +91,19 @@ pub struct Tool {
     /// Options, excluding the [common ones](args::COMMON).
     pub options: &'static [Opt],
     /// Whether the tool takes positional arguments.
-    pub takes_words: bool,
+    pub accepts_positional: bool,
     /// Whether long options may be abbreviated, because the original uses getopt.
     abbreviations: bool,
     run: Run,
 }
 
 const fn tool(name: &'static str, options: &'static [Opt], run: Run, about: &'static str) -> Tool {
-    Tool { name, about, options, takes_words: false, abbreviations: false, run }
+    Tool { name, about, options, accepts_positional: false, abbreviations: false, run }
 }
 
 impl Tool {
-    const fn with_words(self) -> Tool {
-        Tool { takes_words: true, ..self }
+    const fn with_positional(self) -> Tool {
+        Tool { accepts_positional: true, ..self }
     }
 
     const fn with_abbreviations(self) -> Tool {
@@ -125,7 +125,7 @@ pub const TABLE: &[Tool] = &[
         cibadmin::run,
         "Reads and changes the cluster's configuration and status",
     )
-    .with_words()
+    .with_positional()
     .with_abbreviations(),
     tool(
         "cibsecret",
@@ -133,7 +133,7 @@ pub const TABLE: &[Tool] = &[
         cibsecret::run,
         "Stores secret resource parameters outside the CIB",
     )
-    .with_words(),
+    .with_positional(),
     tool("corosync", daemons::COROSYNC_OPTIONS, daemons::corosync, "The membership layer"),
     tool(
         "corosync-cfgtool",
@@ -147,7 +147,7 @@ pub const TABLE: &[Tool] = &[
         cmapctl::run,
         "Shows the settings of the membership layer",
     )
-    .with_words(),
+    .with_positional(),
     tool(
         "corosync-cpgtool",
         cpgtool::OPTIONS,
@@ -180,7 +180,7 @@ pub const TABLE: &[Tool] = &[
         "Reads and changes cluster options and node attributes",
     ),
     tool("crm_diff", crm_diff::OPTIONS, crm_diff::run, "Creates and applies XML patchsets"),
-    tool("crm_error", crm_error::OPTIONS, crm_error::run, "Explains error codes").with_words(),
+    tool("crm_error", crm_error::OPTIONS, crm_error::run, "Explains error codes").with_positional(),
     tool(
         "crm_failcount",
         crm_failcount::OPTIONS,
@@ -198,7 +198,7 @@ pub const TABLE: &[Tool] = &[
         crm_report::run,
         "Collects logs and configuration for later analysis",
     )
-    .with_words()
+    .with_positional()
     .with_abbreviations(),
     tool(
         "crm_resource",
@@ -206,7 +206,7 @@ pub const TABLE: &[Tool] = &[
         crm_resource::run,
         "Shows and changes resources and their placement",
     )
-    .with_words(),
+    .with_positional(),
     tool("crm_rule", crm_rule::OPTIONS, crm_rule::run, "Checks whether rules are in effect"),
     tool(
         "crm_shadow",
@@ -251,53 +251,53 @@ pub const TABLE: &[Tool] = &[
     tool("iso8601", iso8601::OPTIONS, iso8601::run, "Shows dates, durations and periods"),
     tool(
         "pacemaker-attrd",
-        daemons::ALONE_OPTIONS,
+        daemons::STANDALONE_OPTIONS,
         daemons::silent_daemon,
         "Runs a standalone attribute manager",
     )
-    .with_words(),
+    .with_positional(),
     tool(
         "pacemaker-based",
-        daemons::OPTIONS_OF_DAEMONS,
+        daemons::DAEMON_OPTIONS,
         daemons::daemon,
         "Cluster options of the CIB manager",
     )
-    .with_words(),
+    .with_positional(),
     tool(
         "pacemaker-controld",
-        daemons::OPTIONS_OF_DAEMONS,
+        daemons::DAEMON_OPTIONS,
         daemons::daemon,
         "Cluster options of the controller",
     )
-    .with_words(),
+    .with_positional(),
     tool(
         "pacemaker-execd",
-        daemons::ALONE_OPTIONS,
+        daemons::STANDALONE_OPTIONS,
         daemons::silent_daemon,
         "Runs a standalone executor",
     )
-    .with_words(),
+    .with_positional(),
     tool(
         "pacemaker-fenced",
-        daemons::ALONE_OPTIONS,
+        daemons::STANDALONE_OPTIONS,
         daemons::daemon,
         "Shows fencing device parameters, or runs a standalone fencer",
     )
-    .with_words(),
+    .with_positional(),
     tool(
         "pacemaker-remoted",
         daemons::REMOTE_OPTIONS,
         daemons::remote_refused,
         "Runs resources on this host as a remote node of a cluster",
     )
-    .with_words(),
+    .with_positional(),
     tool(
         "pacemaker-schedulerd",
-        daemons::OPTIONS_OF_DAEMONS,
+        daemons::DAEMON_OPTIONS,
         daemons::daemon,
         "Cluster options of the policy engine",
     )
-    .with_words(),
+    .with_positional(),
     tool(
         "pacemakerd",
         daemons::PACEMAKERD_OPTIONS,
@@ -363,7 +363,7 @@ fn start(tool: &Tool, args: &[String]) -> i32 {
         }
     }
     // Pacemaker's tools ignore extra arguments, so scripts may pass some.
-    if let (false, Some(word)) = (tool.takes_words, given.rest.first()) {
+    if let (false, Some(word)) = (tool.accepts_positional, given.rest.first()) {
         out.fail(&format!("warning: '{word}' has no effect: unexpected argument"));
     }
     let code = if given.has("help") || given.has("help-all") {

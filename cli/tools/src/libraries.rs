@@ -11,7 +11,7 @@ use crate::error::ToolError;
 use crate::exit;
 
 /// Response timeout.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A library client's connections.
 pub(crate) struct Connection {
@@ -66,7 +66,7 @@ fn ask(stream: &UnixStream, words: &[u8]) -> Result<Response, ToolError> {
 
 /// `None` if the reply is not a valid response.
 fn exchange(mut stream: &UnixStream, words: &[u8]) -> io::Result<Option<Response>> {
-    stream.set_read_timeout(Some(ANSWER_MAX))?;
+    stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
     // A rejection can still be read after the daemon has closed the connection.
     let written = stream.write_all(words);
     let mut head = [0; HEAD];

@@ -7,7 +7,7 @@ use cib_xml::Doc;
 use crm_api::{Idle, Request, Response};
 use crm_ipc::{Client, Error};
 
-use crate::args::Given;
+use crate::args::ParsedArgs;
 use crate::cib::{Cib, as_one};
 use crate::client;
 use crate::error::ToolError;
@@ -67,14 +67,14 @@ impl LiveCib {
             && !found.is_empty()
             && let Ok(before) = self.read()
         {
-            leave_out_known(&mut found, &before);
+            omit_known(&mut found, &before);
         }
         found
     }
 }
 
 /// Removes warnings that already applied before the change.
-fn leave_out_known(warnings: &mut Vec<String>, before: &Doc) {
+fn omit_known(warnings: &mut Vec<String>, before: &Doc) {
     let known = cib_model::without_effect(before.root(), None);
     *warnings = crate::messages::added(&known, std::mem::take(warnings));
 }
@@ -126,16 +126,16 @@ pub(crate) fn await_idle(timeout: Duration) -> Result<Idle, ToolError> {
 ///
 /// # Errors
 /// If the recipient is unreachable or rejects the request.
-pub(crate) fn ask_part(name: &str, request: &Request) -> Result<Response, ToolError> {
-    match ask_alone(name, request) {
+pub(crate) fn request_component(name: &str, request: &Request) -> Result<Response, ToolError> {
+    match request_standalone(name, request) {
         Some(response) => response,
         None => ask(request),
     }
 }
 
 /// Sends a request to the daemon `name` if it runs stand-alone on this host.
-pub(crate) fn ask_alone(name: &str, request: &Request) -> Option<Result<Response, ToolError>> {
-    let mut client = Client::connect_to_alone(name)?;
+pub(crate) fn request_standalone(name: &str, request: &Request) -> Option<Result<Response, ToolError>> {
+    let mut client = Client::connect_to_standalone(name)?;
     Some(client.ask(request).map_err(refusal))
 }
 
@@ -144,7 +144,7 @@ pub(crate) fn ask_alone(name: &str, request: &Request) -> Option<Result<Response
 ///
 /// # Errors
 /// If the daemon is unreachable or rejects the request.
-pub(crate) fn ask_for_oneself(request: &Request) -> Result<Response, ToolError> {
+pub(crate) fn request_as_self(request: &Request) -> Result<Response, ToolError> {
     Client::connect().and_then(|mut client| client.ask(request)).map_err(refusal)
 }
 
@@ -156,7 +156,7 @@ fn refusal(error: Error) -> ToolError {
 ///
 /// # Errors
 /// If the timeout is not a valid duration.
-pub(crate) fn limit_time(given: &Given) -> Result<(), ToolError> {
+pub(crate) fn set_time_limit(given: &ParsedArgs) -> Result<(), ToolError> {
     let Some(text) = given.get("timeout") else { return Ok(()) };
     let ms = u64::from(cib_model::parse_interval_ms(Some(text)));
     if ms == 0 {
@@ -201,7 +201,7 @@ mod tests {
         let xml = config("<nvpair id='cib-bootstrap-options-b' name='no-such-option' value='1'/>");
         let mut warnings = without_effect(&Operation::Replace { target, xml });
         assert_eq!(warnings.len(), 2, "{warnings:?}");
-        leave_out_known(&mut warnings, &before);
+        omit_known(&mut warnings, &before);
         assert_eq!(warnings.len(), 1, "{warnings:?}");
         assert!(warnings[0].starts_with("no-such-option in the cluster options"), "{warnings:?}");
     }

@@ -9,7 +9,7 @@ use std::io::Write;
 use cib_xml::{escape_text, open_tag};
 use text_base::{escaped, single_line};
 
-use crate::args::{Given, quoted};
+use crate::args::{ParsedArgs, quoted};
 use crate::error::ToolError;
 use crate::exit::exit_text;
 use crate::html::Page;
@@ -185,7 +185,7 @@ impl Out {
     ///
     /// # Errors
     /// If the format is unknown or the file cannot be created.
-    pub fn new(tool: &str, args: &[String], given: &Given) -> Result<Out, String> {
+    pub fn new(tool: &str, args: &[String], given: &ParsedArgs) -> Result<Out, String> {
         let format = match given.get("output-as") {
             None | Some("text" | "console") => Format::Text,
             Some("xml") => Format::Xml,

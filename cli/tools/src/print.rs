@@ -1,7 +1,7 @@
 //! Prints to readers that may close the pipe, as `head` does.
 //!
 //! That does not interrupt a command: further output is discarded, and the command runs to its end.
-//! Commands that print indefinitely check [`reader_is_gone`].
+//! Commands that print indefinitely check [`stdout_is_closed`].
 //!
 //! Values and the output of agents may contain control characters, so these are escaped here.
 
@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use text_base::escaped;
 
-static GONE: AtomicBool = AtomicBool::new(false);
+static STDOUT_CLOSED: AtomicBool = AtomicBool::new(false);
 static FAILED: AtomicBool = AtomicBool::new(false);
 
 /// Writes to standard output, without buffering.
@@ -32,12 +32,12 @@ pub(crate) fn for_stdout(text: &str) -> Cow<'_, str> {
 
 /// Writes the program's own control sequences.
 pub fn print_with_controls(text: &str) {
-    if reader_is_gone() {
+    if stdout_is_closed() {
         return;
     }
     let mut out = std::io::stdout().lock();
     let Err(error) = out.write_all(text.as_bytes()).and_then(|()| out.flush()) else { return };
-    GONE.store(true, Ordering::Relaxed);
+    STDOUT_CLOSED.store(true, Ordering::Relaxed);
     if error.kind() != ErrorKind::BrokenPipe {
         FAILED.store(true, Ordering::Relaxed);
         complain(format_args!("systole: cannot write the output: {error}\n"));
@@ -51,8 +51,8 @@ pub fn complain(text: Arguments<'_>) {
 }
 
 /// Whether standard output has been closed.
-pub fn reader_is_gone() -> bool {
-    GONE.load(Ordering::Relaxed)
+pub fn stdout_is_closed() -> bool {
+    STDOUT_CLOSED.load(Ordering::Relaxed)
 }
 
 /// The exit status of a command that has succeeded: not 0 if its results could not be written,

@@ -5,12 +5,12 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use crate::args::{Given, Opt, Value, flag, opt, value};
+use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
 use crate::exit;
 use crate::output::Out;
 
 /// Response timeout.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) const NODE_OPTIONS: &[Opt] = &[
     flag("status", 's', "Show the state of the quorum device"),
@@ -30,17 +30,17 @@ pub(crate) const WITNESS_OPTIONS: &[Opt] = &[
     opt("help", 'h', Value::No, ""),
 ];
 
-pub(crate) fn of_node(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn of_node(given: &ParsedArgs, out: &mut Out) -> i32 {
     let missing = "is this node's daemon running, and is there a `device` in corosync.conf?";
     ask(given, out, "/run/corosync-qdevice/corosync-qdevice.sock", missing)
 }
 
-pub(crate) fn of_witness(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn of_witness(given: &ParsedArgs, out: &mut Out) -> i32 {
     let missing = "is a witness running on this host?";
     ask(given, out, "/run/corosync-qnetd/corosync-qnetd.sock", missing)
 }
 
-fn ask(given: &Given, out: &mut Out, socket: &str, missing: &str) -> i32 {
+fn ask(given: &ParsedArgs, out: &mut Out, socket: &str, missing: &str) -> i32 {
     let commands = ["status", "list", "shutdown"];
     let Some(command) = commands.into_iter().rfind(|command| given.has(command)) else {
         out.fail("nothing to do; use -s to show the state");
@@ -80,7 +80,7 @@ fn ask(given: &Given, out: &mut Out, socket: &str, missing: &str) -> i32 {
 
 fn exchange(socket: &str, line: &str) -> std::io::Result<String> {
     let mut stream = UnixStream::connect(socket)?;
-    stream.set_read_timeout(Some(ANSWER_MAX))?;
+    stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
     stream.write_all(line.as_bytes())?;
     let mut reply = String::new();
     stream.read_to_string(&mut reply)?;

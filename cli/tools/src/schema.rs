@@ -36,7 +36,7 @@ pub(crate) fn update(doc: &mut Doc, out: &mut Out) -> Result<(), i32> {
         if let Step::Accepted(schema) = &step {
             last = Some(*schema);
         }
-        tell(&step, verbose);
+        log_step(&step, verbose);
     });
     let reached = match upgraded {
         Ok(_) => last.unwrap_or(NEEDED),
@@ -64,7 +64,7 @@ pub(crate) fn update(doc: &mut Doc, out: &mut Out) -> Result<(), i32> {
 }
 
 /// Logs the steps of an upgrade.
-pub(crate) fn tell(step: &Step<'_>, verbose: usize) {
+pub(crate) fn log_step(step: &Step<'_>, verbose: usize) {
     let (level, text) = match step {
         Step::Rejected(schema, _) => (Level::Debug, format!("Schema {schema} does not validate")),
         Step::Accepted(schema) => (Level::Debug, format!("Schema {schema} validates")),
@@ -74,7 +74,7 @@ pub(crate) fn tell(step: &Step<'_>, verbose: usize) {
             let what = format!("applying XSL transform upgrade-{version}-{pass}.xsl");
             (Level::Debug, format!("Upgrading schema from {from} to {to}: {what}"))
         }
-        Step::Dropped(dropped) => return tell_dropped(dropped, verbose),
+        Step::Dropped(dropped) => return log_dropped(dropped, verbose),
         Step::Rewritten(from, to) => {
             (Level::Info, format!("Schema upgrade from {from} to {to} succeeded"))
         }
@@ -86,7 +86,7 @@ pub(crate) fn tell(step: &Step<'_>, verbose: usize) {
 }
 
 /// Discarded configuration is always reported, other details only on request.
-fn tell_dropped(dropped: &Dropped, verbose: usize) {
+fn log_dropped(dropped: &Dropped, verbose: usize) {
     match dropped {
         Dropped::Option { block, block_id, operation, resource, name } if verbose > 0 => {
             let block = format!("Resources-operation {block}");
@@ -105,10 +105,10 @@ fn tell_dropped(dropped: &Dropped, verbose: usize) {
 }
 
 /// Logs the steps that an upgrade of `doc` takes.
-pub(crate) fn tell_all(doc: &Doc, verbose: usize) {
+pub(crate) fn log_upgrade(doc: &Doc, verbose: usize) {
     let mut copy = doc.clone();
     // The upgrade itself reports whether it succeeds.
-    let _ = cib_schema::upgrade_told(&mut copy, None, &mut |step| tell(&step, verbose));
+    let _ = cib_schema::upgrade_with_progress(&mut copy, None, &mut |step| log_step(&step, verbose));
 }
 
 /// Formats a problem like the validator that Pacemaker uses.

@@ -8,7 +8,7 @@ use crate::error::ToolError;
 use crate::exit;
 
 const STATE_DIR: &str = "/var/lib/pacemaker";
-const FOLDER: &str = "/var/lib/pacemaker/lrm/secrets";
+const SECRETS_DIR: &str = "/var/lib/pacemaker/lrm/secrets";
 
 fn check_format() -> Result<(), ToolError> {
     let checked = crm_stored::STATE.check(Path::new(STATE_DIR));
@@ -16,7 +16,7 @@ fn check_format() -> Result<(), ToolError> {
 }
 
 pub(crate) fn exists(place: &Place) -> bool {
-    place.files(Path::new(FOLDER)).0.exists()
+    place.files(Path::new(SECRETS_DIR)).0.exists()
 }
 
 /// Reads a locally stored secret.
@@ -25,7 +25,7 @@ pub(crate) fn exists(place: &Place) -> bool {
 /// If the secret is missing or has been modified.
 pub(crate) fn read(place: &Place) -> Result<Secret, ToolError> {
     check_format()?;
-    let (value, sign) = place.files(Path::new(FOLDER));
+    let (value, sign) = place.files(Path::new(SECRETS_DIR));
     let text = |path: &PathBuf| {
         let failed = |e| {
             ToolError::new(
@@ -46,7 +46,7 @@ pub(crate) fn read(place: &Place) -> Result<Secret, ToolError> {
 /// If one cannot be read, or was changed.
 pub(crate) fn all() -> Result<Vec<(Place, Secret)>, ToolError> {
     check_format()?;
-    let folder = Path::new(FOLDER);
+    let folder = Path::new(SECRETS_DIR);
     let mut all = Vec::new();
     for resource in names_in(folder)? {
         for parameter in names_in(&folder.join(&resource))? {

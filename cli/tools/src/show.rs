@@ -410,7 +410,7 @@ mod tests {
     use cib_xml::Doc;
 
     use super::{Cluster, Filter, Report, Section, Show};
-    use crate::args::Given;
+    use crate::args::ParsedArgs;
     use crate::output::Out;
 
     const CIB: &str = r#"<cib validate-with="pacemaker-4.0" have-quorum="1" dc-uuid="1">
@@ -447,7 +447,7 @@ mod tests {
             bans: None,
             fencing: None,
         };
-        let mut out = Out::new("crm_mon", &[], &Given::default()).expect("text");
+        let mut out = Out::new("crm_mon", &[], &ParsedArgs::default()).expect("text");
         cluster.print(&report, &mut out);
         out.take()
     }

@@ -5,12 +5,12 @@ use crm_api::{Request, Response};
 use crm_fencer::{Record, State};
 use crm_ipc::FENCER;
 
-use crate::args::{Given, Opt, flag, value};
+use crate::args::{ParsedArgs, Opt, flag, value};
 use crate::dates::Date;
 use crate::devices;
 use crate::error::ToolError;
 use crate::exit;
-use crate::live::{ask_alone, ask_part};
+use crate::live::{request_standalone, request_component};
 use crate::output::{Element, Out};
 use crate::show::{Fencing, time_text};
 
@@ -75,12 +75,12 @@ const COMMANDS: [&str; 17] = [
     "deregister-level",
 ];
 
-pub(crate) fn run(given: &Given, out: &mut Out) -> i32 {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
     let done = perform(given, out).map(|()| exit::OK);
     out.status(done)
 }
 
-fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
+fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     let Some(command) = given.last_of(&COMMANDS) else {
         return Err(ToolError::new(exit::USAGE, "No command specified"));
     };
@@ -110,7 +110,7 @@ fn perform(given: &Given, out: &mut Out) -> Result<(), ToolError> {
     }
 }
 
-fn registration(given: &Given, command: &str, name: String) -> Result<Command, ToolError> {
+fn registration(given: &ParsedArgs, command: &str, name: String) -> Result<Command, ToolError> {
     let usage = |text: &str| ToolError::new(exit::USAGE, text);
     let index = || {
         let index = given.get("index").and_then(|text| text.trim().parse().ok());
@@ -138,13 +138,13 @@ fn registration(given: &Given, command: &str, name: String) -> Result<Command, T
 fn change(command: Command) -> Result<(), ToolError> {
     let text = "devices and levels are read from the CIB: configure them there, for example with 'pcs \
         stonith', 'crm configure' or 'systole stonith'";
-    let done = ask_alone(FENCER, &Request::Alone(command));
+    let done = request_standalone(FENCER, &Request::Alone(command));
     done.unwrap_or_else(|| Err(ToolError::new(exit::ERROR, text))).map(|_| ())
 }
 
-fn query(given: &Given, id: String, out: &mut Out) -> Result<(), ToolError> {
+fn query(given: &ParsedArgs, id: String, out: &mut Out) -> Result<(), ToolError> {
     let ask = Command::AskDevice { id: id.clone(), timeout_ms: timeout_ms(given) };
-    match ask_alone(FENCER, &Request::Alone(ask)) {
+    match request_standalone(FENCER, &Request::Alone(ask)) {
         Some(response) => {
             response?;
             out.line(&format!("Device {id} is responding"));
@@ -154,17 +154,17 @@ fn query(given: &Given, id: String, out: &mut Out) -> Result<(), ToolError> {
     }
 }
 
-fn timeout_ms(given: &Given) -> u64 {
+fn timeout_ms(given: &ParsedArgs) -> u64 {
     let timeout = given.get("timeout").map(|t| cib_model::parse_interval_ms(Some(t)));
     u64::from(timeout.unwrap_or(120_000))
 }
 
 /// Sends a request to the fencer.
 fn ask(request: &Request) -> Result<Response, ToolError> {
-    ask_part(FENCER, request)
+    request_component(FENCER, request)
 }
 
-fn fence(given: &Given, target: String, action: &str) -> Result<(), ToolError> {
+fn fence(given: &ParsedArgs, target: String, action: &str) -> Result<(), ToolError> {
     if let Some(tolerance) = given.get("tolerance") {
         let within_s = u64::from(cib_model::parse_interval_ms(Some(tolerance))) / 1000;
         if was_fenced(&target, action, within_s)? {
@@ -182,7 +182,7 @@ fn fence(given: &Given, target: String, action: &str) -> Result<(), ToolError> {
 }
 
 /// `None` for no delay at all.
-fn delay_ms(given: &Given) -> Result<Option<u64>, ToolError> {
+fn delay_ms(given: &ParsedArgs) -> Result<Option<u64>, ToolError> {
     let Some(text) = given.get("delay") else { return Ok(Some(0)) };
     match text.trim().parse::<i64>() {
         Ok(-1) => Ok(None),
@@ -234,7 +234,7 @@ fn named(target: &str) -> Option<&str> {
     Some(target).filter(|target| !matches!(*target, "" | "*"))
 }
 
-fn history(given: &Given, target: &str, out: &mut Out) -> Result<(), ToolError> {
+fn history(given: &ParsedArgs, target: &str, out: &mut Out) -> Result<(), ToolError> {
     if given.has("cleanup") {
         if !out.quiet {
             out.line(&format!("cleaning up fencing-history for node {target}"));

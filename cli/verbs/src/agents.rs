@@ -3,7 +3,7 @@
 
 use std::fmt::Write;
 
-use cli_operator::agents::{self, Described};
+use cli_operator::agents::{self, AgentMetadata};
 
 use crate::{print_json, print_list};
 
@@ -47,7 +47,7 @@ fn wrap(out: &mut String, indent: usize, text: &str) {
     }
 }
 
-fn text(described: &Described) -> String {
+fn text(described: &AgentMetadata) -> String {
     let mut out = String::new();
     wrap(&mut out, 0, &format!("{} - {}", described.agent, described.summary));
     if !described.description.is_empty() {

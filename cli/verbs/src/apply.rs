@@ -14,7 +14,7 @@ use cli_tools::exit;
 
 use crate::agent_state::AgentState;
 use crate::cib::{parse, read};
-use crate::outcome::{DECLINED, OUTSTANDING};
+use crate::outcome::{DECLINED, CHANGES_PENDING};
 use crate::preview::{Outcome, Preview};
 use crate::session::Session;
 use crate::with_status;
@@ -28,14 +28,14 @@ pub(crate) struct Args {
     /// configuration in text format (see 'systole config'); `-` for standard input
     file: PathBuf,
     #[command(flatten)]
-    asking: Asking,
+    asking: ConfirmOptions,
     #[command(flatten)]
     agent_state: AgentState,
 }
 
 /// Whether to ask for confirmation before the configuration changes.
 #[derive(clap::Args)]
-pub(crate) struct Asking {
+pub(crate) struct ConfirmOptions {
     /// Apply without asking for confirmation
     #[arg(long, conflicts_with = "dry_run")]
     yes: bool,
@@ -64,7 +64,7 @@ pub(crate) fn restore(
     session: &mut Session,
     before: &Doc,
     mut after: Doc,
-    asking: &Asking,
+    asking: &ConfirmOptions,
     agent_state: &AgentState,
 ) -> anyhow::Result<i32> {
     let left_alone = agent_state.keep(before, &mut after);
@@ -77,7 +77,7 @@ pub(crate) fn change_cib(
     session: &mut Session,
     before: &Doc,
     after: &Doc,
-    asking: &Asking,
+    asking: &ConfirmOptions,
 ) -> anyhow::Result<i32> {
     preview_and_change(session, before, after, asking, Vec::new())
 }
@@ -86,7 +86,7 @@ fn preview_and_change(
     session: &mut Session,
     before: &Doc,
     after: &Doc,
-    asking: &Asking,
+    asking: &ConfirmOptions,
     left_alone: Vec<String>,
 ) -> anyhow::Result<i32> {
     if let Some(time) = &asking.confirm_within {
@@ -111,7 +111,7 @@ fn preview_and_change(
     session.check(before, Some(after))?;
     if asking.dry_run {
         preview.tell(session.json);
-        return Ok(OUTSTANDING);
+        return Ok(CHANGES_PENDING);
     }
     if session.is_live() && !session.force {
         disruption::ensure_none(before, after)?;
@@ -121,7 +121,7 @@ fn preview_and_change(
             bail!("not a terminal: use --yes to apply or --dry-run to preview");
         }
         preview.print();
-        if !agrees("\nApply this?")? {
+        if !prompt_yes_no("\nApply this?")? {
             outln!("Nothing was changed.");
             return Ok(DECLINED);
         }
@@ -161,9 +161,9 @@ pub(crate) fn confirm(session: &mut Session) -> anyhow::Result<()> {
 }
 
 /// Prompts for confirmation. Anything but yes means no.
-pub(crate) fn agrees(question: &str) -> anyhow::Result<bool> {
+pub(crate) fn prompt_yes_no(question: &str) -> anyhow::Result<bool> {
     out!("{question} [y/N] ");
-    if cli_tools::print::reader_is_gone() {
+    if cli_tools::print::stdout_is_closed() {
         return Ok(false); // nobody has seen the question
     }
     let mut answer = String::new();

@@ -72,7 +72,7 @@ pub(crate) enum Verb {
 
 impl Verb {
     /// Runs the verb if it needs no cluster; otherwise returns it as `Err`.
-    pub(crate) fn run_alone(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
+    pub(crate) fn run_offline(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
         match self {
             Verb::Diff { old, new: Some(new) } => Ok(diff(&old, read_cib(&new), json)),
             Verb::Schemas { folder } => Ok(schemas(&folder)),

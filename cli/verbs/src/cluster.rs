@@ -59,11 +59,11 @@ pub(crate) enum Verb {
 
 impl Verb {
     /// Runs the verb if it needs no cluster; otherwise returns it as `Err`.
-    pub(crate) fn run_alone(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
+    pub(crate) fn run_offline(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
         match self {
             Verb::Local(verb) => Ok(local::run(verb, json)),
-            Verb::Node(verb) => verb.run_alone(json).map_err(Verb::Node),
-            Verb::Link(verb) => verb.run_alone(json).map_err(Verb::Link),
+            Verb::Node(verb) => verb.run_offline(json).map_err(Verb::Node),
+            Verb::Link(verb) => verb.run_offline(json).map_err(Verb::Link),
             Verb::Verify { file: Some(file) } => {
                 let verify = |cib| verify::tell(&Findings::of(cib, Vec::new()), json);
                 Ok(read_cib(&file).and_then(verify))
@@ -74,7 +74,7 @@ impl Verb {
 }
 
 #[derive(Serialize)]
-struct Shown {
+struct StatusOutput {
     cluster: String,
     local: String,
     dc: Option<String>,
@@ -84,19 +84,19 @@ struct Shown {
     expected_votes: u32,
     quorum: u32,
     flags: Vec<String>,
-    nodes: Vec<ShownNode>,
-    links: Vec<ShownLink>,
+    nodes: Vec<NodeOutput>,
+    links: Vec<LinkOutput>,
 }
 
 #[derive(Serialize)]
-struct ShownNode {
+struct NodeOutput {
     id: u32,
     name: String,
     member: bool,
 }
 
 #[derive(Serialize)]
-struct ShownLink {
+struct LinkOutput {
     number: u32,
     address: String,
     unreachable: Vec<u32>,
@@ -170,7 +170,7 @@ pub(crate) fn status(session: &mut Session) -> anyhow::Result<i32> {
         info.nodes.into_iter().map(|(id, name, _)| (id, name)).collect();
     nodes.extend(ring.votes_only.iter().filter(|(id, _)| is_known(*id)).cloned());
     let is_member = |id| ring.members.iter().any(|member| member.0 == id);
-    let shown = Shown {
+    let shown = StatusOutput {
         cluster: info.cluster,
         local: info.name,
         dc: info.dc,
@@ -182,12 +182,12 @@ pub(crate) fn status(session: &mut Session) -> anyhow::Result<i32> {
         flags: ring.flags,
         nodes: nodes
             .into_iter()
-            .map(|(id, name)| ShownNode { id: id.0, name, member: is_member(id) })
+            .map(|(id, name)| NodeOutput { id: id.0, name, member: is_member(id) })
             .collect(),
         links: ring
             .links
             .into_iter()
-            .map(|(number, address, peers)| ShownLink {
+            .map(|(number, address, peers)| LinkOutput {
                 number,
                 address,
                 unreachable: peers.iter().filter(|(_, up)| !up).map(|(id, _)| id.0).collect(),

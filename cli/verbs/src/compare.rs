@@ -16,7 +16,7 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::ensure;
 use cli_operator::time;
 use cli_tools::dates::Date;
-use cli_tools::print::reader_is_gone;
+use cli_tools::print::stdout_is_closed;
 use crm_scheduler::{PlanFlags, schedule};
 use serde::Serialize;
 
@@ -47,7 +47,7 @@ pub(crate) struct Args {
 
 /// Comparison result for one input.
 #[derive(Serialize)]
-struct Compared {
+struct Comparison {
     input: String,
     at_ms: u64,
     #[serde(flatten)]
@@ -79,7 +79,7 @@ pub(crate) fn run(args: &Args, json: bool) -> anyhow::Result<i32> {
             program.display()
         );
     }
-    let (began, patience) = (Instant::now(), Duration::from_secs(args.follow.unwrap_or_default()));
+    let (began, max_wait) = (Instant::now(), Duration::from_secs(args.follow.unwrap_or_default()));
     let mut summary = Summary::default();
     let mut last: Option<Input> = None;
     // Pacemaker keeps thousands of inputs. The limit does not apply to new ones.
@@ -89,12 +89,12 @@ pub(crate) fn run(args: &Args, json: bool) -> anyhow::Result<i32> {
         last = found.last().cloned().or(last);
         found.drain(..found.len().saturating_sub(limit));
         limit = usize::MAX;
-        for input in found.iter().take_while(|_| !reader_is_gone()) {
-            let compared = Compared::of(input, &program);
+        for input in found.iter().take_while(|_| !stdout_is_closed()) {
+            let compared = Comparison::of(input, &program);
             summary.add(&compared.outcome);
             tell(&compared, json)?;
         }
-        if began.elapsed() >= patience || reader_is_gone() {
+        if began.elapsed() >= max_wait || stdout_is_closed() {
             break;
         }
         thread::sleep(PAUSE);
@@ -118,14 +118,14 @@ fn tell(what: &(impl Serialize + fmt::Display), json: bool) -> anyhow::Result<()
     Ok(())
 }
 
-impl Compared {
-    fn of(input: &Input, program: &Path) -> Compared {
+impl Comparison {
+    fn of(input: &Input, program: &Path) -> Comparison {
         let outcome = match compare(&input.path, program) {
             Ok(differences) if differences.is_empty() => Outcome::Same,
             Ok(differences) => Outcome::Different { differences },
             Err(error) => Outcome::Failed { error: text_of(&error) },
         };
-        Compared { input: input.path.display().to_string(), at_ms: input.saved_ms(), outcome }
+        Comparison { input: input.path.display().to_string(), at_ms: input.saved_ms(), outcome }
     }
 }
 
@@ -138,11 +138,11 @@ fn compare(input: &Path, program: &Path) -> anyhow::Result<Vec<Difference>> {
     let noted = doc.root().attr("execution-date").and_then(|seconds| seconds.parse().ok());
     let now = noted.map_or_else(Date::now, Date::local).time();
     // Plan as for real execution. Ignore changed secrets, as crm_simulate does.
-    let flags = PlanFlags { sanitized: true, ..PlanFlags::to_carry_out() };
+    let flags = PlanFlags { sanitized: true, ..PlanFlags::for_live_cluster() };
     Ok(differences(&schedule(&doc, now, flags, 0), &graph))
 }
 
-impl fmt::Display for Compared {
+impl fmt::Display for Comparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = self.input.rsplit('/').next().unwrap_or_default();
         write!(f, "{}  {name}: ", time(self.at_ms))?;

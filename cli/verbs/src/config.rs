@@ -6,9 +6,9 @@ use anyhow::anyhow;
 use clap::Subcommand;
 use cli_operator::{addition, text};
 
-use crate::apply::{Asking, change_cib};
+use crate::apply::{ConfirmOptions, change_cib};
 use crate::editor::Draft;
-use crate::outcome::{DECLINED, OUTSTANDING};
+use crate::outcome::{DECLINED, CHANGES_PENDING};
 use crate::session::Session;
 use crate::{objects, print_json};
 
@@ -63,7 +63,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
 }
 
 /// Opens the text configuration in an editor, and applies it after a preview. Returns the exit status.
-pub(crate) fn edit(session: &mut Session, asking: &Asking) -> anyhow::Result<i32> {
+pub(crate) fn edit(session: &mut Session, asking: &ConfirmOptions) -> anyhow::Result<i32> {
     let before = session.cib()?;
     let draft = Draft::new(".txt", &format!("{HEAD}{}", text::print(&before)))?;
     let result = loop {
@@ -73,13 +73,13 @@ pub(crate) fn edit(session: &mut Session, asking: &Asking) -> anyhow::Result<i32
             .and_then(|new| text::parse(&before, &new).map_err(|error| (error, true)));
         match after {
             Ok(after) => break change_cib(session, &before, &after, asking),
-            Err((error, is_mistake)) if is_mistake && wants_to_correct(&error)? => {}
+            Err((error, is_mistake)) if is_mistake && prompt_edit_again(&error)? => {}
             Err((error, _)) => break Err(anyhow!("{error:#}; nothing was changed")),
         }
     };
     match result {
         // Keep the draft for a later 'systole apply'.
-        Ok(status @ (OUTSTANDING | DECLINED)) => {
+        Ok(status @ (CHANGES_PENDING | DECLINED)) => {
             let file = draft.keep()?;
             let text = format!("nothing was changed; your version was saved as {}", file.display());
             session.warn(&text);
@@ -89,7 +89,7 @@ pub(crate) fn edit(session: &mut Session, asking: &Asking) -> anyhow::Result<i32
     }
 }
 
-fn wants_to_correct(error: &anyhow::Error) -> anyhow::Result<bool> {
+fn prompt_edit_again(error: &anyhow::Error) -> anyhow::Result<bool> {
     if !std::io::stdin().is_terminal() {
         return Ok(false);
     }

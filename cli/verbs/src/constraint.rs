@@ -22,7 +22,7 @@ pub(crate) enum Preference {
 }
 
 #[derive(Args)]
-pub(crate) struct Naming {
+pub(crate) struct IdOption {
     /// The constraint's id (default: derived from the resource names)
     #[arg(long, value_parser = parse_id)]
     id: Option<String>,
@@ -62,7 +62,7 @@ pub(crate) struct Order {
     #[arg(long, default_value_t = true, action = clap::ArgAction::Set)]
     symmetrical: bool,
     #[command(flatten)]
-    naming: Naming,
+    naming: IdOption,
 }
 
 #[derive(Args)]
@@ -86,7 +86,7 @@ pub(crate) struct Colocation {
     #[arg(long, conflicts_with = "set")]
     with_role: Option<String>,
     #[command(flatten)]
-    naming: Naming,
+    naming: IdOption,
 }
 
 #[derive(Subcommand)]
@@ -106,7 +106,7 @@ pub(crate) enum Verb {
         #[arg(long, conflicts_with = "preference")]
         rule: Option<String>,
         #[command(flatten)]
-        naming: Naming,
+        naming: IdOption,
     },
     /// Make a resource depend on a ticket
     Ticket {
@@ -121,7 +121,7 @@ pub(crate) enum Verb {
         #[arg(long)]
         loss_policy: Option<String>,
         #[command(flatten)]
-        naming: Naming,
+        naming: IdOption,
     },
     /// Set the order of actions
     Order(Order),
@@ -156,7 +156,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
             words.extend(rule);
             object::create(cib, "location", &words)
         }),
-        Verb::Location { nodes, naming: Naming { id: Some(_) }, .. } if nodes.len() > 1 => {
+        Verb::Location { nodes, naming: IdOption { id: Some(_) }, .. } if nodes.len() > 1 => {
             let reason =
                 "--id names one constraint, but each node gets its own: use one command per node";
             Err(edit::refusal(exit::USAGE, reason))
@@ -247,7 +247,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
 fn of_sets(
     session: &mut Session,
     kind: &str,
-    naming: &Naming,
+    naming: &IdOption,
     options: &[String],
     sets: &[String],
 ) -> anyhow::Result<()> {

@@ -7,7 +7,7 @@ use cli_operator::edit::{pair, refusal};
 use cli_tools::checks::Installed;
 use text_base::single_line;
 
-use crate::outcome::{OUTSTANDING, UNSAFE};
+use crate::outcome::{CHANGES_PENDING, UNSAFE};
 use crate::session::Session;
 use crate::{note, print_done, print_json};
 
@@ -51,7 +51,7 @@ pub(crate) enum Verb {
         #[arg(long)]
         node: String,
         #[command(flatten)]
-        waiting: Waiting,
+        waiting: WaitOptions,
     },
     /// Promote a standby even though the node with the latest commits is missing
     Promote {
@@ -78,7 +78,7 @@ enum Engine {
 }
 
 #[derive(clap::Args)]
-pub(crate) struct Waiting {
+pub(crate) struct WaitOptions {
     /// Wait until all standbys are streaming
     #[arg(long = "wait", value_name = "SECONDS", num_args = 0..=1, require_equals = true, default_missing_value = "86400")]
     seconds: Option<u64>,
@@ -112,7 +112,7 @@ pub(crate) struct Create {
     #[arg(long, value_name = "DATA_DIR")]
     adopt: Option<String>,
     #[command(flatten)]
-    waiting: Waiting,
+    waiting: WaitOptions,
 }
 
 /// Returns the exit status.
@@ -133,7 +133,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
                     &[&new],
                     &format!("{old} would shut down, and {new} would be promoted"),
                 );
-                return Ok(OUTSTANDING);
+                return Ok(CHANGES_PENDING);
             } else {
                 database::switchover(session, &name, &new)?;
                 print_done(
@@ -191,7 +191,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
     Ok(0)
 }
 
-impl Waiting {
+impl WaitOptions {
     /// Returns `done` if it has waited, and otherwise says how to follow the progress.
     fn wait(&self, session: &mut Session, name: &str, done: &str) -> anyhow::Result<String> {
         let Some(seconds) = self.seconds else {

@@ -25,15 +25,15 @@ use fence_agents_ipmi::{CipherSuite, Secret};
 use crate::session::Session;
 use crate::status;
 use steps::Steps;
-use work::Work;
+use work::WorkDir;
 
 const NODES: [&str; 3] = ["alpha", "beta", "gamma"];
 const CLIENT: &str = "client";
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 const PORT: u16 = 80;
-const PATIENCE: Duration = Duration::from_secs(60);
+const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Status poll interval; a status is shown once it is stable for one interval.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// BMC credentials. The BMCs are unreachable from outside the demo.
 const BMC_USER: &str = "admin";
 const BMC_PASSWORD: &str = "demo-password";
@@ -62,8 +62,8 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     let persistent = args.database.then(|| database::home(is_root)).transpose()?;
     cli_hosts::become_root()?;
     let stop = watch_for_interrupt()?;
-    let work = Work::new(args.work.as_deref())?;
-    let result = Demo::new(&work, is_root, persistent, &stop).and_then(|demo| demo.play(args));
+    let work = WorkDir::new(args.work.as_deref())?;
+    let result = Demo::new(&work, is_root, persistent, &stop).and_then(|demo| demo.run_scenario(args));
     // Ctrl-C is a normal exit at any point.
     if stop.load(Ordering::Acquire) { Ok(()) } else { result }
 }
@@ -112,13 +112,13 @@ struct Demo {
 }
 
 /// Client observations and cluster events, with wall-clock milliseconds.
-enum Seen {
+enum Observation {
     Answer { at_ms: u64, by: String },
     Event(Event),
 }
 
 /// Prints a message. Ignores write errors, so that cleanup still runs if the reader has gone.
-fn say(text: &str) {
+fn print_line(text: &str) {
     let mut out = std::io::stdout();
     let _ = writeln!(out, "{text}").and_then(|()| out.flush());
 }
@@ -126,7 +126,7 @@ fn say(text: &str) {
 impl Demo {
     /// Each node gets a directory of its own in place of `persistent`.
     fn new(
-        work: &Work,
+        work: &WorkDir,
         is_root: bool,
         persistent: Option<PathBuf>,
         stop: &Arc<AtomicBool>,
@@ -151,9 +151,9 @@ impl Demo {
         Ok(Demo { hosts, is_root, stop: Arc::clone(stop) })
     }
 
-    fn play(self, args: &Args) -> anyhow::Result<()> {
+    fn run_scenario(self, args: &Args) -> anyhow::Result<()> {
         let begun = Instant::now();
-        say("Starting three hosts, each with its own BMC, and a client …");
+        print_line("Starting three hosts, each with its own BMC, and a client …");
         self.hosts.power_on_all()?;
         self.wait("the cluster to form", |demo| {
             demo.client_of(NODES[0]).is_ok_and(|mut c| {
@@ -163,7 +163,7 @@ impl Demo {
         })?;
         self.configure(!args.database)?;
         if args.database {
-            self.play_database()?;
+            self.run_database_scenario()?;
             return if args.once {
                 Ok(())
             } else {
@@ -172,11 +172,11 @@ impl Demo {
         }
         let (sender, seen) = mpsc::channel();
         let probe = self.probe(sender.clone())?;
-        self.wait_for_answer(&seen, None)?;
+        self.wait_for_vip(&seen, None)?;
         let up = begun.elapsed();
         // The web service responds before its start has completed and propagated.
         thread::sleep(Duration::from_secs(1));
-        say(&format!(
+        print_line(&format!(
             "\nThe VIP {VIP} responded {:.2} s after the hosts were powered on.\n",
             up.as_secs_f64()
         ));
@@ -193,10 +193,10 @@ impl Demo {
         let begun = Instant::now();
         while !ready(self) {
             self.check_stop()?;
-            if begun.elapsed() > PATIENCE {
+            if begun.elapsed() > STEP_TIMEOUT {
                 bail!(
                     "timed out after {} s waiting for {what}; see the logs in {}",
-                    PATIENCE.as_secs(),
+                    STEP_TIMEOUT.as_secs(),
                     self.hosts.folder(NODES[0])?.display()
                 );
             }
@@ -207,7 +207,7 @@ impl Demo {
 
     fn check_stop(&self) -> anyhow::Result<()> {
         if self.stop.load(Ordering::Acquire) {
-            say("\nCleaning up.");
+            print_line("\nCleaning up.");
             bail!("interrupted");
         }
         Ok(())
@@ -224,7 +224,7 @@ impl Demo {
 
     /// Creates the fence devices, and the web service if `has_web`.
     fn configure(&self, has_web: bool) -> anyhow::Result<()> {
-        say("Configuring the cluster, as an operator would:");
+        print_line("Configuring the cluster, as an operator would:");
         let exe = std::env::current_exe().context("cannot find the current executable")?;
         let serve = format!("command={} demo --serve {PORT}", exe.display());
         let ip = format!("ip={VIP}");
@@ -282,26 +282,26 @@ impl Demo {
         commands.retain(|words| has_web || words[0] != "resource");
         // Run in this process, as any user could read a password on a command line. Warnings are
         // given for the final configuration only: until then, nodes lack a fence device.
-        let mut session = Session::part_of_more(self.client_of(NODES[0])?);
+        let mut session = Session::for_batch(self.client_of(NODES[0])?);
         for words in &commands {
-            say(&format!("  systole {}", shown(words)));
+            print_line(&format!("  systole {}", shown(words)));
             crate::run_in(&mut session, words)
                 .with_context(|| format!("'systole {}' failed", shown(words)))?;
         }
-        advice::of(&session.cib()?).iter().for_each(|text| say(&format!("warning: {text}")));
+        advice::of(&session.cib()?).iter().for_each(|text| print_line(&format!("warning: {text}")));
         Ok(())
     }
 
     /// Polls the VIP from the client host every few milliseconds, until the flag is set.
-    fn probe(&self, sender: mpsc::Sender<Seen>) -> anyhow::Result<Arc<AtomicBool>> {
+    fn probe(&self, sender: mpsc::Sender<Observation>) -> anyhow::Result<Arc<AtomicBool>> {
         let end = Arc::new(AtomicBool::new(false));
         let stop = Arc::clone(&end);
         let network = self.hosts.network(CLIENT)?;
         thread::spawn(move || {
             let _ = network.run(|| {
                 while !stop.load(Ordering::Acquire) {
-                    if let Some(by) = ask_vip()
-                        && sender.send(Seen::Answer { at_ms: now_ms(), by }).is_err()
+                    if let Some(by) = query_vip()
+                        && sender.send(Observation::Answer { at_ms: now_ms(), by }).is_err()
                     {
                         return;
                     }
@@ -313,21 +313,21 @@ impl Demo {
     }
 
     /// Waits until a host other than `not` answers on the VIP. Returns that host and the time.
-    fn wait_for_answer(
+    fn wait_for_vip(
         &self,
-        seen: &mpsc::Receiver<Seen>,
+        seen: &mpsc::Receiver<Observation>,
         not: Option<&str>,
     ) -> anyhow::Result<(u64, String)> {
         let begun = Instant::now();
         loop {
             self.check_stop()?;
             match seen.recv_timeout(Duration::from_millis(100)) {
-                Ok(Seen::Answer { at_ms, by }) if Some(by.as_str()) != not => {
+                Ok(Observation::Answer { at_ms, by }) if Some(by.as_str()) != not => {
                     return Ok((at_ms, by));
                 }
-                _ if begun.elapsed() > PATIENCE => {
+                _ if begun.elapsed() > STEP_TIMEOUT => {
                     self.show_status(NODES[2])?;
-                    bail!("the VIP did not respond within {} s", PATIENCE.as_secs());
+                    bail!("the VIP did not respond within {} s", STEP_TIMEOUT.as_secs());
                 }
                 _ => {}
             }
@@ -335,7 +335,7 @@ impl Demo {
     }
 
     fn show_status(&self, node: &str) -> anyhow::Result<()> {
-        say(&format!("$ systole status\n{}", self.status(node)?));
+        print_line(&format!("$ systole status\n{}", self.status(node)?));
         Ok(())
     }
 
@@ -346,11 +346,11 @@ impl Demo {
     /// Runs the failover and returns a surviving node.
     fn fail_over(
         &self,
-        sender: &mpsc::Sender<Seen>,
-        seen: &mpsc::Receiver<Seen>,
+        sender: &mpsc::Sender<Observation>,
+        seen: &mpsc::Receiver<Observation>,
     ) -> anyhow::Result<&'static str> {
         while seen.try_recv().is_ok() {}
-        let (_, holder) = self.wait_for_answer(seen, None)?;
+        let (_, holder) = self.wait_for_vip(seen, None)?;
         let survivor = NODES.into_iter().find(|n| *n != holder).context("there are three nodes")?;
         let mut client = self.client_of(survivor)?;
         client.ask(&Request::Subscribe)?;
@@ -358,31 +358,31 @@ impl Demo {
         thread::spawn(move || {
             while let Ok(response) = client.receive() {
                 if let Response::Event(event) = response
-                    && events.send(Seen::Event(event)).is_err()
+                    && events.send(Observation::Event(event)).is_err()
                 {
                     return;
                 }
             }
         });
-        say(&format!("Cutting the power of {holder}, which holds the VIP.\n"));
+        print_line(&format!("Cutting the power of {holder}, which holds the VIP.\n"));
         let cut_ms = now_ms();
         self.hosts.power_off(&holder)?;
         let mut steps = Steps::new(cut_ms, &holder);
-        say(&steps::line(0, &format!("power of {holder} cut")));
+        print_line(&steps::line(0, &format!("power of {holder} cut")));
         let begun = Instant::now();
         while !steps.complete() {
             self.check_stop()?;
-            if begun.elapsed() > PATIENCE {
+            if begun.elapsed() > STEP_TIMEOUT {
                 self.show_status(survivor)?;
-                bail!("the VIP did not come back within {} s", PATIENCE.as_secs());
+                bail!("the VIP did not come back within {} s", STEP_TIMEOUT.as_secs());
             }
             if let Ok(seen) = seen.recv_timeout(Duration::from_millis(100))
                 && let Some(line) = steps.note(&seen)
             {
-                say(&line);
+                print_line(&line);
             }
         }
-        say(&format!("\nPowering {holder} on again.\n"));
+        print_line(&format!("\nPowering {holder} on again.\n"));
         let on_ms = now_ms();
         self.hosts.power_on(&holder)?;
         self.wait(&format!("{holder} to rejoin"), |demo| {
@@ -392,7 +392,7 @@ impl Demo {
             })
         })?;
         let back = now_ms().saturating_sub(on_ms) as f64 / 1000.0;
-        say(&format!("{holder} rejoined the cluster after {back:.2} s.\n"));
+        print_line(&format!("{holder} rejoined the cluster after {back:.2} s.\n"));
         // The node counts as ready only after its resources are probed.
         thread::sleep(Duration::from_millis(500));
         self.show_status(survivor)?;
@@ -401,7 +401,7 @@ impl Demo {
 
     /// Prints suggestions, then shows each status change until interrupted.
     fn linger(&self, survivor: &str, request: &str) -> anyhow::Result<()> {
-        say("The cluster stays up until Ctrl-C. Things to try in another terminal:\n");
+        print_line("The cluster stays up until Ctrl-C. Things to try in another terminal:\n");
         let exe = std::env::current_exe().context("cannot find the current executable")?;
         let exe = exe.display();
         for (node, words) in [
@@ -412,22 +412,22 @@ impl Demo {
             (NODES[1], "crm_mon -1"),
         ] {
             let dir = self.run_dir(node)?;
-            say(&format!("  SYSTOLE_RUN_DIR={} {exe} {words}", dir.display()));
+            print_line(&format!("  SYSTOLE_RUN_DIR={} {exe} {words}", dir.display()));
         }
         let client = self.hosts.init(CLIENT)?;
         let user = if self.is_root { "" } else { " --user --preserve-credentials" };
         let enter = format!("nsenter --target {client}{user} --net");
-        say("\nFrom the client host:\n");
-        say(&format!("  {enter} {request}"));
+        print_line("\nFrom the client host:\n");
+        print_line(&format!("  {enter} {request}"));
         for (node, action) in [(NODES[0], "status"), (NODES[2], "off")] {
             let bmc = self.hosts.bmc_address(node)?;
-            say(&format!(
+            print_line(&format!(
                 "  {enter} ipmitool -I lanplus -C 17 -H {bmc} -U {BMC_USER} -P {BMC_PASSWORD} \
                  chassis power {action}"
             ));
         }
         let console = self.hosts.folder(NODES[0])?.join("console.log");
-        say(&format!("\nLogs: {}\n", console.display()));
+        print_line(&format!("\nLogs: {}\n", console.display()));
         let mut last = String::new();
         let mut shown = self.status(NODES[0]).unwrap_or_default();
         loop {
@@ -435,12 +435,12 @@ impl Demo {
             // Use any node that responds: the user may have powered off any of them.
             if let Some(status) = NODES.iter().find_map(|node| self.status(node).ok()) {
                 if status == last && status != shown {
-                    say(&format!("$ systole status\n{status}"));
+                    print_line(&format!("$ systole status\n{status}"));
                     shown.clone_from(&status);
                 }
                 last = status;
             }
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 }
@@ -455,7 +455,7 @@ fn shown(words: &[String]) -> String {
     words.iter().map(word).collect::<Vec<_>>().join(" ")
 }
 
-fn ask_vip() -> Option<String> {
+fn query_vip() -> Option<String> {
     let address = SocketAddr::from((VIP, PORT));
     let mut stream = TcpStream::connect_timeout(&address, Duration::from_millis(50)).ok()?;
     stream.set_read_timeout(Some(Duration::from_millis(50))).ok()?;

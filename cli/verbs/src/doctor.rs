@@ -65,7 +65,7 @@ struct Facts {
     /// Whether watchdogs are the only fence devices.
     has_only_watchdogs: bool,
     /// Whether firewalld allows traffic from the other nodes.
-    let_in: Option<bool>,
+    firewall_allows: Option<bool>,
     watchdog: Option<Watchdog>,
     /// Fencing disks, each with its number of uncombined paths; 0 for a multipath device.
     disks: BTreeMap<PathBuf, usize>,
@@ -100,7 +100,7 @@ struct Watchdog {
     device: String,
     exists: bool,
     /// The watchdog cannot be disarmed.
-    no_way_out: bool,
+    nowayout: bool,
 }
 
 /// A problem to fix before the machine joins a cluster.
@@ -163,7 +163,7 @@ fn examine(facts: &Facts) -> Vec<Finding> {
     facts.links.iter().filter_map(link).for_each(|(what, remedy)| {
         add(Severity::Error, what, remedy);
     });
-    if facts.let_in == Some(false) {
+    if facts.firewall_allows == Some(false) {
         add(
             Severity::Warning,
             "firewalld's default zone blocks traffic from the other nodes".to_owned(),
@@ -185,7 +185,7 @@ fn examine(facts: &Facts) -> Vec<Finding> {
             "make sure that the clock is synchronized",
         ),
     }
-    if let Some(Watchdog { device, exists, no_way_out }) = &facts.watchdog {
+    if let Some(Watchdog { device, exists, nowayout }) = &facts.watchdog {
         if !exists {
             add(
                 Severity::Error,
@@ -193,7 +193,7 @@ fn examine(facts: &Facts) -> Vec<Finding> {
                 "load its driver, such as 'modprobe softdog', or correct SBD_WATCHDOG_DEV, or \
                  watchdog_device in corosync.conf",
             );
-        } else if *no_way_out {
+        } else if *nowayout {
             add(
                 Severity::Warning,
                 format!("the watchdog {device} cannot be disarmed: stopping the daemon reboots the host"),
@@ -339,9 +339,9 @@ mod tests {
         let links = vec![on("192.0.2.1")];
         let running = Some(env!("CARGO_PKG_VERSION").to_owned());
         let space = vec![("/var", SPACE_LOW)];
-        let watchdog = Watchdog { device: "w".into(), exists: true, no_way_out: false };
+        let watchdog = Watchdog { device: "w".into(), exists: true, nowayout: false };
         let watchdog = Some(watchdog);
-        let facts = Facts { links, running, space, watchdog, let_in: Some(true), ..fine() };
+        let facts = Facts { links, running, space, watchdog, firewall_allows: Some(true), ..fine() };
         assert_eq!(examine(&facts), []);
     }
 

@@ -4,11 +4,11 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
-use cli_operator::drill::{self, Said};
+use cli_operator::drill::{self, ProgressMessage};
 use cli_tools::dates::Date;
 use crm_api::exit;
 
-use crate::apply::agrees;
+use crate::apply::prompt_yes_no;
 use crate::session::Session;
 use crate::{print_list, warn};
 
@@ -23,7 +23,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "DAYS", default_value_t = drill::EVERY_DAYS)]
     every: u32,
     /// Timeout in seconds for the node to hand over its resources, and to rejoin
-    #[arg(long, value_name = "SECONDS", default_value_t = drill::PATIENCE.as_secs())]
+    #[arg(long, value_name = "SECONDS", default_value_t = drill::DEFAULT_TIMEOUT.as_secs())]
     wait: u64,
 }
 
@@ -31,7 +31,7 @@ pub(crate) struct Args {
 pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
     if let Some(node) = &args.node {
         session.must_not_preview()?;
-        return carry_out(session, node, args).map(|()| exit::OK);
+        return execute(session, node, args).map(|()| exit::OK);
     }
     let all = drill::last(&session.cib()?, args.every);
     print_list(session.json, &all, |last| {
@@ -48,7 +48,7 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
     Ok(if all.iter().any(|last| last.overdue) { exit::DEGRADED } else { exit::OK })
 }
 
-fn carry_out(session: &mut Session, node: &str, args: &Args) -> anyhow::Result<()> {
+fn execute(session: &mut Session, node: &str, args: &Args) -> anyhow::Result<()> {
     drill::check(session, node)?;
     if !args.yes && !is_confirmed(session, node)? {
         bail!("nothing was changed");
@@ -60,13 +60,13 @@ fn carry_out(session: &mut Session, node: &str, args: &Args) -> anyhow::Result<(
 pub(crate) fn confirmed(
     session: &mut Session,
     node: &str,
-    patience: Duration,
+    max_wait: Duration,
 ) -> anyhow::Result<()> {
     let json = session.json;
     let consent = session.consent(Duration::ZERO);
-    let passed = drill::carry_out(session, node, patience, consent, |said| match said {
-        Said::Step(text) => tell!(json, "{text}"),
-        Said::Warning(text) => warn(json, text),
+    let passed = drill::execute(session, node, max_wait, consent, |said| match said {
+        ProgressMessage::Step(text) => tell!(json, "{text}"),
+        ProgressMessage::Warning(text) => warn(json, text),
     })?;
     let (fenced, back) = (passed.fenced.as_secs_f64(), passed.back.as_secs_f64());
     if json {
@@ -87,5 +87,5 @@ fn is_confirmed(session: &Session, node: &str) -> anyhow::Result<bool> {
         !session.json && std::io::stdin().is_terminal(),
         "not a terminal: use --yes to fence {node} without confirmation"
     );
-    agrees(&format!("Move all resources off {node} and restart it by fencing?"))
+    prompt_yes_no(&format!("Move all resources off {node} and restart it by fencing?"))
 }

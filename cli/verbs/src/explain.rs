@@ -1,7 +1,7 @@
 //! `systole explain`: reasons for the placement of a resource, and for each planned action.
 
 use cib_xml::Doc;
-use cli_operator::absence::{self, Away};
+use cli_operator::absence::{self, Outage};
 use cli_operator::{Cluster, explain, model_of};
 use crm_scheduler::explain::{action_lines, explain_plan};
 
@@ -19,7 +19,7 @@ pub(crate) struct Args {
 
 /// Prints the explanation and any absent nodes, which may be why a resource is misplaced or nothing happens.
 pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<()> {
-    let (doc, away) = look(session)?;
+    let (doc, away) = read_state(session)?;
     tell(args, doc, session.json, &away)?;
     if !session.json {
         out!("{}", missing(&away));
@@ -29,23 +29,23 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<()> {
 
 /// Explains a resource's placement, or why it is stopped, as text.
 pub(crate) fn text(cluster: &mut Cluster, resource: &str) -> anyhow::Result<String> {
-    let (doc, away) = look(cluster)?;
+    let (doc, away) = read_state(cluster)?;
     Ok(format!("{}{}", explain::of(doc, resource, None)?, missing(&away)))
 }
 
-fn look(cluster: &mut Cluster) -> anyhow::Result<(Doc, Vec<Away>)> {
+fn read_state(cluster: &mut Cluster) -> anyhow::Result<(Doc, Vec<Outage>)> {
     let doc = cluster.cib()?;
     let info = cluster.info()?;
     Ok((doc, absence::present(cluster, &info)?))
 }
 
-fn missing(away: &[Away]) -> String {
+fn missing(away: &[Outage]) -> String {
     let line =
-        |away: &Away| format!("Node {} is not a member: {}\n", away.story.node, away.since());
+        |away: &Outage| format!("Node {} is not a member: {}\n", away.story.node, away.since());
     away.iter().map(line).collect()
 }
 
-fn tell(args: &Args, doc: Doc, json: bool, away: &[Away]) -> anyhow::Result<()> {
+fn tell(args: &Args, doc: Doc, json: bool, away: &[Outage]) -> anyhow::Result<()> {
     match &args.resource {
         Some(resource) => {
             let explanation = explain::of(doc, resource, args.node.as_deref())?;

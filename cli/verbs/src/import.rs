@@ -1,6 +1,6 @@
 //! `systole import`: imports another program's configuration.
 //!
-//! Each format has a module that applies the file to [`Found`], a copy of the cluster's CIB. Input that a
+//! Each format has a module that applies the file to [`ImportState`], a copy of the cluster's CIB. Input that a
 //! module does not consume becomes a warning with its line: see [`words`] for pcs and crm, and [`yaml`] for
 //! Compose.
 
@@ -27,12 +27,12 @@ use anyhow::{Context, ensure};
 use cib_xml::Style;
 use clap::ValueEnum;
 
-use crate::apply::{Asking, change_cib};
+use crate::apply::{ConfirmOptions, change_cib};
 use crate::cib::as_json;
 use crate::session::Session;
 use crate::{print_json, warn};
 use agents::Agents;
-use found::Found;
+use found::ImportState;
 
 /// Adds the contents of the file to the configuration, after previewing the effects. A definition replaces
 /// the one with the same name; pcs and crm commands behave as in those tools. Exit status: 0 imported or
@@ -51,7 +51,7 @@ pub(crate) struct Args {
     #[arg(long, conflicts_with_all = ["yes", "dry_run", "confirm_within"])]
     print: bool,
     #[command(flatten)]
-    asking: Asking,
+    asking: ConfirmOptions,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -106,7 +106,7 @@ impl Args {
     }
 }
 
-fn read(args: &Args, mut found: Found) -> anyhow::Result<Found> {
+fn read(args: &Args, mut found: ImportState) -> anyhow::Result<ImportState> {
     let shown = args.file.display();
     let text = file::read(&args.file)?;
     ensure!(
@@ -135,7 +135,7 @@ fn read(args: &Args, mut found: Found) -> anyhow::Result<Found> {
 
 /// Prints the imported configuration.
 pub(crate) fn print(args: &Args, json: bool) -> anyhow::Result<()> {
-    let mut found = read(args, Found::without_cluster())?;
+    let mut found = read(args, ImportState::without_cluster())?;
     let cib = found.finish(None)?;
     found.notes.iter().for_each(|note| warn(json, note));
     for (path, _) in &found.files {
@@ -154,7 +154,7 @@ pub(crate) fn print(args: &Args, json: bool) -> anyhow::Result<()> {
 
 pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
     let before = session.cib()?;
-    let mut found = read(args, Found::in_cluster(&before, session.info()?))?;
+    let mut found = read(args, ImportState::in_cluster(&before, session.info()?))?;
     let after = found.finish(Some(&before))?;
     found.notes.iter().for_each(|note| session.warn(note));
     let status = change_cib(session, &before, &after, &args.asking)?;

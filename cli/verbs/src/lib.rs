@@ -152,14 +152,14 @@ pub enum Tls {
 }
 
 /// Commands that only the binary can run, because they need the daemon.
-pub enum Outer {
+pub enum BinaryCommand {
     /// Run the daemon.
     Daemon(DaemonArgs),
     /// Run the witness.
     Witness(WitnessArgs),
     /// Run the daemon of a remote node.
     Remote(RemoteArgs),
-    /// Generate a key in this file. [`tell_key`] reports the result, as JSON if the flag is set.
+    /// Generate a key in this file. [`report_keygen`] reports the result, as JSON if the flag is set.
     Keygen(PathBuf, bool),
     /// Watch these disks for messages to the host with this name.
     WatchDisks(Vec<PathBuf>, Option<String>),
@@ -261,7 +261,7 @@ enum Noun {
     #[command(subcommand, verbatim_doc_comment)]
     Config(config::Verb),
     /// Edit the configuration as text, and apply the changes after previewing their effects
-    Edit(apply::Asking),
+    Edit(apply::ConfirmOptions),
     /// Manage tags: names for several resources or constraints (`create service vip httpd`)
     #[command(subcommand)]
     Tag(objects::Verb),
@@ -337,7 +337,7 @@ fn command() -> clap::Command {
 
 /// Runs a command line (program name first). Returns the exit status, or the command that the
 /// binary has to run itself.
-pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<i32, Outer> {
+pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<i32, BinaryCommand> {
     let args: Vec<OsString> = args.into_iter().collect();
     let wants_json = args.iter().skip(1).take_while(|a| *a != "--").any(|a| a == "--json");
     let parsed = command().try_get_matches_from(args);
@@ -361,11 +361,11 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<i32, Outer> {
         return Ok(fail(reason, crm_api::exit::USAGE, true));
     }
     let result = match cli.noun {
-        Noun::Daemon(args) => return Err(Outer::Daemon(args)),
-        Noun::Witness(args) => return Err(Outer::Witness(args)),
-        Noun::Remote(args) => return Err(Outer::Remote(args)),
-        Noun::Keygen { out } => return Err(Outer::Keygen(out, cli.json)),
-        Noun::Doctor(args) => return Err(Outer::Doctor(args, cli.json)),
+        Noun::Daemon(args) => return Err(BinaryCommand::Daemon(args)),
+        Noun::Witness(args) => return Err(BinaryCommand::Witness(args)),
+        Noun::Remote(args) => return Err(BinaryCommand::Remote(args)),
+        Noun::Keygen { out } => return Err(BinaryCommand::Keygen(out, cli.json)),
+        Noun::Doctor(args) => return Err(BinaryCommand::Doctor(args, cli.json)),
         Noun::Demo(args) => demo::run(&args).map(|()| 0),
         Noun::Completion { shell, program } => {
             manual::completion(command(), &program, shell).map(|()| 0)
@@ -382,30 +382,30 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<i32, Outer> {
         Noun::SupportBundle(args) => report::run(&options, &args).map(|()| 0),
         Noun::Web(args) => web::run(args),
         Noun::Sbd(args) => match args.watches() {
-            Some((disks, node)) => return Err(Outer::WatchDisks(disks, node)),
+            Some((disks, node)) => return Err(BinaryCommand::WatchDisks(disks, node)),
             None => sbd::run(args, cli.json).map(|()| 0),
         },
         Noun::Cluster(cluster::Verb::Status) => {
             let session = Session::open(&options);
             session.and_then(|mut session| cluster::status(&mut session))
         }
-        Noun::Cluster(verb) => match verb.run_alone(cli.json) {
+        Noun::Cluster(verb) => match verb.run_offline(cli.json) {
             Ok(result) => result.map(|()| 0),
             Err(verb) => connected(Noun::Cluster(verb), &options),
         },
-        Noun::Resource(verb) => match verb.run_alone(cli.json) {
+        Noun::Resource(verb) => match verb.run_offline(cli.json) {
             Ok(result) => result.map(|()| 0),
             Err(verb) => connected(Noun::Resource(verb), &options),
         },
-        Noun::Property(verb) => match verb.run_alone(cli.json) {
+        Noun::Property(verb) => match verb.run_offline(cli.json) {
             Ok(result) => result.map(|()| 0),
             Err(verb) => connected(Noun::Property(verb), &options),
         },
-        Noun::Cib(verb) => match verb.run_alone(cli.json) {
+        Noun::Cib(verb) => match verb.run_offline(cli.json) {
             Ok(result) => result.map(|()| 0),
             Err(verb) => connected(Noun::Cib(verb), &options),
         },
-        Noun::Quorum(verb) => match verb.run_alone(cli.json) {
+        Noun::Quorum(verb) => match verb.run_offline(cli.json) {
             Ok(result) => result.map(|()| 0),
             Err(verb) => connected(Noun::Quorum(verb), &options),
         },
@@ -419,7 +419,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<i32, Outer> {
             let session = Session::open(&options);
             session.and_then(|mut session| drill::run(&mut session, &args))
         }
-        Noun::Stonith(verb) => match verb.run_alone(cli.json) {
+        Noun::Stonith(verb) => match verb.run_offline(cli.json) {
             Ok(result) => result.map(|()| 0),
             Err(verb) => connected(Noun::Stonith(verb), &options),
         },
@@ -484,16 +484,16 @@ fn fail(text: &str, status: i32, json: bool) -> i32 {
 /// Runs one of several related command lines (without the program name) over one session.
 fn run_in(session: &mut Session, words: &[String]) -> anyhow::Result<()> {
     let words = std::iter::once("systole").chain(words.iter().map(String::as_str));
-    carry_out(Cli::try_parse_from(words)?.noun, session)
+    execute(Cli::try_parse_from(words)?.noun, session)
 }
 
 fn connected(noun: Noun, options: &Options) -> anyhow::Result<i32> {
     let mut session = Session::open(options)?;
-    carry_out(noun, &mut session)?;
+    execute(noun, &mut session)?;
     session.finish()
 }
 
-fn carry_out(noun: Noun, session: &mut Session) -> anyhow::Result<()> {
+fn execute(noun: Noun, session: &mut Session) -> anyhow::Result<()> {
     match noun {
         Noun::Status(args) => status::run(session, &args),
         Noun::Explain(args) => explain::run(session, &args),
@@ -535,8 +535,8 @@ fn carry_out(noun: Noun, session: &mut Session) -> anyhow::Result<()> {
     }
 }
 
-/// Reports the result of [`Outer::Keygen`]. Returns the exit status.
-pub fn tell_key(file: &Path, made: Result<(), String>, json: bool) -> i32 {
+/// Reports the result of [`BinaryCommand::Keygen`]. Returns the exit status.
+pub fn report_keygen(file: &Path, made: Result<(), String>, json: bool) -> i32 {
     if let Err(reason) = made {
         return fail(&reason, crm_api::exit::ERROR, json);
     }

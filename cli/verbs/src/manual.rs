@@ -11,7 +11,7 @@ use clap::{Arg, ArgAction, Command};
 use clap_complete::Shell;
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, bold, roman};
-use cli_operator::agents::{Described, described};
+use cli_operator::agents::{AgentMetadata, described};
 use cli_tools::agents::{Agent, built_in};
 use cli_tools::args::{COMMON, Effect, Opt, Value};
 use cli_tools::{TABLE, Tool};
@@ -122,7 +122,7 @@ fn command_of(tool: &Tool) -> Command {
             });
         }
     }
-    match tool.takes_words {
+    match tool.accepts_positional {
         true => command.arg(Arg::new("WORD").num_args(0..)),
         false => command,
     }
@@ -169,7 +169,7 @@ fn see_also(mut page: Roff) -> Roff {
     page
 }
 
-fn of_agent(agent: &Agent, told: &Described) -> Page {
+fn of_agent(agent: &Agent, told: &AgentMetadata) -> Page {
     let (name, section) = match &agent.provider {
         Some(provider) => (format!("ocf_{provider}_{}", agent.name), MORE),
         None => (agent.name.clone(), COMMANDS),

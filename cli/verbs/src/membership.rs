@@ -27,8 +27,8 @@ pub(crate) fn run(session: &mut Session) -> anyhow::Result<()> {
         outln!("Nodes that have left, most recent last:");
     }
     for away in latest {
-        let patience = away.patience().map_or_else(String::new, |text| format!("; {text}"));
-        outln!("  {} {}{patience}", time(away.story.since_ms), away.story);
+        let grace_period_note = away.grace_period_note().map_or_else(String::new, |text| format!("; {text}"));
+        outln!("  {} {}{grace_period_note}", time(away.story.since_ms), away.story);
     }
     Ok(())
 }

@@ -182,7 +182,7 @@ fn standby(session: &mut Session, node: Option<String>, or_undo: bool) -> anyhow
 /// Waits for the effects of a standby.
 fn wait_until_empty(session: &mut Session, node: &str) -> anyhow::Result<()> {
     let waited = session.finish();
-    let left = node::left_on(&view_of(session.cib()?), node);
+    let left = node::remaining_on(&view_of(session.cib()?), node);
     let left = (!left.is_empty()).then(|| format!("{node} is not empty: {}", left.join(", ")));
     match (waited, left) {
         (Ok(_), None) => Ok(()),

@@ -7,7 +7,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 
 /// Default timeout of `--wait`, in seconds.
-const PATIENCE: &str = "3600";
+const DEFAULT_WAIT: &str = "3600";
 
 /// Nouns that accept `--file`, and whether their changes support preview and waiting.
 const NOUNS: [(&str, bool); 17] = [
@@ -63,7 +63,7 @@ pub(crate) fn added(command: Command) -> Command {
         .value_parser(value_parser!(u64))
         .num_args(0..=1)
         .require_equals(true)
-        .default_missing_value(PATIENCE)
+        .default_missing_value(DEFAULT_WAIT)
         .help("Wait until the cluster has applied the change");
     NOUNS.iter().fold(command, |command, (noun, changes)| {
         let more = [&dry_run, &wait].into_iter().filter(|_| *changes);

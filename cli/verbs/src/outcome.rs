@@ -1,7 +1,7 @@
 //! Exit statuses. Most are those of Pacemaker's tools (`crm_error --exit --list`).
 
 /// A dry run has found changes to make.
-pub(crate) const OUTSTANDING: i32 = 10;
+pub(crate) const CHANGES_PENDING: i32 = 10;
 /// The user has declined.
 pub(crate) const DECLINED: i32 = 11;
 /// A change would fail or have no effect, and was not forced.
@@ -12,7 +12,7 @@ pub(crate) const STATUSES: [(i32, &str); 16] = [
     (0, "done, or nothing to do"),
     (1, "failure; see the error message"),
     (4, "permission denied"),
-    (OUTSTANDING, "a dry run found changes to make"),
+    (CHANGES_PENDING, "a dry run found changes to make"),
     (DECLINED, "declined at the confirmation prompt"),
     (64, "the command line is invalid"),
     (65, "a file cannot be read"),

@@ -34,7 +34,7 @@ pub(crate) enum Verb {
 
 impl Verb {
     /// Runs the verb if it needs no cluster; otherwise returns it as `Err`.
-    pub(crate) fn run_alone(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
+    pub(crate) fn run_offline(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
         match self {
             Verb::Describe { name } => Ok(settings::describe(name.as_deref(), json)),
             verb => Err(verb),

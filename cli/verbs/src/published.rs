@@ -88,7 +88,7 @@ fn exit_code_surface_is_compatible() {
     for (code, _) in outcome::STATUSES {
         surface.add(&format!("systole {code}"), "documented");
     }
-    surface.add(&format!("systole {}", outcome::OUTSTANDING), "dry run found changes");
+    surface.add(&format!("systole {}", outcome::CHANGES_PENDING), "dry run found changes");
     surface.add(&format!("systole {}", outcome::DECLINED), "declined");
     for (code, name, _) in cli_tools::exit::EXITS {
         surface.add(&format!("tools {name}"), code.to_string());

@@ -24,9 +24,9 @@ pub(crate) enum Verb {
 
 impl Verb {
     /// Runs the verb if it needs no cluster; otherwise returns it as `Err`.
-    pub(crate) fn run_alone(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
+    pub(crate) fn run_offline(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
         match self {
-            Verb::Device(verb) => verb.run_alone(json).map_err(Verb::Device),
+            Verb::Device(verb) => verb.run_offline(json).map_err(Verb::Device),
             verb => Err(verb),
         }
     }

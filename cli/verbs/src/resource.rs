@@ -13,7 +13,7 @@ use cli_operator::object;
 use cli_operator::property::set_defaults;
 use cli_operator::relations::{self, fail_counts};
 use cli_operator::resource::{
-    self, Place, Wish, executor_names, find, hold, is_stopped, placement, rolling,
+    self, Place, PlacementKind, executor_names, find, hold, is_stopped, placement, rolling,
 };
 use cli_operator::status::view_of;
 use cli_operator::time;
@@ -328,7 +328,7 @@ pub(crate) enum Op {
 
 impl Verb {
     /// Runs the verb if it needs no cluster; otherwise returns it as `Err`.
-    pub(crate) fn run_alone(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
+    pub(crate) fn run_offline(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
         match self {
             Verb::Agents { spec } => Ok(agents::list(spec.as_deref(), json)),
             Verb::Describe { agent } => Ok(agents::describe(&agent, json)),
@@ -365,17 +365,17 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Manage { ids } => each_meta(session, &ids, "is-managed="),
         Verb::Unmanage { ids } => each_meta(session, &ids, "is-managed=false"),
         Verb::Restart { ids, timeout, rolling: true } => {
-            let (patience, json) = (Duration::from_secs(timeout), session.json);
+            let (max_wait, json) = (Duration::from_secs(timeout), session.json);
             let tell = |clone: &str, node: &str| tell!(json, "{clone} was restarted on {node}.");
-            let consent = session.consent(patience);
-            ids.iter().try_for_each(|id| rolling::restart(session, id, patience, consent, tell))
+            let consent = session.consent(max_wait);
+            ids.iter().try_for_each(|id| rolling::restart(session, id, max_wait, consent, tell))
         }
         Verb::Restart { ids, timeout, rolling: false } => {
-            let patience = Duration::from_secs(timeout);
+            let max_wait = Duration::from_secs(timeout);
             // A restart is complete only when the resources are running again.
-            session.wait_for_effects(patience)?;
-            let consent = session.consent(patience);
-            ids.iter().try_for_each(|id| resource::restart(session, id, patience, consent))
+            session.wait_for_effects(max_wait)?;
+            let consent = session.consent(max_wait);
+            ids.iter().try_for_each(|id| resource::restart(session, id, max_wait, consent))
         }
         Verb::Hold { id, period, reason } => {
             let end = placement::after(&period)?;
@@ -389,14 +389,14 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Promote { id } => set_role(session, &id, "target-role=Promoted"),
         Verb::Demote { id } => set_role(session, &id, "target-role=Unpromoted"),
         Verb::Move { id, node: Some(node), limits } => {
-            place(session, &id, Some(node), Wish::Prefer, &limits)
+            place(session, &id, Some(node), PlacementKind::Prefer, &limits)
         }
         // Without a destination, ban the resource from its current node.
         Verb::Move { id, node: None, limits } => {
             placement::ensure_free(&session.cib()?, &id)?;
-            place(session, &id, None, Wish::Ban, &limits)
+            place(session, &id, None, PlacementKind::Ban, &limits)
         }
-        Verb::Ban { id, node, limits } => place(session, &id, node, Wish::Ban, &limits),
+        Verb::Ban { id, node, limits } => place(session, &id, node, PlacementKind::Ban, &limits),
         Verb::Clear { id } => session.change_as(&|cib| resource::clear(cib, &id)),
         Verb::Cleanup { ids, node } => resource::clean_up(session, &ids, node),
         Verb::Group { group, ids } => session.change_as(&|cib| resource::group(cib, &group, &ids)),
@@ -553,7 +553,7 @@ fn place(
     session: &mut Session,
     id: &str,
     node: Option<String>,
-    wish: Wish,
+    placement_kind: PlacementKind,
     limits: &Limits,
 ) -> anyhow::Result<()> {
     let info = session.info()?;
@@ -563,6 +563,6 @@ fn place(
     };
     let end = limits.lifetime.as_deref().map(placement::end_of).transpose()?;
     let (promoted, end) = (limits.promoted, end.as_deref());
-    let wanted = placement::Wanted { wish, node: &node, promoted, end };
+    let wanted = placement::PlacementRequest { placement_kind, node: &node, promoted, end };
     session.change_as(&|cib| placement::place(cib, &info, id, &wanted))
 }

@@ -21,14 +21,14 @@ pub(crate) struct Args {
     #[arg(short = 'n', long, global = true, value_name = "NODE")]
     local: Option<String>,
     #[command(flatten)]
-    times: Times,
+    times: TimeoutArgs,
     #[command(subcommand)]
     verb: Verb,
 }
 
 /// Timeouts for `create`.
 #[derive(clap::Args)]
-struct Times {
+struct TimeoutArgs {
     /// create: seconds after which the watchdog resets a host
     #[arg(short = '1', long, global = true, default_value_t = 5)]
     watchdog_timeout: u32,
@@ -87,7 +87,7 @@ struct Slot {
 
 /// A header in `dump` output.
 #[derive(Serialize)]
-struct Dumped {
+struct HeaderOutput {
     device: PathBuf,
     version: String,
     uuid: Option<String>,
@@ -169,7 +169,7 @@ fn all<T>(disks: &[PathBuf], results: Vec<Result<T, String>>) -> anyhow::Result<
     if failed.is_empty() { Ok(done) } else { bail!("{}", failed.join("; ")) }
 }
 
-fn create(disks: &[PathBuf], times: &Times, json: bool) -> anyhow::Result<()> {
+fn create(disks: &[PathBuf], times: &TimeoutArgs, json: bool) -> anyhow::Result<()> {
     let timeouts = Timeouts {
         watchdog_s: times.watchdog_timeout,
         allocate_s: times.allocate_timeout,
@@ -208,21 +208,21 @@ fn dump(disks: &[PathBuf], json: bool) -> anyhow::Result<()> {
     let mut headers = Vec::new();
     let mut done = Vec::new();
     for (device, result) in disks.iter().zip(results) {
-        done.push(result.map(|header| headers.push(Dumped::new(device, &header))));
+        done.push(result.map(|header| headers.push(HeaderOutput::new(device, &header))));
     }
     // Other programs parse this wording.
-    print_list(json, &headers, Dumped::text);
+    print_list(json, &headers, HeaderOutput::text);
     for (disk, _) in disks.iter().zip(&done).filter(|(_, result)| result.is_err() && !json) {
         complain!("==Header on disk {} NOT dumped", disk.display());
     }
     all(disks, done).map(drop)
 }
 
-impl Dumped {
-    fn new(device: &Path, header: &Header) -> Dumped {
+impl HeaderOutput {
+    fn new(device: &Path, header: &Header) -> HeaderOutput {
         let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
         let parts = [0..4, 4..6, 6..8, 8..10, 10..16].map(|range| hex(&header.uuid[range]));
-        Dumped {
+        HeaderOutput {
             device: device.to_owned(),
             version: format!("2.{}", header.minor),
             uuid: (header.minor > 0).then(|| parts.join("-")),

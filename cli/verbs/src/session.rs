@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use cib_store::{ErrorKind, Operation, StoreError};
 use cib_xml::Doc;
-use cli_operator::disruption::Consent;
+use cli_operator::disruption::DisruptionPolicy;
 use cli_operator::edit::{refusal, refused};
 use cli_operator::{Cluster, advice, change, deletion, settle};
 use cli_tools::checks;
@@ -18,7 +18,7 @@ use crm_api::Request;
 use crm_ipc::Client;
 
 use crate::options::Options;
-use crate::outcome::{OUTSTANDING, UNSAFE};
+use crate::outcome::{CHANGES_PENDING, UNSAFE};
 use crate::preview::{Outcome, Preview};
 
 /// Interval between progress messages while waiting.
@@ -115,7 +115,7 @@ impl Session {
     }
 
     /// A session for one of several related changes: the caller checks the result as a whole.
-    pub(crate) fn part_of_more(client: Client) -> Session {
+    pub(crate) fn for_batch(client: Client) -> Session {
         Session { advises: false, ..Session::over(client, false) }
     }
 
@@ -190,15 +190,15 @@ impl Session {
     }
 
     /// The policy for a disruptive change.
-    pub(crate) fn consent(&self, patience: Duration) -> Consent {
+    pub(crate) fn consent(&self, max_wait: Duration) -> DisruptionPolicy {
         if self.force {
-            return Consent::Forced;
+            return DisruptionPolicy::Forced;
         }
         let tell: fn(&str) = match self.json {
             true => |reasons: &str| tell!(true, "waiting: {reasons}; use --force to override"),
             false => |reasons: &str| complain!("waiting: {reasons}; use --force to override"),
         };
-        Consent::Awaited { patience, tell }
+        DisruptionPolicy::Wait { max_wait, tell }
     }
 
     /// Changes the CIB as [`deletion::change`] does; with `--wait`, the change waits if that can help.
@@ -231,9 +231,9 @@ impl Session {
     }
 
     /// Makes the command wait for its effects, even without `--wait`.
-    pub(crate) fn wait_for_effects(&mut self, patience: Duration) -> anyhow::Result<()> {
+    pub(crate) fn wait_for_effects(&mut self, max_wait: Duration) -> anyhow::Result<()> {
         let before = self.cib()?;
-        self.wait.get_or_insert(patience);
+        self.wait.get_or_insert(max_wait);
         self.before.get_or_insert(before);
         Ok(())
     }
@@ -243,12 +243,12 @@ impl Session {
     /// # Errors
     /// On timeout, or if an operation fails during the wait.
     pub(crate) fn finish(&mut self) -> anyhow::Result<i32> {
-        let (Some(patience), Some(before)) = (self.wait, self.before.take()) else {
-            return Ok(if self.is_outstanding { OUTSTANDING } else { exit::OK });
+        let (Some(max_wait), Some(before)) = (self.wait, self.before.take()) else {
+            return Ok(if self.is_outstanding { CHANGES_PENDING } else { exit::OK });
         };
         let tells = !self.json && std::io::stderr().is_terminal();
         let mut told = Instant::now();
-        let after = settle::settle(&mut self.cluster, patience, |left| {
+        let after = settle::settle(&mut self.cluster, max_wait, |left| {
             if tells && told.elapsed() >= PROGRESS {
                 complain!("waiting for the cluster: {}", left.join(", "));
                 told = Instant::now();

@@ -7,7 +7,7 @@ use crm_settings::{Setting, all, find};
 use crate::print_json;
 
 /// The settings area for options of the Pacemaker and Corosync tools.
-const OF_TOOLS: &str = "option of a tool";
+const TOOL_AREA: &str = "option of a tool";
 
 /// Describes the settings with this name, or the options of this tool, or lists all.
 pub(crate) fn describe(name: Option<&str>, json: bool) -> anyhow::Result<()> {
@@ -47,7 +47,7 @@ fn of_tool(tool: &str, option: &Opt) -> Setting {
         Effect::Idle(why) => (option.help, Some(why)),
     };
     Setting {
-        area: OF_TOOLS,
+        area: TOOL_AREA,
         name: format!("{tool} --{}", option.long),
         former: None,
         kind: if option.value == Value::No { "boolean" } else { "string" },

@@ -55,7 +55,7 @@ fn print_again_and_again(session: &mut Session) -> anyhow::Result<()> {
             cli_tools::print::print_with_controls("\x1b[2J\x1b[H");
         }
         show(session)?;
-        if cli_tools::print::reader_is_gone() {
+        if cli_tools::print::stdout_is_closed() {
             return Ok(());
         }
         loop {

@@ -131,7 +131,7 @@ fn level(session: &mut Session, verb: Level) -> anyhow::Result<()> {
 
 impl Verb {
     /// Runs the verb if it needs no cluster; otherwise returns it as `Err`.
-    pub(crate) fn run_alone(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
+    pub(crate) fn run_offline(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
         match self {
             Verb::Describe { agent } => Ok(agents::describe(&named_device(&agent), json)),
             verb => Err(verb),

@@ -11,7 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use cib_model::{Alert, AlertEvents, Trouble, exit_status_text};
+use cib_model::{Alert, AlertEvents, UnresolvedProblem, exit_status_text};
 
 /// Maximum number of queued calls per recipient.
 const WAITING_MAX: usize = 256;
@@ -87,8 +87,8 @@ pub enum Event {
         value: Option<String>,
     },
     /// A problem that the cluster cannot repair has persisted or cleared.
-    Trouble {
-        trouble: Trouble,
+    UnresolvedProblem {
+        trouble: UnresolvedProblem,
         /// Whether the problem has cleared.
         over: bool,
     },
@@ -170,7 +170,7 @@ pub struct Alerts {
     /// Keyed by recipient id.
     recipients: BTreeMap<String, Recipient>,
     /// Current problems that the cluster cannot repair, and whether each has been reported.
-    troubles: BTreeMap<Trouble, bool>,
+    unresolved_problems: BTreeMap<UnresolvedProblem, bool>,
     events: u64,
     calls: u64,
     effects: VecDeque<Effect>,
@@ -193,34 +193,34 @@ impl Alerts {
     }
 
     /// Whether any agent is called for problems that the cluster cannot repair.
-    pub fn want_troubles(&self) -> bool {
+    pub fn reports_problems(&self) -> bool {
         self.config.iter().any(|alert| alert.urgent_only)
     }
 
     /// Updates the set of problems that the cluster cannot repair; call periodically. A problem is reported
     /// when two consecutive calls contain it, and again when it clears.
-    pub fn troubles(&mut self, at_ms: u64, found: BTreeSet<Trouble>) {
-        let before = std::mem::take(&mut self.troubles);
+    pub fn unresolved_problems(&mut self, at_ms: u64, found: BTreeSet<UnresolvedProblem>) {
+        let before = std::mem::take(&mut self.unresolved_problems);
         for (trouble, _) in before.iter().filter(|(known, told)| **told && !found.contains(*known))
         {
-            self.event(at_ms, &Event::Trouble { trouble: trouble.clone(), over: true });
+            self.event(at_ms, &Event::UnresolvedProblem { trouble: trouble.clone(), over: true });
         }
         for trouble in found {
             let told = before.get(&trouble).copied();
             if told == Some(false) {
-                self.event(at_ms, &Event::Trouble { trouble: trouble.clone(), over: false });
+                self.event(at_ms, &Event::UnresolvedProblem { trouble: trouble.clone(), over: false });
             }
-            self.troubles.insert(trouble, told.is_some());
+            self.unresolved_problems.insert(trouble, told.is_some());
         }
     }
 
     /// Discards the tracked problems because this node no longer reports them.
-    pub fn forget_troubles(&mut self) {
-        self.troubles.clear();
+    pub fn clear_problems(&mut self) {
+        self.unresolved_problems.clear();
     }
 
     /// Number of queued and in-flight calls.
-    pub fn under_way(&self) -> usize {
+    pub fn in_flight(&self) -> usize {
         let calls = |r: &Recipient| r.waiting.len() + usize::from(r.calling.is_some());
         self.recipients.values().map(calls).sum()
     }
@@ -321,7 +321,7 @@ fn wants(alert: &Alert, event: &Event) -> bool {
             let AlertEvents { nodes, fencing, resources, .. } = alert.events;
             alert.urgent_only || (nodes && fencing && resources)
         }
-        Event::Trouble { .. } => alert.urgent_only,
+        Event::UnresolvedProblem { .. } => alert.urgent_only,
         _ => !alert.urgent_only,
     };
     is_for_it && selects(alert, event)
@@ -331,9 +331,9 @@ fn selects(alert: &Alert, event: &Event) -> bool {
     match event {
         Event::Node { .. }
         | Event::Link { .. }
-        | Event::Trouble { trouble: Trouble::NotFenced(_), .. } => alert.events.nodes,
+        | Event::UnresolvedProblem { trouble: UnresolvedProblem::NotFenced(_), .. } => alert.events.nodes,
         Event::Fencing { .. } | Event::Readiness { .. } => alert.events.fencing,
-        Event::Resource { .. } | Event::Trouble { .. } => alert.events.resources,
+        Event::Resource { .. } | Event::UnresolvedProblem { .. } => alert.events.resources,
         Event::Attribute { name, .. } => {
             let names = alert.events.attributes.as_ref();
             names.is_some_and(|names| names.is_empty() || names.contains(name))
@@ -406,28 +406,28 @@ fn details(event: &Event) -> Vec<(&'static str, String)> {
             ("attribute_name", name.clone()),
             ("attribute_value", value.clone().unwrap_or_default()),
         ],
-        Event::Trouble { trouble, over } => trouble_details(trouble, *over),
+        Event::UnresolvedProblem { trouble, over } => problem_details(trouble, *over),
     }
 }
 
-fn trouble_details(trouble: &Trouble, over: bool) -> Vec<(&'static str, String)> {
+fn problem_details(trouble: &UnresolvedProblem, over: bool) -> Vec<(&'static str, String)> {
     let (id, begun, ended) = match trouble {
-        Trouble::NotFenced(node) => (node, "lost without being fenced", "fenced or rejoined"),
-        Trouble::Blocked(id) => (id, "blocked by a failure", "no longer blocked by a failure"),
-        Trouble::GivenUp(id) => (id, "stopped by failures", "no longer stopped by failures"),
-        Trouble::NotPromoted(id) => {
+        UnresolvedProblem::NotFenced(node) => (node, "lost without being fenced", "fenced or rejoined"),
+        UnresolvedProblem::Blocked(id) => (id, "blocked by a failure", "no longer blocked by a failure"),
+        UnresolvedProblem::GivenUp(id) => (id, "stopped by failures", "no longer stopped by failures"),
+        UnresolvedProblem::NotPromoted(id) => {
             (id, "lacks a promoted instance", "no longer lacks a promoted instance")
         }
-        Trouble::Reported(id, _) => {
+        UnresolvedProblem::Reported(id, _) => {
             (id, "has a problem: see 'systole status'", "no longer has a problem")
         }
     };
     let desc = if over { ended } else { begun }.to_owned();
     let rc = i32::from(!over).to_string();
-    let subject = if matches!(trouble, Trouble::NotFenced(_)) { "node" } else { "rsc" };
+    let subject = if matches!(trouble, UnresolvedProblem::NotFenced(_)) { "node" } else { "rsc" };
     let mut details =
         vec![("kind", "problem".to_owned()), (subject, id.clone()), ("desc", desc), ("rc", rc)];
-    if let Trouble::Reported(_, node) = trouble {
+    if let UnresolvedProblem::Reported(_, node) = trouble {
         details.push(("node", node.clone()));
     }
     details
@@ -490,7 +490,7 @@ mod tests {
         machine.event(1500, &node("n2", false));
         machine.event(2500, &node("n2", true));
         let names = ["_recipient", "_node", "_desc", "_sequence", "_epoch", "_usec"];
-        assert_eq!(machine.under_way(), 4);
+        assert_eq!(machine.in_flight(), 4);
         let first = calls(&mut machine, &names);
         let texts: Vec<&str> = first.iter().map(|(_, text)| text.as_str()).collect();
         assert_eq!(texts, ["1 n2 lost 1 1 500000", "2 n2 lost 1 1 500000"]);
@@ -500,7 +500,7 @@ mod tests {
         let Some(Effect::Warning(text)) = machine.poll_effect() else { panic!("it is logged") };
         assert_eq!(text, "alert agent /x failed for r1: no such file");
         assert_eq!(calls(&mut machine, &names)[0].1, "1 n2 member 2 2 500000");
-        assert_eq!(machine.under_way(), 2);
+        assert_eq!(machine.in_flight(), 2);
     }
 
     /// Returns the calls that an alert with these child elements makes for events that Pacemaker lacks.
@@ -508,8 +508,8 @@ mod tests {
         let mut machine = configured(&format!("<alert id='a' path='/x'>{children}</alert>"));
         let link = |failed| Event::Link { name: "n2".into(), id: "2".into(), link: 1, failed };
         let readiness = |ready| Event::Readiness { nodes: "n2".into(), ready, text: "why".into() };
-        let problems = [Trouble::NotFenced("n2".into()), Trouble::Blocked("db".into())];
-        let problems = problems.map(|trouble| Event::Trouble { trouble, over: false });
+        let problems = [UnresolvedProblem::NotFenced("n2".into()), UnresolvedProblem::Blocked("db".into())];
+        let problems = problems.map(|trouble| Event::UnresolvedProblem { trouble, over: false });
         let events = [link(true), link(false), readiness(false), readiness(true)];
         let mut texts = Vec::new();
         for event in events.iter().chain(&problems) {
@@ -620,11 +620,11 @@ mod tests {
         let mut machine = configured(&format!(
             "<alert id='a' path='/x'>{URGENT}</alert><alert id='b' path='/y'/>"
         ));
-        assert!(machine.want_troubles());
+        assert!(machine.reports_problems());
         let (db, lost) =
-            (Trouble::NotPromoted("db".to_owned()), Trouble::NotFenced("n2".to_owned()));
-        let mut told = |at_ms, found: &[&Trouble]| {
-            machine.troubles(at_ms, found.iter().copied().cloned().collect());
+            (UnresolvedProblem::NotPromoted("db".to_owned()), UnresolvedProblem::NotFenced("n2".to_owned()));
+        let mut told = |at_ms, found: &[&UnresolvedProblem]| {
+            machine.unresolved_problems(at_ms, found.iter().copied().cloned().collect());
             let mut texts = Vec::new();
             while let Some((id, text)) = calls(&mut machine, &["_rsc", "_node", "_desc"]).pop() {
                 texts.push(text);
@@ -641,10 +641,10 @@ mod tests {
         let Some(Effect::Call(_, call)) = machine.poll_effect() else { panic!("it is an event") };
         assert_eq!((call.path.as_str(), machine.poll_effect()), ("/y", None));
         // Another node was the DC meanwhile.
-        machine.forget_troubles();
-        machine.troubles(7, [lost.clone()].into());
+        machine.clear_problems();
+        machine.unresolved_problems(7, [lost.clone()].into());
         assert_eq!(machine.poll_effect(), None);
-        machine.troubles(8, [lost].into());
+        machine.unresolved_problems(8, [lost].into());
         assert!(matches!(machine.poll_effect(), Some(Effect::Call(..))));
     }
 

@@ -34,7 +34,7 @@ const EXT_KEY_USAGE: &[u8] = &[0x55, 0x1d, 0x25];
 const SERVER_AUTH: &[u8] = &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x01];
 
 /// A certificate and its key, both in DER.
-pub struct Made {
+pub struct GeneratedCertificate {
     pub certificate: Vec<u8>,
     /// PKCS #8.
     pub key: Vec<u8>,
@@ -45,7 +45,7 @@ pub struct Made {
 ///
 /// # Errors
 /// If the system's random number generator fails.
-pub fn make(names: &[String], now: i64) -> Result<Made, Unspecified> {
+pub fn make(names: &[String], now: i64) -> Result<GeneratedCertificate, Unspecified> {
     let random = SystemRandom::new();
     let algorithm = &ECDSA_P256_SHA256_ASN1_SIGNING;
     let key = EcdsaKeyPair::generate_pkcs8(algorithm, &random)?.as_ref().to_vec();
@@ -80,7 +80,7 @@ pub fn make(names: &[String], now: i64) -> Result<Made, Unspecified> {
     let body = value(SEQUENCE, &[body.concat()]);
     let signature = pair.sign(&random, &body)?;
     let certificate = value(SEQUENCE, &[[body, signed_by, bits(signature.as_ref())].concat()]);
-    Ok(Made { certificate, key })
+    Ok(GeneratedCertificate { certificate, key })
 }
 
 fn value(tag: u8, content: &[impl AsRef<[u8]>]) -> Vec<u8> {

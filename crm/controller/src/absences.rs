@@ -3,14 +3,14 @@
 //! The DC maintains them and broadcasts every update. Any member can therefore be queried, including the node
 //! that returned, and the next DC continues them.
 
-use crm_history::{Absence, GivenUp, Reason};
+use crm_history::{Absence, DeclaredLost, Reason};
 use membership_base::Instant;
 
 use crate::cluster::Cluster;
 use crate::{Effect, Level, Message};
 
 /// Number of outages retained.
-const STORIES: usize = 64;
+const OUTAGES_MAX: usize = 64;
 
 /// Selects the new entries of the DC's broadcast. A member that has just started also receives outages that
 /// the others have already recorded; of these, only the ongoing ones and its own last one count as new.
@@ -26,7 +26,7 @@ pub(crate) fn news(known: &[Absence], told: &[Absence], local: &str) -> Vec<Abse
 /// The DC's outage timelines.
 #[derive(Default)]
 pub(crate) struct Absences {
-    stories: Vec<Absence>,
+    timelines: Vec<Absence>,
     is_new: bool,
 }
 
@@ -34,15 +34,15 @@ impl Absences {
     /// Continues the timelines received from earlier DCs. They are broadcast again, because some members may
     /// have just joined.
     pub(crate) fn continue_from(&mut self, told: &[Absence]) {
-        if self.stories.is_empty() {
-            self.stories = told.to_vec();
+        if self.timelines.is_empty() {
+            self.timelines = told.to_vec();
         }
-        self.is_new |= !self.stories.is_empty();
+        self.is_new |= !self.timelines.is_empty();
     }
 
     /// The ongoing outage of a node.
     fn open(&mut self, node: &str) -> Option<&mut Absence> {
-        self.stories.iter_mut().find(|story| story.node == node && story.back_ms.is_none())
+        self.timelines.iter_mut().find(|story| story.node == node && story.back_ms.is_none())
     }
 
     /// Merges the timelines of a member that was the DC while this node was absent.
@@ -56,23 +56,23 @@ impl Absences {
             let same = |known: &&mut Absence| {
                 (&known.node, known.since_ms) == (&story.node, story.since_ms)
             };
-            match self.stories.iter_mut().find(same) {
+            match self.timelines.iter_mut().find(same) {
                 Some(known) => {
                     known.given_up = known.given_up.take().or(story.given_up);
                     known.fenced_ms = known.fenced_ms.or(story.fenced_ms);
                     known.back_ms = known.back_ms.or(story.back_ms);
                 }
-                None => self.stories.push(story),
+                None => self.timelines.push(story),
             }
         }
-        self.stories.sort_by_key(|story| story.since_ms);
+        self.timelines.sort_by_key(|story| story.since_ms);
         self.is_new = true;
         self.note_returned(now, cluster)
     }
 
     fn note_returned(&mut self, now: Instant, cluster: &Cluster) -> Option<Effect> {
         let mut back = Vec::new();
-        for story in self.stories.iter_mut().filter(|story| story.back_ms.is_none()) {
+        for story in self.timelines.iter_mut().filter(|story| story.back_ms.is_none()) {
             if cluster.node_id(&story.node).is_some_and(|id| cluster.is_member(id)) {
                 story.back_ms = Some(cluster.wall_ms(now));
                 back.push(story.to_string());
@@ -94,7 +94,7 @@ impl Absences {
             // The fencing of a member is confirmed at about the time when it leaves the membership.
             let fenced_ms = cluster.is_confirmed(id).then_some(at_ms);
             let since_ms = cluster.wall_ms(since);
-            self.stories.push(Absence {
+            self.timelines.push(Absence {
                 node,
                 since_ms,
                 announced,
@@ -103,8 +103,8 @@ impl Absences {
             });
             self.is_new = true;
         }
-        let surplus = self.stories.len().saturating_sub(STORIES);
-        self.stories.drain(..surplus);
+        let surplus = self.timelines.len().saturating_sub(OUTAGES_MAX);
+        self.timelines.drain(..surplus);
         back
     }
 
@@ -112,7 +112,7 @@ impl Absences {
     pub(crate) fn given_up(&mut self, now: Instant, cluster: &Cluster, node: &str, reason: Reason) {
         let (at_ms, by) = (cluster.wall_ms(now), cluster.local_name().to_owned());
         if let Some(story) = self.open(node).filter(|story| story.given_up.is_none()) {
-            story.given_up = Some(GivenUp { at_ms, by, reason });
+            story.given_up = Some(DeclaredLost { at_ms, by, reason });
             self.is_new = true;
         }
     }
@@ -122,17 +122,17 @@ impl Absences {
         let is_open = |story: &Absence| {
             !story.announced && story.back_ms.is_none() && story.given_up.is_none()
         };
-        if !cluster.view.quorate || !self.stories.iter().any(is_open) {
+        if !cluster.view.quorate || !self.timelines.iter().any(is_open) {
             return Vec::new();
         }
         let (at_ms, by) = (cluster.wall_ms(now), cluster.local_name());
         let lost: Vec<&str> = cluster.lost().map(|(id, _)| cluster.name(*id)).collect();
         let mut effects = Vec::new();
-        for story in self.stories.iter_mut().filter(|story| is_open(story)) {
+        for story in self.timelines.iter_mut().filter(|story| is_open(story)) {
             if !lost.contains(&story.node.as_str()) {
                 continue;
             }
-            story.given_up = Some(GivenUp { at_ms, by: by.to_owned(), reason: Reason::TimeOver });
+            story.given_up = Some(DeclaredLost { at_ms, by: by.to_owned(), reason: Reason::TimeOver });
             self.is_new = true;
             let waited = at_ms.saturating_sub(story.since_ms);
             let text = format!(
@@ -157,12 +157,12 @@ impl Absences {
 
     /// All timelines, for the handover to a new DC.
     pub(crate) fn into_message(self) -> Message {
-        Message::Absences(self.stories)
+        Message::Absences(self.timelines)
     }
 
     /// The update to broadcast, if any.
     pub(crate) fn news(&mut self) -> Option<Message> {
-        std::mem::take(&mut self.is_new).then(|| Message::Absences(self.stories.clone()))
+        std::mem::take(&mut self.is_new).then(|| Message::Absences(self.timelines.clone()))
     }
 }
 

@@ -15,15 +15,15 @@ const POWER_CHECK: Duration = Duration::from_secs(1);
 
 /// The nodes that the DC waits for.
 #[derive(Default)]
-pub(crate) struct Awaiting {
+pub(crate) struct MissingNodes {
     nodes: Vec<NodeId>,
     /// Time of the next update; `None` if no node is awaited.
     timer: Option<Instant>,
     check_at: Instant,
 }
 
-impl Awaiting {
-    /// When to call [`Awaiting::update`] again; `None` if plans can be made.
+impl MissingNodes {
+    /// When to call [`MissingNodes::update`] again; `None` if plans can be made.
     pub(crate) fn timer(&self) -> Option<Instant> {
         self.timer
     }
@@ -31,7 +31,7 @@ impl Awaiting {
     /// Updates the set of missing nodes from the cluster state. New ones are reported immediately.
     pub(crate) fn update(&mut self, now: Instant, cluster: &Cluster) -> Vec<Effect> {
         let Some((nodes, until)) = cluster.awaited(now) else {
-            *self = Awaiting::default();
+            *self = MissingNodes::default();
             return Vec::new();
         };
         let is_new = nodes.iter().any(|node| !self.nodes.contains(node));

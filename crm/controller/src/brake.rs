@@ -27,8 +27,8 @@ pub(crate) const PRESENT: Incarnation = Incarnation(0);
 
 /// Fencing caused by resource failures, by node name and incarnation.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Brake {
-    past: BTreeMap<(String, Incarnation), Past>,
+pub(crate) struct FenceLimiter {
+    past: BTreeMap<(String, Incarnation), FenceDecision>,
     /// Resources that are blocked on a node, by the node's name and incarnation.
     held: BTreeSet<(String, Incarnation, String)>,
 }
@@ -36,7 +36,7 @@ pub(crate) struct Brake {
 /// The cause and time of a fencing decision. The time is in seconds since the origin of this node's clock,
 /// and may be negative.
 #[derive(Clone, Debug)]
-struct Past {
+struct FenceDecision {
     resource: String,
     at_s: i64,
 }
@@ -56,7 +56,7 @@ pub(crate) enum Verdict {
     Held,
 }
 
-impl Brake {
+impl FenceLimiter {
     /// Decides whether to fence a node for a resource failure. `nodes` is the cluster size.
     pub(crate) fn verdict(
         &mut self,
@@ -100,7 +100,7 @@ impl Brake {
         &self,
         now: Instant,
         options: &Options,
-    ) -> impl Iterator<Item = (&(String, Incarnation), &Past)> {
+    ) -> impl Iterator<Item = (&(String, Incarnation), &FenceDecision)> {
         let interval_s = i64::try_from(options.fence_limit_interval_ms / 1000).unwrap_or(i64::MAX);
         let since_s = seconds(now).saturating_sub(interval_s);
         self.past.iter().filter(move |(_, past)| past.at_s > since_s)
@@ -113,7 +113,7 @@ impl Brake {
         if self.past.contains_key(&known) {
             return false;
         }
-        self.past.insert(known, Past { resource: fence.resource, at_s });
+        self.past.insert(known, FenceDecision { resource: fence.resource, at_s });
         while self.past.len() > REMEMBERED_MAX {
             let oldest = self.past.iter().min_by_key(|(_, past)| past.at_s);
             let Some(oldest) = oldest.map(|(key, _)| key.clone()) else { break };
@@ -157,8 +157,8 @@ impl Brake {
     }
 
     /// The records to share with other members, each with its age in seconds.
-    pub(crate) fn told(&self, now: Instant, options: &Options) -> Vec<(MemberFence, u64)> {
-        let told = |((target, incarnation), past): (&(String, Incarnation), &Past)| {
+    pub(crate) fn shared_records(&self, now: Instant, options: &Options) -> Vec<(MemberFence, u64)> {
+        let shared_records = |((target, incarnation), past): (&(String, Incarnation), &FenceDecision)| {
             let (target, resource) = (target.clone(), past.resource.clone());
             let age_s = seconds(now).saturating_sub(past.at_s);
             (
@@ -166,7 +166,7 @@ impl Brake {
                 u64::try_from(age_s).unwrap_or(0),
             )
         };
-        self.recent(now, options).map(told).collect()
+        self.recent(now, options).map(shared_records).collect()
     }
 }
 
@@ -187,7 +187,7 @@ mod tests {
     }
 
     /// Requests fencing, and records it unless the rate limit blocks it.
-    fn ask(brake: &mut Brake, minutes: u64, fence: MemberFence) -> Verdict {
+    fn ask(brake: &mut FenceLimiter, minutes: u64, fence: MemberFence) -> Verdict {
         let verdict = brake.verdict(at(minutes), &fence, &Options::default(), 3);
         if verdict == Verdict::Fence {
             brake.note(at(minutes), fence, 0);
@@ -201,7 +201,7 @@ mod tests {
 
     #[test]
     fn a_resource_that_fails_on_node_after_node_is_blocked_on_the_third() {
-        let mut brake = Brake::default();
+        let mut brake = FenceLimiter::default();
         assert_eq!(ask(&mut brake, 100, fence("a", 1, "r")), Verdict::Fence);
         assert_eq!(ask(&mut brake, 101, fence("b", 1, "r")), Verdict::Fence);
         let third = ask(&mut brake, 102, fence("c", 1, "r"));
@@ -216,7 +216,7 @@ mod tests {
 
     #[test]
     fn node_that_fails_after_each_rejoin_is_not_fenced_again() {
-        let mut brake = Brake::default();
+        let mut brake = FenceLimiter::default();
         assert_eq!(ask(&mut brake, 100, fence("a", 1, "r")), Verdict::Fence);
         assert_eq!(ask(&mut brake, 101, fence("a", 2, "s")), Verdict::Fence);
         assert!(is_hold(&ask(&mut brake, 102, fence("a", 3, "t")), "a was fenced 2 times"));
@@ -225,7 +225,7 @@ mod tests {
     /// A remote node has no incarnations, and a retry must not count twice.
     #[test]
     fn each_fence_of_a_remote_node_counts_once() {
-        let mut brake = Brake::default();
+        let mut brake = FenceLimiter::default();
         for incarnation in 1..=2 {
             brake.returned("far", incarnation);
             assert_eq!(ask(&mut brake, 100, fence("far", 0, "r")), Verdict::Fence);
@@ -237,7 +237,7 @@ mod tests {
 
     #[test]
     fn the_whole_cluster_has_a_limit_too() {
-        let mut brake = Brake::default();
+        let mut brake = FenceLimiter::default();
         for (n, target) in ["a", "b", "c", "d"].into_iter().enumerate() {
             assert_eq!(ask(&mut brake, 100, fence(target, 1, &format!("r{n}"))), Verdict::Fence);
         }
@@ -248,7 +248,7 @@ mod tests {
 
     #[test]
     fn retried_fencing_counts_once_and_is_not_revoked() {
-        let mut brake = Brake::default();
+        let mut brake = FenceLimiter::default();
         for _ in 0..10 {
             assert_eq!(ask(&mut brake, 100, fence("a", 1, "r")), Verdict::Fence);
         }
@@ -258,22 +258,22 @@ mod tests {
 
     #[test]
     fn joining_member_receives_the_fencing_records() {
-        let (mut brake, mut other) = (Brake::default(), Brake::default());
+        let (mut brake, mut other) = (FenceLimiter::default(), FenceLimiter::default());
         ask(&mut brake, 100, fence("a", 1, "r"));
         ask(&mut brake, 110, fence("b", 1, "r"));
         let options = Options::default();
         // The other node's clock has a different origin.
-        for (fence, age_s) in brake.told(at(115), &options) {
+        for (fence, age_s) in brake.shared_records(at(115), &options) {
             other.note(at(20), fence.clone(), age_s);
             other.note(at(21), fence, 0);
         }
         assert!(is_hold(&ask(&mut other, 21, fence("c", 1, "r")), "2 nodes"));
-        assert_eq!(brake.told(at(165), &options).len(), 1, "the first is over an hour ago");
+        assert_eq!(brake.shared_records(at(165), &options).len(), 1, "the first is over an hour ago");
     }
 
     #[test]
     fn zero_disables_the_limit() {
-        let mut brake = Brake::default();
+        let mut brake = FenceLimiter::default();
         let options = Options { fence_limit: 0, ..Options::default() };
         for incarnation in 0..20 {
             let fence = fence("a", incarnation, "r");
@@ -284,7 +284,7 @@ mod tests {
 
     #[test]
     fn fencing_records_are_bounded() {
-        let mut brake = Brake::default();
+        let mut brake = FenceLimiter::default();
         for incarnation in 0..2000 {
             brake.note(at(incarnation), fence("a", incarnation, "r"), 0);
         }

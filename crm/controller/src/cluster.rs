@@ -9,7 +9,7 @@ use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Incarnation, Instant, NodeId, View};
 
 use crate::remotes::Remotes;
-use crate::{Fate, Fenced, Hello, Load, Options, Seen, Setup, WatchdogOf};
+use crate::{IncarnationState, Fenced, Hello, Load, Options, Seen, Setup, WatchdogOf};
 
 /// A member's view of the cluster. The DC machine only reads it.
 pub(crate) struct Cluster {
@@ -43,7 +43,7 @@ pub(crate) struct Cluster {
     watchdogs: BTreeMap<NodeId, Option<Duration>>,
     /// Nodes that have joined from another view since their last join message, so their incarnation may have
     /// changed.
-    unheard: BTreeSet<NodeId>,
+    awaiting_hello: BTreeSet<NodeId>,
     /// Missing nodes that may still return, with the time at which they left. They left without notice, and
     /// are not known to be down.
     missing: BTreeMap<NodeId, Instant>,
@@ -60,7 +60,7 @@ pub(crate) struct Cluster {
     pub(crate) detained: BTreeMap<NodeId, String>,
     pub(crate) remotes: Remotes,
     /// Whether all members of the previous view sent their join message before it ended.
-    pub(crate) all_greeted: bool,
+    pub(crate) all_sent_hello: bool,
 }
 
 /// How the members of a view differ from those of the previous one.
@@ -96,7 +96,7 @@ impl Cluster {
             loads: BTreeMap::new(),
             incarnations: BTreeMap::new(),
             watchdogs: BTreeMap::new(),
-            unheard: BTreeSet::new(),
+            awaiting_hello: BTreeSet::new(),
             missing: BTreeMap::new(),
             voter_missing: None,
             expelled: BTreeMap::new(),
@@ -104,7 +104,7 @@ impl Cluster {
             absences: Vec::new(),
             detained: BTreeMap::new(),
             remotes: Remotes::default(),
-            all_greeted: true,
+            all_sent_hello: true,
         }
     }
 
@@ -158,12 +158,12 @@ impl Cluster {
         self.incarnations.get(&node).copied()
     }
 
-    pub(crate) fn fate(&self, node: NodeId, incarnation: Option<Incarnation>) -> Fate {
+    pub(crate) fn fate(&self, node: NodeId, incarnation: Option<Incarnation>) -> IncarnationState {
         match self.hellos.get(&node) {
-            None => Fate::Unknown,
-            Some(hello) if Some(hello.incarnation) == incarnation => Fate::Alive,
-            Some(hello) if hello.inherited => Fate::Succeeded,
-            Some(_) => Fate::Over,
+            None => IncarnationState::Unknown,
+            Some(hello) if Some(hello.incarnation) == incarnation => IncarnationState::Alive,
+            Some(hello) if hello.inherited => IncarnationState::Succeeded,
+            Some(_) => IncarnationState::Over,
         }
     }
 
@@ -330,8 +330,8 @@ impl Cluster {
         }
         self.remotes.enter(&view.members);
         let is_silent = |member: &NodeId| !self.hellos.contains_key(member);
-        self.all_greeted = !old.members.iter().any(is_silent);
-        self.unheard.extend(&newcomers);
+        self.all_sent_hello = !old.members.iter().any(is_silent);
+        self.awaiting_hello.extend(&newcomers);
         self.hellos.clear();
         self.published.clear();
         self.detained.clear();
@@ -380,7 +380,7 @@ impl Cluster {
     pub(crate) fn learn_from_greetings(&mut self) -> Vec<NodeId> {
         self.started |= self.view.members.len() >= self.setup.nodes.len()
             || self.hellos.values().any(|hello| hello.started);
-        self.unheard.retain(|node| !self.hellos.contains_key(node));
+        self.awaiting_hello.retain(|node| !self.hellos.contains_key(node));
         let mut restarted = Vec::new();
         for (node, hello) in &self.hellos {
             let old = self.incarnations.insert(*node, hello.incarnation);
@@ -441,7 +441,7 @@ impl Cluster {
     pub(crate) fn may_have_restarted(&self, fenced: &Fenced) -> bool {
         let node = self.node_id(&fenced.target);
         let heard = node.and_then(|id| self.hellos.get(&id)).map(|hello| hello.incarnation);
-        let unheard = node.is_some_and(|id| self.unheard.contains(&id));
+        let awaiting_hello = node.is_some_and(|id| self.awaiting_hello.contains(&id));
         let known = node.and_then(|id| self.incarnation(id));
         match (fenced.incarnation, heard) {
             (Some(incarnation), Some(heard)) => incarnation != heard,
@@ -449,7 +449,7 @@ impl Cluster {
             // only if it joined during the operation that has just ended.
             (Some(incarnation), None) => {
                 let is_member = node.is_some_and(|id| self.is_member(id));
-                let doubtful = unheard && (fenced.outdated || is_member);
+                let doubtful = awaiting_hello && (fenced.outdated || is_member);
                 doubtful || known.is_some_and(|known| known != incarnation)
             }
             (None, _) => fenced.outdated || node.is_some_and(|id| self.is_member(id)),
@@ -513,7 +513,7 @@ mod tests {
         }
     }
 
-    fn greet(cluster: &mut Cluster, node: u32, is_dc: bool, was_quorate: bool, incarnation: u64) {
+    fn send_hello(cluster: &mut Cluster, node: u32, is_dc: bool, was_quorate: bool, incarnation: u64) {
         let incarnation = Incarnation(incarnation);
         let hello = Hello { is_dc, was_quorate, incarnation, ..Hello::default() };
         cluster.hellos.insert(NodeId(node), hello);
@@ -546,7 +546,7 @@ mod tests {
             for node in 1..=3 {
                 assert_eq!(cluster.elect(), None, "not all members have greeted");
                 let dc = dcs.iter().find(|(id, _)| *id == node);
-                greet(&mut cluster, node, dc.is_some(), dc.is_some_and(|dc| dc.1), 1);
+                send_hello(&mut cluster, node, dc.is_some(), dc.is_some_and(|dc| dc.1), 1);
             }
             assert_eq!(cluster.elect(), Some(NodeId(elected)), "{dcs:?}");
             cluster.synced = None;
@@ -559,7 +559,7 @@ mod tests {
         let mut cluster = cluster();
         for (incarnation, restarted) in [(5, &[][..]), (5, &[]), (6, &[NodeId(2)])] {
             cluster.enter(Instant(0), view(&[1, 2], &[1, 2]));
-            greet(&mut cluster, 2, false, true, incarnation);
+            send_hello(&mut cluster, 2, false, true, incarnation);
             assert_eq!(cluster.learn_from_greetings(), restarted);
         }
     }
@@ -693,7 +693,7 @@ mod tests {
         let mut cluster = cluster();
         cluster.enter(Instant(0), view(&[1, 3], &[1]));
         assert!(cluster.may_have_restarted(&fence("n3", Some(7))), "it may have restarted");
-        greet(&mut cluster, 3, false, true, 7);
+        send_hello(&mut cluster, 3, false, true, 7);
         assert!(!cluster.may_have_restarted(&fence("n3", Some(7))), "it says that it is the one");
         assert!(cluster.may_have_restarted(&fence("n3", Some(6))));
         assert_eq!(cluster.note_fence(&fence("n3", Some(6))), None);

@@ -21,15 +21,15 @@ use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Instant, NodeId, Rng};
 
 use crate::absences::Absences;
-use crate::awaiting::Awaiting;
-use crate::brake::Brake;
+use crate::awaiting::MissingNodes;
+use crate::brake::FenceLimiter;
 use crate::cluster::Cluster;
 use crate::connecting::Connecting;
 use crate::fail_counts::{self, FailCounts};
 use crate::fences::Fences;
 use crate::history::{History, Tag, is_probe, succeeded, unexpected};
 use crate::load;
-use crate::pace::{Cause, Pace};
+use crate::pace::{Cause, PlanThrottle};
 use crate::pending::{PendingOperation, PendingOperations};
 use crate::post_notify::PostNotifications;
 use crate::remotes::Connected;
@@ -37,7 +37,7 @@ use crate::retries::Retries;
 use crate::transition::{Execution, begins_migration, connects};
 use crate::underway::{migrates_to, operation};
 use crate::{
-    CibChange, Effect, Fenced, Level, Message, NEVER, Phase, Setup, Subject, Underway, WireReport,
+    CibChange, Effect, Fenced, Level, Message, NEVER, Phase, Setup, Subject, InFlightOperation, WireReport,
 };
 
 /// Grace period for missing nodes after a partition gains quorum. When a network recovers, the nodes do not
@@ -77,7 +77,7 @@ pub(crate) enum Input {
     /// A member asks for a new plan, for this reason.
     Replan(String),
     /// This missing node was declared lost, for this reason.
-    GivenUp(NodeId, Reason),
+    DeclaredLost(NodeId, Reason),
     /// The former DC hands over its outage timelines.
     Absences(Vec<Absence>),
     /// The plan that [`Effect::Schedule`] requested.
@@ -90,7 +90,7 @@ pub(crate) enum Input {
 /// The state of the DC. It survives changes of the membership as long as the node stays the DC.
 pub(crate) struct Dc {
     uuid: String,
-    pace: Pace,
+    pace: PlanThrottle,
     /// Counts the plans that this node has requested, over all its terms as DC.
     pub(crate) plans: u32,
     /// The reason for the last plan.
@@ -109,7 +109,7 @@ pub(crate) struct Dc {
     reprobes: u32,
     /// In a starting cluster, the deadline for the other nodes to join.
     wait_until: Option<Instant>,
-    awaiting: Awaiting,
+    awaiting: MissingNodes,
     pub(crate) absences: Absences,
     /// Time of the next periodic recheck.
     recheck_at: Instant,
@@ -151,7 +151,7 @@ impl Dc {
         );
         Dc {
             uuid,
-            pace: Pace::new(),
+            pace: PlanThrottle::new(),
             plans,
             reason: String::new(),
             idle: false,
@@ -163,7 +163,7 @@ impl Dc {
             room_at: None,
             reprobes: 0,
             wait_until: None,
-            awaiting: Awaiting::default(),
+            awaiting: MissingNodes::default(),
             absences: Absences::default(),
             recheck_at: NEVER,
             connecting: Connecting::default(),
@@ -220,7 +220,7 @@ impl Dc {
                 self.share_plan(now, &reason);
             }
             Input::Replan(reason) => self.want(&reason),
-            Input::GivenUp(node, reason) => {
+            Input::DeclaredLost(node, reason) => {
                 let name = cluster.name(node);
                 self.absences.given_up(now, cluster, name, reason);
                 self.log(Level::Notice, format!("declared {name} lost: {reason}"));
@@ -241,7 +241,7 @@ impl Dc {
     }
 
     /// The step that follows every input to the member, and every timeout.
-    pub(crate) fn advance(&mut self, now: Instant, cluster: &Cluster, brake: &mut Brake) {
+    pub(crate) fn advance(&mut self, now: Instant, cluster: &Cluster, brake: &mut FenceLimiter) {
         if self.wait_until.is_some_and(|at| at <= now) {
             self.wait_until = None;
             self.broadcast(Message::Started);
@@ -423,7 +423,7 @@ impl Dc {
         if change.tickets {
             self.want("a ticket changed");
         }
-        if change.history_removed || change.kept_changed {
+        if change.history_removed || change.maintained_changed {
             self.want("operation history was removed or changed");
         }
     }
@@ -667,7 +667,7 @@ impl Dc {
 
     fn begin(&mut self, now: Instant, to: NodeId, action: &Action, tag: &str, deadline: Instant) {
         if let (Some(what), Some(execution)) =
-            (Underway::of_action(action, tag.to_owned()), &mut self.execution)
+            (InFlightOperation::of_action(action, tag.to_owned()), &mut self.execution)
         {
             execution.started(action.id);
             self.pending.begin(now, to, what, deadline, action.id);
@@ -758,7 +758,7 @@ impl Dc {
         self.reprobes += 1;
         let (action, uuid) = (u32::MAX - self.reprobes, self.uuid.clone());
         let tag = Tag { action, transition: 0, target_rc: 0, uuid }.to_string();
-        self.pending.learn(now, to, Underway::reprobe(tag.clone(), node, &resource), deadline);
+        self.pending.learn(now, to, InFlightOperation::reprobe(tag.clone(), node, &resource), deadline);
         self.want(&format!("{resource} may have been migrated to {node} without a recorded result"));
         let resource = Some(resource);
         self.broadcast(Message::Forget { to, remote: None, resource, tag: Some(tag) });

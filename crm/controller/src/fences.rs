@@ -7,7 +7,7 @@ use crm_graph::{Action, Transition};
 use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Incarnation, Instant};
 
-use crate::brake::{Brake, PRESENT, Verdict};
+use crate::brake::{FenceLimiter, PRESENT, Verdict};
 use crate::cluster::Cluster;
 use crate::{Effect, Level, MemberFence, Message, NEVER, Subject};
 
@@ -93,7 +93,7 @@ impl Fence {
 
 impl Fences {
     /// Whether fencing a node has exhausted its attempts, and is not retried until something changes.
-    pub(crate) fn is_given_up(&self, target: &str, action: &str, attempts_max: u32) -> bool {
+    pub(crate) fn attempts_exhausted(&self, target: &str, action: &str, attempts_max: u32) -> bool {
         let failed = self.failures.get(&key(target, action));
         failed.is_some_and(|(count, _)| *count >= attempts_max)
     }
@@ -104,7 +104,7 @@ impl Fences {
     pub(crate) fn holds(&self, action: &Action, attempts_max: u32) -> bool {
         let Some(node) = action.on_node.as_deref() else { return false };
         match &*action.operation {
-            "stonith" => self.is_given_up(node, how(action), attempts_max),
+            "stonith" => self.attempts_exhausted(node, how(action), attempts_max),
             "start" => self.unfences_apart().any(|target| target == node),
             _ => false,
         }
@@ -132,7 +132,7 @@ impl Fences {
         let key = key(target, how(action));
         let retry = self.failures.get(&key).map_or(now, |(_, at)| *at);
         let back = self.returns.get(target).map_or(now, |expected| expected.until);
-        let failed = action.reason.as_deref().and_then(crm_graph::who_failed_there);
+        let failed = action.reason.as_deref().and_then(crm_graph::parse_failed_resource);
         let delay_s = action.attribute("CRM_meta_priority_fencing_delay");
         let digests = [
             ("#digests-all", "CRM_meta_digests_all"),
@@ -199,7 +199,7 @@ impl Fences {
         &mut self,
         now: Instant,
         cluster: &Cluster,
-        brake: &mut Brake,
+        brake: &mut FenceLimiter,
     ) -> Vec<Message> {
         let mut messages = Vec::new();
         let nodes = cluster.setup.nodes.len() + cluster.remotes.connected().count();

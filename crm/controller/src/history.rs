@@ -264,7 +264,7 @@ impl History {
 
     /// Marks a promoted clone instance's post-notification as outstanding again, if it had been sent. Returns
     /// the changed entries.
-    pub(crate) fn tell_again(&mut self, resource: &str) -> Option<History> {
+    pub(crate) fn renotify(&mut self, resource: &str) -> Option<History> {
         let entry = self.records.get_mut(resource)?;
         let last = entry.operations.get(&format!("{resource}_last_0"))?;
         let is_promoted = last.operation == "promote";

@@ -55,7 +55,7 @@ use serde::{Deserialize, Serialize};
 
 pub use load::Load;
 pub use machine::Controller;
-pub use underway::Underway;
+pub use underway::InFlightOperation;
 
 /// A controller's startup parameters.
 #[derive(Clone, Debug)]
@@ -83,7 +83,7 @@ pub struct Setup {
 
 /// The state of one incarnation of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum IncarnationState {
     /// This is the current incarnation.
     Alive,
     /// The node has not sent its join message yet.
@@ -137,7 +137,7 @@ pub struct Options {
     pub panics: bool,
     /// Timeout for a member's join message: the shortest of `join-integration-timeout`, `election-timeout`,
     /// and `node-pending-timeout` if that is set.
-    pub greeting_ms: u64,
+    pub hello_timeout_ms: u64,
     /// `join-finalization-timeout`: timeout for a member to publish its history.
     pub publishing_ms: u64,
     /// `node-pending-timeout` is set: members that do not join are fenced.
@@ -171,7 +171,7 @@ impl Default for Options {
             node_actions: 0,
             fencing_attempts: 10,
             panics: false,
-            greeting_ms: 120_000,
+            hello_timeout_ms: 120_000,
             publishing_ms: 30 * 60_000,
             fences_pending: false,
             transition_delay_ms: 0,
@@ -328,7 +328,7 @@ pub struct Hello {
     /// Distinguishes this daemon from earlier ones on the same node.
     pub incarnation: Incarnation,
     /// The member's in-flight operations.
-    pub busy: Vec<Underway>,
+    pub busy: Vec<InFlightOperation>,
     /// The member's outstanding inbound migrations.
     pub inbound: BTreeMap<String, InboundMigration>,
     /// Start time of the latest operation in the member's history, by its own clock, in seconds since the
@@ -423,7 +423,7 @@ pub struct CibChange {
     /// A client has removed an entry of the operation history.
     pub history_removed: bool,
     /// A client has removed or changed the nodes or their states, which the cluster maintains itself.
-    pub kept_changed: bool,
+    pub maintained_changed: bool,
 }
 
 /// A node that has been a member before.

@@ -14,7 +14,7 @@ use crm_history::{Absence, Reason};
 use membership_base::{Incarnation, Instant, NodeId, View};
 
 use crate::absences;
-use crate::brake::Brake;
+use crate::brake::FenceLimiter;
 use crate::cluster::{Cluster, Difference};
 use crate::dc::{self, Dc};
 use crate::history::{History, Tag, finding, is_probe, succeeded};
@@ -24,8 +24,8 @@ use crate::remotes::Connected;
 use crate::role::{Event, Role};
 use crate::underway::migrates_to;
 use crate::{
-    CibChange, Effect, Fate, Fenced, Hello, Input, Level, Load, Message, NEVER, Options, Phase,
-    Setup, Subject, Underway, WatchdogOf, WireReport,
+    CibChange, Effect, IncarnationState, Fenced, Hello, Input, Level, Load, Message, NEVER, Options, Phase,
+    Setup, Subject, InFlightOperation, WatchdogOf, WireReport,
 };
 
 /// Minimum delay before a node acts on a loss of quorum: it must first learn which nodes were shut down.
@@ -44,14 +44,14 @@ pub struct Controller {
     histories: BTreeMap<String, History>,
     /// The CIB's history of a remote node whose connection has just moved here.
     recorded: Option<(String, BTreeMap<String, ResourceRecord>)>,
-    brake: Brake,
+    brake: FenceLimiter,
     migrations: Migrations,
     /// Start time of each node's latest operation, by that node's clock.
     latest_s: BTreeMap<NodeId, u64>,
     /// The metadata of the agents on this node.
     agents: BTreeMap<Agent, AgentTraits>,
     /// Operations that the local executor has not finished, by tag.
-    busy: BTreeMap<String, Underway>,
+    busy: BTreeMap<String, InFlightOperation>,
     /// The number of plans that this node requested in earlier terms as DC.
     plans: u32,
     leaving: Option<Instant>,
@@ -72,7 +72,7 @@ impl Controller {
             history: History::default(),
             histories: BTreeMap::new(),
             recorded: None,
-            brake: Brake::default(),
+            brake: FenceLimiter::default(),
             migrations: Migrations::default(),
             latest_s: BTreeMap::new(),
             agents: BTreeMap::new(),
@@ -95,7 +95,7 @@ impl Controller {
                 self.cluster.configure(nodes, patience);
                 // A DC that is elected later records the nodes anyway.
                 if !self.cluster.removed.is_empty() && !self.role.is_joining() {
-                    self.tell_dc(now, dc::Input::RecordNodes);
+                    self.notify_dc(now, dc::Input::RecordNodes);
                 }
             }
             Input::Delivered { sender, message } => self.delivered(now, sender, message),
@@ -105,13 +105,13 @@ impl Controller {
                     // The join timeout starts now, because members cannot join before the CIB is in sync.
                     self.joining = Some(Joining::new(now));
                 }
-                self.greet(now);
+                self.send_hello(now);
                 self.try_elect(now);
             }
             Input::CibChanged(change) => self.cib_changed(now, change),
             Input::Options(options) => self.cluster.options = options,
             Input::Planned { plan, result, input } => {
-                self.tell_dc(now, dc::Input::Planned { plan, result, input });
+                self.notify_dc(now, dc::Input::Planned { plan, result, input });
             }
             Input::Report(report) => self.report(None, report),
             Input::RemoteReport { node, report } => self.report(Some(&node), report),
@@ -131,7 +131,7 @@ impl Controller {
             Input::PoweredOff { target } => {
                 let node = self.cluster.node_id(&target);
                 if let Some(node) = node.filter(|node| self.cluster.powered_off(*node)) {
-                    self.tell_dc(now, dc::Input::GivenUp(node, Reason::PowerOff));
+                    self.notify_dc(now, dc::Input::DeclaredLost(node, Reason::PowerOff));
                 }
             }
             Input::Fenced(fenced) => self.fenced(now, fenced),
@@ -219,7 +219,7 @@ impl Controller {
     }
 
     /// The names of members whose shutdown is blocked, each with the reason.
-    pub fn detained_nodes(&self) -> Vec<(String, String)> {
+    pub fn blocked_shutdown_nodes(&self) -> Vec<(String, String)> {
         let named =
             |(node, why): (&NodeId, &String)| (self.cluster.name(*node).to_owned(), why.clone());
         self.cluster.detained.iter().map(named).collect()
@@ -246,7 +246,7 @@ impl Controller {
     }
 
     /// The state of this incarnation of a member.
-    pub fn fate(&self, node: NodeId, incarnation: Option<Incarnation>) -> Fate {
+    pub fn fate(&self, node: NodeId, incarnation: Option<Incarnation>) -> IncarnationState {
         self.cluster.fate(node, incarnation)
     }
 
@@ -268,7 +268,7 @@ impl Controller {
     }
 
     /// Passes an input to the DC machine if this node is the DC, or was until this view began.
-    fn tell_dc(&mut self, now: Instant, input: dc::Input) {
+    fn notify_dc(&mut self, now: Instant, input: dc::Input) {
         if let Some(dc) = self.role.dc_mut() {
             dc.handle(now, &self.cluster, input);
             self.effects.append(&mut dc.effects);
@@ -301,7 +301,7 @@ impl Controller {
             cluster.set_view(view);
             self.watch_quorum(now);
             if matches!(self.role, Role::Dc(_)) {
-                self.tell_dc(now, dc::Input::QuorumChanged);
+                self.notify_dc(now, dc::Input::QuorumChanged);
             }
             return;
         }
@@ -324,15 +324,15 @@ impl Controller {
             self.effects.push_back(Effect::Execute(crm_executor::Input::TargetLost { node }));
         }
         self.role.change(Event::NewView);
-        self.tell_dc(now, dc::Input::Lost(lost));
+        self.notify_dc(now, dc::Input::Lost(lost));
     }
 
     /// Logs members that are slow to join, and finally evicts them.
     fn hurry_members(&mut self, now: Instant) {
         let Some(joining) = &mut self.joining else { return };
-        let Options { greeting_ms, publishing_ms, .. } = self.cluster.options;
+        let Options { hello_timeout_ms, publishing_ms, .. } = self.cluster.options;
         let elected = !self.role.is_joining();
-        let limit = Duration::from_millis(if elected { publishing_ms } else { greeting_ms });
+        let limit = Duration::from_millis(if elected { publishing_ms } else { hello_timeout_ms });
         let Some(overdue) = joining.overdue(now, limit) else { return };
         // Until the CIB is in sync, the store logs the reason for the delay.
         if self.cluster.synced.is_none() {
@@ -420,7 +420,7 @@ impl Controller {
 
     /// Sends the join message once the CIB is in sync. This node's writes in this view precede the join
     /// message and thus the election, so they cannot undo the new DC's writes.
-    fn greet(&mut self, now: Instant) {
+    fn send_hello(&mut self, now: Instant) {
         let (cluster, local) = (&self.cluster, self.local());
         let hello = Hello {
             view: cluster.view.id,
@@ -439,7 +439,7 @@ impl Controller {
             connected: self.histories.keys().cloned().collect(),
             started_remotely: match cluster.view.transitional_members.iter().min() {
                 // The designated sender may have joined last and know less than the others.
-                Some(teller) if *teller != local && cluster.all_greeted => BTreeMap::new(),
+                Some(teller) if *teller != local && cluster.all_sent_hello => BTreeMap::new(),
                 _ => cluster.remotes.told(),
             },
         };
@@ -476,7 +476,7 @@ impl Controller {
                 if to == local {
                     let name = remote.as_deref().unwrap_or(self.cluster.local_name());
                     let cancel =
-                        Underway::cancel(tag.clone(), name, &resource, &action, interval_ms);
+                        InFlightOperation::cancel(tag.clone(), name, &resource, &action, interval_ms);
                     self.busy.insert(tag.clone(), cancel);
                     let input = crm_executor::Input::Cancel { resource, action, interval_ms, tag };
                     self.effects.push_back(order(remote, input));
@@ -485,15 +485,15 @@ impl Controller {
             Message::Result { report } => self.result(now, sender, report),
             Message::Acknowledged { tag } => {
                 self.cluster.no_longer_busy(sender, &tag);
-                self.tell_dc(now, dc::Input::Acknowledged { tag });
+                self.notify_dc(now, dc::Input::Acknowledged { tag });
             }
-            Message::Refused { tag } => self.tell_dc(now, dc::Input::Refused { tag }),
+            Message::Refused { tag } => self.notify_dc(now, dc::Input::Refused { tag }),
             Message::RemoteLost { node } => {
                 self.cluster.remotes.lost(&node, sender);
                 if let Some(hello) = self.cluster.hellos.get_mut(&sender) {
                     hello.busy.retain(|what| what.node != node);
                 }
-                self.tell_dc(now, dc::Input::RemoteLost { node });
+                self.notify_dc(now, dc::Input::RemoteLost { node });
             }
             Message::GuestFenced { node } if from_dc => self.guest_fenced(&node),
             Message::GuestFenced { .. } => {}
@@ -501,7 +501,7 @@ impl Controller {
                 if tag.is_none() {
                     let node = remote.clone().unwrap_or_else(|| self.cluster.name(to).to_owned());
                     let resource = resource.clone();
-                    self.tell_dc(now, dc::Input::Cleaned { node, resource });
+                    self.notify_dc(now, dc::Input::Cleaned { node, resource });
                 }
                 if to == local {
                     self.forget(remote, resource, tag);
@@ -521,7 +521,7 @@ impl Controller {
                     self.hold(remote.as_deref(), &resource, &reason);
                 }
             }
-            Message::Replan { reason } => self.tell_dc(now, dc::Input::Replan(reason)),
+            Message::Replan { reason } => self.notify_dc(now, dc::Input::Replan(reason)),
             Message::Expel { node, view, since_s, reason, greeted } => {
                 if view == self.cluster.view.id {
                     self.expel(node, since_s, &reason, greeted);
@@ -555,7 +555,7 @@ impl Controller {
                 let news = absences::news(&known, &cluster.absences, cluster.local_name());
                 self.effects.extend(news.into_iter().map(Effect::Absence));
             }
-            Message::Absences(stories) => self.tell_dc(now, dc::Input::Absences(stories)),
+            Message::Absences(stories) => self.notify_dc(now, dc::Input::Absences(stories)),
             Message::HistoryPublished { view } => {
                 if view == self.cluster.view.id {
                     self.cluster.published.insert(sender);
@@ -613,7 +613,7 @@ impl Controller {
             return self.broadcast(Message::Refused { tag: operation.tag });
         };
         history.begin(&node, &operation, at_s);
-        let underway = Underway::of_operation(&operation, &node, instance);
+        let underway = InFlightOperation::of_operation(&operation, &node, instance);
         self.busy.insert(operation.tag.clone(), underway);
         let traits = self.agents.get(&operation.agent);
         if operation.action == "reload-agent" && traits.is_some_and(AgentTraits::has_legacy_reload)
@@ -645,7 +645,7 @@ impl Controller {
         } else {
             self.cluster.remotes.ended(&report);
             if finding(&report) == Some("running") {
-                self.tell_again(&operation.resource);
+                self.renotify(&operation.resource);
             }
         }
         if let Some(change) = Connected::by(&report) {
@@ -664,7 +664,7 @@ impl Controller {
         if !good {
             self.brake.failed_again(node, &operation.resource);
         }
-        self.tell_dc(now, dc::Input::Result(report));
+        self.notify_dc(now, dc::Input::Result(report));
     }
 
     fn note_time(&mut self, node: NodeId, at_s: u64) {
@@ -686,13 +686,13 @@ impl Controller {
 
     fn cib_changed(&mut self, now: Instant, change: CibChange) {
         // Until the DC is known, this state has yet to be published anyway.
-        if change.kept_changed && !self.role.is_joining() {
+        if change.maintained_changed && !self.role.is_joining() {
             self.cluster.published.clear();
             self.joining = self.role.dc_mut().map(|_| Joining::new(now));
             self.publish_history();
-            self.tell_dc(now, dc::Input::RecordNodes);
+            self.notify_dc(now, dc::Input::RecordNodes);
         }
-        self.tell_dc(now, dc::Input::CibChanged(change));
+        self.notify_dc(now, dc::Input::CibChanged(change));
     }
 
     /// Completes the election as soon as the DC of this view is certain.
@@ -726,7 +726,7 @@ impl Controller {
         let new = Dc::new(&self.cluster.setup, self.plans);
         self.role.change(Event::Elected(Box::new(new)));
         self.joining = Some(Joining::new(now));
-        self.tell_dc(now, dc::Input::Elected { restarted });
+        self.notify_dc(now, dc::Input::Elected { restarted });
     }
 
     /// Handles the end of a fencing operation, regardless of its requester.
@@ -752,7 +752,7 @@ impl Controller {
         for (_, resource) in arrived.iter().filter(|(target, _)| *target == local) {
             self.history.forget(resource);
         }
-        self.tell_dc(now, dc::Input::Fenced { fenced, arrived });
+        self.notify_dc(now, dc::Input::Fenced { fenced, arrived });
     }
 
     fn shutdown(&mut self, now: Instant) {

@@ -106,7 +106,7 @@ mod tests {
     use crm_executor::{Agent, Operation, Outcome};
 
     use super::*;
-    use crate::Underway;
+    use crate::InFlightOperation;
 
     const SOURCE: NodeId = NodeId(1);
     const TARGET: NodeId = NodeId(2);
@@ -143,7 +143,7 @@ mod tests {
     }
 
     fn hello(incarnation: u64, busy: bool) -> BTreeMap<NodeId, Hello> {
-        let migration = Underway::of_operation(&operation("migrate_to", "m"), "n1", false);
+        let migration = InFlightOperation::of_operation(&operation("migrate_to", "m"), "n1", false);
         let hello = Hello {
             incarnation: Incarnation(incarnation),
             busy: if busy { vec![migration] } else { Vec::new() },

@@ -34,7 +34,7 @@ pub(crate) enum Cause {
 }
 
 #[derive(Debug)]
-pub(crate) struct Pace {
+pub(crate) struct PlanThrottle {
     /// The requested plan's first reason and most urgent cause.
     wanted: Option<(String, Cause)>,
     /// Start time of the plan in progress.
@@ -60,9 +60,9 @@ pub(crate) struct Pace {
     timer: Option<Instant>,
 }
 
-impl Pace {
-    pub(crate) fn new() -> Pace {
-        Pace {
+impl PlanThrottle {
+    pub(crate) fn new() -> PlanThrottle {
+        PlanThrottle {
             wanted: None,
             planning: None,
             cause: Cause::Configuration,
@@ -179,7 +179,7 @@ mod tests {
 
     #[test]
     fn first_change_is_planned_immediately_and_later_ones_are_debounced() {
-        let mut pace = Pace::new();
+        let mut pace = PlanThrottle::new();
         pace.want("a", Cause::Configuration);
         assert_eq!(pace.begin(ms(0)).as_deref(), Some("a"));
         assert!(pace.end(ms(2)));
@@ -205,7 +205,7 @@ mod tests {
     #[test]
     fn events_are_not_debounced_and_attributes_less_than_configuration() {
         for (cause, wait) in [(Cause::Event, 0), (Cause::Attribute, 9)] {
-            let mut pace = Pace::new();
+            let mut pace = PlanThrottle::new();
             pace.want("a", Cause::Configuration);
             assert!(pace.begin(ms(0)).is_some() && pace.end(ms(1)));
             pace.want("b", Cause::Configuration);
@@ -218,7 +218,7 @@ mod tests {
             assert!(!pace.end(ms(2 + wait)), "a change made it old");
             assert_eq!(pace.begin(ms(2 + 2 * wait)).as_deref(), Some("d"), "it is as urgent");
         }
-        let mut pace = Pace::new();
+        let mut pace = PlanThrottle::new();
         pace.want("a", Cause::Event);
         assert!(pace.begin(ms(0)).is_some() && pace.end(ms(400)));
         pace.want("b", Cause::Attribute);
@@ -228,7 +228,7 @@ mod tests {
 
     #[test]
     fn transition_delay_batches_events_into_one_plan() {
-        let mut pace = Pace::new();
+        let mut pace = PlanThrottle::new();
         pace.set_delay(Duration::from_secs(2));
         pace.want("a node is lost", Cause::Event);
         assert_eq!(pace.begin(ms(100)), None);
@@ -240,7 +240,7 @@ mod tests {
 
     #[test]
     fn changed_delay_applies_to_the_waiting_plan() {
-        let mut pace = Pace::new();
+        let mut pace = PlanThrottle::new();
         pace.set_delay(Duration::from_secs(3600));
         pace.want("a node is lost", Cause::Event);
         assert_eq!(pace.begin(ms(0)), None);
@@ -251,7 +251,7 @@ mod tests {
     }
 
     /// Runs 10 ms plans with a change during each, until one is executed; returns that time.
-    fn under_changes(pace: &mut Pace, from: u64, cause: Cause) -> Option<u64> {
+    fn under_changes(pace: &mut PlanThrottle, from: u64, cause: Cause) -> Option<u64> {
         let mut now = from;
         while now < from + 5000 {
             pace.want("a change", Cause::Configuration);
@@ -268,12 +268,12 @@ mod tests {
 
     #[test]
     fn configuration_changes_do_not_starve_execution() {
-        let mut pace = Pace::new();
+        let mut pace = PlanThrottle::new();
         let first = under_changes(&mut pace, 0, Cause::Configuration).expect("one is carried out");
         assert!((1000..1300).contains(&first), "{first}");
         assert!(pace.is_wanted(), "it did not go by the last change");
         let next = under_changes(&mut pace, first, Cause::Configuration);
         assert_eq!(next, Some(first + 110), "while they go on");
-        assert_eq!(under_changes(&mut Pace::new(), 0, Cause::Event), None);
+        assert_eq!(under_changes(&mut PlanThrottle::new(), 0, Cause::Event), None);
     }
 }

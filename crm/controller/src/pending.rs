@@ -11,7 +11,7 @@ use crm_graph::{Action, Transition};
 use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Instant, NodeId};
 
-use crate::Underway;
+use crate::InFlightOperation;
 use crate::history::Tag;
 
 /// An operation that runs longer than this is mostly waiting. It no longer counts towards its node's limit,
@@ -23,7 +23,7 @@ const BUSY: Duration = Duration::from_secs(5);
 pub(crate) struct PendingOperation {
     /// The executing node.
     pub(crate) to: NodeId,
-    pub(crate) what: Underway,
+    pub(crate) what: InFlightOperation,
     /// The time at which the operation is considered lost.
     pub(crate) deadline: Instant,
     /// The action of the current transition that waits for its result.
@@ -44,7 +44,7 @@ impl PendingOperations {
         &mut self,
         now: Instant,
         to: NodeId,
-        what: Underway,
+        what: InFlightOperation,
         deadline: Instant,
         action: u32,
     ) {
@@ -54,7 +54,7 @@ impl PendingOperations {
     }
 
     /// Records an in-flight operation reported by a member, unless it is already known.
-    pub(crate) fn learn(&mut self, now: Instant, to: NodeId, what: Underway, deadline: Instant) {
+    pub(crate) fn learn(&mut self, now: Instant, to: NodeId, what: InFlightOperation, deadline: Instant) {
         let tag = what.tag.clone();
         let operation =
             PendingOperation { to, what, deadline, action: None, carried: true, since: now };
@@ -84,7 +84,7 @@ impl PendingOperations {
     /// were lost, or they will never start.
     pub(crate) fn forgotten<'a>(
         &mut self,
-        busy: impl Fn(NodeId) -> Option<&'a [Underway]>,
+        busy: impl Fn(NodeId) -> Option<&'a [InFlightOperation]>,
     ) -> Vec<PendingOperation> {
         let unknown = |tag: &str, operation: &PendingOperation| {
             busy(operation.to).is_some_and(|all| all.iter().all(|what| what.tag != tag))
@@ -207,7 +207,7 @@ impl<'a> Index<'a> {
     }
 
     /// Whether no earlier action changes the same resource.
-    fn comes_first(&self, ix: usize, what: &Underway) -> bool {
+    fn comes_first(&self, ix: usize, what: &InFlightOperation) -> bool {
         let (mut seen, mut todo) = (BTreeSet::new(), vec![ix]);
         while let Some(at) = todo.pop() {
             for input in &self.transition.synapses[at].inputs {
@@ -231,7 +231,7 @@ fn changes(action: &Action) -> bool {
 }
 
 /// Whether the action matches an in-flight operation, including the expected result.
-fn is_same(what: &Underway, action: &Action) -> bool {
+fn is_same(what: &InFlightOperation, action: &Action) -> bool {
     // Notifications differ in their content, which changes with the plan.
     let kind = match &*action.operation {
         "notify" => return false,
@@ -244,13 +244,13 @@ fn is_same(what: &Underway, action: &Action) -> bool {
     kind == what.action
         && there
         && target_rc == Some(expected.unwrap_or(0))
-        && Underway::of_action(action, String::new())
+        && InFlightOperation::of_action(action, String::new())
             .is_some_and(|new| new.interval_ms == what.interval_ms && new.digest == what.digest)
 }
 
 /// Whether one of the two changes the connection to a remote node while the other runs on that node. The plan
 /// orders some of these cases, but not those that depend on the connection host.
-fn crosses(what: &Underway, action: &Action) -> bool {
+fn crosses(what: &InFlightOperation, action: &Action) -> bool {
     let changes = |name: &str| matches!(name, "start" | "stop" | "migrate_to" | "migrate_from");
     let connection = action.resource.as_ref().filter(|r| {
         (&*r.class, r.provider.as_deref(), &*r.agent) == ("ocf", Some("pacemaker"), "remote")
@@ -264,7 +264,7 @@ fn crosses(what: &Underway, action: &Action) -> bool {
 
 /// Whether an action concerns the same resource as an in-flight operation. Instances of an anonymous clone
 /// are independent, except that the number of promoted ones is limited.
-fn concerns(what: &Underway, action: &Action) -> bool {
+fn concerns(what: &InFlightOperation, action: &Action) -> bool {
     let Some(resource) = action.resource.as_ref().filter(|r| *r.id == *what.resource) else {
         return false;
     };
@@ -321,7 +321,7 @@ mod tests {
 
     fn under_way(action: &Action) -> PendingOperations {
         let mut pending = PendingOperations::default();
-        let what = Underway::of_action(action, "1:1:0:dc".into()).unwrap();
+        let what = InFlightOperation::of_action(action, "1:1:0:dc".into()).unwrap();
         pending.begin(Instant(0), NodeId(1), what, Instant(1), action.id);
         pending.release();
         pending

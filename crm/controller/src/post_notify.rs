@@ -22,7 +22,7 @@ pub(crate) type Followers = BTreeSet<(Str, Str)>;
 
 /// A notification of an aborted transition.
 #[derive(Debug)]
-pub(crate) struct Owed {
+pub(crate) struct PendingNotification {
     pub(crate) action: Action,
     /// The transition key.
     pub(crate) tag: String,
@@ -36,11 +36,11 @@ type Key = (String, String, String);
 
 #[derive(Debug, Default)]
 pub(crate) struct PostNotifications {
-    owed: Vec<Owed>,
+    owed: Vec<PendingNotification>,
     /// Unanswered notifications, by transition key.
-    sent: BTreeMap<String, Owed>,
+    sent: BTreeMap<String, PendingNotification>,
     /// Notifications already sent, which a later plan may contain again.
-    told: BTreeSet<Key>,
+    already_sent: BTreeSet<Key>,
 }
 
 /// Identifies a post-notification; `None` for any other action.
@@ -75,7 +75,7 @@ pub(crate) fn followers(transition: &Transition, action: &Action) -> Followers {
 
 impl PostNotifications {
     /// Keeps a notification, unless an earlier transition has left the same one.
-    pub(crate) fn keep(&mut self, new: Owed) {
+    pub(crate) fn keep(&mut self, new: PendingNotification) {
         let wanted = key(&new.action);
         let repeats = self.repeats(&new.action);
         match self.owed.iter_mut().find(|owed| key(&owed.action) == wanted) {
@@ -86,7 +86,7 @@ impl PostNotifications {
     }
 
     /// Keeps the orderings of a notification that the aborted transition has sent itself.
-    pub(crate) fn keep_in_flight(&mut self, sent: Owed) {
+    pub(crate) fn keep_in_flight(&mut self, sent: PendingNotification) {
         self.sent.insert(sent.tag.clone(), sent);
     }
 
@@ -102,28 +102,28 @@ impl PostNotifications {
     }
 
     /// Takes the notifications that can be sent now.
-    pub(crate) fn take_ready(&mut self) -> Vec<Owed> {
+    pub(crate) fn take_ready(&mut self) -> Vec<PendingNotification> {
         self.owed.extract_if(.., |owed| owed.after.is_empty()).collect()
     }
 
     /// Records that a notification from [`PostNotifications::take_ready`] has been sent.
-    pub(crate) fn sent(&mut self, owed: Owed) {
+    pub(crate) fn sent(&mut self, owed: PendingNotification) {
         if let Some(key) = key(&owed.action) {
             self.keep_in_flight(owed);
-            self.told.insert(key);
+            self.already_sent.insert(key);
         }
     }
 
     /// Records an action started by the current transition, which may need notifications of its own.
     pub(crate) fn ordered(&mut self, action: &Action) {
         if action.attribute("CRM_meta_notify") == Some("true") {
-            self.told.retain(|(_, _, about)| **about != *action.operation);
+            self.already_sent.retain(|(_, _, about)| **about != *action.operation);
         }
     }
 
     /// Whether an action repeats a notification that has been sent from here.
     pub(crate) fn repeats(&self, action: &Action) -> bool {
-        !self.told.is_empty() && key(action).is_some_and(|key| self.told.contains(&key))
+        !self.already_sent.is_empty() && key(action).is_some_and(|key| self.already_sent.contains(&key))
     }
 
     /// Whether an action has to wait because a notification that comes before it has not ended.
@@ -137,7 +137,7 @@ impl PostNotifications {
 
     /// Called when a transition completes; later ones no longer repeat earlier notifications.
     pub(crate) fn completed(&mut self) {
-        self.told.clear();
+        self.already_sent.clear();
     }
 
     /// Drops the notifications that still wait for a result.

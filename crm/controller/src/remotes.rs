@@ -133,7 +133,7 @@ impl Remotes {
     }
 
     /// The remote nodes that have come up or gone down since the last call, in order.
-    pub(crate) fn take_news(&mut self) -> Vec<(String, bool)> {
+    pub(crate) fn take_state_changes(&mut self) -> Vec<(String, bool)> {
         std::mem::take(&mut self.news)
     }
 

@@ -10,7 +10,7 @@ pub(crate) const SHUTDOWN_LOCK: &str = "CRM_meta_shutdown_lock";
 
 /// An in-flight operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Underway {
+pub struct InFlightOperation {
     /// The transition key.
     pub tag: String,
     /// The name of the target node.
@@ -32,15 +32,15 @@ pub struct Underway {
     pub start_delay_ms: u64,
 }
 
-impl Underway {
+impl InFlightOperation {
     /// Describes an executor operation on `node`.
-    pub fn of_operation(operation: &Operation, node: &str, instance: bool) -> Underway {
+    pub fn of_operation(operation: &Operation, node: &str, instance: bool) -> InFlightOperation {
         let Agent { class, provider, name } = &operation.agent;
         let meta = |name: &str| {
             let found = operation.params.iter().find(|(n, _)| n == name);
             found.map_or("", |(_, value)| value.as_str())
         };
-        Underway {
+        InFlightOperation {
             tag: operation.tag.clone(),
             node: node.to_owned(),
             resource: operation.resource.clone(),
@@ -66,8 +66,8 @@ impl Underway {
         resource: &str,
         action: &str,
         interval_ms: u64,
-    ) -> Underway {
-        Underway {
+    ) -> InFlightOperation {
+        InFlightOperation {
             tag,
             node: node.to_owned(),
             resource: resource.to_owned(),
@@ -81,7 +81,7 @@ impl Underway {
     }
 
     /// Describes a plan's action as an in-flight operation; `None` if it is not for an executor.
-    pub(crate) fn of_action(action: &Action, tag: String) -> Option<Underway> {
+    pub(crate) fn of_action(action: &Action, tag: String) -> Option<InFlightOperation> {
         let resource = action.resource.as_ref()?;
         let node = action.on_node.as_deref().unwrap_or_default();
         let meta = |name: &str| action.attribute(name).unwrap_or_default();
@@ -89,23 +89,23 @@ impl Underway {
             "cancel" => {
                 let interval_ms = meta("CRM_meta_interval").parse().unwrap_or(0);
                 let what = meta("CRM_meta_operation");
-                Some(Underway::cancel(tag, node, &resource.id, what, interval_ms))
+                Some(InFlightOperation::cancel(tag, node, &resource.id, what, interval_ms))
             }
-            "delete" | "lrm_delete" => Some(Underway {
+            "delete" | "lrm_delete" => Some(InFlightOperation {
                 action: "delete".to_owned(),
-                ..Underway::cancel(tag, node, &resource.id, "", 0)
+                ..InFlightOperation::cancel(tag, node, &resource.id, "", 0)
             }),
             _ => {
                 let operation = operation(action, tag)?;
-                Some(Underway::of_operation(&operation, node, resource.long_id.is_some()))
+                Some(InFlightOperation::of_operation(&operation, node, resource.long_id.is_some()))
             }
         }
     }
 
     /// A request for a node to probe a resource again. Until it completes, the resource is blocked on all
     /// nodes.
-    pub(crate) fn reprobe(tag: String, node: &str, resource: &str) -> Underway {
-        Underway { action: "reprobe".to_owned(), ..Underway::cancel(tag, node, resource, "", 0) }
+    pub(crate) fn reprobe(tag: String, node: &str, resource: &str) -> InFlightOperation {
+        InFlightOperation { action: "reprobe".to_owned(), ..InFlightOperation::cancel(tag, node, resource, "", 0) }
     }
 
     /// Whether this is a recurring operation with a start delay, which nothing waits for.
@@ -113,28 +113,28 @@ impl Underway {
         self.interval_ms > 0 && self.start_delay_ms > 0
     }
 
-    /// Whether this was created by [`Underway::reprobe`].
+    /// Whether this was created by [`InFlightOperation::reprobe`].
     pub(crate) fn is_reprobe(&self) -> bool {
         self.action == "reprobe"
     }
 
     /// The target node, if this is a migration.
     pub(crate) fn arrives_on(&self) -> Option<&str> {
-        // See `Underway::of_operation`.
+        // See `InFlightOperation::of_operation`.
         let (_, target) = self.digest.rsplit_once('>').filter(|_| self.action == "migrate_to")?;
         Some(target)
     }
 
     /// The source and target, if this is a live migration.
     pub(crate) fn migrates_between(&self) -> Option<[&str; 2]> {
-        // See `Underway::of_operation`.
+        // See `InFlightOperation::of_operation`.
         let (source, target) = self.digest.rsplit(' ').next()?.split_once('>')?;
         matches!(&*self.action, "migrate_to" | "migrate_from").then_some([source, target])
     }
 
     /// Whether the resource is the connection to a remote node.
     pub(crate) fn is_connection(&self) -> bool {
-        // See `Underway::of_operation`.
+        // See `InFlightOperation::of_operation`.
         self.digest.split(' ').nth(1) == Some("ocf:pacemaker:remote")
     }
 

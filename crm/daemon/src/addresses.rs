@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crm_executor::Suspect;
 use crm_node::Input;
-use resource_agents_netlink::{Error, Losses};
+use resource_agents_netlink::{Error, AddressRemovals};
 use tracing::{debug, warn};
 
 use crate::panics;
@@ -31,7 +31,7 @@ pub(crate) fn watch(sender: Sender) {
 fn report(sender: &Sender) -> Result<Infallible, Error> {
     let check = |suspect| sender.send_from_thread(Incoming::Node(Input::CheckNow(suspect)));
     loop {
-        let mut losses = Losses::open()?;
+        let mut losses = AddressRemovals::open()?;
         // Addresses may have been lost before the watch started.
         check(Suspect::AnyAddress);
         let reason = loop {

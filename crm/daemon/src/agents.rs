@@ -18,8 +18,8 @@ use tokio::process::Command;
 use tokio::sync::oneshot;
 use tracing::{info, warn};
 
-use crate::deaths::Deaths;
-use crate::errands::Errands;
+use crate::deaths::ExitWatcher;
+use crate::errands::FileWorker;
 use crate::process::{self, Ended};
 use crate::queue::{self, Incoming};
 use crate::secrets::Secrets;
@@ -42,12 +42,12 @@ const FIRST_REMINDER: Duration = Duration::from_secs(5);
 pub(crate) struct Agents {
     /// Fence devices that are started here; probes find only these.
     devices: Arc<Mutex<BTreeSet<String>>>,
-    deaths: Deaths,
+    deaths: ExitWatcher,
     sender: queue::Sender,
     /// Agents whose metadata was requested.
     asked: Arc<Mutex<BTreeSet<Agent>>>,
     secrets: Secrets,
-    errands: Errands,
+    errands: FileWorker,
     log: Log,
 }
 
@@ -55,14 +55,14 @@ impl Agents {
     pub(crate) fn new(
         sender: queue::Sender,
         secrets: Secrets,
-        errands: Errands,
+        errands: FileWorker,
         log: Log,
     ) -> Agents {
         if let Err(error) = std::fs::create_dir_all(TEMPORARY) {
             warn!("cannot create {TEMPORARY}, which some agents need: {error}");
         }
         let (devices, asked) = Default::default();
-        let deaths = Deaths::new(sender.clone());
+        let deaths = ExitWatcher::new(sender.clone());
         Agents { devices, deaths, sender, asked, secrets, errands, log }
     }
 
@@ -224,7 +224,7 @@ async fn with_reminders<T>(work: impl Future<Output = T>, mut remind: impl FnMut
 pub(crate) async fn fill_in(
     operation: &mut Operation,
     secrets: &Secrets,
-    errands: &Errands,
+    errands: &FileWorker,
 ) -> Result<Vec<String>, Outcome> {
     let (resource, params) = (operation.resource.clone(), operation.params.clone());
     let filled = if operation.action == "start" {
@@ -420,7 +420,7 @@ mod tests {
         let (_kill, killed) = oneshot::channel();
         let (sender, _receiver) = queue::channel();
         let secrets = Secrets::new(Path::new("/nowhere"));
-        let errands = Errands::start(sender.clone()).unwrap();
+        let errands = FileWorker::start(sender.clone()).unwrap();
         let agents = Agents::new(sender, secrets, errands, Log::start());
         let outcome = agents.run(operation, killed).await;
         assert_eq!(outcome.code, code::NOT_INSTALLED);

@@ -17,18 +17,18 @@ pub(crate) const BEAT: Duration = Duration::from_secs(1);
 /// time for recovery.
 const LOOP_LIMIT: Duration = Duration::from_secs(10);
 
-pub(crate) struct Alive {
+pub(crate) struct ServiceNotifier {
     pulse: Pulse,
     /// Keepalive interval for the service manager's watchdog, if enabled.
     watchdog: Option<Duration>,
-    told: Option<Instant>,
+    notified_at: Option<Instant>,
 }
 
-impl Alive {
-    pub(crate) fn new() -> Alive {
+impl ServiceNotifier {
+    pub(crate) fn new() -> ServiceNotifier {
         // Half of the limit, as sd_watchdog_enabled(3) advises.
         let watchdog = sd_notify::watchdog_enabled().map(|limit| limit / 2);
-        Alive { pulse: Pulse::new(LOOP_LIMIT), watchdog, told: None }
+        ServiceNotifier { pulse: Pulse::new(LOOP_LIMIT), watchdog, notified_at: None }
     }
 
     /// The handle for the ring.
@@ -40,26 +40,26 @@ impl Alive {
     pub(crate) fn beat(&mut self) {
         self.pulse.beat();
         if let Some(pause) = self.watchdog
-            && self.told.is_none_or(|at| at.elapsed() >= pause)
+            && self.notified_at.is_none_or(|at| at.elapsed() >= pause)
         {
-            tell(&[NotifyState::Watchdog]);
-            self.told = Some(Instant::now());
+            notify_manager(&[NotifyState::Watchdog]);
+            self.notified_at = Some(Instant::now());
         }
     }
 
     /// Notifies the service manager that the daemon is ready.
     pub(crate) fn ready(&self) {
-        tell(&[NotifyState::Ready]);
+        notify_manager(&[NotifyState::Ready]);
     }
 
     /// Notifies the service manager of a graceful shutdown, which may take some time.
     pub(crate) fn stopping(&self) {
-        tell(&[NotifyState::Stopping]);
+        notify_manager(&[NotifyState::Stopping]);
     }
 }
 
 /// Notifies the service manager, if there is one.
-pub(crate) fn tell(states: &[NotifyState<'_>]) {
+pub(crate) fn notify_manager(states: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
         debug!("cannot notify the service manager: {error}");
     }

@@ -37,7 +37,7 @@ trait Machine {
 ///
 /// # Errors
 /// If it cannot start, for instance because the cluster daemon runs on this host.
-pub fn run_alone(name: &str, run_dir: &Path, log: &Log) -> anyhow::Result<i32> {
+pub fn run_standalone(name: &str, run_dir: &Path, log: &Log) -> anyhow::Result<i32> {
     panics::abort_unless_contained(log.clone());
     let runtime = runtime()?;
     let status = runtime.block_on(async {
@@ -49,10 +49,10 @@ pub fn run_alone(name: &str, run_dir: &Path, log: &Log) -> anyhow::Result<i32> {
         let clock = Clock::start();
         let machine: Box<dyn Machine> = match name {
             crm_ipc::ATTRIBUTES => {
-                Box::new(attributes::AloneAttributes::new(&host_name()?, clock.now()))
+                Box::new(attributes::StandaloneAttributes::new(&host_name()?, clock.now()))
             }
-            crm_ipc::EXECUTOR => Box::new(executor::AloneExecutor::new(sender, log.clone())?),
-            crm_ipc::FENCER => Box::new(fencer::AloneFencer::new(&host_name()?, &clock, sender)),
+            crm_ipc::EXECUTOR => Box::new(executor::StandaloneExecutor::new(sender, log.clone())?),
+            crm_ipc::FENCER => Box::new(fencer::StandaloneFencer::new(&host_name()?, &clock, sender)),
             _ => bail!("{name} cannot run in stand-alone mode"),
         };
         info!("{name} successfully started in stand-alone mode, without a cluster");

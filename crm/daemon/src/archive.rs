@@ -29,7 +29,7 @@ const INPUTS_MAX: usize = 8;
 /// The number of inputs of failed plans that are kept, regardless of the cluster options.
 const FAILED_MAX: i64 = 1000;
 /// Timeout for flushing the queue on exit.
-const PATIENCE: Duration = Duration::from_secs(2);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 struct Offered {
     new: New,
@@ -118,7 +118,7 @@ impl Archive {
     }
 
     /// Queues the input of a failed plan for writing, and returns its path.
-    pub(crate) fn keep_failed(&mut self, cib: &Arc<Doc>, now: Time) -> Option<PathBuf> {
+    pub(crate) fn save_failed_input(&mut self, cib: &Arc<Doc>, now: Time) -> Option<PathBuf> {
         if let Some(refused) = self.offered.take() {
             self.numbers.take_back(refused.new);
         }
@@ -143,7 +143,7 @@ impl Archive {
     pub(crate) fn finish(&self) {
         let (done, finished) = mpsc::channel();
         match self.jobs.try_send(Job::Finish(done)) {
-            Ok(()) => drop(finished.recv_timeout(PATIENCE)),
+            Ok(()) => drop(finished.recv_timeout(FLUSH_TIMEOUT)),
             Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => {}
         }
     }

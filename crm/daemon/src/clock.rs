@@ -9,7 +9,7 @@ use tracing::warn;
 /// Smaller deviations of the wall clock are ignored, since it is read often.
 const STEP_MS: u64 = 100;
 /// Larger steps of the wall clock are logged.
-const TOLD_MS: u64 = 2_000;
+const LOGGED_STEP_MS: u64 = 2_000;
 
 /// Monotonic nanoseconds since the daemon's start. Includes time in suspend, so timers that expired meanwhile
 /// fire on resume.
@@ -49,7 +49,7 @@ impl Clock {
         let zone_s = zone_s(wall);
         let other_zone = std::mem::replace(&mut self.zone_s, zone_s) != zone_s;
         let Some(moved) = self.moved(wall) else { return other_zone };
-        if moved.abs_diff(self.wall_ms) >= TOLD_MS {
+        if moved.abs_diff(self.wall_ms) >= LOGGED_STEP_MS {
             warn!(
                 "the wall clock jumped from {} s to {} s after the epoch; rules, failure timeouts and the \
                  history use the new time",

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use cib_store::Who;
+use cib_store::Requester;
 use crm_api::{EventKind, Request, Response, exit};
 use crm_node::{Driver, Input, Node, Question};
 use crm_settings::environment::Environment;
@@ -21,13 +21,13 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::{error, info, warn};
 
 use crate::agents::Agents;
-use crate::alive::{Alive, BEAT};
+use crate::alive::{ServiceNotifier, BEAT};
 use crate::archive::Archive;
 use crate::clock::Clock;
 use crate::disks::{self, Disks};
-use crate::errands::Errands;
+use crate::errands::FileWorker;
 use crate::files::CibFiles;
-use crate::idle::IdleSettings;
+use crate::idle::IgnoredSettings;
 use crate::kept_attributes::AttributeFile;
 use crate::load::LoadMeter;
 use crate::log::Log;
@@ -40,14 +40,14 @@ use crate::secrets::Secrets;
 use crate::started::StartedFiles;
 use crate::statistics::{self, Durations};
 use crate::surveys::Surveys;
-use crate::turns::Turns;
+use crate::turns::FairQueue;
 use crate::vips::Vips;
 use crate::watchdog::{self, SILENCE_NOTICED, Watchdog};
 use crate::{Options, environment, ipc, libraries, lock, panics, queue};
 
 /// Polling interval for problems that the cluster cannot repair. A problem is reported when it is found
 /// twice.
-const LOOK_EVERY: Duration = Duration::from_secs(45);
+const POLL_INTERVAL: Duration = Duration::from_secs(45);
 /// The number of inputs that are handled before the timers are checked again.
 const BURST: usize = 64;
 /// Timeout for pending disk writes on exit.
@@ -142,7 +142,7 @@ struct Daemon {
     files: Arc<CibFiles>,
     log: Log,
     environment: Environment,
-    idle: IdleSettings,
+    idle: IgnoredSettings,
     started: StartedFiles,
     attribute_file: AttributeFile,
     archive: Archive,
@@ -156,25 +156,25 @@ struct Daemon {
     receiver: queue::Receiver,
     /// Events that the loop has produced itself; they are handled first.
     own: VecDeque<Input>,
-    errands: Errands,
+    errands: FileWorker,
     planner: Planner,
     /// Planning time statistics.
     planning: Durations,
-    alive: Alive,
+    alive: ServiceNotifier,
     watchdog: Option<Watchdog>,
     disks: Option<Disks>,
     /// Number of views that the node has processed.
     views: u64,
     load: LoadMeter,
     /// Time of the last poll for problems that the cluster cannot repair.
-    looked_at: Instant,
+    polled_at: Instant,
     requests: ipc::Requests,
     remote: ipc::Remote,
     /// Tools that wait for a reply.
     clients: BTreeMap<u64, mpsc::Sender<Response>>,
     client_count: u64,
-    questions: Turns<Question>,
-    subscribers: Vec<(Who, mpsc::Sender<Response>)>,
+    questions: FairQueue<Question>,
+    subscribers: Vec<(Requester, mpsc::Sender<Response>)>,
     /// The handles to kill running resource agents.
     kills: BTreeMap<crm_executor::RunId, oneshot::Sender<()>>,
     /// The handles to kill running fence agents.
@@ -189,7 +189,7 @@ impl Daemon {
     fn start(options: Options, log: Log) -> anyhow::Result<Daemon> {
         let locks = lock::take(&options)?;
         let (sender, receiver) = queue::channel();
-        let alive = Alive::new();
+        let alive = ServiceNotifier::new();
         let clock = Clock::start();
         let files = CibFiles::open(&options.state_dir.join("cib")).with_context(|| {
             format!("cannot use the directory {}", options.state_dir.join("cib").display())
@@ -210,7 +210,7 @@ impl Daemon {
         watchdog::settle(&mut environment, watchdog::sbd_is_enabled(), prepared.watchdog());
         crate::fence::use_environment(&environment);
         let running = Running::begin(&options.run_dir, &environment, &log)?;
-        let idle = IdleSettings::default();
+        let idle = IgnoredSettings::default();
         idle.log(&loaded.doc);
         let remote_port = cib_model::remote_port(loaded.doc.root());
         let archive = Archive::start(&options.state_dir, &loaded.doc)
@@ -267,14 +267,14 @@ impl Daemon {
             to_loop.send_message(Incoming::Ring(event));
         })?;
         let errands =
-            Errands::start(sender.clone()).context("cannot start the file writer thread")?;
+            FileWorker::start(sender.clone()).context("cannot start the file writer thread")?;
         let secrets = Secrets::new(&options.state_dir);
         let remote_nodes = RemoteNodes::new(
             sender.clone(),
             &environment,
             secrets.clone(),
             errands.clone(),
-            remote.desk(),
+            remote.ipc_context(),
         );
         let load = LoadMeter::new(environment::action_limit(&environment));
         let agents = Agents::new(sender.clone(), secrets.clone(), errands.clone(), log.clone());
@@ -305,12 +305,12 @@ impl Daemon {
             disks,
             views: 0,
             load,
-            looked_at: Instant::default(),
+            polled_at: Instant::default(),
             requests,
             remote,
             clients: BTreeMap::new(),
             client_count: 0,
-            questions: Turns::default(),
+            questions: FairQueue::default(),
             subscribers: Vec::new(),
             kills: BTreeMap::new(),
             fence_kills: BTreeMap::new(),
@@ -324,7 +324,7 @@ impl Daemon {
         self.alive.ready();
         loop {
             self.alive.beat();
-            self.look_at_disks();
+            self.poll_disks();
             self.feed_watchdog();
             if self.clock.wall_moved() {
                 let (wall_ms, zone_s) = (self.clock.wall_ms(), self.clock.zone_s());
@@ -333,7 +333,7 @@ impl Daemon {
             if let Some(load) = self.load.read() {
                 self.input(Input::Load(load));
             }
-            self.look_for_troubles();
+            self.poll_problems();
             self.surveys.update(&self.node, &self.agents, &self.sender);
             let wait = match self.node.poll_timeout() {
                 Some(at) => at.since(self.clock.now()).min(BEAT),
@@ -365,8 +365,8 @@ impl Daemon {
             let now = self.clock.now();
             if self.node.poll_timeout().is_some_and(|at| at <= now) {
                 self.node.handle_timeout(now);
-                self.carry_out();
-                self.take_own();
+                self.execute();
+                self.handle_internal_events();
             }
             if let Some(status) = self.exit {
                 if status == 0 {
@@ -380,24 +380,24 @@ impl Daemon {
 
     /// Polls periodically for problems that the cluster cannot repair, if an alert agent is configured for
     /// them.
-    fn look_for_troubles(&mut self) {
+    fn poll_problems(&mut self) {
         let now = self.clock.now();
-        if now.since(self.looked_at) < LOOK_EVERY {
+        if now.since(self.polled_at) < POLL_INTERVAL {
             return;
         }
-        self.looked_at = now;
-        let Some((cib, time)) = self.node.wants_troubles(now) else { return };
+        self.polled_at = now;
+        let Some((cib, time)) = self.node.problem_check_input(now) else { return };
         let sender = self.sender.clone();
         tokio::task::spawn_blocking(move || {
             // A panic is logged and only skips this poll.
-            if let Ok(found) = panics::contain(|| crm_scheduler::overview::troubles(&cib, time)) {
+            if let Ok(found) = panics::contain(|| crm_scheduler::overview::unresolved_problems(&cib, time)) {
                 sender.send_from_thread(Incoming::Node(Input::Troubles(found)));
             }
         });
     }
 
     /// Acts on SBD messages from other nodes.
-    fn look_at_disks(&mut self) {
+    fn poll_disks(&mut self) {
         while let Some(order) = self.disks.as_mut().and_then(Disks::next) {
             match order {
                 disks::Order::Leave(reason) => {
@@ -405,7 +405,7 @@ impl Daemon {
                     self.input(Input::Shutdown);
                 }
                 disks::Order::End(end) => {
-                    let error = end.carry_out(self.disks.as_ref(), &mut self.watchdog);
+                    let error = end.execute(self.disks.as_ref(), &mut self.watchdog);
                     let reason = format!(
                         "this node was fenced, but its host cannot be rebooted or powered off ({error})"
                     );
@@ -478,16 +478,16 @@ impl Daemon {
 
     fn input(&mut self, input: Input) {
         self.own.push_back(input);
-        self.take_own();
+        self.handle_internal_events();
     }
 
-    fn take_own(&mut self) {
+    fn handle_internal_events(&mut self) {
         while let Some(input) = self.own.pop_front() {
             if matches!(input, Input::Shutdown | Input::NotPersisted { .. }) {
                 self.alive.stopping();
             }
             self.node.handle(self.clock.now(), input);
-            self.carry_out();
+            self.execute();
         }
     }
 
@@ -570,16 +570,16 @@ impl Daemon {
             ("events", self.receiver.len()),
             ("ring", self.ring.backlog()),
             ("operations", self.node.pending_operations().count()),
-            ("alerts", self.node.alerts_under_way()),
+            ("alerts", self.node.alerts_in_flight()),
         ];
         let disks = self.disks.as_ref().map(Disks::statistics).unwrap_or_default();
         [disks, statistics::queues(&queues), self.planning.statistics()].concat()
     }
 
     /// Executes all pending effects of the node.
-    fn carry_out(&mut self) {
+    fn execute(&mut self) {
         while let Some(effect) = self.node.poll_effect() {
-            let input = crm_node::carry_out(effect, self);
+            let input = crm_node::execute(effect, self);
             self.own.extend(input);
         }
         // The copy is made at this point, so that there are never more copies than threads.
@@ -600,7 +600,7 @@ impl Daemon {
                 (Ok(computed.transition), path.map(|path| path.to_string_lossy().into_owned()))
             }
             Err(Failed { mut reason, input }) => {
-                let keep = |(cib, now)| self.archive.keep_failed(&cib, now);
+                let keep = |(cib, now)| self.archive.save_failed_input(&cib, now);
                 if let Some(path) = input.and_then(keep) {
                     reason = format!(
                         "{reason}; the scheduler input was saved as {}: please report this with that file. \

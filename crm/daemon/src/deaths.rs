@@ -28,21 +28,21 @@ use crate::{addresses, bundles, process, systemd, tasks};
 /// Prefix of the line with which an agent names a process.
 const PROCESS: &str = "pid=";
 /// Timeout for querying a container's process from its runtime.
-const ANSWER_TIME: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Watches resources for process exits.
 #[derive(Clone)]
-pub(crate) struct Deaths {
+pub(crate) struct ExitWatcher {
     /// The watches by resource.
     watches: Arc<Mutex<BTreeMap<String, AbortHandle>>>,
     /// Channel for reporting exits.
     sender: Sender,
 }
 
-impl Deaths {
-    pub(crate) fn new(sender: Sender) -> Deaths {
+impl ExitWatcher {
+    pub(crate) fn new(sender: Sender) -> ExitWatcher {
         addresses::watch(sender.clone());
-        Deaths { watches: Arc::default(), sender }
+        ExitWatcher { watches: Arc::default(), sender }
     }
 
     fn watches(&self) -> MutexGuard<'_, BTreeMap<String, AbortHandle>> {
@@ -73,7 +73,7 @@ impl Deaths {
     }
 
     fn watch(&self, operation: &Operation, outcome: &Outcome) -> Option<AbortHandle> {
-        let life = Life::of(operation, outcome)?;
+        let life = WatchTarget::of(operation, outcome)?;
         let (resource, sender) = (operation.resource.clone(), self.sender.clone());
         let watch = tasks::spawn(async move {
             match life.has_ended().await {
@@ -89,34 +89,34 @@ impl Deaths {
 }
 
 /// The process or unit whose exit indicates a resource failure.
-enum Life {
+enum WatchTarget {
     Unit(String),
     Process(Pid),
     Container { runtime: String, name: String },
 }
 
-impl Life {
-    fn of(operation: &Operation, outcome: &Outcome) -> Option<Life> {
+impl WatchTarget {
+    fn of(operation: &Operation, outcome: &Outcome) -> Option<WatchTarget> {
         let agent = &operation.agent;
         match agent.class.as_str() {
             "ocf" if bundles::has_containers(agent) => {
                 let given = operation.params.iter().find(|(name, _)| name == "name");
                 let name = given.map_or(&operation.resource, |(_, name)| name).clone();
-                Some(Life::Container { runtime: agent.name.clone(), name })
+                Some(WatchTarget::Container { runtime: agent.name.clone(), name })
             }
-            "ocf" => named_process(&outcome.output).map(Life::Process),
-            _ => Some(Life::Unit(agent.name.clone())),
+            "ocf" => named_process(&outcome.output).map(WatchTarget::Process),
+            _ => Some(WatchTarget::Unit(agent.name.clone())),
         }
     }
 
     /// Waits for the exit.
     async fn has_ended(self) -> io::Result<()> {
         let process = match self {
-            Life::Unit(unit) => {
+            WatchTarget::Unit(unit) => {
                 return systemd::wait_until_dead(&unit).await.map_err(io::Error::other);
             }
-            Life::Process(process) => process,
-            Life::Container { runtime, name } => first_process(&runtime, &name).await?,
+            WatchTarget::Process(process) => process,
+            WatchTarget::Container { runtime, name } => first_process(&runtime, &name).await?,
         };
         let process = pidfd_open(process, PidfdFlags::NONBLOCK)?;
         // SAFETY: the descriptor belongs to `process`, which stays open until this is over.
@@ -138,7 +138,7 @@ async fn first_process(runtime: &str, name: &str) -> io::Result<Pid> {
     command.env("OCF_RESKEY_runtime", runtime).env("OCF_RESKEY_name", name);
     let (kill, killed) = oneshot::channel();
     let mut run = pin!(process::run(command, Vec::new(), killed));
-    let ended = match timeout(ANSWER_TIME, run.as_mut()).await {
+    let ended = match timeout(RESPONSE_TIMEOUT, run.as_mut()).await {
         Ok(ended) => ended?,
         Err(_) => {
             drop(kill);
@@ -181,8 +181,8 @@ mod tests {
             tag: String::new(),
         };
         for (params, expected) in [(&[("name", "shop")][..], "shop"), (&[], "web-podman-0")] {
-            let life = Life::of(&monitor(params), &Outcome::done(code::OK));
-            let Some(Life::Container { runtime, name }) = life else { panic!("a container") };
+            let life = WatchTarget::of(&monitor(params), &Outcome::done(code::OK));
+            let Some(WatchTarget::Container { runtime, name }) = life else { panic!("a container") };
             assert_eq!((runtime.as_str(), name.as_str()), ("podman", expected));
         }
     }
@@ -191,12 +191,12 @@ mod tests {
     async fn process_exit_is_detected() {
         let mut child = std::process::Command::new("sleep").arg("60").spawn().unwrap();
         let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw).unwrap();
-        let watch = tokio::spawn(Life::Process(pid).has_ended());
+        let watch = tokio::spawn(WatchTarget::Process(pid).has_ended());
         tokio::task::yield_now().await;
         assert!(!watch.is_finished());
         child.kill().unwrap();
         watch.await.unwrap().unwrap();
         child.wait().unwrap();
-        assert!(Life::Process(pid).has_ended().await.is_err());
+        assert!(WatchTarget::Process(pid).has_ended().await.is_err());
     }
 }

@@ -24,7 +24,7 @@ use crate::watchdog::{self, Device, Watchdog};
 /// Startup timeout for the disks; shorter than systemd's timeout for the daemon.
 const START_MAX: Duration = Duration::from_secs(60);
 /// Polling interval for messages.
-pub(crate) const LOOK: Duration = Duration::from_millis(100);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Backoff after an error.
 const PAUSE: Duration = Duration::from_secs(1);
 /// Maximum number of queued reports per disk.
@@ -177,15 +177,15 @@ impl Disks {
                 let why = disks.watcher.errors(began.elapsed()).join("; ");
                 bail!("a majority of the disks in SBD_DEVICE is unusable: {why}");
             }
-            if let Ok(report) = disks.reports.recv_timeout(LOOK) {
+            if let Ok(report) = disks.reports.recv_timeout(POLL_INTERVAL) {
                 disks.take(report);
             }
             while let Some(effect) = disks.watcher.poll_effect() {
                 if let Effect::Refuse(reason) = effect {
                     bail!(reason);
                 }
-                if let Some(Order::End(end)) = disks.carry_out(effect) {
-                    let error = end.carry_out(None, &mut None);
+                if let Some(Order::End(end)) = disks.execute(effect) {
+                    let error = end.execute(None, &mut None);
                     bail!(
                         "this node was fenced, but its host cannot be rebooted or powered off: {error}"
                     );
@@ -206,14 +206,14 @@ impl Disks {
             self.take(report);
         }
         while let Some(effect) = self.watcher.poll_effect() {
-            if let Some(order) = self.carry_out(effect) {
+            if let Some(order) = self.execute(effect) {
                 return Some(order);
             }
         }
         None
     }
 
-    fn carry_out(&mut self, effect: Effect) -> Option<Order> {
+    fn execute(&mut self, effect: Effect) -> Option<Order> {
         match effect {
             Effect::Log(Level::Error, text) | Effect::Refuse(text) => error!("{text}"),
             Effect::Log(Level::Warning, text) => warn!("{text}"),
@@ -258,7 +258,7 @@ impl Disks {
 
 impl End {
     /// Self-fences. Returns only on failure.
-    pub(crate) fn carry_out(
+    pub(crate) fn execute(
         self,
         disks: Option<&Disks>,
         watchdog: &mut Option<Watchdog>,
@@ -338,7 +338,7 @@ impl<W: Fn()> Thread<W> {
             if is_message {
                 (self.wake)();
             }
-            match self.changes.recv_timeout(LOOK) {
+            match self.changes.recv_timeout(POLL_INTERVAL) {
                 Ok(Change { old, new, done }) => {
                     if disk.mail(slot)? == old {
                         disk.put(slot, &new)?;

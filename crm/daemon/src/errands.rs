@@ -10,22 +10,22 @@ use crate::queue::{self, Incoming};
 /// Maximum number of queued jobs.
 const WAITING_MAX: usize = 1024;
 
-type Errand = Box<dyn FnOnce() -> Vec<Incoming> + Send>;
+type FileJob = Box<dyn FnOnce() -> Vec<Incoming> + Send>;
 
 /// Handle to the worker thread.
 #[derive(Clone)]
-pub(crate) struct Errands(SyncSender<Errand>);
+pub(crate) struct FileWorker(SyncSender<FileJob>);
 
-impl Errands {
+impl FileWorker {
     /// Starts the thread, which sends its results to `sender`.
-    pub(crate) fn start(sender: queue::Sender) -> std::io::Result<Errands> {
-        let (errands, queue) = sync_channel::<Errand>(WAITING_MAX);
+    pub(crate) fn start(sender: queue::Sender) -> std::io::Result<FileWorker> {
+        let (errands, queue) = sync_channel::<FileJob>(WAITING_MAX);
         std::thread::Builder::new().name("systole-files".to_owned()).spawn(move || {
             while let Ok(errand) = queue.recv() {
                 errand().into_iter().for_each(|incoming| sender.send_from_thread(incoming));
             }
         })?;
-        Ok(Errands(errands))
+        Ok(FileWorker(errands))
     }
 
     /// Queues a job.
@@ -66,7 +66,7 @@ mod tests {
     #[test]
     fn jobs_run_in_order_and_a_full_queue_rejects_more() {
         let (sender, _receiver) = queue::channel();
-        let errands = Errands::start(sender).unwrap();
+        let errands = FileWorker::start(sender).unwrap();
         let (go, wait) = sync_channel::<()>(0);
         let begun = Box::new(move || _ = wait.recv());
         errands

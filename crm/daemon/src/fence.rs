@@ -10,7 +10,7 @@ use std::time::Duration;
 use cib_model::EXIT_REASON_MAX;
 use crm_executor::Operation;
 use crm_fencer::{
-    AGENT_FOLDERS, BUILT_IN, Cause, Device, complaint, is_agent_name, lacks_sbd_disks,
+    AGENT_DIRS, BUILT_IN, Cause, Device, complaint, is_agent_name, lacks_sbd_disks,
 };
 use crm_node::AgentFailure;
 use crm_settings::environment::{Environment, VARIABLES};
@@ -173,7 +173,7 @@ fn command(agent: &str) -> Result<Command, String> {
 
 fn installed(agent: &str) -> Option<PathBuf> {
     let own = std::env::var_os("HA_SBIN_DIR").map(PathBuf::from);
-    let folders = own.into_iter().chain(AGENT_FOLDERS.map(PathBuf::from));
+    let folders = own.into_iter().chain(AGENT_DIRS.map(PathBuf::from));
     folders.map(|folder| folder.join(agent)).find(|path: &PathBuf| Path::exists(path))
 }
 

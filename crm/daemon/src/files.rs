@@ -12,11 +12,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use cib_store::disk::{self, Change, Found, Recovered, Save, Tail};
+use cib_store::disk::{self, Change, ReplayResult, Recovered, Save, Tail};
 use cib_xml::{Doc, Style};
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 
-use crate::folder::{Folder, Owner};
+use crate::folder::{Directory, Owner};
 
 /// The changes since `cib.xml` was written.
 const JOURNAL: &str = "cib.journal";
@@ -127,7 +127,7 @@ impl CibFiles {
         mut warnings: Vec<String>,
     ) -> io::Result<Loaded> {
         let path = self.path(JOURNAL);
-        if let Found::Changes { unreadable: unreadable @ 1.., lost, .. } = found.journal {
+        if let ReplayResult::Changes { unreadable: unreadable @ 1.., lost, .. } = found.journal {
             let path = path.display();
             warnings.push(match lost {
                 true => format!(
@@ -140,7 +140,7 @@ impl CibFiles {
                 ),
             });
         }
-        if found.journal == Found::Foreign {
+        if found.journal == ReplayResult::Foreign {
             warnings.push(self.set_journal_aside()?);
         }
         // The next full write of the CIB includes these changes.
@@ -156,11 +156,11 @@ impl CibFiles {
     /// Checkpoints the recovered changes into `cib.xml`, and removes the journal.
     fn move_journal(&self, state: &mut State, found: &Recovered) -> io::Result<()> {
         state.digest = Some(found.digest.clone());
-        if let Found::Changes { made: 1.., .. } = found.journal {
+        if let ReplayResult::Changes { made: 1.., .. } = found.journal {
             self.replace(state, &found.stored)?;
         }
         state.journal = None;
-        if matches!(found.journal, Found::Changes { lost: true, .. }) {
+        if matches!(found.journal, ReplayResult::Changes { lost: true, .. }) {
             return fs::rename(self.path(JOURNAL), self.set_aside_name("cib.journal.lost"));
         }
         match fs::remove_file(self.path(JOURNAL)) {
@@ -203,7 +203,7 @@ impl CibFiles {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let journal = read_if_there(&self.path(JOURNAL))?.unwrap_or_default();
         match read_checked(&self.path("cib.xml"), &journal) {
-            Ok(Some(found)) if found.journal != Found::Foreign => {
+            Ok(Some(found)) if found.journal != ReplayResult::Foreign => {
                 self.move_journal(&mut state, &found)?;
                 self.hand_over(&found.stored)
             }
@@ -217,7 +217,7 @@ impl CibFiles {
     fn hand_over(&self, stored: &Doc) -> io::Result<()> {
         const NEW: &str = "cib.xml.spare";
         let files = disk::to_bytes(stored);
-        let (owner, folder) = (Owner::look_up(), Folder::open(&self.dir)?);
+        let (owner, folder) = (Owner::look_up(), Directory::open(&self.dir)?);
         let mut all = vec![("cib.xml", files.xml), ("cib.xml.sig", files.sig)];
         let last = fs::read_to_string(self.path("cib.last")).unwrap_or_default();
         if let Ok(number) = last.trim().parse::<u32>() {
@@ -245,8 +245,8 @@ impl CibFiles {
         self.back_up(state, &path)?;
         let new_sig = self.path("cib.xml.sig.spare");
         write_synced(&new_sig, &disk::sign(&files, state.digest.as_deref()))?;
-        put_in_place(&new_sig, &self.path("cib.xml.sig"))?;
-        put_in_place(&new, &path)?;
+        rename_into_place(&new_sig, &self.path("cib.xml.sig"))?;
+        rename_into_place(&new, &path)?;
         let digest = String::from_utf8_lossy(&files.sig).into_owned();
         state.digest = Some(digest.clone());
         let folder = File::open(&self.dir)?;
@@ -316,7 +316,7 @@ impl CibFiles {
                 _ => {}
             }
         }
-        let mut last = Folder::open(&self.dir)?.create("cib.last")?;
+        let mut last = Directory::open(&self.dir)?.create("cib.last")?;
         last.write_all(next.to_string().as_bytes())?;
         state.backed_up = Some(Instant::now());
         Ok(())
@@ -408,7 +408,7 @@ fn open_to_write(path: &Path) -> io::Result<File> {
 
 /// Renames `new` to `path`. The old file is swapped to `new` if the file system supports an atomic exchange;
 /// otherwise it is deleted.
-fn put_in_place(new: &Path, path: &Path) -> io::Result<()> {
+fn rename_into_place(new: &Path, path: &Path) -> io::Result<()> {
     match renameat2(AT_FDCWD, new, AT_FDCWD, path, RenameFlags::RENAME_EXCHANGE) {
         Ok(()) => Ok(()),
         Err(_) => fs::rename(new, path),
@@ -454,7 +454,7 @@ mod tests {
         let mut inputs = VecDeque::from([cib_store::Input::View(view)]);
         inputs.extend((1..=count).map(|id| cib_store::Input::Request {
             id: id.into(),
-            who: cib_store::Who { user: "root".to_owned(), ..cib_store::Who::default() },
+            who: cib_store::Requester { user: "root".to_owned(), ..cib_store::Requester::default() },
             op: cib_store::Operation::BumpEpoch,
             force: false,
             now_seconds: 0,

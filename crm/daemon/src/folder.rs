@@ -14,15 +14,15 @@ use nix::sys::stat::Mode;
 use nix::unistd::{Gid, Group, Uid, UnlinkatFlags, User, fchown, unlinkat};
 
 /// An open directory.
-pub(crate) struct Folder {
+pub(crate) struct Directory {
     fd: OwnedFd,
 }
 
-impl Folder {
+impl Directory {
     /// Opens a directory.
-    pub(crate) fn open(path: &Path) -> io::Result<Folder> {
+    pub(crate) fn open(path: &Path) -> io::Result<Directory> {
         let flags = OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC | OFlag::O_RDONLY;
-        Ok(Folder { fd: open(path, flags, Mode::empty())? })
+        Ok(Directory { fd: open(path, flags, Mode::empty())? })
     }
 
     /// Creates an owner-only file, replacing any existing entry except a directory.
@@ -96,11 +96,11 @@ mod tests {
         let inside = dir.path().join("inside");
         fs::create_dir(&inside).unwrap();
         symlink(&victim, inside.join("file")).unwrap();
-        let folder = Folder::open(&inside).unwrap();
+        let folder = Directory::open(&inside).unwrap();
         folder.create("file").unwrap().write_all(b"new").unwrap();
         assert_eq!(fs::read_to_string(&victim).unwrap(), "untouched");
         assert_eq!(fs::read_to_string(inside.join("file")).unwrap(), "new");
         symlink(&inside, dir.path().join("link")).unwrap();
-        assert!(Folder::open(&dir.path().join("link")).is_err());
+        assert!(Directory::open(&dir.path().join("link")).is_err());
     }
 }

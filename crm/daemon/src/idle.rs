@@ -8,9 +8,9 @@ use tracing::warn;
 
 /// The warnings already logged for the current configuration.
 #[derive(Clone, Default)]
-pub(crate) struct IdleSettings(Arc<Mutex<BTreeSet<String>>>);
+pub(crate) struct IgnoredSettings(Arc<Mutex<BTreeSet<String>>>);
 
-impl IdleSettings {
+impl IgnoredSettings {
     /// Logs the warnings that are new in this CIB.
     pub(crate) fn log(&self, cib: &Doc) {
         self.new_in(cib).iter().for_each(|text| warn!("{text}"));
@@ -34,7 +34,7 @@ mod tests {
 
     #[test]
     fn a_setting_is_logged_once_for_as_long_as_it_is_there() {
-        let settings = IdleSettings::default();
+        let settings = IgnoredSettings::default();
         let new = |port: &str| {
             let cib = format!("<cib remote-clear-port='{port}'><configuration/><status/></cib>");
             settings.new_in(&Doc::parse(&cib).unwrap()).len()

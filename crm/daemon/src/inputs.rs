@@ -15,7 +15,7 @@ use bzip2::write::BzEncoder;
 use cib_store::Version;
 use cib_xml::{Doc, Style};
 
-use crate::folder::{Folder, Owner};
+use crate::folder::{Directory, Owner};
 
 /// The series that an input belongs to, depending on its plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -128,7 +128,7 @@ pub(crate) fn write(new: &New, cib: &Doc, now_s: i64, owner: &Owner) -> io::Resu
         fs::DirBuilder::new().recursive(true).mode(0o750).create(dir)?;
     }
     // The directory's owner may have planted symlinks.
-    let folder = Folder::open(dir)?;
+    let folder = Directory::open(dir)?;
     if is_new {
         folder.give(owner)?;
     }

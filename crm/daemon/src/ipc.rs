@@ -16,7 +16,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::Context;
-use cib_store::Who;
+use cib_store::Requester;
 use crm_api::{Login, Request, Response, exit};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter};
 use tokio::net::unix::UCred;
@@ -26,7 +26,7 @@ use tokio::time::timeout;
 use tracing::info;
 
 pub use login::{CHECK_PASSWORD, check_password};
-use peer::Register;
+use peer::PeerResolver;
 pub(crate) use peer::is_trusted;
 pub(crate) use remote::Remote;
 use slots::{Slot, Slots};
@@ -50,11 +50,11 @@ const FRAME_TIME: Duration = Duration::from_secs(60);
 /// Idle timeout before a request. Does not apply to root and the cluster user.
 const BEGIN_TIME: Duration = Duration::from_secs(30);
 /// Timeout for the peer to read a reply.
-const ANSWER_TIME: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A request, with the channel for its reply.
 pub(crate) struct ClientRequest {
-    pub(crate) who: Who,
+    pub(crate) who: Requester,
     pub(crate) request: Request,
     pub(crate) answer: mpsc::Sender<Response>,
 }
@@ -88,25 +88,25 @@ impl Requests {
 }
 
 /// State shared by all connections.
-pub(crate) struct Desk {
+pub(crate) struct IpcContext {
     trusted: mpsc::Sender<ClientRequest>,
     others: mpsc::Sender<ClientRequest>,
     slots: Arc<Slots>,
-    register: Register,
+    register: PeerResolver,
     /// The id of the cluster user, once it has been looked up.
     cluster: OnceLock<Option<u32>>,
     /// The PAM service that checks passwords.
     pam_service: String,
 }
 
-impl Desk {
-    fn new(pam_service: &str) -> (Desk, Requests) {
+impl IpcContext {
+    fn new(pam_service: &str) -> (IpcContext, Requests) {
         let (trusted, from_trusted) = mpsc::channel(QUEUE_MAX);
         let (others, from_others) = mpsc::channel(QUEUE_MAX);
         let requests = Requests { trusted: from_trusted, others: from_others };
-        let (slots, register, cluster) = (Arc::default(), Register::new(), OnceLock::new());
+        let (slots, register, cluster) = (Arc::default(), PeerResolver::new(), OnceLock::new());
         let pam_service = pam_service.to_owned();
-        (Desk { trusted, others, slots, register, cluster, pam_service }, requests)
+        (IpcContext { trusted, others, slots, register, cluster, pam_service }, requests)
     }
 
     fn cluster_user(&self) -> Option<u32> {
@@ -124,7 +124,7 @@ impl Desk {
         request: Request,
     ) -> Result<mpsc::Receiver<Response>, Response> {
         let refuse = |(code, reason)| Response::Failed { code, reason };
-        let root = Who { user: "root".to_owned(), client, ..Who::default() };
+        let root = Requester { user: "root".to_owned(), client, ..Requester::default() };
         let who = self.register.on_behalf_of(&root, user.to_owned(), Some(Vec::new()));
         let who = who.await.map_err(refuse)?;
         let sink = if is_trusted(&who.user) { &self.trusted } else { &self.others };
@@ -135,13 +135,13 @@ impl Desk {
     }
 
     /// Serves a new connection, or refuses it with a reason.
-    fn welcome(self: &Arc<Desk>, stream: UnixStream, credentials: UCred) {
+    fn welcome(self: &Arc<IpcContext>, stream: UnixStream, credentials: UCred) {
         match self.slots.take(credentials.uid(), self.cluster_user()) {
             Ok(slot) => {
-                let desk = Arc::clone(self);
+                let ipc_context = Arc::clone(self);
                 tasks::spawn(async move {
                     // A disconnect or malformed request affects only that client.
-                    let _ = desk.serve(stream, credentials, slot).await;
+                    let _ = ipc_context.serve(stream, credentials, slot).await;
                 });
             }
             Err(reason) => refuse(&stream, exit::ERROR, reason),
@@ -171,9 +171,9 @@ impl Desk {
 
     /// Serves a user who has logged in from another host.
     async fn serve_remote(
-        self: &Arc<Desk>,
+        self: &Arc<IpcContext>,
         stream: impl AsyncRead + AsyncWrite,
-        who: Who,
+        who: Requester,
         uid: u32,
     ) -> anyhow::Result<()> {
         let (reader, mut writer) = tokio::io::split(stream);
@@ -181,7 +181,7 @@ impl Desk {
             Ok(_slot) => self.converse((reader, writer), who, remote::LIMITS, &self.others).await,
             Err(reason) => {
                 let refusal = Response::Failed { code: exit::ERROR, reason };
-                timeout(ANSWER_TIME, send(&mut writer, &crm_ipc::encode(&refusal)?)).await??;
+                timeout(RESPONSE_TIMEOUT, send(&mut writer, &crm_ipc::encode(&refusal)?)).await??;
                 Ok(())
             }
         }
@@ -190,7 +190,7 @@ impl Desk {
     async fn converse(
         &self,
         (reader, writer): (impl AsyncRead + Unpin, impl AsyncWrite + Unpin),
-        who: Who,
+        who: Requester,
         limits: Limits,
         sink: &mpsc::Sender<ClientRequest>,
     ) -> anyhow::Result<()> {
@@ -235,10 +235,10 @@ pub(crate) fn listen(path: &Path, pam_service: &str) -> anyhow::Result<(Requests
     // Any user may connect, so that rejected users get an error message.
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o666))
         .with_context(|| format!("cannot make {} accessible to users", path.display()))?;
-    let (desk, requests) = Desk::new(pam_service);
-    let desk = Arc::new(desk);
-    let looks_up = Arc::clone(&desk);
-    let remote = Remote::new(Arc::clone(&desk));
+    let (ipc_context, requests) = IpcContext::new(pam_service);
+    let ipc_context = Arc::new(ipc_context);
+    let looks_up = Arc::clone(&ipc_context);
+    let remote = Remote::new(Arc::clone(&ipc_context));
     tasks::spawn(async move {
         let user = peer::cluster_user().await;
         // This is the only writer.
@@ -252,7 +252,7 @@ pub(crate) fn listen(path: &Path, pam_service: &str) -> anyhow::Result<(Requests
             };
             // The peer may have disconnected already.
             if let Ok(credentials) = stream.peer_cred() {
-                desk.welcome(stream, credentials);
+                ipc_context.welcome(stream, credentials);
             }
         }
     });
@@ -272,8 +272,8 @@ type Answers = mpsc::Receiver<Response>;
 
 /// The client of a connection.
 struct Peer<'a> {
-    who: Who,
-    register: &'a Register,
+    who: Requester,
+    register: &'a PeerResolver,
     pam_service: &'a str,
 }
 
@@ -404,10 +404,10 @@ async fn answer(
     while let Some(mut answers) = next_or_flush(&mut turns, &mut stream).await? {
         while let Some(response) = next_or_flush(&mut answers, &mut stream).await? {
             let frame = crm_ipc::encode(&response)?;
-            timeout(ANSWER_TIME, stream.write_all(&frame)).await??;
+            timeout(RESPONSE_TIMEOUT, stream.write_all(&frame)).await??;
         }
     }
-    Ok(timeout(ANSWER_TIME, stream.flush()).await??)
+    Ok(timeout(RESPONSE_TIMEOUT, stream.flush()).await??)
 }
 
 /// Returns the next item of a queue, flushing before it blocks. This batches ready replies without delaying
@@ -420,7 +420,7 @@ async fn next_or_flush<T>(
         Ok(item) => Ok(Some(item)),
         Err(TryRecvError::Disconnected) => Ok(None),
         Err(TryRecvError::Empty) => {
-            timeout(ANSWER_TIME, stream.flush()).await??;
+            timeout(RESPONSE_TIMEOUT, stream.flush()).await??;
             Ok(queue.recv().await)
         }
     }
@@ -474,14 +474,14 @@ mod tests {
 
     #[tokio::test]
     async fn privileged_and_other_users_are_both_served() {
-        let (desk, mut requests) = Desk::new("login");
+        let (ipc_context, mut requests) = IpcContext::new("login");
         let ask = |sink: &mpsc::Sender<ClientRequest>, user: &str| {
-            let who = Who { user: user.to_owned(), ..Who::default() };
+            let who = Requester { user: user.to_owned(), ..Requester::default() };
             let asked = ClientRequest { who, request: Request::Info, answer: mpsc::channel(1).0 };
             sink.try_send(asked).is_ok()
         };
-        while ask(&desk.others, "ann") {}
-        assert!(ask(&desk.trusted, "root"));
+        while ask(&ipc_context.others, "ann") {}
+        assert!(ask(&ipc_context.trusted, "root"));
         let users: Vec<String> = requests.waiting().map(|asked| asked.who.user).collect();
         assert_eq!(users, ["root", "ann"]);
     }

@@ -54,7 +54,7 @@ use std::path::PathBuf;
 
 use membership_base::{PROTOCOL, Versions};
 
-pub use alone::run_alone;
+pub use alone::run_standalone;
 pub use daemon::run;
 pub use files::{CibFiles, Loaded};
 pub use ipc::{CHECK_PASSWORD, check_password};

@@ -1,6 +1,6 @@
 //! Handles requests from clients of Corosync's libraries like those of tools run by root.
 
-use cib_store::Who;
+use cib_store::Requester;
 use crm_api::{Request, Response};
 use crm_node::Input;
 use membership_clients::Order;
@@ -31,7 +31,7 @@ pub(crate) fn orders(sender: Sender) -> Box<dyn Fn(Order) + Send> {
 async fn ask(sender: &Sender, request: Request) -> Option<Response> {
     let (answer, mut answers) = mpsc::channel(1);
     let client = "a Corosync library client".to_owned();
-    let who = Who { user: "root".to_owned(), client, ..Who::default() };
+    let who = Requester { user: "root".to_owned(), client, ..Requester::default() };
     sender.send(Incoming::Asked(ClientRequest { who, request, answer })).await;
     let response = answers.recv().await;
     if let Some(Response::Failed { reason, .. }) = &response {

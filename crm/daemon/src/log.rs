@@ -32,14 +32,14 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
 use journal::{Fields, Journal, subsystem};
 use output::{Line, Output};
-use places::Places;
+use places::LogFilters;
 use recent::Recent;
 
 use crate::clock::wall_ms;
 
 /// Timeout and polling interval for flushing the log on exit.
-const PATIENCE: Duration = Duration::from_secs(1);
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The longest message, in bytes.
 const MESSAGE_MAX: usize = 16 << 10;
@@ -49,7 +49,7 @@ const MESSAGE_MAX: usize = 16 << 10;
 pub struct Log(Arc<Shared>);
 
 struct Shared {
-    places: RwLock<Arc<Places>>,
+    places: RwLock<Arc<LogFilters>>,
     /// The settings from which the destinations are derived.
     settings: Mutex<(Logging, Environment)>,
     stderr: Output,
@@ -64,7 +64,7 @@ impl Log {
         // This only sets the name, and cannot fail with a constant.
         let _ = openlog(Some(c"systole"), LogFlags::LOG_PID, Facility::LOG_DAEMON);
         let log = Log(Arc::new(Shared {
-            places: RwLock::new(Arc::new(Places::stderr_only())),
+            places: RwLock::new(Arc::new(LogFilters::stderr_only())),
             settings: Mutex::default(),
             stderr: stderr(),
             syslog: match Journal::of_host() {
@@ -106,7 +106,7 @@ impl Log {
         change(&mut settings);
         let (logging, environment) = &*settings;
         let (places, problems) =
-            Places::new(logging, environment, places::is_journal(), &self.places());
+            LogFilters::new(logging, environment, places::is_journal(), &self.places());
         *self.0.places.write().unwrap_or_else(|e| e.into_inner()) = Arc::new(places);
         drop(settings);
         tracing::callsite::rebuild_interest_cache();
@@ -121,7 +121,7 @@ impl Log {
     /// Logs to this file as well.
     pub fn also_to(&self, path: &str) {
         *self.0.places.write().unwrap_or_else(|e| e.into_inner()) =
-            Arc::new(Places::with_file(path));
+            Arc::new(LogFilters::with_file(path));
         tracing::callsite::rebuild_interest_cache();
     }
 
@@ -141,12 +141,12 @@ impl Log {
         let (places, start) = (self.places(), Instant::now());
         let files = places.all_files().map(|file| &file.output);
         let outputs: Vec<&Output> = files.chain([&self.0.stderr, &self.0.syslog]).collect();
-        while outputs.iter().any(|output| output.is_busy()) && start.elapsed() < PATIENCE {
-            std::thread::sleep(LOOK_EVERY);
+        while outputs.iter().any(|output| output.is_busy()) && start.elapsed() < FLUSH_TIMEOUT {
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    fn places(&self) -> Arc<Places> {
+    fn places(&self) -> Arc<LogFilters> {
         Arc::clone(&self.0.places.read().unwrap_or_else(|e| e.into_inner()))
     }
 }

@@ -29,7 +29,7 @@ pub(crate) fn abort_unless_contained(log: Log) {
             log.finish();
             std::process::abort();
         }
-        LAST.replace(in_words(info));
+        LAST.replace(describe_panic(info));
     }));
 }
 
@@ -48,7 +48,7 @@ pub(crate) fn contain<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     })
 }
 
-fn in_words(info: &PanicHookInfo<'_>) -> String {
+fn describe_panic(info: &PanicHookInfo<'_>) -> String {
     let place = info.location().map(|l| format!(" at {}:{}", l.file(), l.line()));
     let reason = info.payload_as_str().unwrap_or("no reason given");
     format!("{reason}{}", place.unwrap_or_default())

@@ -111,7 +111,7 @@ pub(crate) fn compute(
     now: Time,
     plan: u32,
 ) -> Result<(Computed, Plan), String> {
-    let (began, flags) = (Instant::now(), PlanFlags::to_carry_out());
+    let (began, flags) = (Instant::now(), PlanFlags::for_live_cluster());
     let model = match cache.try_lock() {
         Ok(mut cache) => cache.read(&cib, now),
         // After a panic, the cache still holds its previous content, or is empty.

@@ -147,7 +147,7 @@ struct Bytes {
 struct Waiting {
     bytes: usize,
     /// The ring's thread is blocked waiting for space.
-    wants_room: bool,
+    needs_space: bool,
     /// The loop no longer accepts ring events.
     refused: bool,
 }
@@ -159,7 +159,7 @@ impl Bytes {
         let full = |waiting: &mut Waiting| {
             let fits = waiting.bytes == 0 || waiting.bytes.saturating_add(bytes) <= BYTES_MAX;
             let waits = !waiting.refused && bytes > 0 && !fits;
-            waiting.wants_room |= waits;
+            waiting.needs_space |= waits;
             waits
         };
         let waited = self.room.wait_while(waiting, full);
@@ -173,7 +173,7 @@ impl Bytes {
             let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
             waiting.bytes = waiting.bytes.saturating_sub(bytes);
             // Notifying is a system call even without a waiter.
-            if std::mem::take(&mut waiting.wants_room) {
+            if std::mem::take(&mut waiting.needs_space) {
                 self.room.notify_all();
             }
         }

@@ -19,8 +19,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::info;
 
-use crate::errands::Errands;
-use crate::ipc::Desk;
+use crate::errands::FileWorker;
+use crate::ipc::IpcContext;
 use crate::queue::{self, Incoming};
 use crate::secrets::Secrets;
 use crate::{agents, environment, tasks};
@@ -54,7 +54,7 @@ enum State {
 
 /// The connection to a remote node.
 #[derive(Clone)]
-struct Contact {
+struct RemoteConnection {
     orders: mpsc::Sender<Order>,
     state: watch::Receiver<State>,
 }
@@ -67,10 +67,10 @@ pub(crate) struct RemoteNodes {
     /// Default port of remote nodes.
     port: u16,
     secrets: Secrets,
-    errands: Errands,
-    desk: Arc<Desk>,
+    errands: FileWorker,
+    ipc_context: Arc<IpcContext>,
     /// By the name of the remote node, which is the id of its connection resource.
-    contacts: Arc<Mutex<BTreeMap<String, Contact>>>,
+    contacts: Arc<Mutex<BTreeMap<String, RemoteConnection>>>,
 }
 
 impl RemoteNodes {
@@ -78,11 +78,11 @@ impl RemoteNodes {
         sender: queue::Sender,
         environment: &Environment,
         secrets: Secrets,
-        errands: Errands,
-        desk: Arc<Desk>,
+        errands: FileWorker,
+        ipc_context: Arc<IpcContext>,
     ) -> RemoteNodes {
         let (access, port) = (Access::new(environment), environment::remote_port(environment));
-        RemoteNodes { sender, access, port, secrets, errands, desk, contacts: Arc::default() }
+        RemoteNodes { sender, access, port, secrets, errands, ipc_context, contacts: Arc::default() }
     }
 
     /// Executes an operation of a connection resource. The result is sent to the main loop; a message on the
@@ -118,7 +118,7 @@ impl RemoteNodes {
 
     async fn order(
         &self,
-        contact: Option<Contact>,
+        contact: Option<RemoteConnection>,
         node: &str,
         run: RunId,
         mut operation: Operation,
@@ -230,9 +230,9 @@ impl RemoteNodes {
     fn add(&self, node: &str, link: Link) {
         let (orders, received) = mpsc::channel(ORDERS_MAX);
         let (told, state) = watch::channel(State::Connected);
-        self.contacts().insert(node.to_owned(), Contact { orders, state });
-        let (sender, desk) = (self.sender.clone(), Arc::clone(&self.desk));
-        tasks::spawn(link.serve(received, told, sender, desk));
+        self.contacts().insert(node.to_owned(), RemoteConnection { orders, state });
+        let (sender, ipc_context) = (self.sender.clone(), Arc::clone(&self.ipc_context));
+        tasks::spawn(link.serve(received, told, sender, ipc_context));
     }
 
     /// Checks liveness. A probe only checks whether a connection exists.
@@ -269,12 +269,12 @@ impl RemoteNodes {
         }
     }
 
-    fn contacts(&self) -> MutexGuard<'_, BTreeMap<String, Contact>> {
+    fn contacts(&self) -> MutexGuard<'_, BTreeMap<String, RemoteConnection>> {
         self.contacts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-async fn close(contact: Contact) {
+async fn close(contact: RemoteConnection) {
     let (closed, wait) = oneshot::channel();
     let closing = async {
         // An error means that the connection has already ended.

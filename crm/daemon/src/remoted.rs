@@ -28,13 +28,13 @@ use tracing::{error, info, warn};
 use crate::agents::Agents;
 use crate::clock::Clock;
 use crate::daemon::{Signalled, Signals};
-use crate::errands::Errands;
+use crate::errands::FileWorker;
 use crate::ipc::{self, ClientRequest};
 use crate::queue::{self, Incoming};
 use crate::secrets::Secrets;
 use crate::started::StartedFiles;
 use crate::{Log, Options, alive, environment, lock, orphans, panics, tasks};
-use door::{Door, FromCluster, Outbox};
+use door::{Acceptor, FromCluster, Outbox};
 pub use first::leave_first_place;
 use tools::Tools;
 
@@ -77,7 +77,7 @@ struct Daemon {
     clock: Clock,
     requests: ipc::Requests,
     /// The listener; `None` during shutdown.
-    door: Option<Door>,
+    door: Option<Acceptor>,
     from_clusters: mpsc::Receiver<FromCluster>,
     outboxes: BTreeMap<Connection, Outbox>,
     sender: queue::Sender,
@@ -115,11 +115,11 @@ impl Daemon {
         let (clusters, from_clusters) = mpsc::channel(door::WAITING_MAX);
         let address = environment.get("PCMK_remote_address");
         let port = port.unwrap_or_else(|| environment::remote_port(&environment));
-        let door = Door::open(address, port, Access::new(&environment), clusters).await?;
+        let door = Acceptor::open(address, port, Access::new(&environment), clusters).await?;
         let socket = options.run_dir.join("systole.sock");
         let (requests, _) = ipc::listen(&socket, environment::PAM_SERVICE)?;
         let errands =
-            Errands::start(sender.clone()).context("cannot start the file reader thread")?;
+            FileWorker::start(sender.clone()).context("cannot start the file reader thread")?;
         let secrets = Secrets::new(&options.state_dir);
         let clock = Clock::start();
         let mut service = Service::new(left, start_state);
@@ -154,7 +154,7 @@ impl Daemon {
             let now = self.clock.now();
             if self.service.poll_timeout().is_some_and(|at| at <= now) {
                 self.service.handle_timeout(now);
-                self.carry_out();
+                self.execute_effects();
             }
             let messages = self.tools.expire(now);
             self.send_all(messages);
@@ -173,12 +173,12 @@ impl Daemon {
                     Signalled::End => self.end(),
                     Signalled::Details(on) => self.log.log_details(on),
                 },
-                Some(event) = self.from_clusters.recv() => self.heard(event),
+                Some(event) = self.from_clusters.recv() => self.handle_cluster_event(event),
                 Some(Incoming::Node(input)) = self.receiver.recv() => self.agent_event(input),
                 Some(asked) = self.requests.next() => self.asked(asked),
                 () = tokio::time::sleep(wait) => {
                     if std::mem::take(&mut self.is_bloated) {
-                        memory::give_back();
+                        memory::release_startup_pages();
                     }
                 }
             }
@@ -204,10 +204,10 @@ impl Daemon {
         if self.service.server() != before {
             self.tools.server_changed();
         }
-        self.carry_out();
+        self.execute_effects();
     }
 
-    fn heard(&mut self, event: FromCluster) {
+    fn handle_cluster_event(&mut self, event: FromCluster) {
         match event {
             FromCluster::Connected(connection, outbox) => {
                 self.outboxes.insert(connection, outbox);
@@ -246,7 +246,7 @@ impl Daemon {
         self.send_all(messages);
     }
 
-    fn carry_out(&mut self) {
+    fn execute_effects(&mut self) {
         while let Some(effect) = self.service.poll_effect() {
             match effect {
                 Effect::Send(connection, answer) => self.send(connection, &answer),

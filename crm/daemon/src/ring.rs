@@ -11,7 +11,7 @@ use crm_api::{LinkHealth, Membership, PeerHealth, Response, RingHealth, exit};
 use crm_node::Input;
 use membership_base::{Incarnation, NodeId};
 use membership_clients::{Clients, Order};
-use membership_conf::agreement::{BUSY, OVERTAKEN};
+use membership_conf::agreement::{BUSY, VIEW_CHANGED};
 use membership_conf::{CmapEntry, Config, Logging, Watchdog};
 use membership_transport::{
     self as transport, Event, Guarantee, Liveness, Pulse, SubmitError, Transport,
@@ -29,7 +29,7 @@ const STATE: &str = "ring";
 const RESTART_TIME: Duration = Duration::from_secs(2);
 
 /// Error for a vote-only node on Corosync, which needs no daemon.
-const ALONE: &str = "this is a vote-only node (votes_only), for which Corosync does not need Systole";
+const VOTE_ONLY_ERROR: &str = "this is a vote-only node (votes_only), for which Corosync does not need Systole";
 
 /// The maximum size of messages that wait for the ring, in bytes: the node's own messages, and two
 /// of maximum size.
@@ -106,7 +106,7 @@ impl Ring {
         let local = transport::find_local(&config, options.node.as_deref())?;
         let votes_only = config.votes_only();
         if options.on_corosync && votes_only.contains(&local) {
-            bail!("{path}: {ALONE}; disable the service here: systemctl disable --now systole");
+            bail!("{path}: {VOTE_ONLY_ERROR}; disable the service here: systemctl disable --now systole");
         }
         let (mut nodes, unnamed, votes) = (config.names(), config.unnamed(), config.votes());
         if unnamed.contains_key(&local) {
@@ -255,7 +255,7 @@ impl Ring {
                     Response::Reloaded(changes.iter().map(ToString::to_string).collect())
                 }
                 Err(reason) => {
-                    let passes = [BUSY, OVERTAKEN].contains(&&*reason);
+                    let passes = [BUSY, VIEW_CHANGED].contains(&&*reason);
                     let code = if passes { exit::BUSY } else { exit::ERROR };
                     Response::Failed { code, reason }
                 }
@@ -370,7 +370,7 @@ impl Prepared {
                 sink(RingEvent::Logging(Box::new(config.logging.clone())));
                 let votes_only = config.votes_only();
                 if on_corosync && votes_only.contains(&local) {
-                    return sink(RingEvent::Node(Input::Fail { reason: ALONE.to_owned() }));
+                    return sink(RingEvent::Node(Input::Fail { reason: VOTE_ONLY_ERROR.to_owned() }));
                 }
                 sink(RingEvent::Node(Input::Configured {
                     nodes: config.names(),

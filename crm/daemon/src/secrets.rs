@@ -121,7 +121,7 @@ fn remove(path: &Path) -> io::Result<()> {
 mod tests {
     use std::os::unix::fs::PermissionsExt;
 
-    use crm_node::SecretErrand;
+    use crm_node::SecretJob;
 
     use super::*;
 
@@ -187,7 +187,7 @@ mod tests {
         let place = Place::new("rsc", "password").unwrap();
         let mut fill = |value: &str, at_ms: u64| {
             let change = change(Some(value));
-            let _ = SecretErrand::Fill { at_ms, change }.carry_out(&mut files);
+            let _ = SecretJob::Fill { at_ms, change }.execute(&mut files);
             files.read(&place).map(|(at_ms, secret)| (at_ms, secret.expose().to_owned())).unwrap()
         };
         assert_eq!(fill("first", 2000), (2000, "first".to_owned()));

@@ -35,7 +35,7 @@ const DAEMON_UNITS: [&str; 2] = ["systole.service", "systole-remote.service"];
 /// Interval for checking whether a job is deadlocked with the daemon.
 const DEADLOCK_CHECK: Duration = Duration::from_secs(1);
 /// Polling interval for a unit in a transitional state.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A service that fails within this time after its start job has failed to start.
 const SETTLE: Duration = Duration::from_millis(100);
 
@@ -102,7 +102,7 @@ pub(crate) async fn run(operation: &Operation, kill: oneshot::Receiver<()>) -> O
         return not_installed(action, format!("this node is not running systemd, so {unit} is not available"));
     }
     tokio::select! {
-        result = carry_out(action, &unit) => result.unwrap_or_else(|error| {
+        result = execute_action(action, &unit) => result.unwrap_or_else(|error| {
             let reason = format!("cannot query systemd about {unit}: {error}");
             Outcome::broken(Status::Error, code::ERROR, reason)
         }),
@@ -125,7 +125,7 @@ fn journal(unit: &str) -> String {
     format!("see 'journalctl -u {unit}' on this node")
 }
 
-async fn carry_out(action: &str, unit: &str) -> zbus::Result<Outcome> {
+async fn execute_action(action: &str, unit: &str) -> zbus::Result<Outcome> {
     let bus = Connection::system().await?;
     let manager = ManagerProxy::new(&bus).await?;
     let path = manager.load_unit(unit).await?;
@@ -172,7 +172,7 @@ async fn carry_out(action: &str, unit: &str) -> zbus::Result<Outcome> {
             }
         }
         "stop" => {
-            if let Err(error) = hand_back(&manager, &state, unit).await {
+            if let Err(error) = release_unit(&manager, &state, unit).await {
                 warn!("systemd may still apply the cluster's drop-in to {unit}: {error}");
             }
             let result = job(&manager, action, unit).await?;
@@ -232,7 +232,7 @@ async fn monitor(manager: &ManagerProxy<'_>, unit: &UnitProxy<'_>) -> zbus::Resu
         {
             return Ok(code::NOT_RUNNING);
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -348,7 +348,7 @@ async fn take_over(manager: &ManagerProxy<'_>, unit: &str) -> zbus::Result<io::R
 }
 
 /// Releases a unit from the cluster's control.
-async fn hand_back(
+async fn release_unit(
     manager: &ManagerProxy<'_>,
     state: &UnitProxy<'_>,
     unit: &str,

@@ -12,39 +12,39 @@ use crate::ipc::is_trusted;
 const RUNNING_MAX: usize = 2;
 /// Maximum number of in-flight requests per unprivileged user, from dequeue to reply. Changes are broadcast
 /// in that time, so this also limits the user's load on other members.
-const UNDER_WAY_MAX: usize = 4;
+const IN_FLIGHT_MAX: usize = 4;
 /// Maximum number of queued requests per unprivileged user.
 const WAITING_MAX: usize = 16;
 
 /// The queued and running queries, by client id.
-pub(crate) struct Turns<Q> {
-    trusted: Lane<Q>,
-    others: Lane<Q>,
+pub(crate) struct FairQueue<Q> {
+    trusted: UserQueue<Q>,
+    others: UserQueue<Q>,
 }
 
-struct Lane<Q> {
+struct UserQueue<Q> {
     /// Users in round-robin order, each with at least one query.
     waiting: VecDeque<(String, VecDeque<(u64, Q)>)>,
     /// Queries that occupy a thread.
     running: BTreeSet<u64>,
     /// In-flight queries, each with its user.
-    under_way: BTreeMap<u64, String>,
+    in_flight: BTreeMap<u64, String>,
 }
 
-impl<Q> Default for Turns<Q> {
-    fn default() -> Turns<Q> {
-        Turns { trusted: Lane::default(), others: Lane::default() }
+impl<Q> Default for FairQueue<Q> {
+    fn default() -> FairQueue<Q> {
+        FairQueue { trusted: UserQueue::default(), others: UserQueue::default() }
     }
 }
 
-impl<Q> Default for Lane<Q> {
-    fn default() -> Lane<Q> {
-        let (waiting, running, under_way) = Default::default();
-        Lane { waiting, running, under_way }
+impl<Q> Default for UserQueue<Q> {
+    fn default() -> UserQueue<Q> {
+        let (waiting, running, in_flight) = Default::default();
+        UserQueue { waiting, running, in_flight }
     }
 }
 
-impl<Q> Turns<Q> {
+impl<Q> FairQueue<Q> {
     /// Queues a query.
     ///
     /// # Errors
@@ -67,7 +67,7 @@ impl<Q> Turns<Q> {
 
     /// Dequeues the next query, if there is one and a thread is free.
     pub(crate) fn next(&mut self) -> Option<(u64, Q)> {
-        self.trusted.next(usize::MAX).or_else(|| self.others.next(UNDER_WAY_MAX))
+        self.trusted.next(usize::MAX).or_else(|| self.others.next(IN_FLIGHT_MAX))
     }
 
     /// Releases the thread of a query.
@@ -78,18 +78,18 @@ impl<Q> Turns<Q> {
 
     /// Records that the reply has been sent.
     pub(crate) fn replied(&mut self, id: u64) {
-        self.trusted.under_way.remove(&id);
-        self.others.under_way.remove(&id);
+        self.trusted.in_flight.remove(&id);
+        self.others.in_flight.remove(&id);
     }
 }
 
-impl<Q> Lane<Q> {
+impl<Q> UserQueue<Q> {
     fn next(&mut self, under_way_max: usize) -> Option<(u64, Q)> {
         if self.running.len() >= RUNNING_MAX {
             return None;
         }
         let may = |user: &String| {
-            self.under_way.values().filter(|of| *of == user).count() < under_way_max
+            self.in_flight.values().filter(|of| *of == user).count() < under_way_max
         };
         let at = self.waiting.iter().position(|(user, _)| may(user))?;
         let (user, mut own) = self.waiting.remove(at)?;
@@ -98,7 +98,7 @@ impl<Q> Lane<Q> {
             self.waiting.push_back((user.clone(), own));
         }
         self.running.insert(id);
-        self.under_way.insert(id, user);
+        self.in_flight.insert(id, user);
         Some((id, question))
     }
 }
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     /// Returns the users in the order in which their queries are served.
-    fn order(turns: &mut Turns<&'static str>) -> Vec<&'static str> {
+    fn order(turns: &mut FairQueue<&'static str>) -> Vec<&'static str> {
         let next = || {
             let (id, user) = turns.next()?;
             turns.answered(id);
@@ -120,7 +120,7 @@ mod tests {
 
     #[test]
     fn users_are_served_round_robin() {
-        let mut turns = Turns::default();
+        let mut turns = FairQueue::default();
         for id in 0..3 {
             turns.add("ann", id, "ann").unwrap();
         }
@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn queue_limit_is_per_user() {
-        let mut turns = Turns::default();
+        let mut turns = FairQueue::default();
         let taken = (0..1000).take_while(|id| turns.add("ann", *id, ()).is_ok()).count();
         assert_eq!(taken, WAITING_MAX);
         assert!(turns.add("ann", 1000, ()).unwrap_err().contains("try again"));
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn hung_queries_do_not_block_root_or_the_cluster_user() {
-        let mut turns = Turns::default();
+        let mut turns = FairQueue::default();
         for id in 0..10 {
             turns.add("ann", id, "ann").unwrap();
         }
@@ -154,7 +154,7 @@ mod tests {
 
     #[test]
     fn in_flight_limit_delays_only_that_user() {
-        let mut turns = Turns::default();
+        let mut turns = FairQueue::default();
         for id in 0..10 {
             turns.add("ann", id, "ann").unwrap();
         }
@@ -163,7 +163,7 @@ mod tests {
             turns.answered(id);
             Some(id)
         });
-        assert_eq!(tried.count(), UNDER_WAY_MAX);
+        assert_eq!(tried.count(), IN_FLIGHT_MAX);
         turns.add("bob", 20, "bob").unwrap();
         assert_eq!(order(&mut turns), ["bob"]);
         turns.replied(0);

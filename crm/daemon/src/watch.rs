@@ -7,7 +7,7 @@ use anyhow::{Context, bail};
 use tracing::info;
 
 use crate::daemon::{Signals, runtime};
-use crate::disks::{LOOK, Order, configured};
+use crate::disks::{POLL_INTERVAL, Order, configured};
 use crate::watchdog::Watchdog;
 use crate::{Options, environment, lock};
 
@@ -45,7 +45,7 @@ pub fn watch_disks(paths: &[PathBuf], node: Option<String>) -> anyhow::Result<()
                     break;
                 }
                 Some(Order::End(end)) => {
-                    let error = end.carry_out(Some(&disks), &mut watchdog);
+                    let error = end.execute(Some(&disks), &mut watchdog);
                     bail!(
                         "this host must self-fence, but cannot be rebooted or powered off: {error}"
                     );
@@ -56,7 +56,7 @@ pub fn watch_disks(paths: &[PathBuf], node: Option<String>) -> anyhow::Result<()
             watchdog.as_mut().map_or(Ok(()), |watchdog| watchdog.feed(may_live))?;
             tokio::select! {
                 () = signals.end() => break,
-                () = tokio::time::sleep(LOOK) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
         }
         watchdog.into_iter().for_each(Watchdog::disarm);

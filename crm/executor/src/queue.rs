@@ -12,7 +12,7 @@ use crate::activity::Activity;
 use crate::started::{Started, StartedWith, finds};
 use crate::{Effect, Input, Operation, Outcome, RecurringTable, Report, RunId, Status, code};
 
-use ending::Ending;
+use ending::EmergencyStop;
 
 pub use events::Suspect;
 
@@ -59,7 +59,7 @@ pub(crate) struct Run {
 
 impl Run {
     /// Returns the id of the run to kill early, unless a kill was already requested.
-    pub(crate) fn give_up(&mut self, now: Instant) -> Option<RunId> {
+    pub(crate) fn request_kill(&mut self, now: Instant) -> Option<RunId> {
         let begun = std::mem::replace(&mut self.timed_out, true);
         (!begun).then(|| {
             self.deadline = now + KILL_GRACE;
@@ -69,12 +69,12 @@ impl Run {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Lane {
+pub(crate) struct ResourceQueue {
     pub(crate) waiting: VecDeque<Job>,
     pub(crate) current: Option<Run>,
 }
 
-impl Lane {
+impl ResourceQueue {
     /// The jobs eligible to run next. A delayed recurring operation does not block the jobs behind it.
     fn candidates(&self) -> impl Iterator<Item = &Job> {
         let once = self.waiting.iter().position(|job| job.operation.interval_ms == 0);
@@ -85,7 +85,7 @@ impl Lane {
 /// The executor of one node; see the crate documentation.
 #[derive(Clone, Debug, Default)]
 pub struct Executor {
-    pub(crate) lanes: BTreeMap<String, Lane>,
+    pub(crate) resource_queues: BTreeMap<String, ResourceQueue>,
     pub(crate) recurring: RecurringTable,
     pub(crate) started: Started,
     activity: Activity,
@@ -95,7 +95,7 @@ pub struct Executor {
     /// Abandoned runs whose agents could not be killed, each with its resource. They may still start or
     /// promote the resource.
     unended: BTreeMap<RunId, String>,
-    pub(crate) ending: Option<Ending>,
+    pub(crate) ending: Option<EmergencyStop>,
 }
 
 impl Executor {
@@ -159,11 +159,11 @@ impl Executor {
 
     /// When [`Executor::handle_timeout`] should be called.
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let lanes = self.lanes.values().filter_map(|lane| match &lane.current {
+        let resource_queues = self.resource_queues.values().filter_map(|resource_queue| match &resource_queue.current {
             Some(current) => Some(current.deadline),
-            None => lane.candidates().map(|job| job.not_before).min(),
+            None => resource_queue.candidates().map(|job| job.not_before).min(),
         });
-        lanes.chain(self.recurring.values().filter_map(|r| r.due)).min()
+        resource_queues.chain(self.recurring.values().filter_map(|r| r.due)).min()
     }
 
     /// Whether this executor may have anything running: a started resource, an inbound migration or an agent.
@@ -174,9 +174,9 @@ impl Executor {
     /// Operations that were requested and not reported yet, except recurring ones after their first
     /// report.
     pub fn pending(&self) -> impl Iterator<Item = &Operation> {
-        self.lanes
+        self.resource_queues
             .values()
-            .flat_map(|lane| lane.current.iter().map(|f| &f.job).chain(&lane.waiting))
+            .flat_map(|resource_queue| resource_queue.current.iter().map(|f| &f.job).chain(&resource_queue.waiting))
             .map(|job| &job.operation)
             .filter(|op| {
                 op.interval_ms == 0
@@ -212,8 +212,8 @@ impl Executor {
     fn end_recurring(&mut self, now: Instant, ends: impl Fn(&(String, String, u64)) -> bool) {
         let ended: Vec<_> = self.recurring.extract_if(.., |key, _| ends(key)).collect();
         for (key, Recurring { operation, call, last, .. }) in ended {
-            if let Some(lane) = self.lanes.get_mut(&key.0) {
-                lane.waiting.retain(|job| recurring_key(&job.operation) != key);
+            if let Some(resource_queue) = self.resource_queues.get_mut(&key.0) {
+                resource_queue.waiting.retain(|job| recurring_key(&job.operation) != key);
             }
             let outcome = match last {
                 Some((_, code)) => Outcome::broken(Status::Cancelled, code, ""),
@@ -231,8 +231,8 @@ impl Executor {
 
     pub(crate) fn enqueue(&mut self, now: Instant, operation: Operation, call: u32) {
         let not_before = now + Duration::from_millis(operation.start_delay_ms);
-        let lane = self.lanes.entry(operation.resource.clone()).or_default();
-        lane.waiting.push_back(Job {
+        let resource_queue = self.resource_queues.entry(operation.resource.clone()).or_default();
+        resource_queue.waiting.push_back(Job {
             operation,
             call,
             queued_at: now,
@@ -244,12 +244,12 @@ impl Executor {
     fn cancel(&mut self, now: Instant, key: (String, String, u64), tag: String) {
         let mut known = self.recurring.get(&key).map(|r| r.operation.clone());
         self.end_recurring(now, |known| *known == key);
-        if let Some(lane) = self.lanes.get_mut(&key.0) {
+        if let Some(resource_queue) = self.resource_queues.get_mut(&key.0) {
             let ends = |job: &Job| recurring_key(&job.operation) == key;
-            let (ended, kept) = lane.waiting.drain(..).partition(ends);
-            lane.waiting = kept;
+            let (ended, kept) = resource_queue.waiting.drain(..).partition(ends);
+            resource_queue.waiting = kept;
             if key.2 > 0
-                && let Some(current) = lane.current.as_mut().filter(|current| ends(&current.job))
+                && let Some(current) = resource_queue.current.as_mut().filter(|current| ends(&current.job))
             {
                 current.cancels.push(tag);
                 return;
@@ -284,9 +284,9 @@ impl Executor {
             operation.action == "migrate_to" && to.is_some_and(|(_, node)| node == target)
         };
         let mut all: Vec<Job> = Vec::new();
-        for lane in self.lanes.values_mut() {
-            let (ended, kept) = lane.waiting.drain(..).partition(|j| goes_there(&j.operation));
-            lane.waiting = kept;
+        for resource_queue in self.resource_queues.values_mut() {
+            let (ended, kept) = resource_queue.waiting.drain(..).partition(|j| goes_there(&j.operation));
+            resource_queue.waiting = kept;
             all.extend::<VecDeque<Job>>(ended);
         }
         let reason = format!("{target} was lost before the migration to it began");
@@ -307,26 +307,26 @@ impl Executor {
             operation.start_delay_ms = 0;
             self.enqueue(now, operation, call);
         }
-        let names: Vec<String> = self.lanes.keys().cloned().collect();
+        let names: Vec<String> = self.resource_queues.keys().cloned().collect();
         for name in names {
             self.expire(now, &name);
             self.launch(now, &name);
         }
-        self.lanes.retain(|_, lane| lane.current.is_some() || !lane.waiting.is_empty());
-        if self.ending.is_some() && self.lanes.is_empty() {
+        self.resource_queues.retain(|_, resource_queue| resource_queue.current.is_some() || !resource_queue.waiting.is_empty());
+        if self.ending.is_some() && self.resource_queues.is_empty() {
             self.go_on_ending(now);
         }
     }
 
     /// Kills a run that has exceeded its timeout.
     fn expire(&mut self, now: Instant, name: &str) {
-        let Some(current) = self.lanes.get_mut(name).and_then(|lane| lane.current.as_mut()) else {
+        let Some(current) = self.resource_queues.get_mut(name).and_then(|resource_queue| resource_queue.current.as_mut()) else {
             return;
         };
         if current.deadline > now {
             return;
         }
-        if let Some(run) = current.give_up(now) {
+        if let Some(run) = current.request_kill(now) {
             self.effects.push_back(Effect::Kill { run });
         } else {
             let run = current.id;
@@ -340,12 +340,12 @@ impl Executor {
     }
 
     fn launch(&mut self, now: Instant, name: &str) {
-        let Some(lane) = self.lanes.get_mut(name) else { return };
-        if lane.current.is_some() {
+        let Some(resource_queue) = self.resource_queues.get_mut(name) else { return };
+        if resource_queue.current.is_some() {
             return;
         }
-        let next = lane.candidates().position(|job| job.not_before <= now);
-        let Some(mut job) = next.and_then(|at| lane.waiting.remove(at)) else { return };
+        let next = resource_queue.candidates().position(|job| job.not_before <= now);
+        let Some(mut job) = next.and_then(|at| resource_queue.waiting.remove(at)) else { return };
         self.runs += 1;
         let run = RunId(self.runs);
         job.tentative = self.started.is_tentative(&job.operation);
@@ -357,7 +357,7 @@ impl Executor {
         };
         let operation = job.operation.clone();
         self.activity.begins(&operation);
-        lane.current = Some(Run {
+        resource_queue.current = Some(Run {
             id: run,
             deadline: now + Duration::from_millis(operation.timeout_ms.max(1)),
             job,
@@ -383,15 +383,15 @@ impl Executor {
 
     fn finished(&mut self, now: Instant, run: RunId, outcome: Outcome) {
         self.unended.remove(&run);
-        let Some(lane) =
-            self.lanes.values_mut().find(|l| l.current.as_ref().is_some_and(|f| f.id == run))
+        let Some(resource_queue) =
+            self.resource_queues.values_mut().find(|l| l.current.as_ref().is_some_and(|f| f.id == run))
         else {
             return;
         };
-        let current = lane.current.take().expect("the lane was found by its run");
+        let current = resource_queue.current.take().expect("the lane was found by its run");
         if current.job.tentative && (current.timed_out || !finds(&outcome)) {
             // The resource may still be running with its start parameters.
-            return lane.waiting.push_front(current.job);
+            return resource_queue.waiting.push_front(current.job);
         }
         let Job { operation, call, queued_at, .. } = current.job;
         let outcome = if current.timed_out {
@@ -430,7 +430,7 @@ impl Executor {
             let result = (outcome.status, outcome.code);
             let before = recurring.last.replace(result);
             unchanged = before == Some(result);
-            recurring.look_again(now, before.is_some() && !unchanged);
+            recurring.schedule_recheck(now, before.is_some() && !unchanged);
         }
         let report = Report {
             operation,

@@ -1,7 +1,7 @@
 //! Fence agent names and locations.
 
 /// Directories searched for fence agents.
-pub const AGENT_FOLDERS: [&str; 3] = ["/usr/sbin", "/sbin", "/usr/local/sbin"];
+pub const AGENT_DIRS: [&str; 3] = ["/usr/sbin", "/sbin", "/usr/local/sbin"];
 
 /// Built-in agents, which are used if no other agent of the name is installed.
 pub const BUILT_IN: [&str; 12] = [

@@ -168,7 +168,7 @@ impl<'a> Audit<'a> {
             });
             let unable: Vec<String> = others().filter(|member| !alone(member)).cloned().collect();
             if ways.is_empty() {
-                let why = self.config.without_way(target, self.agents);
+                let why = self.config.without_method(target, self.agents);
                 self.add(
                     Severity::Error,
                     format!("node {target} cannot be fenced"),

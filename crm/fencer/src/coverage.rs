@@ -60,7 +60,7 @@ impl Fencer {
         match self.config.devices.get(&device).cloned() {
             Some(found) => {
                 let check = found.host_check(self.agents.get(&found.agent));
-                self.ask_device(Query { id, device, target, check }, &found);
+                self.query_device(Query { id, device, target, check }, &found);
             }
             None => {
                 let error = "the device is not configured".to_owned();
@@ -69,7 +69,7 @@ impl Fencer {
         }
     }
 
-    fn ask_device(&mut self, query: Query, device: &Device) {
+    fn query_device(&mut self, query: Query, device: &Device) {
         let action = match query.check {
             HostCheck::DynamicList => "list",
             HostCheck::Status => "status",
@@ -106,7 +106,7 @@ impl Fencer {
                 let other = device.other_check(self.agents.get(&device.agent));
                 // An agent that was killed may just have failed to reach its device.
                 if let Some(check) = other.filter(|_| failure.code.is_some()) {
-                    return self.ask_device(Query { check, ..query }, &device);
+                    return self.query_device(Query { check, ..query }, &device);
                 }
                 Err(format!("fence agent action 'list' failed: {}", failure.reason))
             }

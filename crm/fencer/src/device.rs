@@ -18,7 +18,7 @@ const TRIES_MAX: u32 = 100;
 const LISTENERS: [&str; 2] = ["fence_kdump", "fence_systole_kdump"];
 
 /// Whether this agent only listens for crash dump notifications.
-pub fn hears_dumps(agent: &str) -> bool {
+pub fn listens_for_dumps(agent: &str) -> bool {
     LISTENERS.contains(&agent)
 }
 
@@ -283,9 +283,9 @@ impl Device {
         agent.map_or(unknown, |agent| agent.works_on_target_only(action))
     }
 
-    /// See [`hears_dumps`].
-    pub(crate) fn hears_dumps(&self) -> bool {
-        hears_dumps(&self.agent)
+    /// See [`listens_for_dumps`].
+    pub(crate) fn listens_for_dumps(&self) -> bool {
+        listens_for_dumps(&self.agent)
     }
 
     /// The action to run for `action`: `off` replaces `reboot` if the agent cannot reboot.

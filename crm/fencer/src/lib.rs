@@ -40,12 +40,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Incarnation, Instant, Rng};
 
-pub use agent::{AGENT_FOLDERS, BUILT_IN, is_agent_name, lacks_sbd_disks};
+pub use agent::{AGENT_DIRS, BUILT_IN, is_agent_name, lacks_sbd_disks};
 pub use audit::{Finding, Host, Severity, Site, audit};
 pub use cib_model::FenceLevel as Level;
 use coverage::Query;
 use device::Agents;
-pub use device::{Configuration, Device, HostCheck, complaint, hears_dumps};
+pub use device::{Configuration, Device, HostCheck, complaint, listens_for_dumps};
 pub use interface::{AgentFailure, Effect, Input, Message, RunId};
 use operation::{Known, Operation};
 pub use readiness::{Check, Problem, Readiness, Ready, Verdict};
@@ -194,7 +194,7 @@ impl Fencer {
                 }
                 let meant = self.pending.values().filter(|r| names.contains(&r.target));
                 self.outdated.extend(meant.map(|r| r.id.clone()));
-                self.tell_checks(&names);
+                self.send_checks(&names);
                 self.report_lockouts(&names);
             }
             Input::Returned { target } => {
@@ -320,11 +320,11 @@ impl Fencer {
         self.announce_uuid();
         // One of the transitional members informs those that joined.
         if teller.as_ref() == Some(&self.local) && !alone {
-            self.tell_newcomers();
+            self.sync_new_members();
         }
     }
 
-    fn tell_newcomers(&mut self) {
+    fn sync_new_members(&mut self) {
         let current = self.pending.values().filter(|r| !self.outdated.contains(&r.id));
         let mut current: Vec<&Record> = current.collect();
         current.sort_by_key(|r| self.order.get(&r.id));
@@ -693,7 +693,7 @@ impl Fencer {
             }
             let target = operation.target().to_owned();
             let step = operation.next(now, busy);
-            self.effects.extend(operation.said().into_iter().map(Effect::Log));
+            self.effects.extend(operation.pending_logs().into_iter().map(Effect::Log));
             match step {
                 operation::Step::Wait => return,
                 operation::Step::Ask { device, executor } if executor == self.local => {

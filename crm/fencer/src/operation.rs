@@ -19,7 +19,7 @@ pub(crate) const QUERY_TIMEOUT_MS: u64 = 60_000;
 const AGENTS_WAIT: Duration = Duration::from_secs(6);
 /// Once a capable device is known, the time to wait for outstanding queries, which may find a device with a
 /// higher priority.
-const ANSWER_WAIT: Duration = Duration::from_secs(5);
+const QUERY_GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// Minimum remaining time for another attempt.
 const ATTEMPT_MIN: Duration = Duration::from_secs(1);
 
@@ -77,7 +77,7 @@ struct AgentRun {
 
 /// One member's attempts at the current task.
 #[derive(Clone, Debug)]
-struct Spent {
+struct AttemptCount {
     executor: String,
     /// Deadline for all of these attempts.
     until: Instant,
@@ -86,7 +86,7 @@ struct Spent {
 
 /// A query whether a device can fence the target.
 #[derive(Clone, Debug)]
-struct Question {
+struct CapabilityQuery {
     device: String,
     /// Members that may still run the query.
     executors: VecDeque<String>,
@@ -108,11 +108,11 @@ pub(crate) struct Operation {
     /// Deadline for agent metadata.
     agents_until: Option<Instant>,
     prepared: bool,
-    questions: Vec<Question>,
+    questions: Vec<CapabilityQuery>,
     /// Devices that can fence the target and have yet to be planned.
     capable: BTreeSet<String>,
     /// Deadline for outstanding queries once a capable device is known.
-    answers_until: Option<Instant>,
+    query_deadline: Option<Instant>,
     planned: bool,
     levels: VecDeque<Steps>,
     delays: BTreeMap<String, Delay>,
@@ -125,11 +125,11 @@ pub(crate) struct Operation {
     attempts: u64,
     run: Option<AgentRun>,
     /// Attempts of the member that last tried the current task.
-    spent: Option<Spent>,
+    spent: Option<AttemptCount>,
     errors: Vec<String>,
     cause: Option<Cause>,
     /// Pending log messages.
-    said: Vec<String>,
+    pending_logs: Vec<String>,
     last: (Option<String>, Option<String>),
     outcome: Option<State>,
 }
@@ -152,7 +152,7 @@ impl Operation {
             prepared: false,
             questions: Vec::new(),
             capable: BTreeSet::new(),
-            answers_until: None,
+            query_deadline: None,
             planned: false,
             levels: VecDeque::new(),
             delays: BTreeMap::new(),
@@ -165,7 +165,7 @@ impl Operation {
             spent: None,
             errors: Vec::new(),
             cause: None,
-            said: Vec::new(),
+            pending_logs: Vec::new(),
             last: (None, None),
             outcome: None,
         }
@@ -236,10 +236,10 @@ impl Operation {
         }
     }
 
-    fn question(&self, device: &Device, agent: Option<&FenceAgent>) -> Question {
+    fn question(&self, device: &Device, agent: Option<&FenceAgent>) -> CapabilityQuery {
         let action = if device.host_check(agent) == HostCheck::Status { "status" } else { "list" };
         let timeout_ms = device.timeout_ms(action).unwrap_or(QUERY_TIMEOUT_MS);
-        Question {
+        CapabilityQuery {
             device: device.id.clone(),
             executors: self.executors_for(device, action, action),
             timeout: Duration::from_millis(timeout_ms) + GRACE_MIN,
@@ -252,17 +252,17 @@ impl Operation {
         &self.order.target
     }
 
-    fn task_in_turn(&self) -> Option<&Task> {
+    fn current_task(&self) -> Option<&Task> {
         self.levels.front().and_then(|level| level.tasks.front())
     }
 
     pub(crate) fn device_in_use(&self) -> Option<&str> {
-        self.task_in_turn().filter(|_| self.run.is_some()).map(|task| task.device.as_str())
+        self.current_task().filter(|_| self.run.is_some()).map(|task| task.device.as_str())
     }
 
     /// Drains the pending log messages.
-    pub(crate) fn said(&mut self) -> Vec<String> {
-        std::mem::take(&mut self.said)
+    pub(crate) fn pending_logs(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.pending_logs)
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
@@ -272,14 +272,14 @@ impl Operation {
             None if self.planned => Some(self.not_before).filter(|_| !self.held),
             None => {
                 let answers = self.questions.iter().filter_map(|q| Some(q.asking.as_ref()?.1));
-                answers.chain(self.answers_until.filter(|_| self.is_ready())).min()
+                answers.chain(self.query_deadline.filter(|_| self.is_ready())).min()
             }
         }
     }
 
     /// Handles the result of a device query.
     pub(crate) fn answered(&mut self, executor: &str, device: &str, covers: Result<bool, String>) {
-        let asked = |q: &Question| {
+        let asked = |q: &CapabilityQuery| {
             q.device == device && q.asking.as_ref().is_some_and(|(who, _)| who == executor)
         };
         let Some(at) = self.questions.iter().position(asked) else { return };
@@ -324,14 +324,14 @@ impl Operation {
     /// Handles the result of an attempt.
     pub(crate) fn ran(&mut self, now: Instant, attempt: u64, failure: Option<AgentFailure>) {
         let Some(run) = self.run.take_if(|f| f.attempt == attempt) else { return };
-        let Some(task) = self.task_in_turn().cloned() else { return };
+        let Some(task) = self.current_task().cloned() else { return };
         self.last = (Some(task.device.clone()), Some(run.executor.clone()));
         self.not_before = now;
         let failure = failure.or_else(|| self.contradicts(&task));
         let Some(AgentFailure { cause, reason, .. }) = failure else {
-            if self.hears_dumps(&task.device) {
+            if self.listens_for_dumps(&task.device) {
                 let target = &self.order.target;
-                self.said.push(format!(
+                self.pending_logs.push(format!(
                     "{target} is writing a crash dump, as reported by {}, so it no longer runs any \
                      resources. It stays powered on so that the dump can complete",
                     task.device
@@ -351,7 +351,7 @@ impl Operation {
         let attempts = self.spent.as_ref().map_or(0, |spent| spent.attempts);
         if attempts > 1 && self.executors.front() != Some(&run.executor) {
             let agent = &self.config.devices[&task.device].agent;
-            self.said.push(format!(
+            self.pending_logs.push(format!(
                 "Attempted to execute agent {agent} ({}) the maximum number of times ({attempts})",
                 task.action
             ));
@@ -361,8 +361,8 @@ impl Operation {
         }
     }
 
-    fn hears_dumps(&self, device: &str) -> bool {
-        self.config.devices[device].hears_dumps()
+    fn listens_for_dumps(&self, device: &str) -> bool {
+        self.config.devices[device].listens_for_dumps()
     }
 
     /// Returns the reason if the target cannot be writing a crash dump. Dump notifications can be spoofed by
@@ -377,7 +377,7 @@ impl Operation {
     /// Returns a failure if a device received a crash dump notification but the target has since rejoined.
     fn contradicts(&self, task: &Task) -> Option<AgentFailure> {
         let returned = self.members.contains(&self.order.target);
-        let is_wrong = self.hears_dumps(&task.device) && returned;
+        let is_wrong = self.listens_for_dumps(&task.device) && returned;
         is_wrong.then(|| "the node has rejoined, so it is not writing a crash dump".to_owned().into())
     }
 
@@ -389,9 +389,9 @@ impl Operation {
         if let Some(split) = level.split.as_mut().filter(|split| split.offs > 0) {
             split.offs -= 1;
             if split.offs == 0 {
-                self.said
+                self.pending_logs
                     .push(format!("Remapped 'off' targeting {target} complete, remapping to 'on'"));
-                self.said.extend(split.stay_off.iter().map(|(device, why)| {
+                self.pending_logs.extend(split.stay_off.iter().map(|(device, why)| {
                     format!("Not turning {target} back on using {device} because {why}")
                 }));
             }
@@ -405,11 +405,11 @@ impl Operation {
     }
 
     fn task_failed(&mut self, reason: &str) {
-        let Some(task) = self.task_in_turn() else { return };
+        let Some(task) = self.current_task() else { return };
         if task.optional {
             let (device, target) = (&task.device, &self.order.target);
             let text = format!("Ignoring {device} 'on' failure ({reason}) targeting {target}");
-            self.said.push(text);
+            self.pending_logs.push(text);
             self.task_done();
         } else {
             self.fresh_task = true;
@@ -421,7 +421,7 @@ impl Operation {
     fn level_ended(&mut self) {
         let target = &self.order.target;
         if self.levels.front().is_some_and(|level| level.split.is_some()) {
-            self.said.push(format!("Undoing remap of reboot targeting {target}"));
+            self.pending_logs.push(format!("Undoing remap of reboot targeting {target}"));
         }
     }
 
@@ -432,19 +432,19 @@ impl Operation {
         for question in &mut self.questions {
             question.executors.retain(|e| members.contains(e));
         }
-        self.give_up(now, |executor| !members.contains(executor), "was lost");
+        self.abandon(now, |executor| !members.contains(executor), "was lost");
     }
 
     /// Handles members that may have restarted and lost their requests. They may instead have been in another
     /// view with their agents still running, so only idempotent requests are abandoned.
     pub(crate) fn members_restarted(&mut self, now: Instant, names: &[String]) {
         if self.order.action == "on" {
-            self.give_up(now, |executor| names.contains(executor), "was restarted");
+            self.abandon(now, |executor| names.contains(executor), "was restarted");
         }
     }
 
     /// Stops waiting for members that will not reply.
-    fn give_up(&mut self, now: Instant, is_silent: impl Fn(&String) -> bool, why: &str) {
+    fn abandon(&mut self, now: Instant, is_silent: impl Fn(&String) -> bool, why: &str) {
         for question in &mut self.questions {
             question.asking.take_if(|(executor, _)| is_silent(executor));
         }
@@ -476,7 +476,7 @@ impl Operation {
                 self.ran(now, run.attempt, Some(failure));
                 continue;
             }
-            let Some(task) = self.task_in_turn().cloned() else {
+            let Some(task) = self.current_task().cloned() else {
                 if !self.questions.is_empty() || !self.capable.is_empty() {
                     // All planned devices have failed. Plan again with the remaining ones.
                     self.planned = false;
@@ -531,7 +531,7 @@ impl Operation {
             }
         }
         let waits = self.questions.iter().any(|question| question.asking.is_some());
-        let enough = ready && *self.answers_until.get_or_insert(now + ANSWER_WAIT) <= now;
+        let enough = ready && *self.query_deadline.get_or_insert(now + QUERY_GRACE_PERIOD) <= now;
         (waits && !enough).then_some(Step::Wait)
     }
 
@@ -542,24 +542,24 @@ impl Operation {
         match self.levels.front_mut().and_then(|level| level.split.as_mut()) {
             Some(split) if !split.begun => {
                 split.begun = true;
-                self.said.push(format!(
+                self.pending_logs.push(format!(
                     "Remapping multiple-device reboot targeting {target}: all devices switch it \
                      off before any switches it on"
                 ));
             }
             None if task.configured_as != *action => {
-                self.said.push(format!(
+                self.pending_logs.push(format!(
                     "{id} will power {target} off, and on again after fencing completes"
                 ));
             }
             None if self.order.action == "reboot" && action == "off" => {
                 let agent = &device.agent;
-                self.said.push(format!("{agent} does not support reboot: {id} uses 'off' instead"));
+                self.pending_logs.push(format!("{agent} does not support reboot: {id} uses 'off' instead"));
             }
             _ => {}
         }
         if device.works_on_target_only(action, self.agents.get(&device.agent)) {
-            self.said
+            self.pending_logs
                 .push(format!("{id} has an action ({action}) to be executed on target {target}"));
         }
         self.executors = self.executors_for(device, action, &task.configured_as);
@@ -567,10 +567,10 @@ impl Operation {
         let wait = delay.drawn + *requested;
         self.not_before = now + wait;
         if self.executors.is_empty() {
-            let text = self.nobody(device, action);
+            let text = self.no_executor_reason(device, action);
             self.note(text);
         } else if !wait.is_zero() {
-            self.said.push(format!(
+            self.pending_logs.push(format!(
                 "Delaying '{action}' action targeting {target} using {id} for {}s | timeout={}s \
                  requested_delay={}s base={}s max={}s",
                 wait.as_secs(),
@@ -589,7 +589,7 @@ impl Operation {
         // Only the first executor has waited for the delay.
         let longest = if self.spent.is_none() { task.longest() } else { task.timeout() };
         let spent = self.spent.take().filter(|spent| spent.executor == executor);
-        let mut spent = spent.unwrap_or_else(|| Spent {
+        let mut spent = spent.unwrap_or_else(|| AttemptCount {
             executor: executor.clone(),
             until: now + task.timeout(),
             attempts: 0,
@@ -604,7 +604,7 @@ impl Operation {
         }
         let Task { device, action, .. } = task;
         let grace = (longest / 5).max(GRACE_MIN);
-        self.said.push(match number {
+        self.pending_logs.push(match number {
             1 => format!(
                 "Requesting that {executor} perform '{action}' action targeting {} using {device} \
                  within {}s",
@@ -668,7 +668,7 @@ impl Operation {
         let harmless = matches!(action, "on" | "list" | "status");
         let itself = self.members.get(target).filter(|t| harmless && !device.banned.contains(*t));
         out.extend(itself.cloned());
-        if device.hears_dumps() {
+        if device.listens_for_dumps() {
             // The target notifies all members, so one listener is enough.
             out.truncate(1);
         }
@@ -676,7 +676,7 @@ impl Operation {
     }
 
     /// Explains why an action has no executor.
-    fn nobody(&self, device: &Device, action: &str) -> String {
+    fn no_executor_reason(&self, device: &Device, action: &str) -> String {
         let (id, target) = (&device.id, &self.order.target);
         if device.works_on_target_only(action, self.agents.get(&device.agent)) {
             return format!(
@@ -723,11 +723,11 @@ impl Operation {
             };
         let silent = self.writes_no_dump();
         for devices in levels {
-            let listener = devices.iter().find(|device| self.hears_dumps(device));
+            let listener = devices.iter().find(|device| self.listens_for_dumps(device));
             if let (Some(device), Some(why)) = (listener, silent) {
                 let target = &self.order.target;
                 let text = format!("skipping {device}: {target} is not writing a crash dump, because {why}");
-                self.said.push(text.clone());
+                self.pending_logs.push(text.clone());
                 self.note(text);
                 continue;
             }
@@ -740,7 +740,7 @@ impl Operation {
         }
         if !self.levels.is_empty() {
             let (target, total_s) = (&self.order.target, self.total().as_secs());
-            self.said.push(format!(
+            self.pending_logs.push(format!(
                 "Total timeout set to {total_s}s for peer's fencing targeting {target}"
             ));
         }

@@ -6,7 +6,7 @@ use crate::{Effect, Fencer, RunFor};
 /// Timeout of a query whether a node is off, unless the device sets one.
 const STATUS_TIMEOUT_MS: u64 = 5000;
 /// Agents whose `status` reports the last command sent to the node rather than its actual state.
-const TELL_ORDERS: [&str; 3] = ["external/sbd", "fence_sbd", "fence_systole_sbd"];
+const STATUS_ECHOES_COMMAND: [&str; 3] = ["external/sbd", "fence_sbd", "fence_systole_sbd"];
 
 impl Fencer {
     /// Queries the devices that would fence the node, unless a query is already in flight. Skips devices with
@@ -20,7 +20,7 @@ impl Fencer {
             let agent = self.agents.get(&device.agent);
             if device.must_unfence(agent)
                 || agent.is_some_and(|agent| !agent.has("status"))
-                || TELL_ORDERS.contains(&device.agent.as_str())
+                || STATUS_ECHOES_COMMAND.contains(&device.agent.as_str())
             {
                 return false;
             }

@@ -172,7 +172,7 @@ impl fmt::Display for Verdict {
 
 /// Health of a device or fencing method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Works {
+enum DeviceHealth {
     No,
     Unknown,
     Yes,
@@ -206,27 +206,27 @@ impl Evidence<'_> {
             problems: Vec::new(),
             verified_s: None,
         };
-        let (mut best, mut is_misdirected) = (Works::No, false);
+        let (mut best, mut is_misdirected) = (DeviceHealth::No, false);
         for way in &ways {
             // Evaluate every device, so that all problems are found.
             let works = way.iter().map(|device| self.works(device, node, &mut out));
-            let works = works.fold(Works::Yes, Works::min);
+            let works = works.fold(DeviceHealth::Yes, DeviceHealth::min);
             // A device that controls the wrong host reports success, so later methods are never tried.
             is_misdirected |=
-                best == Works::No && way.iter().any(|device| self.is_wrong(device, &out));
+                best == DeviceHealth::No && way.iter().any(|device| self.is_wrong(device, &out));
             best = best.max(works);
         }
         if is_misdirected {
-            best = Works::No;
+            best = DeviceHealth::No;
         }
         if ways.is_empty() {
-            best = self.without_way(node, &mut out);
+            best = self.without_method(node, &mut out);
         }
         out.state = match best {
-            Works::Unknown => Ready::Unknown,
-            Works::Yes if out.problems.is_empty() => Ready::Yes,
-            Works::Yes => Ready::Reduced,
-            Works::No => Ready::No,
+            DeviceHealth::Unknown => Ready::Unknown,
+            DeviceHealth::Yes if out.problems.is_empty() => Ready::Yes,
+            DeviceHealth::Yes => Ready::Reduced,
+            DeviceHealth::No => Ready::No,
         };
         out
     }
@@ -248,7 +248,7 @@ impl Evidence<'_> {
     }
 
     /// Handles a node for which no fencing method exists or is known yet.
-    fn without_way(&self, node: &str, out: &mut Readiness) -> Works {
+    fn without_method(&self, node: &str, out: &mut Readiness) -> DeviceHealth {
         let has_levels = self.config.levels_for(node).is_some();
         let may_list = |device: &&Device| {
             !has_levels && device.covers(node, self.agents.get(&device.agent)).is_none()
@@ -257,16 +257,16 @@ impl Evidence<'_> {
             let is_meant = |check: &&Check| check.target.as_deref().is_none_or(|t| t == node);
             let mut checks = self.checks_of(&device.id).filter(is_meant).peekable();
             if checks.peek().is_none() {
-                return Works::Unknown;
+                return DeviceHealth::Unknown;
             }
             if let Some(reason) = checks.find_map(|check| check.problem.as_deref()) {
                 out.note(Some(&device.id), None, reason);
             }
         }
         if out.problems.is_empty() {
-            out.note(None, None, &self.config.without_way(node, self.agents));
+            out.note(None, None, &self.config.without_method(node, self.agents));
         }
-        Works::No
+        DeviceHealth::No
     }
 
     /// A member's latest relevant check of a device for a node.
@@ -288,27 +288,27 @@ impl Evidence<'_> {
     }
 
     /// Whether at least one member can use a device to fence a node.
-    fn works(&self, device: &Device, node: &str, out: &mut Readiness) -> Works {
+    fn works(&self, device: &Device, node: &str, out: &mut Readiness) -> DeviceHealth {
         if let Some(shared) = self.shared_by(device, node) {
             out.note(Some(&device.id), None, &format!("{shared}, so {}", shared.consequence()));
-            return Works::No;
+            return DeviceHealth::No;
         }
         let agent = self.agents.get(&device.agent);
         let mut users = self.members.iter().filter(|m| device.serves(m, node, agent)).peekable();
         if users.peek().is_none() {
             out.note(Some(&device.id), None, "no other member is allowed to use the device");
-            return Works::No;
+            return DeviceHealth::No;
         }
         if device.agent == WATCHDOG_AGENT {
-            return Works::Yes;
+            return DeviceHealth::Yes;
         }
-        let mut best = Works::No;
+        let mut best = DeviceHealth::No;
         for member in users {
             let check = self.latest(member, device, node);
             match check.map(|check| &check.problem) {
-                None => best = best.max(Works::Unknown),
+                None => best = best.max(DeviceHealth::Unknown),
                 Some(None) => {
-                    best = Works::Yes;
+                    best = DeviceHealth::Yes;
                     out.verified_s = out.verified_s.max(check.map(|check| check.at_s));
                 }
                 Some(Some(reason)) => out.note(Some(&device.id), Some(member), reason),

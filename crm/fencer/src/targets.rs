@@ -115,7 +115,7 @@ impl Configuration {
         let levels: Vec<_> = nodes.iter().map(|node| (node, self.levels_for(node))).collect();
         let mut uses: BTreeMap<Endpoint<'_>, Vec<Use<'_>>> = BTreeMap::new();
         for device in
-            self.devices.values().filter(|d| !d.hears_dumps() && d.agent != WATCHDOG_AGENT)
+            self.devices.values().filter(|d| !d.listens_for_dumps() && d.agent != WATCHDOG_AGENT)
         {
             let mut served = device.hosts();
             let check = device.host_check(None);

@@ -31,7 +31,7 @@ const REPAIR: Duration = Duration::from_secs(60);
 /// Timeout for the delivery of this member's claim.
 const CLAIM_WAIT: Duration = Duration::from_secs(60);
 /// Maximum delay before rechecking a device that another member found to have failed or recovered.
-const SECOND_LOOK: Duration = Duration::from_secs(2);
+const RECHECK_DELAY: Duration = Duration::from_secs(2);
 /// Maximum cooldown of a device after a check, as a multiple of the check's duration. Applies to all members,
 /// because a large cluster would otherwise saturate the device.
 const REST: u32 = 10;
@@ -135,7 +135,7 @@ impl Fencer {
     }
 
     /// Sends the check results to members that may have restarted and lost them.
-    pub(crate) fn tell_checks(&mut self, newcomers: &[String]) {
+    pub(crate) fn send_checks(&mut self, newcomers: &[String]) {
         self.verifier.claims.retain(|_, (member, _)| !newcomers.contains(member));
         if newcomers.is_empty() {
             return;
@@ -252,7 +252,7 @@ impl Fencer {
     pub(crate) fn verify(&mut self, now: Instant) {
         match self.verifier.stage {
             Stage::Claiming(_, until) if until <= now => self.verifier.stage = Stage::Idle,
-            Stage::Running { run, until, .. } if until <= now => self.give_up(now, run),
+            Stage::Running { run, until, .. } if until <= now => self.abandon(now, run),
             _ => {}
         }
         let Some((_, key)) = self.next_check().filter(|(due, _)| *due <= now) else { return };
@@ -280,7 +280,7 @@ impl Fencer {
             (Stage::Claiming(key, _), Some(device))
                 if key.0 == device.id && self.pending.is_empty() =>
             {
-                self.ask_for_state(now, key, device);
+                self.query_power_state(now, key, device);
             }
             // The check is no longer needed, or a node is being fenced.
             (stage, _) => {
@@ -292,7 +292,7 @@ impl Fencer {
         }
     }
 
-    fn ask_for_state(&mut self, now: Instant, key: Key, device: Device) {
+    fn query_power_state(&mut self, now: Instant, key: Key, device: Device) {
         let agent = self.agents.get(&device.agent);
         let action = match &key.1 {
             Some(_) => "status",
@@ -324,7 +324,7 @@ impl Fencer {
     }
 
     /// Abandons a hung agent. It still counts as running, and its result is ignored.
-    fn give_up(&mut self, now: Instant, run: RunId) {
+    fn abandon(&mut self, now: Instant, run: RunId) {
         let Some(RunFor::Verification { key, device }) = self.running.get(&run).cloned() else {
             return;
         };
@@ -506,7 +506,7 @@ impl Fencer {
         // Recheck a device that has just failed or recovered, unless this member already has that result: a
         // BMC may lock an account after a few wrong passwords.
         for (key, has_failed) in changed.into_iter().filter(|_| member != self.local) {
-            let soon = now + self.rng.between(Duration::ZERO, SECOND_LOOK);
+            let soon = now + self.rng.between(Duration::ZERO, RECHECK_DELAY);
             let tasks = &mut self.verifier.tasks;
             if let Some(task) = tasks.get_mut(&key) {
                 if (task.failures > 0) != has_failed {

@@ -21,7 +21,7 @@ impl Configuration {
                 |ids: Vec<String>| ids.iter().filter_map(|id| self.devices.get(id)).collect();
             let ways = levels.into_iter().map(|level| devices(level.devices));
             return ways
-                .filter(|way: &Vec<&Device>| !way.iter().any(|d| d.hears_dumps()))
+                .filter(|way: &Vec<&Device>| !way.iter().any(|d| d.listens_for_dumps()))
                 .collect();
         }
         let covers = |device: &&Device| {
@@ -34,9 +34,9 @@ impl Configuration {
     }
 
     /// Explains why `target` has no fencing method.
-    pub(crate) fn without_way(&self, target: &str, agents: &Agents) -> String {
+    pub(crate) fn without_method(&self, target: &str, agents: &Agents) -> String {
         let flaws = self.usable_levels(target, agents).map(|(_, flaws)| flaws.join("; "));
-        let reason = match self.devices.values().any(Device::hears_dumps) {
+        let reason = match self.devices.values().any(Device::listens_for_dumps) {
             true => {
                 "fence_kdump works only for a node that is writing a crash dump: for all other failures, \
                  add a separate fencing level with a device that powers the node off"
@@ -50,7 +50,7 @@ impl Configuration {
 impl Device {
     /// Whether the device can fence, as opposed to only unfencing or listening for crash dumps.
     fn can_fence(&self, agent: Option<&FenceAgent>) -> bool {
-        !self.hears_dumps() && agent.is_none_or(|agent| agent.has("off") || agent.has("reboot"))
+        !self.listens_for_dumps() && agent.is_none_or(|agent| agent.has("off") || agent.has("reboot"))
     }
 
     /// Whether `member` may use this device to fence `target`.

@@ -130,7 +130,7 @@ pub fn failed_there(resource: &str) -> String {
 }
 
 /// Extracts the resource from a reason produced by [`failed_there`].
-pub fn who_failed_there(reason: &str) -> Option<&str> {
+pub fn parse_failed_resource(reason: &str) -> Option<&str> {
     reason.strip_suffix(FAILED_THERE)
 }
 

@@ -13,7 +13,7 @@ pub struct Absence {
     /// The node shut down gracefully, so no grace period applied.
     pub announced: bool,
     /// Set once the node has been declared lost.
-    pub given_up: Option<GivenUp>,
+    pub given_up: Option<DeclaredLost>,
     /// Time at which fencing was confirmed.
     pub fenced_ms: Option<u64>,
     /// Time at which the node rejoined.
@@ -22,7 +22,7 @@ pub struct Absence {
 
 /// The decision to declare a missing node lost.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GivenUp {
+pub struct DeclaredLost {
     /// The time of the decision, in milliseconds since the epoch.
     pub at_ms: u64,
     /// The DC that made the decision.
@@ -56,7 +56,7 @@ impl Absence {
             let tenths = at_ms.saturating_sub(self.since_ms) / 100;
             format!("after {}.{} s", tenths / 10, tenths % 10)
         };
-        let given_up = self.given_up.as_ref().map(|GivenUp { at_ms, by, reason }| {
+        let given_up = self.given_up.as_ref().map(|DeclaredLost { at_ms, by, reason }| {
             format!("{by} declared it lost {}, because {reason}", after(*at_ms))
         });
         let fenced = self.fenced_ms.map(|at| format!("fencing was confirmed {}", after(at)));
@@ -87,7 +87,7 @@ mod tests {
         let mut absence = Absence { node: "n3".to_owned(), since_ms: 10_000, ..Absence::default() };
         assert_eq!(absence.to_string(), "n3 went missing; it is not back yet");
         absence.given_up =
-            Some(GivenUp { at_ms: 10_620, by: "n1".to_owned(), reason: Reason::PowerOff });
+            Some(DeclaredLost { at_ms: 10_620, by: "n1".to_owned(), reason: Reason::PowerOff });
         absence.fenced_ms = Some(11_250);
         absence.back_ms = Some(95_000);
         assert_eq!(

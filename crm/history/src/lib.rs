@@ -19,7 +19,7 @@ use std::sync::Arc;
 use cib_xml::Doc;
 use serde::{Deserialize, Serialize};
 
-pub use absence::{Absence, GivenUp, Reason};
+pub use absence::{Absence, DeclaredLost, Reason};
 pub use recorder::Recorder;
 
 /// Maximum patchset size in an entry, in bytes of XML. Larger changes are recorded without their patchset.

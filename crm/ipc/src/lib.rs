@@ -209,7 +209,7 @@ impl Client {
     }
 
     /// Connects to a stand-alone daemon; `None` if none of this name is running.
-    pub fn connect_to_alone(name: &str) -> Option<Client> {
+    pub fn connect_to_standalone(name: &str) -> Option<Client> {
         Client::connect_to(&socket_of(&run_dir(), name)).ok()
     }
 

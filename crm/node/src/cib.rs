@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cib_model::write::{NodeIdentity, Update};
 use cib_model::{MaintainedChange, NoQuorumPolicy as Policy, RecordedNode, TransientAttribute};
-use cib_store::{Version, Who};
+use cib_store::{Version, Requester};
 use cib_xml::{Doc, Node};
 use crm_api::{CibChanges, ElementChange};
 use crm_attributes::Written;
@@ -23,8 +23,8 @@ const NAMED_MAX: usize = 20;
 const PATHS_MAX: usize = 4096;
 
 /// Access rights of the cluster itself.
-pub(crate) fn internal(client: &str) -> Who {
-    Who { user: "root".to_owned(), client: client.to_owned(), internal: true, ..Who::default() }
+pub(crate) fn internal(client: &str) -> Requester {
+    Requester { user: "root".to_owned(), client: client.to_owned(), internal: true, ..Requester::default() }
 }
 
 /// Converts changed attributes to CIB updates.
@@ -63,7 +63,7 @@ pub(crate) fn classify(
         tickets,
         // A client that deletes only history entries wants the resource to be probed.
         history_removed: !internal && history_deleted,
-        kept_changed: !internal && (state || (config_changed && lacks())),
+        maintained_changed: !internal && (state || (config_changed && lacks())),
     }
 }
 
@@ -124,7 +124,7 @@ pub(crate) fn controller_options(set: &cib_model::Options) -> Options {
     let pending = ms("node-pending-timeout");
     let joining = [ms("join-integration-timeout"), ms("election-timeout"), pending];
     let joining = joining.into_iter().filter(|limit| *limit > 0);
-    let greeting_ms = joining.min().unwrap_or(120_000);
+    let hello_timeout_ms = joining.min().unwrap_or(120_000);
     // INFINITY means no limit.
     let fence_limit = set.get("fence-limit").and_then(|limit| limit.trim().parse().ok());
     Options {
@@ -140,12 +140,12 @@ pub(crate) fn controller_options(set: &cib_model::Options) -> Options {
         // INFINITY does not parse as a number.
         fencing_attempts: number("fencing-max-attempts").unwrap_or(u32::MAX),
         panics: set.get("fencing-reaction").is_some_and(|v| v.trim().eq_ignore_ascii_case("panic")),
-        greeting_ms,
+        hello_timeout_ms,
         publishing_ms: Some(ms("join-finalization-timeout"))
             .filter(|ms| *ms > 0)
             .unwrap_or(1_800_000),
         // A node that the join timeout has already evicted is no longer pending.
-        fences_pending: pending > 0 && pending <= greeting_ms,
+        fences_pending: pending > 0 && pending <= hello_timeout_ms,
         transition_delay_ms: ms("transition-delay"),
         stops_without_quorum: matches!(policy, Policy::Stop | Policy::Demote | Policy::Fence),
         ends_without_quorum: policy == Policy::Fence && set.flag("fencing-enabled"),

@@ -1,4 +1,4 @@
-//! The effect interpreter. The daemon and the simulator each implement [`Driver`] and share [`carry_out`], so
+//! The effect interpreter. The daemon and the simulator each implement [`Driver`] and share [`execute`], so
 //! effects and their failures behave the same in both.
 
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crm_executor::{Operation, Outcome, StartedWith, Status, code};
 use crm_history::Fact;
 use membership_base::Guarantee;
 
-use crate::{AlertCall, AlertCallId, Effect, Input, Question, SecretErrand};
+use crate::{AlertCall, AlertCallId, Effect, Input, Question, SecretJob};
 
 /// The daemon's exit reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,9 +60,9 @@ pub trait Driver {
     ///
     /// # Errors
     /// If the record cannot be written or removed.
-    fn keep_started(&mut self, resource: &str, with: Option<StartedWith>) -> Result<(), String>;
+    fn save_start_params(&mut self, resource: &str, with: Option<StartedWith>) -> Result<(), String>;
     /// Stores the node's transient attributes until a graceful shutdown or a reboot.
-    fn keep_attributes(&mut self, attributes: Vec<crm_attributes::Update>);
+    fn save_attributes(&mut self, attributes: Vec<crm_attributes::Update>);
     /// Runs a resource agent, then sends [`Input::AgentFinished`].
     fn run_agent(&mut self, run: crm_executor::RunId, operation: Operation);
     /// Kills a resource agent with its whole process group.
@@ -86,16 +86,16 @@ pub trait Driver {
     fn kill_fence_agent(&mut self, run: crm_fencer::RunId);
     /// Calls an alert agent, then sends [`Input::AlertAgentEnded`].
     fn call_alert_agent(&mut self, id: AlertCallId, call: AlertCall);
-    /// Queues a job for [`SecretErrand::carry_out`], to run in FIFO order, and sends the inputs that it
+    /// Queues a job for [`SecretJob::execute`], to run in FIFO order, and sends the inputs that it
     /// returns.
     ///
     /// # Errors
     /// If the queue is full.
-    fn secrets(&mut self, errand: SecretErrand) -> Result<(), String>;
+    fn secrets(&mut self, errand: SecretJob) -> Result<(), String>;
     /// Computes a plan, then sends [`Input::Planned`].
     fn schedule(&mut self, plan: u32, cib: Arc<Doc>, now: Time);
     /// Keeps the input of the latest plan.
-    fn keep_input(&mut self);
+    fn save_input(&mut self);
     /// Adds a fact to the history.
     fn record(&mut self, at_ms: u64, fact: Fact);
     /// Queues a query for evaluation against [`Node::snapshot`](crate::Node::snapshot) outside the machines,
@@ -130,7 +130,7 @@ pub trait Driver {
 /// Executes one effect and returns its immediate result, if any. The node handles that result before any
 /// other input, once all pending effects have been executed.
 #[must_use]
-pub fn carry_out(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
+pub fn execute(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
     match effect {
         Effect::Send { bytes, guarantee } => {
             // The node cannot continue safely without this message.
@@ -142,14 +142,14 @@ pub fn carry_out(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
             return run_agent(driver, run, operation, keep);
         }
         Effect::KeepStarted { resource, with } => {
-            if let Err(error) = driver.keep_started(&resource, with) {
+            if let Err(error) = driver.save_start_params(&resource, with) {
                 let text = format!(
                     "the recorded start parameters of {resource} are out of date: {error}"
                 );
                 driver.log(Level::Error, text);
             }
         }
-        Effect::KeepAttributes(attributes) => driver.keep_attributes(attributes),
+        Effect::KeepAttributes(attributes) => driver.save_attributes(attributes),
         Effect::KillAgent { run } => driver.kill_agent(run),
         Effect::RunRemotely { node, run, operation } => driver.run_remotely(&node, run, operation),
         Effect::KillRemotely { node, run } => driver.kill_remotely(&node, run),
@@ -167,7 +167,7 @@ pub fn carry_out(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
             return errand.refused(reason);
         }
         Effect::Schedule { plan, cib, now } => driver.schedule(plan, cib, now),
-        Effect::KeepInput => driver.keep_input(),
+        Effect::KeepInput => driver.save_input(),
         Effect::History { at_ms, fact } => driver.record(at_ms, fact),
         Effect::Ask { id, question } => {
             if let Err(reason) = driver.ask(id, question) {
@@ -198,7 +198,7 @@ fn run_agent(
     operation: Operation,
     keep: Option<StartedWith>,
 ) -> Option<Input> {
-    let kept = keep.map_or(Ok(()), |with| driver.keep_started(&operation.resource, Some(with)));
+    let kept = keep.map_or(Ok(()), |with| driver.save_start_params(&operation.resource, Some(with)));
     let Err(error) = kept else {
         driver.run_agent(run, operation);
         return None;

@@ -22,7 +22,7 @@ pub trait SecretFiles {
 
 /// A background job on a host's secrets.
 #[derive(Clone, Debug)]
-pub enum SecretErrand {
+pub enum SecretJob {
     /// Store or remove a value, on request of an operator.
     Keep {
         /// The node that received the request.
@@ -52,28 +52,28 @@ pub enum SecretErrand {
     },
 }
 
-impl SecretErrand {
+impl SecretJob {
     /// Executes the job and returns the resulting node inputs.
     #[must_use]
-    pub fn carry_out(self, files: &mut impl SecretFiles) -> Vec<Input> {
+    pub fn execute(self, files: &mut impl SecretFiles) -> Vec<Input> {
         match self {
-            SecretErrand::Keep { asker, number, at_ms, change } => {
+            SecretJob::Keep { asker, number, at_ms, change } => {
                 let error = files.write(at_ms, &change).err();
                 vec![Input::SecretKept { asker, number, error }]
             }
-            SecretErrand::Fill { at_ms, change } => {
+            SecretJob::Fill { at_ms, change } => {
                 if files.read(&change.place).is_ok_and(|(kept, _)| kept >= at_ms) {
                     return Vec::new();
                 }
                 let error = files.write(at_ms, &change).err();
                 vec![Input::SecretFilled { place: change.place, error }]
             }
-            SecretErrand::Look { view, places } => {
+            SecretJob::Look { view, places } => {
                 let found = |place: Place| files.read(&place).ok().map(|(at_ms, _)| (place, at_ms));
                 let secrets = places.into_iter().filter_map(found).collect();
                 vec![Input::SecretsFound { view, secrets }]
             }
-            SecretErrand::Read { places } => {
+            SecretJob::Read { places } => {
                 let read = |(place, wanted): (Place, u64)| {
                     let (at_ms, value) = files.read(&place).ok()?;
                     let change = Change { place, value: Some(value) };
@@ -87,16 +87,16 @@ impl SecretErrand {
     /// The node input to send if the job is rejected for this reason.
     pub(crate) fn refused(self, reason: String) -> Option<Input> {
         match self {
-            SecretErrand::Keep { asker, number, .. } => {
+            SecretJob::Keep { asker, number, .. } => {
                 Some(Input::SecretKept { asker, number, error: Some(reason) })
             }
-            SecretErrand::Fill { change, .. } => {
+            SecretJob::Fill { change, .. } => {
                 Some(Input::SecretFilled { place: change.place, error: Some(reason) })
             }
-            SecretErrand::Look { view, .. } => {
+            SecretJob::Look { view, .. } => {
                 Some(Input::SecretsFound { view, secrets: Vec::new() })
             }
-            SecretErrand::Read { .. } => None,
+            SecretJob::Read { .. } => None,
         }
     }
 }

@@ -23,8 +23,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cib_model::{Time, Trouble};
-use cib_store::{Version, Who, disk};
+use cib_model::{Time, UnresolvedProblem};
+use cib_store::{Version, Requester, disk};
 use cib_xml::Doc;
 use crm_api::secret::{Change, Place};
 use crm_api::{EventKind, NodeLog, Request, Response};
@@ -38,8 +38,8 @@ use serde::{Deserialize, Serialize};
 pub use crm_alerts::{Call as AlertCall, CallId as AlertCallId};
 pub use crm_controller::Load;
 pub use crm_fencer::AgentFailure;
-pub use driver::{Driver, Exit, carry_out};
-pub use errand::{SecretErrand, SecretFiles, fill_in_secrets};
+pub use driver::{Driver, Exit, execute};
+pub use errand::{SecretJob, SecretFiles, fill_in_secrets};
 pub use node::Node;
 pub use question::{Answer, Question};
 
@@ -157,7 +157,7 @@ pub enum Input {
         /// The client id assigned by the driver.
         id: u64,
         /// The sender's identity.
-        who: Who,
+        who: Requester,
         request: Request,
     },
     /// The result of [`Effect::Ask`].
@@ -199,7 +199,7 @@ pub enum Input {
     /// The result of [`Effect::CallAlertAgent`].
     AlertAgentEnded { id: AlertCallId, result: Result<(), String> },
     /// The current problems that the cluster cannot repair; see [`Node::wants_troubles`].
-    Troubles(BTreeSet<Trouble>),
+    Troubles(BTreeSet<UnresolvedProblem>),
     /// A plan has been computed.
     Planned {
         plan: u32,
@@ -217,7 +217,7 @@ pub enum Input {
         /// The path and the error.
         reason: String,
     },
-    /// The result of [`SecretErrand::Keep`].
+    /// The result of [`SecretJob::Keep`].
     SecretKept {
         /// The node that received the request.
         asker: NodeId,
@@ -225,15 +225,15 @@ pub enum Input {
         number: u64,
         error: Option<String>,
     },
-    /// The result of [`SecretErrand::Fill`].
+    /// The result of [`SecretJob::Fill`].
     SecretFilled { place: Place, error: Option<String> },
-    /// The result of [`SecretErrand::Look`].
+    /// The result of [`SecretJob::Look`].
     SecretsFound {
         view: u64,
         /// The secrets on this node, with their timestamps in milliseconds since the epoch.
         secrets: Vec<(Place, u64)>,
     },
-    /// One of the secrets of [`SecretErrand::Read`].
+    /// One of the secrets of [`SecretJob::Read`].
     SecretRead {
         /// The secret's timestamp, in milliseconds since the epoch.
         at_ms: u64,
@@ -342,8 +342,8 @@ pub enum Effect {
         id: AlertCallId,
         call: AlertCall,
     },
-    /// Run a background job on this host's secrets; see [`SecretErrand::carry_out`].
-    Secrets(SecretErrand),
+    /// Run a background job on this host's secrets; see [`SecretJob::execute`].
+    Secrets(SecretJob),
     /// Compute a plan.
     Schedule {
         plan: u32,

@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cib_store::{Operation, Store, Who};
+use cib_store::{Operation, Store, Requester};
 use crm_alerts::Alerts;
 use crm_api::{EventKind, Response};
 use crm_attributes::Attributes;
@@ -57,14 +57,14 @@ const REPLIES_MAX: usize = 16_384;
 const RULES_EVERY: Duration = Duration::from_secs(60);
 
 /// The originator of a pending CIB request or fencing ticket.
-enum Asker {
+enum Originator {
     /// One of the machines, which does not wait for the result; the name is for the log.
     Machine {
         name: &'static str,
         /// A write that has to be applied before the next plan is made.
         before_plan: bool,
     },
-    /// [`Node::take_back`].
+    /// [`Node::roll_back`].
     TakeBack,
     /// A tool, by its client id.
     Client(u64),
@@ -89,8 +89,8 @@ pub struct Node {
     remotes: Remotes,
     controller: Controller,
     requests: u64,
-    cib_requests: BTreeMap<u64, Asker>,
-    fence_tickets: BTreeMap<u64, Asker>,
+    cib_requests: BTreeMap<u64, Originator>,
+    fence_tickets: BTreeMap<u64, Originator>,
     /// Counts of this node's messages: sent, delivered and in flight.
     own_sent: u64,
     own_delivered: u64,
@@ -101,8 +101,8 @@ pub struct Node {
     /// A plan that the controller has requested.
     plan_wanted: Option<u32>,
     config_seen: bool,
-    /// This node is in sync with the view but has not reported it yet; see [`Node::tell_synced`].
-    sync_untold: bool,
+    /// This node is in sync with the view but has not reported it yet; see [`Node::report_synced`].
+    sync_unreported: bool,
     /// See [`cib_model::Fencing::has_rules`].
     devices_have_rules: bool,
     /// Time at which to reapply the configuration, because the result of a rule may have changed.
@@ -112,7 +112,7 @@ pub struct Node {
     unconfirmed: unconfirmed::Waiting,
     watchdogs: Watchdogs,
     /// This node's recent log queries to all members, by time range.
-    asked_logs: BTreeMap<log::Span, log::Asked>,
+    log_queries: BTreeMap<log::Span, log::LogQuery>,
     barrier: Barrier,
     pings: Pings,
     observations: Observations,
@@ -175,13 +175,13 @@ impl Node {
             own_sent: 0,
             plan_wanted: None,
             config_seen: false,
-            sync_untold: false,
+            sync_unreported: false,
             devices_have_rules: false,
             configured_until: None,
             unsupported: Vec::new(),
             unconfirmed: unconfirmed::Waiting::default(),
             watchdogs: Watchdogs::default(),
-            asked_logs: BTreeMap::new(),
+            log_queries: BTreeMap::new(),
             barrier: Barrier::default(),
             pings: Pings::default(),
             observations: Observations::default(),
@@ -247,7 +247,7 @@ impl Node {
                 self.fencer.handle(now, crm_fencer::Input::Finished { run, result });
             }
             Input::AlertAgentEnded { id, result } => self.alerts.ended(id, result),
-            Input::Troubles(found) => self.alerts.troubles(self.wall_ms(now), found),
+            Input::Troubles(found) => self.alerts.unresolved_problems(self.wall_ms(now), found),
             Input::Planned { plan, result, input } => {
                 // Settings that depend on the time or on node attributes are re-evaluated with each plan.
                 if cib_model::has_rules(self.cib().root()) {
@@ -262,7 +262,7 @@ impl Node {
             Input::NotPersisted { reason } => self.cannot_write(now, &reason),
             Input::SecretFilled { place, error } => self.secret_filled(&place, error),
             Input::SecretKept { asker, number, error } => {
-                self.secret_kept(asker, number, error);
+                self.secret_stored(asker, number, error);
             }
             Input::SecretsFound { view, secrets } => self.secrets_found(view, secrets),
             Input::SecretRead { at_ms, change } => self.fill_secret(at_ms, change),
@@ -306,7 +306,7 @@ impl Node {
         self.remotes.handle_timeout(now);
         self.controller.handle_timeout(now);
         self.secrets_timeout(now);
-        self.take_back(now);
+        self.roll_back(now);
         if self.configured_until.is_some_and(|at| at <= now) {
             self.configure(now);
         }
@@ -368,9 +368,9 @@ impl Node {
     /// Notifies the vote counter that this node is in sync, after which it may continue without the other
     /// members. Deferred while lost nodes may also have quorum: they may have fenced this node without
     /// knowing that it is back, and will acknowledge changes once they have fenced the other members too.
-    fn tell_synced(&mut self, now: Instant) {
-        if self.sync_untold && !self.is_contested(now) {
-            self.sync_untold = false;
+    fn report_synced(&mut self, now: Instant) {
+        if self.sync_unreported && !self.is_contested(now) {
+            self.sync_unreported = false;
             self.effects.push_back(Effect::Synced { view: self.view.id });
         }
     }
@@ -393,8 +393,8 @@ impl Node {
     }
 
     /// Number of queued and in-flight alert agent calls.
-    pub fn alerts_under_way(&self) -> usize {
-        self.alerts.under_way()
+    pub fn alerts_in_flight(&self) -> usize {
+        self.alerts.in_flight()
     }
 
     /// The node attributes known to this node.
@@ -475,7 +475,7 @@ impl Node {
 
     fn new_ticket(&mut self, client: u64) -> u64 {
         self.requests += 1;
-        self.fence_tickets.insert(self.requests, Asker::Client(client));
+        self.fence_tickets.insert(self.requests, Originator::Client(client));
         self.requests
     }
 
@@ -496,7 +496,7 @@ impl Node {
             self.barrier.view_changed();
             self.pings_view_changed();
         }
-        self.sync_untold = false;
+        self.sync_unreported = false;
         self.secrets_view_changed();
         self.effects.push_back(Effect::Event(EventKind::Membership {
             members: members.clone(),
@@ -527,7 +527,7 @@ impl Node {
     }
 
     /// Decodes a message and, if this node sent it, counts it as delivered.
-    fn hear(&mut self, delivered: &Delivered) -> (u8, Result<Message, postcard::Error>) {
+    fn decode_delivered(&mut self, delivered: &Delivered) -> (u8, Result<Message, postcard::Error>) {
         let (since, message) = Message::decode(&delivered.bytes);
         let is_awaited = message.as_ref().map_or(true, Message::is_awaited);
         if delivered.sender == self.setup.local && is_awaited {
@@ -538,7 +538,7 @@ impl Node {
     }
 
     fn delivered(&mut self, now: Instant, delivered: Delivered) {
-        let (since, message) = self.hear(&delivered);
+        let (since, message) = self.decode_delivered(&delivered);
         let sender = delivered.sender;
         if since > self.view.version {
             return;
@@ -546,20 +546,20 @@ impl Node {
         let name = self.setup.nodes.get(&sender).cloned().unwrap_or_default();
         match message {
             Ok(Message::VotesOnly { view, nodes }) => {
-                self.told_who_votes(now, sender, view, &nodes);
+                self.vote_only_announced(now, sender, view, &nodes);
             }
             // The sender does not know yet that it is vote-only.
             _ if self.voters.contains(sender) => {}
             Ok(Message::Cib(message)) => {
                 self.store.handle(now, cib_store::Input::Delivered { sender, message });
                 // The message may have recorded the last lost node as down.
-                self.tell_synced(now);
+                self.report_synced(now);
             }
             Ok(Message::Attributes(message)) => {
                 let is_own = self.concerns_own_attributes(&message);
                 self.attributes.handle(now, crm_attributes::Input::Delivered(name, message));
                 if is_own {
-                    self.keep_attributes();
+                    self.save_attributes();
                     self.observations.is_stale = true;
                 }
             }
@@ -614,11 +614,11 @@ impl Node {
         }
     }
 
-    fn cib_request(&mut self, now: Instant, client: u64, who: Who, op: Operation, force: bool) {
-        self.ask_store(now, Asker::Client(client), who, op, force);
+    fn cib_request(&mut self, now: Instant, client: u64, who: Requester, op: Operation, force: bool) {
+        self.submit_to_store(now, Originator::Client(client), who, op, force);
     }
 
-    fn ask_store(&mut self, now: Instant, asker: Asker, who: Who, op: Operation, force: bool) {
+    fn submit_to_store(&mut self, now: Instant, asker: Originator, who: Requester, op: Operation, force: bool) {
         self.requests += 1;
         let id = self.requests;
         self.cib_requests.insert(id, asker);
@@ -666,7 +666,7 @@ impl Node {
 
     /// Whether this node's messages have been delivered, and its writes of the status applied.
     fn is_flushed(&self) -> bool {
-        let writing = |asker: &Asker| matches!(asker, Asker::Machine { before_plan: true, .. });
+        let writing = |asker: &Originator| matches!(asker, Originator::Machine { before_plan: true, .. });
         self.own_undelivered == 0 && !self.cib_requests.values().any(writing)
     }
 
@@ -696,8 +696,8 @@ impl Node {
     /// Like [`Node::configure`], but for a single change.
     fn reconfigure(&mut self, now: Instant, patch: &cib_xml::Doc) {
         let root = self.store.doc().root();
-        if cib_model::keeps_devices_and_alerts(patch.root(), root) {
-            if cib_model::keeps_options(patch.root(), root) {
+        if cib_model::preserves_devices_and_alerts(patch.root(), root) {
+            if cib_model::preserves_options(patch.root(), root) {
                 return self.note_unconfirmed();
             }
             let options = cib_model::cluster_options(root, self.local_time(now));

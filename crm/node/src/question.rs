@@ -12,7 +12,7 @@
 //! [`Node::snapshot`]: crate::Node::snapshot
 
 use cib_store::acl::{self, AclView, StatePart};
-use cib_store::{Context, Operation, StoreError, Who};
+use cib_store::{Context, Operation, StoreError, Requester};
 use cib_xml::{Doc, Style};
 use crm_api::{Request, Response, exit};
 use crm_attributes::Dampening;
@@ -21,7 +21,7 @@ use crate::visible::readable_part;
 
 /// A query from a tool.
 pub struct Question {
-    pub(crate) who: Who,
+    pub(crate) who: Requester,
     pub(crate) asked: Asked,
 }
 
@@ -41,13 +41,13 @@ pub(crate) enum Outcome {
     Reply(Response),
     /// The change would succeed.
     Change {
-        who: Who,
+        who: Requester,
         operation: Operation,
         force: bool,
     },
     /// The request is authorized.
     Act {
-        who: Who,
+        who: Requester,
         request: Request,
     },
 }
@@ -90,7 +90,7 @@ impl Question {
 
 /// Whether the ACLs permit a request that is not itself a CIB change. The user needs write access to the
 /// parts of the status that it affects.
-fn may_act(cib: &Doc, who: &Who, request: &Request) -> bool {
+fn may_act(cib: &Doc, who: &Requester, request: &Request) -> bool {
     let may = |node: Option<&str>, part| acl::may_write_state(cib, who, node, part);
     match request {
         Request::UpdateAttributes(updates) => updates.iter().all(|update| {
@@ -114,7 +114,7 @@ fn may_act(cib: &Doc, who: &Who, request: &Request) -> bool {
 }
 
 /// Applies a change to a copy as a dry run.
-fn attempt(cib: &Doc, who: &Who, operation: &Operation) -> Result<(), StoreError> {
+fn attempt(cib: &Doc, who: &Requester, operation: &Operation) -> Result<(), StoreError> {
     let cx = Context {
         who,
         origin: "",

@@ -11,7 +11,7 @@ use crm_controller::Level;
 use crm_executor::{Agent, Operation, StartedWith, Status};
 use crm_history::Fact;
 use crm_node::{
-    AlertCall, AlertCallId, Driver, Effect, Exit, Input, Question, SecretErrand, carry_out,
+    AlertCall, AlertCallId, Driver, Effect, Exit, Input, Question, SecretJob, execute,
 };
 use membership_base::{Guarantee, NodeId};
 
@@ -31,8 +31,8 @@ impl Driver for Unable {
     }
     fn persist(&mut self, _: disk::Save, _: Version) {}
     fn set_aside(&mut self, _: Doc, _: String) {}
-    fn keep_attributes(&mut self, _: Vec<crm_attributes::Update>) {}
-    fn keep_started(&mut self, _: &str, _: Option<StartedWith>) -> Result<(), String> {
+    fn save_attributes(&mut self, _: Vec<crm_attributes::Update>) {}
+    fn save_start_params(&mut self, _: &str, _: Option<StartedWith>) -> Result<(), String> {
         no()
     }
     fn run_agent(&mut self, _: crm_executor::RunId, _: Operation) {
@@ -52,11 +52,11 @@ impl Driver for Unable {
     }
     fn kill_fence_agent(&mut self, _: crm_fencer::RunId) {}
     fn call_alert_agent(&mut self, _: AlertCallId, _: AlertCall) {}
-    fn secrets(&mut self, _: SecretErrand) -> Result<(), String> {
+    fn secrets(&mut self, _: SecretJob) -> Result<(), String> {
         no()
     }
     fn schedule(&mut self, _: u32, _: Arc<Doc>, _: Time) {}
-    fn keep_input(&mut self) {}
+    fn save_input(&mut self) {}
     fn record(&mut self, _: u64, _: Fact) {}
     fn ask(&mut self, _: u64, _: Question) -> Result<(), String> {
         no()
@@ -78,7 +78,7 @@ impl Driver for Unable {
 #[test]
 fn ring_overflow_is_fatal() {
     let effect = Effect::Send { bytes: vec![1], guarantee: Guarantee::Agreed };
-    let input = carry_out(effect, &mut Unable::default());
+    let input = execute(effect, &mut Unable::default());
     assert!(matches!(input, Some(Input::Fail { reason }) if reason == "no room"));
 }
 
@@ -98,7 +98,7 @@ fn agent_is_not_called_if_start_parameters_cannot_be_stored() {
     let keep = Some(StartedWith { agent, params: Vec::new(), inbound: false });
     let mut driver = Unable::default();
     let run = crm_executor::RunId(1);
-    let input = carry_out(Effect::RunAgent { run, operation, keep }, &mut driver);
+    let input = execute(Effect::RunAgent { run, operation, keep }, &mut driver);
     let Some(Input::AgentFinished { outcome, .. }) = input else { panic!("the run has no end") };
     assert!(outcome.status == Status::Error && outcome.reason.contains("no room"), "{outcome:?}");
     assert!(driver.called.is_empty(), "{:?}", driver.called);
@@ -108,9 +108,9 @@ fn agent_is_not_called_if_start_parameters_cannot_be_stored() {
 fn failure_to_store_a_secret_is_reported_to_the_requester() {
     let place = Place::new("vip", "password").expect("plain names");
     let change = Change { place, value: None };
-    let errand = SecretErrand::Keep { asker: NodeId(2), number: 7, at_ms: 1, change };
+    let errand = SecretJob::Keep { asker: NodeId(2), number: 7, at_ms: 1, change };
     let mut driver = Unable::default();
-    let input = carry_out(Effect::Secrets(errand), &mut driver);
+    let input = execute(Effect::Secrets(errand), &mut driver);
     let Some(Input::SecretKept { asker, number, error }) = input else { panic!("no answer") };
     assert_eq!((asker, number, error.as_deref()), (NodeId(2), 7, Some("no room")));
     assert_eq!(driver.called, ["log"]);

@@ -63,7 +63,7 @@ impl Inquiry {
         let mut inquiry = Inquiry { node, stage: Stage::Cib };
         if needs_name && inquiry.node.is_none() {
             inquiry.stage = Stage::Name(request);
-            return (inquiry, ask_controller(controller::Command::Node { id: 0, name: None }));
+            return (inquiry, controller_request(controller::Command::Node { id: 0, name: None }));
         }
         let step = inquiry.start(request);
         (inquiry, step)
@@ -114,7 +114,7 @@ impl Inquiry {
             }
             Request::Cib { operation, force } => {
                 self.stage = Stage::Cib;
-                ask_cib(operation, force)
+                cib_request(operation, force)
             }
             Request::FencingHistory => {
                 self.stage = Stage::Fencing;
@@ -123,11 +123,11 @@ impl Inquiry {
             }
             Request::Info => {
                 self.stage = Stage::Node(Box::default());
-                ask_controller(controller::Command::Node { id: 0, name: None })
+                controller_request(controller::Command::Node { id: 0, name: None })
             }
             Request::Ping { node, .. } => {
                 self.stage = Stage::Ping(node.clone());
-                ask_controller(controller::Command::Ping { node: Some(node) })
+                controller_request(controller::Command::Ping { node: Some(node) })
             }
             _ => refused("only attributes, the CIB and the cluster status are accessible"),
         }
@@ -187,14 +187,14 @@ impl Inquiry {
                 _ => misunderstood(),
             },
             stage => match controller::Reply::read(message) {
-                Ok(controller::Reply { answer, .. }) => self.told(stage, answer),
+                Ok(controller::Reply { answer, .. }) => self.controller_replied(stage, answer),
                 Err(_) => misunderstood(),
             },
         }
     }
 
     /// Handles the controller's reply.
-    fn told(&mut self, stage: Stage, answer: controller::Answer) -> Step {
+    fn controller_replied(&mut self, stage: Stage, answer: controller::Answer) -> Step {
         match (stage, answer) {
             (Stage::Name(request), controller::Answer::Node { node, .. }) => {
                 if node.name.is_empty() {
@@ -210,7 +210,7 @@ impl Inquiry {
                 info.version = env!("CARGO_PKG_VERSION").to_owned();
                 self.node = Some(node.name).filter(|name| !name.is_empty());
                 self.stage = Stage::Nodes(info);
-                ask_controller(controller::Command::Nodes)
+                controller_request(controller::Command::Nodes)
             }
             (Stage::Ping(node), controller::Answer::State { state }) => {
                 Step::Done(Response::Pong(Pong { node, state: Some(state) }))
@@ -222,7 +222,7 @@ impl Inquiry {
                 info.nodes.sort();
                 self.stage = Stage::Dc(info);
                 let (target, no_children) = (Target::Whole, true);
-                ask_cib(Operation::Query { target, no_children, paths: false }, false)
+                cib_request(Operation::Query { target, no_children, paths: false }, false)
             }
             _ => misunderstood(),
         }
@@ -237,7 +237,7 @@ impl Inquiry {
     }
 }
 
-fn ask_cib(operation: Operation, force: bool) -> Step {
+fn cib_request(operation: Operation, force: bool) -> Step {
     let call = cib::Call { id: 1, operation, force, is_synchronous: true, discards_answer: false };
     match cib::Request::Call(call).to_doc() {
         Ok(message) => Step::Ask { service: cib::SERVICE, message },
@@ -245,7 +245,7 @@ fn ask_cib(operation: Operation, force: bool) -> Step {
     }
 }
 
-fn ask_controller(command: controller::Command) -> Step {
+fn controller_request(command: controller::Command) -> Step {
     let (reference, sender) = ("1".to_owned(), "systole".to_owned());
     let request = controller::Request { reference, sender, command };
     Step::Ask { service: controller::SERVICE, message: request.to_doc() }

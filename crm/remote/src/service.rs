@@ -211,7 +211,7 @@ impl Service {
     /// Call when the deadline from [`Service::poll_timeout`] expires.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.executor.handle_timeout(now);
-        self.carry_out();
+        self.execute_effects();
         for (connection, client) in &mut self.clients {
             if client.until.is_some_and(|until| until <= now) {
                 client.until = None;
@@ -283,7 +283,7 @@ impl Service {
             Command::Alert(_) | Command::Unknown { .. } => (-errno::OPNOTSUPP, Body::Empty),
         };
         self.send(connection, reply(result, body));
-        notice.iter().for_each(|notice| self.tell_all(notice));
+        notice.iter().for_each(|notice| self.notify_all(notice));
     }
 
     fn register(
@@ -316,7 +316,7 @@ impl Service {
             others.for_each(|client| client.until = client.until.or(until));
             self.about_node.clear();
             self.effects.push_back(Effect::Log(format!("a cluster connected ({name})")));
-            self.tell_all(&Notice::NewClient);
+            self.notify_all(&Notice::NewClient);
         }
         let name = if name.is_empty() { "unnamed".to_owned() } else { name };
         self.clients.insert(connection, Client { name, serves_tools, until: None });
@@ -394,7 +394,7 @@ impl Service {
     }
 
     /// Notifies all registered clients.
-    fn tell_all(&mut self, notice: &Notice) {
+    fn notify_all(&mut self, notice: &Notice) {
         for (connection, client) in &self.clients {
             if !client.name.is_empty() {
                 let answer = Answer::Notice(notice.clone());

@@ -189,7 +189,7 @@ fn hold(id: &str, node: &NodeView, now: Time) -> Option<Hold> {
 type Interrupted = BTreeMap<(String, String), usize>;
 
 fn interrupted(model: &Arc<Model>, now: Time) -> Interrupted {
-    let plan = schedule_model(model.clone(), now, PlanFlags::to_carry_out(), 0);
+    let plan = schedule_model(model.clone(), now, PlanFlags::for_live_cluster(), 0);
     let mut found = Interrupted::new();
     for change in plan.summary().iter().filter(|change| change.interrupts()) {
         if let (Some(id), Some(node)) = (&change.resource, &change.from) {

@@ -236,7 +236,7 @@ pub fn effects(plan: &Plan) -> Vec<String> {
 }
 
 fn planned(model: Arc<Model>, now: Time) -> Ordered {
-    crate::schedule_model(model, now, PlanFlags::to_carry_out(), 0).into_ordered()
+    crate::schedule_model(model, now, PlanFlags::for_live_cluster(), 0).into_ordered()
 }
 
 struct Explainer<'a> {
@@ -269,11 +269,11 @@ impl Explainer<'_> {
         let goal = self.goal(&promotion);
         let found = search::search(subject, model, now, &goal, &changes);
         let mut decisive: Vec<String> = Vec::new();
-        let mut told = BTreeSet::new();
+        let mut to_sentence = BTreeSet::new();
         for fact in &facts {
             let decides = fact.change.as_ref().is_some_and(|c| found.single.contains(c));
-            if decides && told.insert(fact.change.as_ref()) {
-                decisive.push(fact.told(plan));
+            if decides && to_sentence.insert(fact.change.as_ref()) {
+                decisive.push(fact.to_sentence(plan));
             }
         }
         let texts = |facts: &[Fact]| facts.iter().map(|f| f.text.clone()).collect::<Vec<_>>();

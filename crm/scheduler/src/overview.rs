@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cib_model::{HistoryOp, Model, ResourceDef, Role, Str, Time, Trouble, eq_ci, parse_score_with};
+use cib_model::{HistoryOp, Model, ResourceDef, Role, Str, Time, UnresolvedProblem, eq_ci, parse_score_with};
 use cib_xml::Doc;
 
 use crate::base::{NodeIx, Replica, RscFlags, RscIx};
@@ -310,21 +310,21 @@ impl Present {
 }
 
 /// The problems that the cluster cannot repair, or has not repaired yet.
-pub fn troubles(cib: &Arc<Doc>, now: Time) -> BTreeSet<Trouble> {
+pub fn unresolved_problems(cib: &Arc<Doc>, now: Time) -> BTreeSet<UnresolvedProblem> {
     let model = Arc::new(Model::from_doc(cib, now));
     let view = Present::new(model, now, PlanFlags::default()).overview();
     let lost = view.nodes.iter().filter(|node| node.unclean);
-    let lost = lost.map(|node| Trouble::NotFenced(node.name.to_string()));
+    let lost = lost.map(|node| UnresolvedProblem::NotFenced(node.name.to_string()));
     let resources = view.resources.iter().filter_map(|rsc| match rsc.children.is_empty() {
-        true => rsc.blocked.then(|| Trouble::Blocked(rsc.shown_id.to_string())),
-        false => lacks_promoted(&view, rsc).then(|| Trouble::NotPromoted(rsc.shown_id.to_string())),
+        true => rsc.blocked.then(|| UnresolvedProblem::Blocked(rsc.shown_id.to_string())),
+        false => lacks_promoted(&view, rsc).then(|| UnresolvedProblem::NotPromoted(rsc.shown_id.to_string())),
     });
     let tried = view.history.iter().flat_map(|node| &node.resources);
-    let given_up = tried.filter(|history| is_given_up(&view, history));
+    let given_up = tried.filter(|history| is_stopped_by_failures(&view, history));
     let given_up = given_up.map(|history| view.resources[history.rsc].shown_id.to_string());
     let reported =
-        reported_problems(&view).map(|(id, node, _)| Trouble::Reported(id.into(), node.into()));
-    lost.chain(resources).chain(given_up.map(Trouble::GivenUp)).chain(reported).collect()
+        reported_problems(&view).map(|(id, node, _)| UnresolvedProblem::Reported(id.into(), node.into()));
+    lost.chain(resources).chain(given_up.map(UnresolvedProblem::GivenUp)).chain(reported).collect()
 }
 
 /// The problems that agents report for resources that keep running: resource, node and description.
@@ -338,7 +338,7 @@ pub fn reported_problems(view: &Overview) -> impl Iterator<Item = (&str, &str, &
 }
 
 /// Whether a resource should run and runs nowhere, and has failed too often on this node.
-fn is_given_up(view: &Overview, history: &RscHistoryView) -> bool {
+fn is_stopped_by_failures(view: &Overview, history: &RscHistoryView) -> bool {
     let rsc = &view.resources[history.rsc];
     let is_banned = rsc.ban_after > 0 && history.fail_count >= rsc.ban_after;
     let is_wanted = rsc.managed && !rsc.disabled && !rsc.removed && !view.stop_all;

@@ -125,7 +125,7 @@ fn check(cluster: &str) -> Vec<String> {
     let now = Time::from_epoch(small::NOW);
     let model = Arc::new(Model::from_doc(&small::cib(cluster).into(), now));
     let view = overview(model.clone(), now);
-    let graph = schedule_model(model.clone(), now, PlanFlags::to_carry_out(), 1).transition;
+    let graph = schedule_model(model.clone(), now, PlanFlags::for_live_cluster(), 1).transition;
     let graph = feasible(graph);
     let names: BTreeSet<&str> = view.resources.iter().map(|rsc| &*rsc.def.id).collect();
     let mut report = Vec::new();

@@ -243,7 +243,7 @@ fn very_large_limit_blocks_nothing() {
     let limits = |value: &str| {
         let set = format!("node a\noption migration-limit={value}\noption batch-limit={value}");
         let (doc, now) = (small::cib(&set).into(), Time::from_epoch(small::NOW));
-        let plan = schedule(&doc, now, PlanFlags::to_carry_out(), 1).transition;
+        let plan = schedule(&doc, now, PlanFlags::for_live_cluster(), 1).transition;
         (plan.migration_limit, plan.batch_limit)
     };
     assert_eq!(limits("2"), (Some(2), 2));
@@ -255,7 +255,7 @@ fn very_large_limit_blocks_nothing() {
 /// The plan of a running cluster for this description, see `support/small.rs`.
 fn running(cluster: &str) -> Vec<(String, Vec<String>)> {
     let doc = small::cib(cluster).into();
-    let flags = PlanFlags::to_carry_out();
+    let flags = PlanFlags::for_live_cluster();
     let plan = schedule(&doc, Time::from_epoch(small::NOW), flags, 1).transition;
     let on = |action: &crm_graph::Action| {
         format!("{} {}", action.key, action.on_node.as_deref().unwrap_or_default())
@@ -363,7 +363,7 @@ fn guest_connection_uses_the_options_of_its_machine() {
         "node a\nnode inner guest\nprimitive vm remote-node=inner remote-addr=192.0.2.8 \
          remote-port=3122 remote-connect-timeout=45s",
     );
-    let flags = PlanFlags::to_carry_out();
+    let flags = PlanFlags::for_live_cluster();
     let plan = schedule(&cib.into(), Time::from_epoch(small::NOW), flags, 1).transition;
     let start = plan.synapses.iter().find(|synapse| synapse.action.key == "inner_start_0").unwrap();
     let told = ["addr", "port", "CRM_meta_timeout"].map(|name| start.action.attribute(name));
@@ -469,7 +469,7 @@ fn no_unfencing_without_quorum_unless_quorum_is_ignored() {
             "node a\nfencing\nagent disks stonith:fence_x\nprimitive disks provides=unfencing\n\
              primitive db\nunknown db a\n{quorum}"
         ));
-        let flags = PlanFlags::to_carry_out();
+        let flags = PlanFlags::for_live_cluster();
         let plan = schedule(&doc.into(), Time::from_epoch(small::NOW), flags, 1).transition;
         let keys: Vec<&str> = plan.synapses.iter().map(|s| s.action.key.as_str()).collect();
         assert!(keys.contains(&"db_monitor_0"), "{keys:?}");
@@ -490,7 +490,7 @@ fn failure_is_kept_while_the_next_monitor_is_in_flight() {
              history db a monitor 10000 rc=7 id=db_last_failure_0 {noted}\n\
              history db a start 0 {noted}\nhistory db a monitor 10000 rc=193 status=-1"
         ));
-        let flags = PlanFlags::to_carry_out();
+        let flags = PlanFlags::for_live_cluster();
         let plan = schedule(&doc.into(), Time::from_epoch(small::NOW), flags, 1).transition;
         plan.synapses.iter().any(|synapse| synapse.action.key.contains("clear_failcount"))
     };
@@ -546,7 +546,7 @@ fn the_target_of_a_failed_migration_is_stopped_even_after_the_source() {
              history vm {source} migrate_to 0 rc=1 age=50 id=vm_last_failure_0 \
              migrate_source={source} migrate_target={target}\nhistory vm {source} stop 0 age=40"
         ));
-        let flags = PlanFlags::to_carry_out();
+        let flags = PlanFlags::for_live_cluster();
         let plan = schedule(&doc.into(), Time::from_epoch(small::NOW), flags, 1).transition;
         let find = |key: &str| plan.synapses.iter().find(|s| s.action.key == key).expect(key);
         let (stop, start) = (find("vm_stop_0"), find("vm_start_0"));

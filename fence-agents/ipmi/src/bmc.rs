@@ -153,10 +153,10 @@ impl Bmc {
         match wire::parse(datagram)? {
             Packet::Ping { tag } => Some(wire::pong(tag)),
             Packet::Plain15 { payload } => {
-                Some(wire::plain15(&self.answer_outside(payload)?.to_bytes()))
+                Some(wire::plain15(&self.respond_sessionless(payload)?.to_bytes()))
             }
             Packet::Plain { kind: payload::IPMI, payload } => {
-                Some(wire::plain(payload::IPMI, &self.answer_outside(payload)?.to_bytes()))
+                Some(wire::plain(payload::IPMI, &self.respond_sessionless(payload)?.to_bytes()))
             }
             Packet::Plain { kind: payload::OPEN_REQUEST, payload } => {
                 self.open(now, peer, &OpenRequest::parse(payload)?)
@@ -400,7 +400,7 @@ impl Bmc {
         Some(datagram)
     }
 
-    fn answer_outside(&self, payload: &[u8]) -> Option<Message> {
+    fn respond_sessionless(&self, payload: &[u8]) -> Option<Message> {
         let request = Message::parse(payload)?;
         (request.net_fn & 1 == 0)
             .then(|| commands::outside(&self.config, &request).message(&request))

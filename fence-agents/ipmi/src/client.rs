@@ -324,7 +324,7 @@ impl Client {
         if let (payload::OPEN_RESPONSE | payload::RAKP_2 | payload::RAKP_4, Some(tag)) =
             (kind, bytes.first())
         {
-            self.attempts.heard(now, *tag);
+            self.attempts.record_response(now, *tag);
         }
         match (&mut self.state, kind) {
             (State::Opening, payload::OPEN_RESPONSE) => {

@@ -18,7 +18,7 @@ mod options;
 use std::fs::read_to_string;
 use std::io::{Write, stdout};
 
-use fence_agents_options::{Given, metadata, usage};
+use fence_agents_options::{RawOptions, metadata, usage};
 
 use options::{AGENT, Action, Options};
 
@@ -34,7 +34,7 @@ const CRASH_KERNEL: &str = "/sys/kernel/kexec_crash_loaded";
 /// Runs the agent as `name` with the command line `args` (without the name); with no arguments,
 /// options are read from standard input. Returns the exit code: 0 success, 1 failure.
 pub fn run(name: &str, args: &[String]) -> i32 {
-    let result = Given::read(AGENT.specs, args).and_then(|given| {
+    let result = RawOptions::read(AGENT.specs, args).and_then(|given| {
         for warning in given.warnings() {
             eprintln!("{name}: {warning}");
         }

@@ -79,7 +79,7 @@ fn listen(options: &Options, from: &[IpAddr], until: Instant) -> Result<Vec<UdpS
             Err(error) if error.kind() == ErrorKind::AddrInUse && Instant::now() < until => {
                 sleep(PORT_RETRY);
             }
-            Err(error) => return Err(unheard(options, &error)),
+            Err(error) => return Err(listen_error(options, &error)),
         }
     };
     // An address without a route is handled by the unconnected socket.
@@ -88,7 +88,7 @@ fn listen(options: &Options, from: &[IpAddr], until: Instant) -> Result<Vec<UdpS
     Ok(nodes.chain([strangers]).collect())
 }
 
-fn unheard(options: &Options, error: &io::Error) -> String {
+fn listen_error(options: &Options, error: &io::Error) -> String {
     format!("cannot listen on UDP port {}: {error}", options.port)
 }
 
@@ -97,19 +97,19 @@ pub(crate) fn wait_for_dump(options: &Options) -> Result<IpAddr, String> {
     let until = Instant::now() + options.timeout;
     let from = addresses(options)?;
     let sockets = listen(options, &from, until)?;
-    let mut stranger = None;
+    let mut unknown_sender = None;
     // Larger than a message, so that a longer datagram is not truncated to a valid one.
     let mut buffer = [0; 64];
     loop {
         let left = until.saturating_duration_since(Instant::now());
         if left.is_zero() {
-            return Err(silence(options, &from, stranger));
+            return Err(timeout_error(options, &from, unknown_sender));
         }
         let mut ready: Vec<PollFd<'_>> =
             sockets.iter().map(|socket| PollFd::new(socket.as_fd(), PollFlags::POLLIN)).collect();
         match poll(&mut ready, PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX)) {
             Ok(_) | Err(Errno::EINTR) => {}
-            Err(error) => return Err(unheard(options, &error.into())),
+            Err(error) => return Err(listen_error(options, &error.into())),
         }
         for socket in &sockets {
             let (length, sender) = match socket.recv_from(&mut buffer) {
@@ -119,7 +119,7 @@ pub(crate) fn wait_for_dump(options: &Options) -> Result<IpAddr, String> {
                 {
                     continue;
                 }
-                Err(error) => return Err(unheard(options, &error)),
+                Err(error) => return Err(listen_error(options, &error)),
             };
             let (is_valid, is_node) = (is_message(&buffer[..length]), from.contains(&sender));
             if options.verbose {
@@ -129,14 +129,14 @@ pub(crate) fn wait_for_dump(options: &Options) -> Result<IpAddr, String> {
             }
             match is_valid {
                 true if is_node => return Ok(sender),
-                true => stranger = Some(sender),
+                true => unknown_sender = Some(sender),
                 false => {}
             }
         }
     }
 }
 
-fn silence(options: &Options, from: &[IpAddr], stranger: Option<IpAddr>) -> String {
+fn timeout_error(options: &Options, from: &[IpAddr], unknown_sender: Option<IpAddr>) -> String {
     let from: Vec<String> = from.iter().map(ToString::to_string).collect();
     let mut text = format!(
         "no crash dump notification from {} within {} s (expected from {}, on UDP port {})",
@@ -145,9 +145,9 @@ fn silence(options: &Options, from: &[IpAddr], stranger: Option<IpAddr>) -> Stri
         from.join(", "),
         options.port
     );
-    if let Some(stranger) = stranger {
+    if let Some(unknown_sender) = unknown_sender {
         text += &format!(
-            "; a notification arrived from {stranger}, which is not a known address of the node: if it \
+            "; a notification arrived from {unknown_sender}, which is not a known address of the node: if it \
              belongs to the node, add it to /etc/hosts, or set pcmk_host_argument=nodename and the \
              addresses in pcmk_host_map"
         );

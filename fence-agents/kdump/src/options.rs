@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fence_agents_options::Kind::{Choice, Integer, Seconds, Switch, Text};
-use fence_agents_options::{Agent, Given, Spec, spec};
+use fence_agents_options::{Agent, RawOptions, Spec, spec};
 
 pub(crate) const AGENT: Agent = Agent {
     short: "Fence agent for nodes that write a crash dump",
@@ -81,7 +81,7 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    pub(crate) fn read(given: &Given) -> Result<Options, String> {
+    pub(crate) fn read(given: &RawOptions) -> Result<Options, String> {
         let text = |name| given.text(name).unwrap_or_default();
         let action = match text("action") {
             _ if given.is_on("usage") => Action::Help,
@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> Result<Options, String> {
-        Options::read(&Given::from_lines(SPECS, text))
+        Options::read(&RawOptions::from_lines(SPECS, text))
     }
 
     #[test]

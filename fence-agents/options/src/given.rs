@@ -11,31 +11,31 @@ use crate::Spec;
 const INPUT_BYTES_MAX: u64 = 64 * 1024;
 
 /// Options with their unparsed values. The last occurrence of a name wins.
-pub struct Given {
+pub struct RawOptions {
     specs: &'static [Spec],
     values: Vec<(&'static Spec, Zeroizing<String>)>,
     warnings: Vec<String>,
 }
 
-impl Given {
+impl RawOptions {
     /// Reads the command line, or standard input if there are no arguments.
-    pub fn read(specs: &'static [Spec], args: &[String]) -> Result<Given, String> {
+    pub fn read(specs: &'static [Spec], args: &[String]) -> Result<RawOptions, String> {
         if !args.is_empty() {
-            return Given::from_arguments(specs, args);
+            return RawOptions::from_arguments(specs, args);
         }
         let mut input = Zeroizing::new(String::new());
         std::io::stdin()
             .take(INPUT_BYTES_MAX)
             .read_to_string(&mut input)
             .map_err(|error| format!("cannot read options from standard input: {error}"))?;
-        Ok(Given::from_lines(specs, &input))
+        Ok(RawOptions::from_lines(specs, &input))
     }
 
     /// From standard input: `name=value` lines. Unknown names only cause a warning, because
     /// clusters pass options of their own. As with the package fence-agents, `-` and `_` in a name are
     /// the same, and double quotes around a value are removed.
-    pub fn from_lines(specs: &'static [Spec], input: &str) -> Given {
-        let mut given = Given { specs, values: Vec::new(), warnings: Vec::new() };
+    pub fn from_lines(specs: &'static [Spec], input: &str) -> RawOptions {
+        let mut given = RawOptions { specs, values: Vec::new(), warnings: Vec::new() };
         for line in input.lines() {
             let line = line.trim();
             if line.is_empty() || line.starts_with('#') {
@@ -62,8 +62,8 @@ impl Given {
     }
 
     /// From the command line: `-a VALUE`, `-aVALUE`, `--ip VALUE`, `--ip=VALUE`.
-    pub fn from_arguments(specs: &'static [Spec], args: &[String]) -> Result<Given, String> {
-        let mut given = Given { specs, values: Vec::new(), warnings: Vec::new() };
+    pub fn from_arguments(specs: &'static [Spec], args: &[String]) -> Result<RawOptions, String> {
+        let mut given = RawOptions { specs, values: Vec::new(), warnings: Vec::new() };
         let mut args = args.iter();
         while let Some(arg) = args.next() {
             if let Some(long) = arg.strip_prefix("--") {
@@ -178,13 +178,13 @@ mod tests {
 
     #[test]
     fn stdin_parsing_matches_fence_agents() {
-        let given = Given::from_lines(SPECS, "action=\"OFF\"\nssl-insecure=1\npassword=\"a \"b\"");
+        let given = RawOptions::from_lines(SPECS, "action=\"OFF\"\nssl-insecure=1\npassword=\"a \"b\"");
         assert_eq!((given.action().as_str(), given.text("password")), ("off", Some("a \"b")));
         assert!(given.is_on("ssl_insecure") && given.warnings().is_empty());
         for password in ["\"", "\"a", "a\"", "'a'"] {
-            let given = Given::from_lines(SPECS, &format!("password={password}"));
+            let given = RawOptions::from_lines(SPECS, &format!("password={password}"));
             assert_eq!(given.text("password"), Some(password));
         }
-        assert_eq!(Given::from_lines(SPECS, "action=meta-data").action(), "metadata");
+        assert_eq!(RawOptions::from_lines(SPECS, "action=meta-data").action(), "metadata");
     }
 }

@@ -9,7 +9,7 @@ mod describe;
 mod given;
 
 pub use describe::{Agent, metadata, usage};
-pub use given::Given;
+pub use given::RawOptions;
 
 /// The main function of a stand-alone agent. `run` receives the program name and arguments and returns the
 /// exit code.

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use fence_agents_options::Given;
+use fence_agents_options::RawOptions;
 
 /// Timeouts are capped at this value so that their sums cannot overflow.
 const TIME_MAX: Duration = Duration::from_secs(86_400);
@@ -67,7 +67,7 @@ impl Caller {
     }
 
     /// Whether the cluster's timeout replaces this option.
-    fn replaces(self, given: &Given, option: &str) -> bool {
+    fn replaces(self, given: &RawOptions, option: &str) -> bool {
         !given.is_set("disable_timeout")
             && match self {
                 Caller::User => false,
@@ -77,7 +77,7 @@ impl Caller {
     }
 
     /// Warnings about timeouts that are set and do not apply.
-    pub(crate) fn warnings(self, given: &Given) -> impl Iterator<Item = String> {
+    pub(crate) fn warnings(self, given: &RawOptions) -> impl Iterator<Item = String> {
         let is_lifted =
             move |option| given.is_on("disable_timeout") || self.replaces(given, option);
         let lifted =
@@ -87,7 +87,7 @@ impl Caller {
 }
 
 impl Limits {
-    pub(crate) fn read(given: &Given, caller: Caller) -> Result<Limits, String> {
+    pub(crate) fn read(given: &RawOptions, caller: Caller) -> Result<Limits, String> {
         let [login, request, power] = OPTIONS.map(|option| {
             given.seconds(option).map(|time| {
                 if given.is_on("disable_timeout") || given.is_set(option) && time.is_zero() {
@@ -127,7 +127,7 @@ mod tests {
             (stock, "power_timeout=2", Limit::Cluster, 1),
             (stock, "power_timeout=2\ndisable_timeout=false", after(2), 0),
         ] {
-            let given = Given::from_lines(&SPECS, text);
+            let given = RawOptions::from_lines(&SPECS, text);
             assert_eq!(Limits::read(&given, caller).unwrap().power, expected, "{caller:?} {text}");
             assert_eq!(caller.warnings(&given).count(), warnings, "{caller:?} {text}");
         }

@@ -4,7 +4,7 @@ use std::io::{Write, stdout};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use fence_agents_options::{Agent, Given, metadata, usage};
+use fence_agents_options::{Agent, RawOptions, metadata, usage};
 
 use crate::limits::{Caller, Limits};
 use crate::settings::{Action, Password, Settings, password};
@@ -22,11 +22,11 @@ pub fn run<D: Device>(
     name: &str,
     args: &[String],
     agent: &Agent,
-    device: impl FnOnce(&Given, Limits, Password) -> Result<D, String>,
+    device: impl FnOnce(&RawOptions, Limits, Password) -> Result<D, String>,
 ) -> i32 {
     let caller = Caller::new(name, std::env::var("PCMK_service").ok().as_deref());
     let mut is_quiet = false;
-    let result = Given::read(agent.specs, args).and_then(|given| {
+    let result = RawOptions::read(agent.specs, args).and_then(|given| {
         is_quiet = given.is_on("quiet");
         let idle = given.idle().map(|option| format!("{option} has no effect on this agent"));
         let warnings = given.warnings().iter().cloned().chain(idle).chain(caller.warnings(&given));
@@ -46,10 +46,10 @@ pub fn run<D: Device>(
 
 fn act<D: Device>(
     name: &str,
-    given: &Given,
+    given: &RawOptions,
     caller: Caller,
     agent: &Agent,
-    device: impl FnOnce(&Given, Limits, Password) -> Result<D, String>,
+    device: impl FnOnce(&RawOptions, Limits, Password) -> Result<D, String>,
 ) -> Result<i32, String> {
     let settings = Settings::read(given, caller)?;
     match settings.action {

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use fence_agents_options::Kind::{Integer, Seconds, Switch, Text};
-use fence_agents_options::{Given, Spec, spec};
+use fence_agents_options::{RawOptions, Spec, spec};
 use zeroize::Zeroizing;
 
 use crate::limits::{Caller, Limits};
@@ -154,7 +154,7 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    pub(crate) fn read(given: &Given, caller: Caller) -> Result<Self, String> {
+    pub(crate) fn read(given: &RawOptions, caller: Caller) -> Result<Self, String> {
         let (text, seconds) = (|name| given.text(name).unwrap_or_default(), |n| given.seconds(n));
         let action = match Action::from_name(&given.action()) {
             _ if given.is_on("help") => Action::Help,
@@ -185,7 +185,7 @@ impl Settings {
 }
 
 /// The password from the options or the script; empty if neither is given.
-pub(crate) fn password(given: &Given) -> Result<Password, String> {
+pub(crate) fn password(given: &RawOptions) -> Result<Password, String> {
     let Some(script) = given.text("password_script") else {
         return Ok(Zeroizing::new(given.text("password").unwrap_or_default().as_bytes().to_vec()));
     };
@@ -216,7 +216,7 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> Result<Settings, String> {
-        Settings::read(&Given::from_lines(&SPECS, text), Caller::User)
+        Settings::read(&RawOptions::from_lines(&SPECS, text), Caller::User)
     }
 
     #[test]
@@ -230,7 +230,7 @@ mod tests {
     #[test]
     fn a_password_script_is_a_shell_command() {
         let run = |script: &str| {
-            password(&Given::from_lines(&SPECS, &format!("password_script={script}")))
+            password(&RawOptions::from_lines(&SPECS, &format!("password_script={script}")))
         };
         assert_eq!(*run("echo 'a  b' | tr a c").unwrap(), b"c  b");
         let error = run("false hunter2").unwrap_err();

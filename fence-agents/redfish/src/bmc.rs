@@ -38,7 +38,7 @@ impl Bmc {
         let systems = link(&root, "Systems").map_or_else(usual, str::to_owned);
         let systems = self.client.get(&systems)?;
         let uri = match choose(&systems, self.plug.as_deref(), self.is_mapped) {
-            Err(unclear @ Error::Unclear { .. }) if !self.is_mapped => {
+            Err(unclear @ Error::AmbiguousSystem { .. }) if !self.is_mapped => {
                 only_physical(&systems, |uri| self.client.get(uri))?.ok_or(unclear)?
             }
             chosen => chosen?,
@@ -64,7 +64,7 @@ impl Device for Bmc {
     fn check(&mut self) -> Result<(), Error> {
         match self.power() {
             // A monitor applies to the whole device and names no node.
-            Err(Error::Unclear { .. }) if self.plug.is_none() => Ok(()),
+            Err(Error::AmbiguousSystem { .. }) if self.plug.is_none() => Ok(()),
             result => result.map(|_| ()),
         }
     }

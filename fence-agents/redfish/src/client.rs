@@ -22,7 +22,7 @@ use crate::error::Error;
 use crate::options::Options;
 
 /// Maximum response size. A system resource is a few kilobytes.
-const ANSWER_BYTES_MAX: u64 = 1 << 20;
+const RESPONSE_BYTES_MAX: u64 = 1 << 20;
 /// Maximum redirects per request.
 const REDIRECTS_MAX: u32 = 3;
 /// Attempts per request if the BMC closes the connection.
@@ -142,7 +142,7 @@ impl Client {
         uri: &str,
         body: Option<&Value>,
         attempts: u32,
-    ) -> Result<Answer, Error> {
+    ) -> Result<HttpResponse, Error> {
         let request = format!("{method} {uri}");
         let (mut attempt, mut has_logged_in) = (1, false);
         loop {
@@ -155,7 +155,7 @@ impl Client {
                 Some(answer)
                     if answer.status == 401
                         && !has_logged_in
-                        && (matches!(self.login, Login::Session(..)) || !answer.knows_basic()) =>
+                        && (matches!(self.login, Login::Session(..)) || !answer.supports_basic()) =>
                 {
                     self.log_in()?;
                     has_logged_in = true;
@@ -169,7 +169,7 @@ impl Client {
         }
     }
 
-    fn refusal(&self, request: String, uri: &str, answer: &Answer) -> Error {
+    fn refusal(&self, request: String, uri: &str, answer: &HttpResponse) -> Error {
         match answer.status {
             401 => Error::WrongPassword { user: self.user.clone() },
             403 => Error::Forbidden { user: self.user.clone(), request },
@@ -205,7 +205,7 @@ impl Client {
     }
 
     /// Sends a request as the user, and follows redirects within the BMC.
-    fn send(&self, method: &Method, uri: &str, body: Option<&Value>) -> Result<Answer, Error> {
+    fn send(&self, method: &Method, uri: &str, body: Option<&Value>) -> Result<HttpResponse, Error> {
         let mut path = self.path(uri)?;
         for _ in 0..=REDIRECTS_MAX {
             let answer = self.exchange(method, &path, body, Some(&self.login))?;
@@ -240,7 +240,7 @@ impl Client {
         path: &str,
         body: Option<&Value>,
         login: Option<&Login>,
-    ) -> Result<Answer, Error> {
+    ) -> Result<HttpResponse, Error> {
         let mut head = Request::builder()
             .method(method)
             .uri(format!("https://{}{path}", self.address))
@@ -271,8 +271,8 @@ impl Client {
         };
         let read = |answer: Response<Body>| {
             let (head, mut body) = answer.into_parts();
-            let body = body.with_config().limit(ANSWER_BYTES_MAX).read_to_vec()?;
-            Ok(Answer { status: head.status.as_u16(), headers: head.headers, body })
+            let body = body.with_config().limit(RESPONSE_BYTES_MAX).read_to_vec()?;
+            Ok(HttpResponse { status: head.status.as_u16(), headers: head.headers, body })
         };
         answer
             .and_then(read)
@@ -289,7 +289,7 @@ impl Client {
             ureq::Error::Timeout(Timeout::Connect | Timeout::Resolve) => {
                 unreachable(&format!("connection timed out after {:.1} s", waited.as_secs_f32()))
             }
-            ureq::Error::Timeout(_) => Error::NoAnswer { address, request, waited },
+            ureq::Error::Timeout(_) => Error::NoResponse { address, request, waited },
             ureq::Error::HostNotFound => unreachable("cannot resolve the host name"),
             ureq::Error::ConnectionFailed => unreachable("connection failed"),
             ureq::Error::BodyExceedsLimit(limit) => Error::Invalid {
@@ -300,7 +300,7 @@ impl Client {
                 let tls = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
                 match (tls, error.kind()) {
                     (Some(rustls::Error::InvalidCertificate(reason)), _) => {
-                        Error::Untrusted { address, reason: distrust(reason) }
+                        Error::Untrusted { address, reason: describe_certificate_error(reason) }
                     }
                     (Some(tls), _) => Error::Tls { address, reason: tls.to_string() },
                     (
@@ -327,13 +327,13 @@ impl Drop for Client {
 }
 
 /// An HTTP response.
-struct Answer {
+struct HttpResponse {
     status: u16,
     headers: HeaderMap,
     body: Vec<u8>,
 }
 
-impl Answer {
+impl HttpResponse {
     fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
     }
@@ -359,7 +359,7 @@ impl Answer {
     }
 
     /// Whether the BMC supports basic authentication; without this header it requires a session.
-    fn knows_basic(&self) -> bool {
+    fn supports_basic(&self) -> bool {
         let offers = self.headers.get_all("WWW-Authenticate").iter();
         offers.flat_map(|offer| offer.to_str()).any(|o| o.to_ascii_lowercase().contains("basic"))
     }
@@ -380,7 +380,7 @@ fn provider() -> Arc<CryptoProvider> {
 }
 
 /// Why a certificate is not trusted.
-fn distrust(error: &CertificateError) -> String {
+fn describe_certificate_error(error: &CertificateError) -> String {
     let reason = match error {
         CertificateError::UnknownIssuer => "unknown issuer",
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {

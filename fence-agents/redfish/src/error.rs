@@ -14,7 +14,7 @@ pub(crate) enum Error {
          reset it if it hangs",
         .waited.as_secs_f32()
     )]
-    NoAnswer { address: String, request: String, waited: Duration },
+    NoResponse { address: String, request: String, waited: Duration },
     #[error(
         "the certificate of BMC {address} is not trusted ({reason}): install a certificate from a CA that \
          this system trusts on the BMC, or set ssl_insecure=1"
@@ -57,7 +57,7 @@ pub(crate) enum Error {
         "cannot determine which system of this BMC to fence: set systems_uri, or map the nodes to the \
          systems with pcmk_host_map. Available systems: {systems}"
     )]
-    Unclear { systems: String },
+    AmbiguousSystem { systems: String },
     #[error("the BMC manages no systems")]
     NoSystem,
     #[error("the BMC reports the power state \"{state}\", which is neither on nor off")]

@@ -1,18 +1,18 @@
 //! Options with the names of `fence_redfish`.
 
 use fence_agents_options::Kind::{Integer, Seconds, Switch, Text};
-use fence_agents_options::{Agent, Given, Spec, join, spec};
+use fence_agents_options::{Agent, RawOptions, Spec, join, spec};
 
 pub(crate) const AGENT: Agent = Agent {
     short: "Fence agent for Redfish",
     long: "Controls a host's power through its BMC, using Redfish over HTTPS. Succeeds only after the BMC \
         reports the requested power state.",
-    specs: &join::<30>(&fence_agents_power::SPECS, &OWN),
+    specs: &join::<30>(&fence_agents_power::SPECS, &AGENT_OPTIONS),
     actions: fence_agents_power::ACTIONS,
 };
 
 /// The options that only this agent has.
-const OWN: [Spec; 10] = [
+const AGENT_OPTIONS: [Spec; 10] = [
     spec("ipport", Some('u'), "ipport", "port", Integer, Some("443"), "TCP port of the BMC"),
     spec(
         "plug",
@@ -105,7 +105,7 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    pub(crate) fn read(given: &Given) -> Result<Options, String> {
+    pub(crate) fn read(given: &RawOptions) -> Result<Options, String> {
         let text = |name| given.text(name).filter(|text| !text.is_empty());
         let has_address = given.is_on("port_as_ip");
         let ip = if has_address { text("plug") } else { text("ip") };
@@ -153,7 +153,7 @@ mod tests {
     const LOGIN: &str = "ip=x\nusername=ADMIN\npassword=hunter2\n";
 
     fn read(text: &str) -> Result<Options, String> {
-        Options::read(&Given::from_lines(AGENT.specs, text))
+        Options::read(&RawOptions::from_lines(AGENT.specs, text))
     }
 
     #[test]

@@ -20,7 +20,7 @@ fn members(systems: &Value) -> Vec<&str> {
 }
 
 /// Whether the collection is complete, i.e. not paginated.
-fn is_whole(systems: &Value) -> bool {
+fn is_complete(systems: &Value) -> bool {
     systems["Members@odata.nextLink"].is_null()
 }
 
@@ -31,7 +31,7 @@ pub(crate) fn only_physical(
     mut get: impl FnMut(&str) -> Result<Value, Error>,
 ) -> Result<Option<String>, Error> {
     let uris = members(systems);
-    if !is_whole(systems) || uris.len() > NAMED_MAX {
+    if !is_complete(systems) || uris.len() > NAMED_MAX {
         return Ok(None);
     }
     let mut host = None;
@@ -64,15 +64,15 @@ pub(crate) fn choose(
         let id = uri.trim_end_matches('/').rsplit('/').next();
         plug.is_some_and(|plug| **uri == plug || id == Some(plug))
     };
-    let is_whole = is_whole(systems);
+    let is_complete = is_complete(systems);
     match (uris.iter().find(is_named), &uris[..]) {
         (Some(uri), _) => Ok((*uri).to_owned()),
-        (None, [only]) if is_whole && !is_mapped => Ok((*only).to_owned()),
+        (None, [only]) if is_complete && !is_mapped => Ok((*only).to_owned()),
         (None, []) => Err(Error::NoSystem),
         (None, several) => {
             let named = &several[..several.len().min(NAMED_MAX)];
-            let more = if named.len() < several.len() || !is_whole { ", …" } else { "" };
-            Err(Error::Unclear { systems: named.join(", ") + more })
+            let more = if named.len() < several.len() || !is_complete { ", …" } else { "" };
+            Err(Error::AmbiguousSystem { systems: named.join(", ") + more })
         }
     }
 }

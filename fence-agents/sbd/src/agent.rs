@@ -33,34 +33,34 @@ const STATUS_OFF: i32 = 2;
 const INPUT_BYTES_MAX: u64 = 64 << 10;
 
 /// An option: its names, short flag and description.
-struct Known<'a> {
+struct OptionSpec<'a> {
     names: &'a [&'static str],
     short: &'static str,
     about: &'static str,
     is_required: bool,
 }
 
-const OPTIONS: [Known<'static>; 5] = [
-    Known { names: &["action", "option"], short: "-o", about: "Fencing action", is_required: false },
-    Known {
+const OPTIONS: [OptionSpec<'static>; 5] = [
+    OptionSpec { names: &["action", "option"], short: "-o", about: "Fencing action", is_required: false },
+    OptionSpec {
         names: &["devices", "sbd_device"],
         short: "--devices",
         about: "Comma-separated list of disks. Defaults to SBD_DEVICE",
         is_required: false,
     },
-    Known {
+    OptionSpec {
         names: &["plug", "port", "nodename"],
         short: "-n",
         about: "The node to fence",
         is_required: false,
     },
-    Known {
+    OptionSpec {
         names: &["delay"],
         short: "--delay",
         about: "Delay before fencing, in seconds",
         is_required: false,
     },
-    Known {
+    OptionSpec {
         names: &["crashdump"],
         short: "--crashdump",
         about: "Whether the fenced node writes a kernel crash dump",
@@ -69,7 +69,7 @@ const OPTIONS: [Known<'static>; 5] = [
 ];
 
 /// Options of `fence_sbd` that are accepted but do not apply to this agent.
-const IDLE: [&str; 16] = [
+const IGNORED_OPTIONS: [&str; 16] = [
     "debug",
     "debug_file",
     "disable_timeout",
@@ -104,7 +104,7 @@ type Options = BTreeMap<&'static str, String>;
 
 /// Like [`run`], but in a child process. A process blocked on a hung disk cannot exit, so its result would
 /// never be reported.
-pub fn run_apart(name: &str, args: &[String]) -> i32 {
+pub fn run_in_worker(name: &str, args: &[String]) -> i32 {
     if std::env::var_os(WORKER).is_some() {
         // Die with the parent, because the result of a later fence would never be reported.
         let _ = set_pdeathsig(Signal::SIGKILL);
@@ -199,14 +199,14 @@ fn arguments(args: &[String]) -> Result<Vec<(String, String)>, String> {
 
 fn options(name: &str, given: &[(String, String)]) -> Result<Options, String> {
     let is_known = |option: &str| {
-        IDLE.contains(&option) || OPTIONS.iter().any(|known| known.names.contains(&option))
+        IGNORED_OPTIONS.contains(&option) || OPTIONS.iter().any(|known| known.names.contains(&option))
     };
     for (option, _) in given.iter().filter(|(option, _)| !is_known(option)) {
         eprintln!("{name}: ignoring unknown option {option}");
     }
     // The first name in the table takes precedence: `nodename` is always present, and `port` may have been
     // mapped.
-    let value = |known: &Known<'static>| {
+    let value = |known: &OptionSpec<'static>| {
         let of = |name: &&str| given.iter().rev().find(|(option, _)| option == name);
         Some((known.names[0], known.names.iter().find_map(of)?.1.clone()))
     };
@@ -233,7 +233,7 @@ fn act(name: &str, options: &Options) -> Result<i32, String> {
         "off" => Message::Off,
         "on" => Message::Clear,
         "validate-all" => return Ok(SUCCESS),
-        "monitor" | "status" | "list" | "list-status" => return look(action, options, &disks),
+        "monitor" | "status" | "list" | "list-status" => return run_query(action, options, &disks),
         _ => return Err(format!("unknown action '{action}'")),
     };
     let node = options.get("plug").ok_or("no node is specified: set 'plug'")?;
@@ -257,7 +257,7 @@ fn is_true(value: &str) -> bool {
 }
 
 /// Executes the read-only actions.
-fn look(action: &str, options: &Options, disks: &[PathBuf]) -> Result<i32, String> {
+fn run_query(action: &str, options: &Options, disks: &[PathBuf]) -> Result<i32, String> {
     let found = on_each(disks, |path| Disk::open(path)?.slots());
     let (mut slots, mut reasons) = (Vec::<(String, Mail)>::new(), Vec::new());
     for (path, result) in disks.iter().zip(found) {
@@ -297,7 +297,7 @@ fn print(text: &str) {
 }
 
 fn metadata(name: &str) -> String {
-    let parameter = |known: &Known<'_>| {
+    let parameter = |known: &OptionSpec<'_>| {
         format!(
             "\t<parameter name=\"{}\" unique=\"0\" required=\"{}\">\n\
              \t\t<getopt mixed=\"{}\" />\n\
@@ -313,10 +313,10 @@ fn metadata(name: &str) -> String {
     let mut parameters: String = OPTIONS.iter().map(parameter).collect();
     // Otherwise a device that is configured for `fence_sbd` would be refused.
     let old = [("sbd_device", "Legacy alias for devices")];
-    let idle = IDLE.map(|name| (name, "No effect; for compatibility with fence_sbd"));
+    let idle = IGNORED_OPTIONS.map(|name| (name, "No effect; for compatibility with fence_sbd"));
     for (name, about) in old.into_iter().chain(idle) {
         let names = &[name];
-        parameters += &parameter(&Known { names, short: "", about, is_required: false });
+        parameters += &parameter(&OptionSpec { names, short: "", about, is_required: false });
     }
     let actions = [
         "on",

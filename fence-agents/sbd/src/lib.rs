@@ -22,7 +22,7 @@ mod layout;
 mod send;
 mod watcher;
 
-pub use agent::{NAMES, OLD_NAME, run, run_apart};
+pub use agent::{NAMES, OLD_NAME, run, run_in_worker};
 pub use disk::{Disk, Error};
 pub use each::{DISKS_MAX, configured_disks, disks_named, on_each, on_enough};
 pub use layout::{Header, Invalid, Mail, Message, Timeouts, name_in_slot, same_node};

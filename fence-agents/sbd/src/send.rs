@@ -12,9 +12,9 @@ use crate::layout::{Mail, Message};
 use crate::watcher::is_delivered;
 
 /// Timeout for writing a message to a majority of the disks.
-const WRITE_MAX: Duration = Duration::from_secs(10);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Polling interval for the receipt.
-const RECEIPT_LOOKED_FOR: Duration = Duration::from_millis(50);
+const RECEIPT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a vanished message is rewritten. A concurrent writer that clears or replaces an earlier message
 /// can overwrite it unknowingly.
 const CONTESTED_FOR: Duration = Duration::from_millis(1250);
@@ -89,12 +89,12 @@ pub fn send(
         // Withdraw the message, or the target might find it much later and self-fence needlessly.
         let written: Vec<_> = written.into_iter().map(|disk| disks[disk].clone()).collect();
         let to = to.to_owned();
-        on_each(&written, move |path| take_back(path, &to, ticket));
+        on_each(&written, move |path| retract(path, &to, ticket));
     }
     result
 }
 
-fn take_back(path: &Path, to: &str, ticket: u64) -> Result<(), Error> {
+fn retract(path: &Path, to: &str, ticket: u64) -> Result<(), Error> {
     let mut disk = Disk::open(path)?;
     let slot = disk.find(to)?;
     if disk.mail(slot)?.ticket == ticket { disk.put(slot, &Mail::default()) } else { Ok(()) }
@@ -140,7 +140,7 @@ fn deliver(
         } else {
             return Err(Error::NotWritten);
         }
-        sleep(RECEIPT_LOOKED_FOR);
+        sleep(RECEIPT_POLL_INTERVAL);
     }
     Ok(())
 }
@@ -152,7 +152,7 @@ fn wait(
     message: Message,
     written: &mut BTreeSet<usize>,
 ) -> Result<Delivery, Failure> {
-    let give_up = Instant::now() + WRITE_MAX;
+    let give_up = Instant::now() + WRITE_TIMEOUT;
     let (mut msgwait, mut reasons) = (Duration::ZERO, Vec::new());
     // When the message takes effect, and how that is known.
     let mut done: Option<(Instant, Delivery)> = None;

@@ -116,7 +116,7 @@ struct Disk {
     /// Start time of the last valid read.
     read_at: Option<Duration>,
     /// A possibly stale message, and when it was first seen.
-    doubt: Option<(Mail, Duration)>,
+    possibly_stale: Option<(Mail, Duration)>,
     /// Whether the disk has been logged as lost.
     is_lost: bool,
     /// The last attempt's error.
@@ -174,7 +174,7 @@ impl Watcher {
             let is_known = mail.ticket != 0 && self.old.contains(&mail.ticket);
             let is_first = state.read_at.is_none();
             if is_known || is_first && !self.has_started && !self.settings.continues {
-                return self.dismiss(disk, mail);
+                return self.clear_stale(disk, mail);
             }
             if !self.is_read(&self.disks[disk], began) && !self.counts(began, disk, &mail) {
                 return;
@@ -184,12 +184,12 @@ impl Watcher {
             self.old.insert(mail.ticket);
         }
         let state = &mut self.disks[disk];
-        (state.read_at, state.doubt, state.error) = (Some(began), None, None);
+        (state.read_at, state.possibly_stale, state.error) = (Some(began), None, None);
         self.read(disk, mail);
     }
 
     /// Clears a message from before startup, which has taken effect because the host was reset.
-    fn dismiss(&mut self, disk: usize, mail: Mail) {
+    fn clear_stale(&mut self, disk: usize, mail: Mail) {
         if mail.message.is_fatal() && !self.settings.starts_after_fence {
             let name = &self.settings.disks[disk];
             self.effects.push_back(Effect::Refuse(format!(
@@ -200,14 +200,14 @@ impl Watcher {
             return;
         }
         self.old.insert(mail.ticket);
-        self.remains(disk);
+        self.mark_uncleared(disk);
         self.effects.push_back(Effect::Obeyed(disk, mail));
     }
 
     /// Whether to obey a message on a disk that was unreadable until now. A delivered message is on a
     /// majority of the disks.
     fn counts(&mut self, now: Duration, disk: usize, mail: &Mail) -> bool {
-        let since = match &self.disks[disk].doubt {
+        let since = match &self.disks[disk].possibly_stale {
             Some((known, since)) if known == mail => *since,
             _ => {
                 let text = format!(
@@ -216,7 +216,7 @@ impl Watcher {
                     self.settings.disks[disk], mail.message, mail.from
                 );
                 self.effects.push_back(Effect::Log(Level::Warning, text));
-                self.disks[disk].doubt = Some((mail.clone(), now));
+                self.disks[disk].possibly_stale = Some((mail.clone(), now));
                 now
             }
         };
@@ -224,15 +224,15 @@ impl Watcher {
         let lacks_it = |other: &&Disk| self.is_read(other, now) && other.read_at > Some(since);
         let may_have_it = count - self.disks.iter().filter(lacks_it).count();
         if !is_delivered(may_have_it, count) {
-            self.remains(disk);
+            self.mark_uncleared(disk);
             self.effects.push_back(Effect::Clear(disk, mail.clone()));
             return false;
         }
-        let have_one = self.disks.iter().filter(|other| other.doubt.is_some()).count();
+        let have_one = self.disks.iter().filter(|other| other.possibly_stale.is_some()).count();
         is_delivered(have_one, count) || now.saturating_sub(since) >= self.settings.counts_for
     }
 
-    fn remains(&mut self, disk: usize) {
+    fn mark_uncleared(&mut self, disk: usize) {
         let why = || "a stale message on the disk has not been cleared yet".to_owned();
         self.disks[disk].error.get_or_insert_with(why);
     }
@@ -284,7 +284,7 @@ impl Watcher {
     /// Whether the watchdog may be fed. `is_vouched_for` means that the cluster would notify this node of a
     /// pending fence.
     pub fn may_live(&mut self, now: Duration, is_vouched_for: bool) -> bool {
-        self.tell_losses(now);
+        self.log_disk_changes(now);
         let finds_all = self.finds_all(now);
         let survives = self.settings.survives_on_cluster && is_vouched_for;
         if std::mem::replace(&mut self.is_cut_off, !finds_all) == finds_all {
@@ -320,7 +320,7 @@ impl Watcher {
         false
     }
 
-    fn tell_losses(&mut self, now: Duration) {
+    fn log_disk_changes(&mut self, now: Duration) {
         for at in 0..self.disks.len() {
             // Shortly after startup, a disk may not have been read yet.
             let is_new = self.disks[at].read_at.is_none() && now < self.settings.counts_for;

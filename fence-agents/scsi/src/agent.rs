@@ -12,7 +12,7 @@ mod options;
 
 use std::io::Write;
 
-use fence_agents_options::{Given, metadata, usage};
+use fence_agents_options::{RawOptions, metadata, usage};
 
 use crate::request::Key;
 use crate::reserve::Access;
@@ -30,7 +30,7 @@ const STATUS_OFF: i32 = 2;
 /// options are read from standard input. Returns the exit code: 0 success, 1 failure, and for the
 /// action status 0 on, 2 off.
 pub fn run(name: &str, args: &[String]) -> i32 {
-    let result = Given::read(AGENT.specs, args).and_then(|given| {
+    let result = RawOptions::read(AGENT.specs, args).and_then(|given| {
         for warning in given.warnings() {
             eprintln!("{name}: {warning}");
         }
@@ -51,7 +51,7 @@ fn act(name: &str, options: &Options) -> Result<i32, String> {
         Action::List => print("N/A"),
         Action::ValidateAll => options.check()?,
         Action::Monitor => {
-            on_each(&disks::all(options)?, SharedDisk::answers)?;
+            on_each(&disks::all(options)?, SharedDisk::check_responding)?;
         }
         Action::Status => {
             let (keys, disks) = (keys::all_of_target(options)?, disks::all(options)?);

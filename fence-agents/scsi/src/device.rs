@@ -66,20 +66,20 @@ fn disks(known: &Path, depth: u32) -> Result<Vec<PathBuf>, String> {
 }
 
 /// An open path to a disk.
-pub(crate) struct Opened {
+pub(crate) struct OpenPath {
     file: File,
     /// The namespace id, for NVMe.
     namespace: Option<u32>,
     timeout: Duration,
 }
 
-impl Opened {
+impl OpenPath {
     /// Opens a path with a per-command `timeout`. It is opened read-only, which suffices for root, because
     /// udev re-probes a disk that was opened for writing.
     ///
     /// # Errors
     /// If the path does not work.
-    pub(crate) fn new(path: &Path, timeout: Duration) -> Result<Opened, String> {
+    pub(crate) fn new(path: &Path, timeout: Duration) -> Result<OpenPath, String> {
         let open = || {
             let file = OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(path)?;
             let found = file.metadata()?;
@@ -89,12 +89,12 @@ impl Opened {
         // Commands to a blocked path ignore their timeout and wait until the transport fails.
         match std::fs::read_to_string(known(&found).join("device/state")) {
             Ok(state) if !USABLE.contains(&state.trim()) => Err(format!("the device is {}", state.trim())),
-            _ => Ok(Opened { namespace: kernel::namespace(&file), file, timeout }),
+            _ => Ok(OpenPath { namespace: kernel::namespace(&file), file, timeout }),
         }
     }
 }
 
-impl Disk for Opened {
+impl Disk for OpenPath {
     fn send(&mut self, request: &Request) -> Result<Reply, String> {
         match self.namespace {
             Some(namespace) => kernel::send(&self.file, namespace, request, self.timeout),
@@ -111,7 +111,7 @@ impl Disk for Opened {
     }
 }
 
-impl Opened {
+impl OpenPath {
     fn send_by_scsi(&self, request: &Request) -> Result<Reply, String> {
         let (command, mut data) = encode(request);
         let outward = !data.is_empty();

@@ -15,7 +15,7 @@ use crate::request::{Reply, Request};
 /// `struct nvme_passthru_cmd`.
 #[repr(C)]
 #[derive(Default)]
-struct Passed {
+struct NvmePassthruCmd {
     opcode: u8,
     flags: u8,
     reserved: u16,
@@ -32,7 +32,7 @@ struct Passed {
 
 mod ioctl {
     nix::ioctl_none!(namespace, b'N', 0x40);
-    nix::ioctl_readwrite!(command, b'N', 0x43, super::Passed);
+    nix::ioctl_readwrite!(command, b'N', 0x43, super::NvmePassthruCmd);
 }
 
 /// The disk's NVMe namespace id, if it is an NVMe namespace.
@@ -69,13 +69,13 @@ pub(crate) fn send(
 
 /// Submits a command and waits for completion. Returns an NVMe status.
 fn pass(disk: &File, namespace: u32, command: &mut Command, timeout: Duration) -> nix::Result<i32> {
-    let mut passed = Passed {
+    let mut passed = NvmePassthruCmd {
         opcode: command.opcode,
         namespace,
         data: command.data.as_mut_ptr() as u64,
         data_length: command.data.len() as u32,
         timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
-        ..Passed::default()
+        ..NvmePassthruCmd::default()
     };
     passed.words_10_to_15[..2].copy_from_slice(&command.words_10_and_11);
     // SAFETY: the descriptor is open. The kernel writes to the structure, and reads or writes the buffer
@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn struct_size_matches_kernel() {
-        assert_eq!(size_of::<Passed>(), 72);
+        assert_eq!(size_of::<NvmePassthruCmd>(), 72);
     }
 
     #[test]

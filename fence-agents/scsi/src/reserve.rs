@@ -69,7 +69,7 @@ pub enum Error {
     Foreign(u64, Kind),
     /// The disk's state keeps changing.
     #[error("the disk is busy, or other hosts keep changing its reservation")]
-    Restless,
+    Contended,
 }
 
 /// The maximum number of attempts of one command.
@@ -87,7 +87,7 @@ fn send(disk: &mut impl Disk, request: &Request) -> Result<Reply, Error> {
             reply => return Ok(reply),
         }
     }
-    Err(Error::Restless)
+    Err(Error::Contended)
 }
 
 /// Sends a command that changes something. Returns whether the disk has accepted it.
@@ -181,7 +181,7 @@ pub fn admit(
         // Losing the race to another node is fine.
         change(disk, &Request::Reserve { own })?;
     }
-    Err(Error::Restless)
+    Err(Error::Contended)
 }
 
 /// Removes the key of another node from the disk. Returns `false` if the disk cannot abort the commands

@@ -77,12 +77,12 @@ impl Client {
     }
 
     /// Whether each of the two connections must be polled for writability.
-    pub(crate) fn wants_room(&self) -> (bool, bool) {
+    pub(crate) fn wants_writable(&self) -> (bool, bool) {
         (!self.out.is_empty(), !self.answers.is_empty())
     }
 
     /// Whether requests are currently read from this client.
-    pub(crate) fn is_heard(&self) -> bool {
+    pub(crate) fn is_readable(&self) -> bool {
         let is_ready = !self.input.is_full && self.read_after.is_none();
         is_ready && self.waits.is_none() && self.answers.is_empty()
     }

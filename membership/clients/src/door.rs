@@ -25,32 +25,32 @@ const WAITING_MAX: usize = 64;
 
 /// A line `uid: NAME` or `gid: NAME`, where the name may be a number.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Listed {
+enum AccessEntry {
     User(String),
     Group(String),
 }
 
-impl Listed {
-    fn new(key: &str, value: &str) -> Option<Listed> {
+impl AccessEntry {
+    fn new(key: &str, value: &str) -> Option<AccessEntry> {
         match key {
-            "uid" => Some(Listed::User(value.to_owned())),
-            "gid" => Some(Listed::Group(value.to_owned())),
+            "uid" => Some(AccessEntry::User(value.to_owned())),
+            "gid" => Some(AccessEntry::Group(value.to_owned())),
             _ => None,
         }
     }
 }
 
 /// The listening socket and its access control.
-pub(crate) struct Door {
+pub(crate) struct ClientListener {
     pub(crate) listener: Arc<UnixListener>,
     /// User database lookups can be slow or hang, so non-root peers are checked on another thread.
     unknown: SyncSender<(UnixStream, Peer)>,
-    listed: Arc<Mutex<Vec<Listed>>>,
+    listed: Arc<Mutex<Vec<AccessEntry>>>,
 }
 
-impl Door {
+impl ClientListener {
     /// Listens at `path`.
-    pub(crate) fn open(path: &Path, folder: PathBuf, admitted: Sender) -> io::Result<Door> {
+    pub(crate) fn open(path: &Path, folder: PathBuf, admitted: Sender) -> io::Result<ClientListener> {
         match fs::remove_file(path) {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             _ => {}
@@ -60,18 +60,18 @@ impl Door {
         // World-writable, so that unauthorized clients also get a proper error reply.
         fs::set_permissions(path, fs::Permissions::from_mode(0o666))?;
         let (unknown, waiting) = sync_channel(WAITING_MAX);
-        let listed: Arc<Mutex<Vec<Listed>>> = Arc::default();
+        let listed: Arc<Mutex<Vec<AccessEntry>>> = Arc::default();
         let known = Arc::clone(&listed);
         let look_up = move || look_up(&waiting, &known, &folder, &admitted);
         thread::Builder::new().name("libraries-users".to_owned()).spawn(look_up)?;
-        Ok(Door { listener: Arc::new(listener), unknown, listed })
+        Ok(ClientListener { listener: Arc::new(listener), unknown, listed })
     }
 
     pub(crate) fn configured(&self, config: &Config) {
         let keys = config.cmap.iter().filter_map(|e| e.key.strip_prefix("uidgid.config."));
         let listed = keys.filter_map(|rest| rest.split_once('.'));
         *self.listed.lock().unwrap_or_else(PoisonError::into_inner) =
-            listed.filter_map(|(key, value)| Listed::new(key, value)).collect();
+            listed.filter_map(|(key, value)| AccessEntry::new(key, value)).collect();
     }
 
     /// Accepts the next connection from root. Other users arrive later as [`Incoming::Admitted`].
@@ -106,13 +106,13 @@ pub(crate) fn refuse(mut stream: &UnixStream, why: CS) {
 
 fn look_up(
     waiting: &Receiver<(UnixStream, Peer)>,
-    listed: &Mutex<Vec<Listed>>,
+    listed: &Mutex<Vec<AccessEntry>>,
     folder: &Path,
     admitted: &Sender,
 ) {
     while let Ok((stream, peer)) = waiting.recv() {
         let mut all = listed.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        all.extend(in_folder(folder));
+        all.extend(read_access_dir(folder));
         if may_connect(peer, &all) {
             admitted.send(Incoming::Admitted(stream, peer));
             continue;
@@ -127,10 +127,10 @@ fn look_up(
 }
 
 /// Reads the entries from all files in a directory.
-fn in_folder(folder: &Path) -> Vec<Listed> {
+fn read_access_dir(folder: &Path) -> Vec<AccessEntry> {
     let files = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
     let read = |path: PathBuf| match text_files::read(path) {
-        Ok(text) => listed_in(&text),
+        Ok(text) => parse_access_entries(&text),
         Err(error) => {
             warn!("{error}; the users listed in this file cannot connect");
             Vec::new()
@@ -139,12 +139,12 @@ fn in_folder(folder: &Path) -> Vec<Listed> {
     files.filter(|path| path.is_file()).flat_map(read).collect()
 }
 
-fn listed_in(text: &str) -> Vec<Listed> {
+fn parse_access_entries(text: &str) -> Vec<AccessEntry> {
     let lines = text.lines().filter_map(|line| line.split_once(':'));
-    lines.filter_map(|(key, value)| Listed::new(key.trim(), value.trim())).collect()
+    lines.filter_map(|(key, value)| AccessEntry::new(key.trim(), value.trim())).collect()
 }
 
-fn may_connect(peer: Peer, listed: &[Listed]) -> bool {
+fn may_connect(peer: Peer, listed: &[AccessEntry]) -> bool {
     let user = User::from_uid(Uid::from_raw(peer.uid)).ok().flatten();
     let name = user.map(|user| user.name).unwrap_or_default();
     let own = Gid::from_raw(peer.gid);
@@ -155,9 +155,9 @@ fn may_connect(peer: Peer, listed: &[Listed]) -> bool {
         let gid = number.or_else(|| Some(Group::from_name(name).ok()??.gid));
         gid.is_some_and(|gid| groups.contains(&gid))
     };
-    let is_listed = |one: &Listed| match one {
-        Listed::User(user) => *user == name || user.parse() == Ok(peer.uid),
-        Listed::Group(group) => is_in(group),
+    let is_listed = |one: &AccessEntry| match one {
+        AccessEntry::User(user) => *user == name || user.parse() == Ok(peer.uid),
+        AccessEntry::Group(group) => is_in(group),
     };
     name == USER || is_in(GROUP) || listed.iter().any(is_listed)
 }
@@ -169,12 +169,12 @@ mod tests {
     #[test]
     fn listed_users_and_groups_may_connect_and_others_may_not() {
         let text = "uidgid {\n  uid: 4711\n\tgid: users\n}\n# uid: comment\n";
-        let listed = listed_in(text);
-        assert_eq!(listed, [Listed::User("4711".into()), Listed::Group("users".into())]);
+        let listed = parse_access_entries(text);
+        assert_eq!(listed, [AccessEntry::User("4711".into()), AccessEntry::Group("users".into())]);
         let peer = |uid, gid| Peer { uid, gid, pid: 1 };
         assert!(may_connect(peer(4711, 4712), &listed));
         assert!(!may_connect(peer(4712, 4712), &listed));
-        assert!(may_connect(peer(4712, 4713), &[Listed::Group("4713".into())]));
+        assert!(may_connect(peer(4712, 4713), &[AccessEntry::Group("4713".into())]));
         assert!(!may_connect(peer(4711, 4712), &[]));
     }
 }

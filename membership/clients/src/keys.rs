@@ -9,12 +9,12 @@ use membership_transport::Status;
 /// Allowed key name lengths (`CMAP_KEYNAME_MINLEN`, `CMAP_KEYNAME_MAXLEN`).
 const NAME: std::ops::RangeInclusive<usize> = 3..=255;
 /// Maximum number of client-defined keys.
-const OWN_MAX: usize = 10_000;
+const CLIENT_KEYS_MAX: usize = 10_000;
 /// Maximum value size of a client-defined key.
 const VALUE_MAX: usize = 64 << 10;
 
 /// Read-only key prefixes. The daemon owns these keys, and writing them would have no effect.
-const FIXED: [&str; 14] = [
+const READ_ONLY_PREFIXES: [&str; 14] = [
     "config.",
     "logging.",
     "nodelist.",
@@ -38,9 +38,9 @@ pub(crate) type Change = (String, Option<Value>, Option<Value>);
 #[derive(Default)]
 pub(crate) struct Keys {
     /// Client-defined keys.
-    own: Map,
+    client_keys: Map,
     /// The snapshot last reported to subscribers.
-    told: Map,
+    last_reported: Map,
 }
 
 impl Keys {
@@ -53,15 +53,15 @@ impl Keys {
             CmapValue::Text(text) => Value::text(text),
         };
         let all = status.cmap.iter().map(|entry| (entry.key.clone(), value(&entry.value)));
-        self.own.clone().into_iter().chain(all).collect()
+        self.client_keys.clone().into_iter().chain(all).collect()
     }
 
     /// Returns the changes since the last call.
     pub(crate) fn changes(&mut self, now: Map) -> Vec<Change> {
-        let before = std::mem::replace(&mut self.told, now);
-        let gone = before.iter().filter(|(key, _)| !self.told.contains_key(*key));
+        let before = std::mem::replace(&mut self.last_reported, now);
+        let gone = before.iter().filter(|(key, _)| !self.last_reported.contains_key(*key));
         let gone = gone.map(|(key, value)| (key.clone(), Some(value.clone()), None));
-        let new = self.told.iter().filter(|(key, value)| before.get(*key) != Some(*value));
+        let new = self.last_reported.iter().filter(|(key, value)| before.get(*key) != Some(*value));
         let new =
             new.map(|(key, value)| (key.clone(), before.get(key).cloned(), Some(value.clone())));
         gone.chain(new).collect()
@@ -76,17 +76,17 @@ impl Keys {
         if !key.chars().all(is_plain) || value.as_ref().is_some_and(|value| !value.is_valid()) {
             return Err(CS::InvalidParam);
         }
-        if FIXED.iter().any(|prefix| key.starts_with(prefix)) {
+        if READ_ONLY_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) {
             return Err(CS::Access);
         }
         match value {
-            None => self.own.remove(&key).map(drop).ok_or(CS::NotExist),
+            None => self.client_keys.remove(&key).map(drop).ok_or(CS::NotExist),
             Some(value) if value.bytes.len() > VALUE_MAX => Err(CS::TooBig),
-            Some(_) if self.own.len() >= OWN_MAX && !self.own.contains_key(&key) => {
+            Some(_) if self.client_keys.len() >= CLIENT_KEYS_MAX && !self.client_keys.contains_key(&key) => {
                 Err(CS::NoSpace)
             }
             Some(value) => {
-                self.own.insert(key, value);
+                self.client_keys.insert(key, value);
                 Ok(())
             }
         }
@@ -94,8 +94,8 @@ impl Keys {
 
     /// Adds `by` to an integer key.
     pub(crate) fn adjust(&mut self, key: String, by: i64) -> Result<(), CS> {
-        let Some(old) = self.own.get(&key) else {
-            let is_fixed = FIXED.iter().any(|prefix| key.starts_with(prefix));
+        let Some(old) = self.client_keys.get(&key) else {
+            let is_fixed = READ_ONLY_PREFIXES.iter().any(|prefix| key.starts_with(prefix));
             return Err(if is_fixed { CS::Access } else { CS::NotExist });
         };
         let new = old.adjusted(by).ok_or(CS::InvalidParam)?;
@@ -116,12 +116,12 @@ mod tests {
         assert_eq!(keys.set("a b c".into(), Some(number.clone())), Err(CS::InvalidParam));
         assert_eq!(keys.set("my.counter".into(), Some(number)), Ok(()));
         assert_eq!(keys.adjust("my.counter".into(), 2), Ok(()));
-        assert_eq!(keys.own["my.counter"], Value::unsigned(4, 3));
-        let changes = keys.changes(keys.own.clone());
+        assert_eq!(keys.client_keys["my.counter"], Value::unsigned(4, 3));
+        let changes = keys.changes(keys.client_keys.clone());
         assert_eq!(changes, [("my.counter".into(), None, Some(Value::unsigned(4, 3)))]);
         assert_eq!(keys.set("my.counter".into(), None), Ok(()));
         assert_eq!(keys.set("my.counter".into(), None), Err(CS::NotExist));
-        let changes = keys.changes(keys.own.clone());
+        let changes = keys.changes(keys.client_keys.clone());
         assert_eq!(changes, [("my.counter".into(), Some(Value::unsigned(4, 3)), None)]);
     }
 }

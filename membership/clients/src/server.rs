@@ -23,10 +23,10 @@ use tracing::{error, warn};
 
 use crate::Order;
 use crate::client::{Client, WAITING_MAX};
-use crate::door::{Door, refuse};
+use crate::door::{ClientListener, refuse};
 use crate::inbox::{Incoming, Peer, Receiver, Sender};
 use crate::keys::Keys;
-use crate::shutdown::Question;
+use crate::shutdown::ShutdownRequest;
 use crate::stream::{Input, Next};
 use holds::{HOLD_CHECK, Hold};
 
@@ -34,8 +34,8 @@ use holds::{HOLD_CHECK, Hold};
 /// rest of its 1024 to run agents.
 const CLIENTS_MAX: (usize, usize) = (256, 128);
 /// Maximum number of connections that have not sent a hello yet, and their timeout.
-const STRANGERS_MAX: usize = 64;
-const GREETING: Duration = Duration::from_secs(10);
+const PENDING_CONNECTIONS_MAX: usize = 64;
+const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay between reads from a streaming client. Without it, every few messages would cost a token rotation
 /// and take CPU time from the clients.
 const STREAM_PAUSE: Duration = Duration::from_micros(900);
@@ -56,7 +56,7 @@ fn stream_pause(senders: &BTreeMap<NodeId, Instant>, now: Instant) -> Duration {
 }
 
 /// A connection that has not sent its hello yet.
-struct Stranger {
+struct PendingConnection {
     stream: Arc<UnixStream>,
     peer: Peer,
     input: Input,
@@ -78,9 +78,9 @@ struct View {
 
 /// A readiness event on a connection.
 enum Ready {
-    Door,
+    ClientListener,
     Bell,
-    Stranger(usize),
+    PendingConnection(usize),
     /// The event connection is writable or closed.
     Events(ClientId, bool),
     Requests(ClientId),
@@ -115,7 +115,7 @@ impl Watch {
 pub(crate) struct Server {
     me: NodeId,
     ring: Arc<OnceLock<Transport>>,
-    door: Door,
+    door: ClientListener,
     sender: Sender,
     inbox: Receiver,
     orders: Box<dyn Fn(Order) + Send>,
@@ -127,7 +127,7 @@ pub(crate) struct Server {
     has_sent: bool,
     /// When a message of each node was last delivered.
     senders: BTreeMap<NodeId, Instant>,
-    strangers: Vec<Stranger>,
+    pending_connections: Vec<PendingConnection>,
     clients: BTreeMap<ClientId, Client>,
     /// The last client id assigned.
     last: u64,
@@ -138,8 +138,8 @@ pub(crate) struct Server {
     device: External,
     keys: Keys,
     /// When to poll next for changed keys.
-    look_at: Option<Instant>,
-    question: Option<Question>,
+    next_poll: Option<Instant>,
+    shutdown_request: Option<ShutdownRequest>,
     /// Cached ring status; invalidated by any ring event.
     recent: Option<(Instant, Arc<Status>)>,
     /// Clients that received a response and may have another request buffered.
@@ -150,7 +150,7 @@ impl Server {
     pub(crate) fn new(
         me: NodeId,
         ring: Arc<OnceLock<Transport>>,
-        door: Door,
+        door: ClientListener,
         (sender, inbox): (Sender, Receiver),
         orders: Box<dyn Fn(Order) + Send>,
     ) -> io::Result<Server> {
@@ -166,7 +166,7 @@ impl Server {
             unsent: VecDeque::new(),
             has_sent: false,
             senders: BTreeMap::new(),
-            strangers: Vec::new(),
+            pending_connections: Vec::new(),
             clients: BTreeMap::new(),
             last: 0,
             turn: ClientId(0),
@@ -174,8 +174,8 @@ impl Server {
             holds: BTreeMap::new(),
             device: External::default(),
             keys: Keys::default(),
-            look_at: None,
-            question: None,
+            next_poll: None,
+            shutdown_request: None,
             recent: None,
             woken: Vec::new(),
         })
@@ -201,14 +201,14 @@ impl Server {
         for ready in ready {
             match ready {
                 Ready::Bell => {}
-                Ready::Door => {
-                    while self.strangers.len() < STRANGERS_MAX
+                Ready::ClientListener => {
+                    while self.pending_connections.len() < PENDING_CONNECTIONS_MAX
                         && let Some((stream, peer)) = self.door.accept()
                     {
                         self.welcome(stream, peer);
                     }
                 }
-                Ready::Stranger(at) => self.greet(at),
+                Ready::PendingConnection(at) => self.handle_hello(at),
                 Ready::Events(id, false) => {
                     if let Some(client) = self.clients.get_mut(&id) {
                         client.has_ended = true;
@@ -218,17 +218,17 @@ impl Server {
                     }
                 }
                 Ready::Events(..) => {}
-                Ready::Requests(id) => self.hear(id),
+                Ready::Requests(id) => self.read_client(id),
             }
         }
-        self.strangers.retain(|stranger| stranger.since.elapsed() < GREETING);
-        self.take_events();
+        self.pending_connections.retain(|stranger| stranger.since.elapsed() < HELLO_TIMEOUT);
+        self.handle_events();
         self.unblock();
         self.handle_timeouts();
         while let Some(id) = self.woken.pop() {
             self.process(id);
         }
-        self.pass_votes();
+        self.broadcast_votes();
         self.flush();
     }
 
@@ -241,7 +241,7 @@ impl Server {
             return Some(delivered);
         }
         self.groups.delivered(delivered);
-        self.carry_out();
+        self.execute_effects();
         let mut is_done = true;
         for client in self.clients.values_mut() {
             is_done &= client.flush_events();
@@ -264,8 +264,8 @@ impl Server {
         let until = |at: Instant| at.saturating_duration_since(Instant::now());
         let read = self.clients.values().filter_map(|client| client.read_after).min();
         let check = (!self.holds.is_empty()).then(|| Instant::now() + HOLD_CHECK);
-        let others = [self.look_at, self.question.as_ref().map(Question::until), read, check];
-        let greeting = self.strangers.first().map(|stranger| until(stranger.since + GREETING));
+        let others = [self.next_poll, self.shutdown_request.as_ref().map(ShutdownRequest::until), read, check];
+        let greeting = self.pending_connections.first().map(|stranger| until(stranger.since + HELLO_TIMEOUT));
         let all = others.into_iter().flatten().map(until).chain(machines).chain(greeting);
         // Round up, so that the deadline has passed when poll returns.
         all.min().map_or(PollTimeout::NONE, |left| {
@@ -278,20 +278,20 @@ impl Server {
         let timeout = if self.inbox.sleeps() { self.timeout() } else { PollTimeout::ZERO };
         let (read, write) = (PollFlags::POLLIN, PollFlags::POLLOUT);
         let mut watch = Watch { timeout, all: vec![(Ready::Bell, self.inbox.bell(), read)] };
-        if self.strangers.len() < STRANGERS_MAX {
-            watch.all.push((Ready::Door, self.door.listener.clone(), read));
+        if self.pending_connections.len() < PENDING_CONNECTIONS_MAX {
+            watch.all.push((Ready::ClientListener, self.door.listener.clone(), read));
         }
-        for (at, stranger) in self.strangers.iter().enumerate().rev() {
-            watch.all.push((Ready::Stranger(at), stranger.stream.clone(), read));
+        for (at, stranger) in self.pending_connections.iter().enumerate().rev() {
+            watch.all.push((Ready::PendingConnection(at), stranger.stream.clone(), read));
         }
         for (id, client) in &self.clients {
-            let (events, answers) = client.wants_room();
+            let (events, answers) = client.wants_writable();
             if !client.has_ended {
                 let flags = if events { write } else { PollFlags::empty() };
                 watch.all.push((Ready::Events(*id, true), client.events.clone(), flags));
             }
             let mut flags = PollFlags::empty();
-            flags.set(read, client.is_heard());
+            flags.set(read, client.is_readable());
             flags.set(write, answers);
             if let Some(stream) = client.requests.as_ref().filter(|_| !flags.is_empty()) {
                 watch.all.push((Ready::Requests(*id), stream.clone(), flags));
@@ -302,12 +302,12 @@ impl Server {
 
     fn welcome(&mut self, stream: UnixStream, peer: Peer) {
         let (stream, since) = (Arc::new(stream), Instant::now());
-        self.strangers.push(Stranger { stream, peer, input: Input::default(), since });
+        self.pending_connections.push(PendingConnection { stream, peer, input: Input::default(), since });
     }
 
     /// Handles the hello on a new connection.
-    fn greet(&mut self, at: usize) {
-        let stranger = &mut self.strangers[at];
+    fn handle_hello(&mut self, at: usize) {
+        let stranger = &mut self.pending_connections[at];
         let goes_on = stranger.input.read(&stranger.stream).unwrap_or(false);
         let hello = match stranger.input.next() {
             Next::Nothing if goes_on => return,
@@ -316,7 +316,7 @@ impl Server {
             }
             _ => None,
         };
-        let Stranger { stream, peer, .. } = self.strangers.remove(at);
+        let PendingConnection { stream, peer, .. } = self.pending_connections.remove(at);
         match hello {
             Some(Hello::Events { versions, library }) if PROTOCOL.common(versions).is_some() => {
                 self.connect(stream, peer, library);
@@ -353,7 +353,7 @@ impl Server {
         if library == Library::Cpg {
             self.groups.connected(id);
         }
-        self.look_soon();
+        self.schedule_poll();
     }
 
     /// Removes a client that disconnected or is being dropped.
@@ -363,15 +363,15 @@ impl Server {
         }
         self.groups.disconnected(self.now(), id);
         self.device.disconnected(id.0);
-        self.pass_votes();
-        if let Some(question) = &mut self.question {
-            question.gone(id);
+        self.broadcast_votes();
+        if let Some(shutdown_request) = &mut self.shutdown_request {
+            shutdown_request.gone(id);
         }
-        self.look_soon();
-        self.carry_out();
+        self.schedule_poll();
+        self.execute_effects();
     }
 
-    fn give_up(&mut self, id: ClientId, why: &str) {
+    fn drop_client(&mut self, id: ClientId, why: &str) {
         if let Some(client) = self.clients.get(&id) {
             warn!(
                 "disconnecting process {}, which uses Corosync's libraries: {why}",
@@ -382,8 +382,8 @@ impl Server {
     }
 
     /// Reads from a client that sent data or closed its connection.
-    fn hear(&mut self, id: ClientId) {
-        let Some(client) = self.clients.get_mut(&id).filter(|client| client.is_heard()) else {
+    fn read_client(&mut self, id: ClientId) {
+        let Some(client) = self.clients.get_mut(&id).filter(|client| client.is_readable()) else {
             return;
         };
         let Some(stream) = &client.requests else { return };
@@ -403,11 +403,11 @@ impl Server {
 
     /// Processes a client's input, batching its messages for the ring.
     fn process(&mut self, id: ClientId) {
-        self.take_input(id);
-        self.carry_out();
+        self.handle_input(id);
+        self.execute_effects();
     }
 
-    fn take_input(&mut self, id: ClientId) {
+    fn handle_input(&mut self, id: ClientId) {
         loop {
             let has_room = self.unsent.is_empty() && self.groups.is_open();
             let Some(client) = self.clients.get_mut(&id) else { return };
@@ -424,7 +424,7 @@ impl Server {
                     let sent = self.groups.send(id, client.input.peek(count));
                     client.input.skip(count);
                     if sent.is_err() {
-                        return self.give_up(id, "the client sent a message without joining a group");
+                        return self.drop_client(id, "the client sent a message without joining a group");
                     }
                 }
                 Next::Words(whole, length) => {
@@ -432,11 +432,11 @@ impl Server {
                     client.input.skip(whole);
                     match request {
                         Some(request) => self.request(id, request),
-                        None => return self.give_up(id, "the client sent an unknown request"),
+                        None => return self.drop_client(id, "the client sent an unknown request"),
                     }
                 }
                 Next::Nonsense => {
-                    return self.give_up(id, "the client violated the protocol");
+                    return self.drop_client(id, "the client violated the protocol");
                 }
             }
         }
@@ -461,7 +461,7 @@ impl Server {
     }
 
     /// Handles queued events from the ring and other threads.
-    fn take_events(&mut self) {
+    fn handle_events(&mut self) {
         let mut bytes = 0;
         while bytes < ROUND
             && let Some(incoming) = self.inbox.next()
@@ -470,7 +470,7 @@ impl Server {
                 Incoming::Members { ring, members, together } => {
                     self.recent = None;
                     self.groups.view(ring, &members, &together);
-                    self.carry_out();
+                    self.execute_effects();
                     self.device_ring(ring);
                     self.members_changed(ring, members, &together);
                 }
@@ -478,7 +478,7 @@ impl Server {
                     bytes += delivered.bytes.len();
                     self.senders.insert(delivered.sender, Instant::now());
                     self.groups.delivered(delivered);
-                    self.carry_out();
+                    self.execute_effects();
                 }
                 Incoming::Gap => {
                     error!(
@@ -488,10 +488,10 @@ impl Server {
                     let mut all: Vec<ClientId> = self.clients.keys().copied().collect();
                     all.retain(|id| self.groups.is_joined(*id));
                     for id in all {
-                        self.give_up(id, "messages for the client were lost");
+                        self.drop_client(id, "messages for the client were lost");
                     }
                 }
-                Incoming::Room => self.send_rest(),
+                Incoming::Room => self.submit_queued(),
                 Incoming::Quorum { quorate, members } => {
                     self.recent = None;
                     self.quorum_changed(quorate, &members);
@@ -506,12 +506,12 @@ impl Server {
                     let status = Arc::new(*status);
                     self.recent = Some((Instant::now(), Arc::clone(&status)));
                     match client {
-                        Some(id) => self.inform(id, &status),
-                        None => self.look(&status),
+                        Some(id) => self.respond_with_status(id, &status),
+                        None => self.report_changes(&status),
                     }
                 }
                 Incoming::Refused(id) => {
-                    self.answer_late(id, &Response::Failed(CS::TryAgain as u32));
+                    self.respond_deferred(id, &Response::Failed(CS::TryAgain as u32));
                 }
                 Incoming::Reloaded(id, is_done) => self.reloaded(id, is_done),
                 Incoming::Admitted(stream, peer) => self.welcome(stream, peer),
@@ -524,7 +524,7 @@ impl Server {
         if self.groups.poll_timeout().is_some_and(|at| at <= now) {
             self.flush();
             self.groups.handle_timeout(now);
-            self.carry_out();
+            self.execute_effects();
         }
         if self.device.handle_timeout(now) {
             warn!(
@@ -536,14 +536,14 @@ impl Server {
             client.read_after.take_if(|at| *at <= Instant::now());
         }
         self.release_quorum(Instant::now());
-        if self.look_at.is_some_and(|at| at <= Instant::now()) {
-            self.look_now();
+        if self.next_poll.is_some_and(|at| at <= Instant::now()) {
+            self.poll_now();
         }
-        self.conclude();
+        self.finish_shutdown();
     }
 
     /// Executes the effects of the group state machine.
-    fn carry_out(&mut self) {
+    fn execute_effects(&mut self) {
         let has_room = self.unsent.is_empty();
         while let Some(effect) = self.groups.poll_effect() {
             match effect {
@@ -561,15 +561,15 @@ impl Server {
                 }
                 Effect::Changed { to, group, members, left, joined } => {
                     let event = notices::group_changed(&group, &members, &left, &joined);
-                    self.tell(&to, &event);
+                    self.notify_clients(&to, &event);
                 }
                 Effect::Ring { to, ring, members } => {
                     let members = members.iter().map(|node| node.0).collect();
-                    self.tell(&to, &Event::Ring { ring: notices::ring(ring), members });
+                    self.notify_clients(&to, &Event::Ring { ring: notices::ring(ring), members });
                 }
                 Effect::ToleratePauses(tolerates) => self.ring.wait().tolerate_pauses(tolerates),
                 Effect::TooSlow(id) => {
-                    self.give_up(id, "the client has not read for 5 s and is blocking all senders");
+                    self.drop_client(id, "the client has not read for 5 s and is blocking all senders");
                 }
                 Effect::End { by, reason } => {
                     let reason = format!("a program on node {by} terminated this daemon: {reason}");
@@ -578,11 +578,11 @@ impl Server {
             }
         }
         if has_room {
-            self.send_rest();
+            self.submit_queued();
         }
     }
 
-    fn tell(&mut self, to: &[ClientId], event: &Event) {
+    fn notify_clients(&mut self, to: &[ClientId], event: &Event) {
         let bytes = Arc::new(frame::words(event));
         for id in to {
             if let Some(hold) = self.holds.get_mut(id) {
@@ -594,7 +594,7 @@ impl Server {
     }
 
     /// Submits as many queued messages as the ring accepts.
-    fn send_rest(&mut self) {
+    fn submit_queued(&mut self) {
         if self.unsent.is_empty() {
             return;
         }
@@ -631,8 +631,8 @@ impl Server {
             }
         }
         closed.into_iter().for_each(|id| self.part(id));
-        full.into_iter().for_each(|id| self.give_up(id, "the client is not reading its messages"));
-        self.carry_out();
+        full.into_iter().for_each(|id| self.drop_client(id, "the client is not reading its messages"));
+        self.execute_effects();
     }
 }
 

@@ -6,32 +6,32 @@ use std::time::{Duration, Instant};
 use membership_cpg::ClientId;
 
 /// Timeout for client replies.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// `COROSYNC_CFG_SHUTDOWN_FLAG_REGARDLESS`: shut down even if a client objects.
 pub(crate) const REGARDLESS: u32 = 1;
 /// `COROSYNC_CFG_SHUTDOWN_FLAG_IMMEDIATE`: shut down without asking clients.
 pub(crate) const IMMEDIATE: u32 = 2;
 
 /// A pending shutdown request.
-pub(crate) struct Question {
+pub(crate) struct ShutdownRequest {
     /// The client that requested the shutdown.
-    pub(crate) asker: ClientId,
+    pub(crate) requester: ClientId,
     flags: u32,
     until: Instant,
     /// The clients consulted and their replies.
     answers: BTreeMap<ClientId, Option<bool>>,
 }
 
-impl Question {
+impl ShutdownRequest {
     pub(crate) fn new(
         now: Instant,
-        asker: ClientId,
+        requester: ClientId,
         flags: u32,
         asked: impl Iterator<Item = ClientId>,
-    ) -> Question {
+    ) -> ShutdownRequest {
         let answers =
-            asked.filter(|client| *client != asker).map(|client| (client, None)).collect();
-        Question { asker, flags, until: now + PATIENCE, answers }
+            asked.filter(|client| *client != requester).map(|client| (client, None)).collect();
+        ShutdownRequest { requester, flags, until: now + REPLY_TIMEOUT, answers }
     }
 
     pub(crate) fn until(&self) -> Instant {
@@ -68,16 +68,16 @@ mod tests {
     #[test]
     fn shuts_down_without_veto_or_when_forced() {
         let (now, ids) = (Instant::now(), [1, 2, 3].map(ClientId));
-        let ask = |flags| Question::new(now, ids[0], flags, ids.into_iter());
-        let mut question = ask(0);
-        assert_eq!(question.asked().count(), 2);
-        assert_eq!(question.verdict(now), None);
-        question.answered(ids[1], true);
-        question.answered(ids[0], false);
-        assert_eq!(question.verdict(now), None);
-        question.gone(ids[2]);
-        assert_eq!(question.verdict(now), Some(true));
-        assert_eq!(ask(0).verdict(now + PATIENCE), Some(false));
-        assert_eq!(ask(REGARDLESS).verdict(now + PATIENCE), Some(true));
+        let request_status = |flags| ShutdownRequest::new(now, ids[0], flags, ids.into_iter());
+        let mut shutdown_request = request_status(0);
+        assert_eq!(shutdown_request.asked().count(), 2);
+        assert_eq!(shutdown_request.verdict(now), None);
+        shutdown_request.answered(ids[1], true);
+        shutdown_request.answered(ids[0], false);
+        assert_eq!(shutdown_request.verdict(now), None);
+        shutdown_request.gone(ids[2]);
+        assert_eq!(shutdown_request.verdict(now), Some(true));
+        assert_eq!(request_status(0).verdict(now + REPLY_TIMEOUT), Some(false));
+        assert_eq!(request_status(REGARDLESS).verdict(now + REPLY_TIMEOUT), Some(true));
     }
 }

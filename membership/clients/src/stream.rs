@@ -13,7 +13,7 @@ const READ: usize = 64 << 10;
 /// Read size after a read has filled the buffer.
 const READ_MORE: usize = 256 << 10;
 /// Buffer capacity retained after large messages.
-const KEPT: usize = 2 << 20;
+const RETAINED_CAPACITY: usize = 2 << 20;
 /// Maximum client bytes batched into one ring message, unless a single message is larger.
 const BATCH_MAX: usize = 60_000;
 /// A client that sends this many messages between two reads is considered to be streaming.
@@ -152,7 +152,7 @@ impl Input {
         let size = least.max(next_size(&self.bytes[..self.end]));
         if size > self.bytes.len() {
             self.bytes.resize(size, 0);
-        } else if self.end == 0 && self.bytes.len() > KEPT {
+        } else if self.end == 0 && self.bytes.len() > RETAINED_CAPACITY {
             self.bytes.truncate(size);
             self.bytes.shrink_to_fit();
         }

@@ -71,7 +71,7 @@ const ALL: u32 = 2;
 
 static TOLD: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
-fn tell(text: String) {
+fn notify_clients(text: String) {
     TOLD.lock().unwrap().push(text);
 }
 
@@ -83,7 +83,7 @@ extern "C" fn deliver(_: u64, _: *const Name, node: u32, pid: u32, text: *const 
     assert_eq!((node, pid, text.addr() % 8), (1, std::process::id(), 0));
     // SAFETY: the library guarantees that `text` points to `size` bytes.
     let text = unsafe { std::slice::from_raw_parts(text, size) };
-    tell(match size {
+    notify_clients(match size {
         0..=100 => String::from_utf8_lossy(text).into_owned(),
         _ => format!("{size} bytes"),
     });
@@ -99,12 +99,12 @@ extern "C" fn changed(
     _: *const Member,
     joined: usize,
 ) {
-    tell(format!("{count} members: -{left} +{joined}"));
+    notify_clients(format!("{count} members: -{left} +{joined}"));
 }
 
 extern "C" fn notify(_: u64, quorate: u32, _: u64, count: u32, members: *const u32) {
     // SAFETY: there is one member.
-    tell(format!("quorate {quorate}: {count} with {}", unsafe { *members }));
+    notify_clients(format!("quorate {quorate}: {count} with {}", unsafe { *members }));
 }
 
 /// Waits for one event that has a callback. A process that joins before the first ring has formed also

@@ -8,7 +8,7 @@
 //! members may have adopted the configuration. The driver allows only changes for which this is safe: no two
 //! partitions can be quorate, one under the old rules and one under the new.
 //!
-//! A node that missed a change rejoins with an old file. The members of a view exchange the [`Standing`] of
+//! A node that missed a change rejoins with an old file. The members of a view exchange the [`ConfigSummary`] of
 //! their configurations. If these differ, one member proposes its own to the others ([`compare`]), which must
 //! not assume quorum until they have adopted it.
 
@@ -27,7 +27,7 @@ pub const CHECK_MAX: Duration = Duration::from_secs(10);
 /// Error for a proposal made while another is in progress.
 pub const BUSY: &str = "another change of the configuration is in progress; try again";
 /// Error for a proposal aborted by a new view.
-pub const OVERTAKEN: &str = "the membership changed before all members had agreed; try again";
+pub const VIEW_CHANGED: &str = "the membership changed before all members had agreed; try again";
 
 /// Identifies a configuration.
 pub type Identity = [u8; 8];
@@ -61,7 +61,7 @@ impl Config {
 
 /// The configuration summary that the members of a view exchange.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Standing {
+pub struct ConfigSummary {
     pub identity: Identity,
     /// Identity of the settings that affect vote counting.
     pub votes: Identity,
@@ -73,21 +73,21 @@ pub struct Standing {
     pub generation: u64,
 }
 
-impl Standing {
+impl ConfigSummary {
     /// Encoded length in bytes.
     pub const LEN: usize = 24;
 
-    pub fn encode(self) -> [u8; Standing::LEN] {
-        let mut bytes = [0; Standing::LEN];
+    pub fn encode(self) -> [u8; ConfigSummary::LEN] {
+        let mut bytes = [0; ConfigSummary::LEN];
         bytes[..8].copy_from_slice(&self.identity);
         bytes[8..16].copy_from_slice(&self.votes);
         bytes[16..].copy_from_slice(&self.generation.to_le_bytes());
         bytes
     }
 
-    pub fn decode(bytes: [u8; Standing::LEN]) -> Standing {
+    pub fn decode(bytes: [u8; ConfigSummary::LEN]) -> ConfigSummary {
         let part = |at: usize| std::array::from_fn(|n| bytes[at + n]);
-        Standing { identity: part(0), votes: part(8), generation: u64::from_le_bytes(part(16)) }
+        ConfigSummary { identity: part(0), votes: part(8), generation: u64::from_le_bytes(part(16)) }
     }
 }
 
@@ -97,11 +97,11 @@ pub struct Verdict {
     /// The member with the effective configuration.
     pub reference: NodeId,
     /// The reference member's standing.
-    pub valid: Standing,
+    pub valid: ConfigSummary,
     /// Generation of the effective configuration.
     pub generation: u64,
     /// Whether this member has the effective configuration.
-    pub in_force: bool,
+    pub is_effective: bool,
     /// Whether this member counts votes differently from the effective configuration.
     pub outdated: bool,
     /// Whether this member adopted its configuration after sending its standing. If so, the exchanged
@@ -119,21 +119,21 @@ pub struct Verdict {
 pub fn compare(
     view: u64,
     me: NodeId,
-    mine: Standing,
-    standings: &BTreeMap<NodeId, Standing>,
+    mine: ConfigSummary,
+    summaries: &BTreeMap<NodeId, ConfigSummary>,
     was_quorate: impl Fn(NodeId) -> bool,
 ) -> Option<Verdict> {
-    let rank = |(node, standing): &(&NodeId, &Standing)| {
+    let rank = |(node, standing): &(&NodeId, &ConfigSummary)| {
         (was_quorate(**node), standing.generation, std::cmp::Reverse(**node))
     };
-    let (reference, valid) = standings.iter().max_by_key(rank)?;
-    let adopted_since = standings.get(&me).is_some_and(|said| said.identity != mine.identity);
+    let (reference, valid) = summaries.iter().max_by_key(rank)?;
+    let adopted_since = summaries.get(&me).is_some_and(|said| said.identity != mine.identity);
     let newer = adopted_since && was_quorate(me);
     Some(Verdict {
         reference: *reference,
         valid: *valid,
         generation: if newer { valid.generation.max(view) + 1 } else { valid.generation },
-        in_force: newer || valid.identity == mine.identity,
+        is_effective: newer || valid.identity == mine.identity,
         outdated: !newer && valid.votes != mine.votes,
         newer,
     })
@@ -150,7 +150,7 @@ pub struct Proposal {
     pub key: Option<Secret>,
     /// The proposer's configuration is already effective, and `text` is its file.
     pub aligns: bool,
-    /// See [`Standing::generation`].
+    /// See [`ConfigSummary::generation`].
     pub generation: u64,
 }
 
@@ -204,7 +204,7 @@ pub struct Problem {
     pub text: String,
 }
 
-struct UnderWay {
+struct ActiveAgreement {
     proposer: NodeId,
     answers: BTreeMap<NodeId, Option<String>>,
     /// Deadline for this node's reply; `None` once sent.
@@ -220,7 +220,7 @@ pub struct Agreement {
     number: u64,
     /// Whether a local proposal is pending.
     proposing: bool,
-    under_way: Option<UnderWay>,
+    in_progress: Option<ActiveAgreement>,
     effects: VecDeque<Effect>,
 }
 
@@ -233,7 +233,7 @@ impl Agreement {
             members: Vec::new(),
             number: 0,
             proposing: false,
-            under_way: None,
+            in_progress: None,
             effects: VecDeque::new(),
         }
     }
@@ -244,14 +244,14 @@ impl Agreement {
 
     /// When to call [`Agreement::handle_timeout`].
     pub fn poll_timeout(&self) -> Option<Instant> {
-        self.under_way.as_ref().and_then(|under_way| under_way.until)
+        self.in_progress.as_ref().and_then(|in_progress| in_progress.until)
     }
 
     /// Proposes a configuration to all members; [`Effect::Answer`] follows. Returns false, and does
     /// nothing, while another one is in progress.
     #[must_use]
     pub fn propose(&mut self, proposal: Proposal) -> bool {
-        if self.proposing || self.under_way.is_some() {
+        if self.proposing || self.in_progress.is_some() {
             return false;
         }
         self.proposing = true;
@@ -263,11 +263,11 @@ impl Agreement {
     /// Installs a new view, aborting any agreement in progress.
     pub fn view(&mut self, id: u64, members: &[NodeId]) {
         (self.view, self.members) = (id, members.to_vec());
-        if self.under_way.take().is_some() {
+        if self.in_progress.take().is_some() {
             self.effects.push_back(Effect::Discard { in_doubt: true });
         }
         if std::mem::take(&mut self.proposing) {
-            self.refuse(OVERTAKEN);
+            self.refuse(VIEW_CHANGED);
         }
     }
 
@@ -275,7 +275,7 @@ impl Agreement {
     pub fn delivered(&mut self, now: Instant, sender: NodeId, message: Message) {
         match message {
             Message::Propose { view, .. } if view != self.view => {}
-            Message::Propose { .. } if self.under_way.is_some() => {
+            Message::Propose { .. } if self.in_progress.is_some() => {
                 if sender == self.me {
                     self.proposing = false;
                     self.refuse(BUSY);
@@ -285,12 +285,12 @@ impl Agreement {
                 self.number += 1;
                 let until = Some(now + CHECK_MAX);
                 let answers = BTreeMap::new();
-                self.under_way = Some(UnderWay { proposer: sender, answers, until });
+                self.in_progress = Some(ActiveAgreement { proposer: sender, answers, until });
                 self.effects.push_back(Effect::Check(self.number, proposal));
             }
             Message::Checked { view, problem } if view == self.view => {
-                if let Some(under_way) = &mut self.under_way {
-                    under_way.answers.insert(sender, problem);
+                if let Some(in_progress) = &mut self.in_progress {
+                    in_progress.answers.insert(sender, problem);
                 }
                 self.decide();
             }
@@ -300,10 +300,10 @@ impl Agreement {
 
     /// Reports the result of the [`Effect::Check`] with this number. Returns false if it is stale.
     pub fn checked(&mut self, number: u64, problem: Option<String>) -> bool {
-        let Some(under_way) = self.under_way.as_mut().filter(|_| number == self.number) else {
+        let Some(in_progress) = self.in_progress.as_mut().filter(|_| number == self.number) else {
             return false;
         };
-        if under_way.until.take().is_none() {
+        if in_progress.until.take().is_none() {
             return false;
         }
         let message = Message::Checked { view: self.view, problem };
@@ -323,8 +323,8 @@ impl Agreement {
 
     fn decide(&mut self) {
         let complete =
-            |u: &UnderWay| self.members.iter().all(|member| u.answers.contains_key(member));
-        let Some(UnderWay { proposer, answers, .. }) = self.under_way.take_if(|u| complete(u))
+            |u: &ActiveAgreement| self.members.iter().all(|member| u.answers.contains_key(member));
+        let Some(ActiveAgreement { proposer, answers, .. }) = self.in_progress.take_if(|u| complete(u))
         else {
             return;
         };

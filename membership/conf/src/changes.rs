@@ -46,7 +46,7 @@ pub struct Fixed {
 }
 
 /// Settings that cannot change at run time, with the reason.
-const FIXED: [(&str, &str); 5] = [
+const RESTART_REQUIRED: [(&str, &str); 5] = [
     ("totem.cluster_name", "it identifies the cluster's messages"),
     ("totem.transport", "the daemon selects the transport at startup"),
     ("totem.ip_version", "the daemon selects the addresses at startup"),
@@ -55,7 +55,7 @@ const FIXED: [(&str, &str); 5] = [
 ];
 
 /// Node-local settings within the shared sections.
-const OWN: [&str; 3] = ["totem.keyfile", "totem.nodeid", "totem.version"];
+const NODE_LOCAL: [&str; 3] = ["totem.keyfile", "totem.nodeid", "totem.version"];
 
 impl Config {
     /// The settings that must match on all nodes: `totem`, `nodelist` and `quorum`, regardless of their order
@@ -71,7 +71,7 @@ impl Config {
                 None => key.to_owned(),
             };
             let common = ["totem.", "quorum.", "nodelist."].iter().any(|s| key.starts_with(s));
-            let own = OWN.contains(&key) || key.ends_with(".bindnetaddr");
+            let own = NODE_LOCAL.contains(&key) || key.ends_with(".bindnetaddr");
             (common && !own).then(|| (name, entry.value.to_string()))
         });
         entries.collect()
@@ -121,7 +121,7 @@ pub fn changes(running: &Config, new: &Config, me: NodeId) -> Result<Vec<Change>
         found.push(Change::Added { node: node.id, name: name(new, node.id) });
     }
     for (name, from, to) in differences(&running.shared_settings(), &new.shared_settings()) {
-        if let Some((_, why)) = FIXED.iter().find(|(fixed, _)| *fixed == name) {
+        if let Some((_, why)) = RESTART_REQUIRED.iter().find(|(fixed, _)| *fixed == name) {
             refuse(name, why);
         } else if !name.rsplit_once(" of node ").is_some_and(|(_, id)| {
             let id = id.parse().map(NodeId).unwrap_or_default();

@@ -151,40 +151,40 @@ impl Kind {
         match self {
             Kind::Millis => number(value, 1, u32::MAX)
                 .map(CmapValue::U32)
-                .ok_or_else(|| wrong("a number of milliseconds from 1 to 4294967295", "1000")),
+                .ok_or_else(|| invalid_value("a number of milliseconds from 1 to 4294967295", "1000")),
             Kind::Number(min, max) => number(value, min, max)
                 .map(CmapValue::U32)
-                .ok_or_else(|| wrong(&format!("a number from {min} to {max}"), &min.to_string())),
+                .ok_or_else(|| invalid_value(&format!("a number from {min} to {max}"), &min.to_string())),
             Kind::Byte(max) => number(value, 0, u32::from(max))
                 .and_then(|n| u8::try_from(n).ok())
                 .map(CmapValue::U8)
-                .ok_or_else(|| wrong(&format!("a number from 0 to {max}"), "1")),
+                .ok_or_else(|| invalid_value(&format!("a number from 0 to {max}"), "1")),
             Kind::Port => number(value, 1, 65_535)
                 .and_then(|n| u16::try_from(n).ok())
                 .map(CmapValue::U16)
-                .ok_or_else(|| wrong("a port number from 1 to 65535", "5405")),
+                .ok_or_else(|| invalid_value("a port number from 1 to 65535", "5405")),
             Kind::Long => {
-                value.parse().map(CmapValue::U64).map_err(|_| wrong("a non-negative number", "1"))
+                value.parse().map(CmapValue::U64).map_err(|_| invalid_value("a non-negative number", "1"))
             }
             Kind::Flag => switch(value)
                 .map(|on| CmapValue::U8(u8::from(on)))
-                .ok_or_else(|| wrong("1 or 0", "1")),
+                .ok_or_else(|| invalid_value("1 or 0", "1")),
             Kind::Switch => switch(value)
                 .map(|_| CmapValue::Text(value.to_owned()))
-                .ok_or_else(|| wrong("`yes`, `no`, `on` or `off`", "yes")),
-            Kind::Text if value.is_empty() => Err(wrong("a value", "...")),
+                .ok_or_else(|| invalid_value("`yes`, `no`, `on` or `off`", "yes")),
+            Kind::Text if value.is_empty() => Err(invalid_value("a value", "...")),
             Kind::Text => Ok(CmapValue::Text(value.to_owned())),
             Kind::Word(words) => {
                 let found = words.iter().find(|word| word.eq_ignore_ascii_case(value));
                 found.map(|word| CmapValue::Text((*word).to_owned())).ok_or_else(|| {
-                    wrong(&format!("one of {}", words.join(", ")), words.first().unwrap_or(&""))
+                    invalid_value(&format!("one of {}", words.join(", ")), words.first().unwrap_or(&""))
                 })
             }
         }
     }
 }
 
-fn wrong(expected: &str, example: &str) -> (String, String) {
+fn invalid_value(expected: &str, example: &str) -> (String, String) {
     (expected.to_owned(), example.to_owned())
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use membership_base::{Instant, NodeId};
 use membership_conf::agreement::{
-    Agreement, CHECK_MAX, Effect, Message, Proposal, Standing, compare, identity, identity_of_votes,
+    Agreement, CHECK_MAX, Effect, Message, Proposal, ConfigSummary, compare, identity, identity_of_votes,
 };
 use membership_conf::{Config, changes, parse};
 
@@ -205,14 +205,14 @@ fn quorate_configuration_wins_then_newest() {
     let votes = identity_of_votes(&conf("token: 500", &THREE).shared_settings());
     assert_eq!(votes, identity_of_votes(&conf("", &THREE).shared_settings()));
     assert_ne!(votes, identity_of_votes(&conf("", &THREE[1..]).shared_settings()));
-    let one = Standing { identity: old, votes, generation: 4 };
-    let two = Standing { identity: new, votes, generation: 1 << 40 };
-    assert_eq!([one, two].map(|s| Standing::decode(s.encode())), [one, two]);
+    let one = ConfigSummary { identity: old, votes, generation: 4 };
+    let two = ConfigSummary { identity: new, votes, generation: 1 << 40 };
+    assert_eq!([one, two].map(|s| ConfigSummary::decode(s.encode())), [one, two]);
     let all = [one, two, two];
-    let all: BTreeMap<NodeId, Standing> = (1..).map(NodeId).zip(all).collect();
+    let all: BTreeMap<NodeId, ConfigSummary> = (1..).map(NodeId).zip(all).collect();
     let compare = |all, was_quorate: fn(NodeId) -> bool| {
         let verdict = compare(9, NodeId(3), two, all, was_quorate)?;
-        Some((verdict.reference, verdict.valid, verdict.in_force))
+        Some((verdict.reference, verdict.valid, verdict.is_effective))
     };
     assert_eq!(compare(&all, |_| false), Some((NodeId(2), two, true)));
     assert_eq!(compare(&all, |node| node == NodeId(1)), Some((NodeId(1), one, false)));

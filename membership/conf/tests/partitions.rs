@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use membership_base::{Instant, NodeId, Rng};
-use membership_conf::agreement::{Agreement, Effect, Message, Proposal, Standing, compare};
+use membership_conf::agreement::{Agreement, Effect, Message, Proposal, ConfigSummary, compare};
 use membership_quorum::{Control, Device, Rules, TieBreaker, Votequorum};
 
 const NOW: Instant = Instant(1);
@@ -45,7 +45,7 @@ enum Said {
 /// The state a node sends during ring formation.
 struct Attachment {
     counter: Vec<u8>,
-    standing: Standing,
+    standing: ConfigSummary,
 }
 
 #[derive(Default)]
@@ -188,10 +188,10 @@ impl World {
         self.nodes.iter().map(attachment).collect()
     }
 
-    fn standing(&self, id: NodeId) -> Standing {
+    fn standing(&self, id: NodeId) -> ConfigSummary {
         let File { config, generation } = self.nodes[&id].file;
         let identity = (config as u64).to_le_bytes();
-        Standing { identity, votes: identity, generation }
+        ConfigSummary { identity, votes: identity, generation }
     }
 
     /// Delivers the same prefix of the old view's messages to members that continue together.
@@ -212,21 +212,21 @@ impl World {
         &mut self,
         members: Vec<NodeId>,
         attachments: &BTreeMap<NodeId, Attachment>,
-    ) -> Standing {
+    ) -> ConfigSummary {
         self.number += 1;
         let id_of_view = self.number * 1024;
-        let standings: BTreeMap<_, _> =
+        let summaries: BTreeMap<_, _> =
             members.iter().map(|m| (*m, attachments[m].standing)).collect();
         let was_quorate = |id| Votequorum::was_quorate(&attachments[&id].counter);
         let view = self.views.len();
         self.views.push(View { members: members.clone(), order: Vec::new() });
-        let (mut in_force, mut held) = (None, false);
+        let (mut is_effective, mut held) = (None, false);
         for id in &members {
             let mine = self.standing(*id);
-            let verdict = compare(id_of_view, *id, mine, &standings, was_quorate);
+            let verdict = compare(id_of_view, *id, mine, &summaries, was_quorate);
             let verdict = verdict.expect("a view has members");
             let node = self.nodes.get_mut(id).expect("a member");
-            let alike = members.iter().filter(|m| standings[m].votes == verdict.valid.votes);
+            let alike = members.iter().filter(|m| summaries[m].votes == verdict.valid.votes);
             let said = match verdict.newer {
                 true => [(*id, node.counter.attachment())].into(),
                 false => alike.map(|m| (*m, attachments[m].counter.clone())).collect(),
@@ -240,21 +240,21 @@ impl World {
             }
             if node.counter.view(NOW, self.number, &members, &said) {
                 node.newest = node.newest.max(id_of_view);
-                if verdict.in_force {
+                if verdict.is_effective {
                     node.file.generation = node.newest;
                 }
             }
             self.carry_out(view, *id);
             held |= verdict.newer;
-            in_force = Some((verdict.reference, verdict.valid));
+            is_effective = Some((verdict.reference, verdict.valid));
         }
         // Members that hold back the view do not exchange their replicas.
         if !held {
             self.up_to_date(&members);
         }
-        let (reference, valid) = in_force.expect("a view has members");
+        let (reference, valid) = is_effective.expect("a view has members");
         members.iter().for_each(|id| self.ask_witness(view, *id));
-        if standings.values().any(|s| s.identity != valid.identity) {
+        if summaries.values().any(|s| s.identity != valid.identity) {
             let config = self.nodes[&reference].file.config;
             self.propose(view, reference, config, true);
         }

@@ -60,12 +60,12 @@ pub struct Options {
 
 /// A handle to the thread that is connected to Corosync.
 pub struct Corosync {
-    mail: SyncSender<Mail>,
+    mail: SyncSender<DriverRequest>,
     shared: Arc<Shared>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
-enum Mail {
+enum DriverRequest {
     Submit(Vec<u8>, Guarantee),
     Status(Box<dyn FnOnce(Status) + Send>),
     Unblock,
@@ -129,7 +129,7 @@ impl Corosync {
         Ok(Corosync { mail, shared, thread: Mutex::new(Some(thread)) })
     }
 
-    fn post(&self, mail: Mail) -> Result<(), SubmitError> {
+    fn post(&self, mail: DriverRequest) -> Result<(), SubmitError> {
         let sent = self.mail.try_send(mail).map_err(|error| match error {
             TrySendError::Full(_) => SubmitError::Busy,
             TrySendError::Disconnected(_) => SubmitError::Stopped,
@@ -162,7 +162,7 @@ impl Membership for Corosync {
         }
         let len = bytes.len();
         self.shared.waiting.fetch_add(len, Ordering::AcqRel);
-        let sent = self.post(Mail::Submit(bytes, guarantee));
+        let sent = self.post(DriverRequest::Submit(bytes, guarantee));
         if sent.is_err() {
             self.shared.waiting.fetch_sub(len, Ordering::AcqRel);
         }
@@ -174,7 +174,7 @@ impl Membership for Corosync {
     }
 
     fn cancel_wait_for_all(&self) -> Result<(), SubmitError> {
-        self.post(Mail::Unblock)
+        self.post(DriverRequest::Unblock)
     }
 
     fn reload(
@@ -189,7 +189,7 @@ impl Membership for Corosync {
     }
 
     fn status_with(&self, answer: Box<dyn FnOnce(Status) + Send>) -> Result<(), SubmitError> {
-        self.post(Mail::Status(answer))
+        self.post(DriverRequest::Status(answer))
     }
 
     fn synced(&self, view: u64) {
@@ -200,7 +200,7 @@ impl Membership for Corosync {
     fn leave(&self) {
         self.shared.ring_bell();
         // Fails only if the thread has already exited.
-        let _ = self.mail.send(Mail::Leave);
+        let _ = self.mail.send(DriverRequest::Leave);
         self.shared.ring_bell();
         let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(thread) = thread {
@@ -218,7 +218,7 @@ struct Driver {
     local: NodeId,
     pulse: Pulse,
     shared: Arc<Shared>,
-    inbox: Receiver<Mail>,
+    inbox: Receiver<DriverRequest>,
     sink: Box<dyn FnMut(Event) + Send>,
     begin: std::time::Instant,
     /// Messages that Corosync could not accept yet.
@@ -232,7 +232,7 @@ impl Driver {
     fn connect(
         options: Options,
         shared: Arc<Shared>,
-        inbox: Receiver<Mail>,
+        inbox: Receiver<DriverRequest>,
         sink: Box<dyn FnMut(Event) + Send>,
     ) -> Result<Driver, String> {
         let Options { config, config_file, local, pulse, versions } = options;
@@ -333,21 +333,21 @@ impl Driver {
         }
     }
 
-    fn take(&mut self, mail: Mail) {
+    fn take(&mut self, mail: DriverRequest) {
         match mail {
-            Mail::Submit(bytes, guarantee) => {
+            DriverRequest::Submit(bytes, guarantee) => {
                 let len = bytes.len();
                 self.input(Input::Submit { bytes, guarantee });
                 // These bytes now count towards the group's backlog.
                 self.shared.waiting.fetch_sub(len, Ordering::AcqRel);
             }
-            Mail::Status(answer) => answer(self.status()),
-            Mail::Unblock => {
+            DriverRequest::Status(answer) => answer(self.status()),
+            DriverRequest::Unblock => {
                 if let Err(reason) = self.connection.unblock() {
                     tracing::error!("{reason}");
                 }
             }
-            Mail::Leave => self.leaving = Some(self.now() + LEAVE_MAX),
+            DriverRequest::Leave => self.leaving = Some(self.now() + LEAVE_MAX),
         }
     }
 

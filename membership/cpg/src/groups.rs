@@ -7,7 +7,7 @@ use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Delivered, Instant, NodeId};
 
 use crate::message::{Message, Name};
-use crate::pace::Pace;
+use crate::pace::FlowControl;
 use crate::{ClientId, MEMBERS_MAX, Process, Reason, RingId};
 
 /// Why a client request was rejected.
@@ -94,7 +94,7 @@ impl Group {
 }
 
 /// Processes reported so far by a node from another ring: (group, pid), and whether each is still a member.
-type Stranger = BTreeMap<(Name, u32), bool>;
+type ReportedProcesses = BTreeMap<(Name, u32), bool>;
 
 /// One node's replica of the group state.
 #[derive(Debug)]
@@ -106,7 +106,7 @@ pub struct Groups {
     known: BTreeSet<NodeId>,
     /// Members whose process list has been delivered. Empty unless a merge is in progress.
     listed: BTreeSet<NodeId>,
-    strangers: BTreeMap<NodeId, Stranger>,
+    merging_nodes: BTreeMap<NodeId, ReportedProcesses>,
     groups: BTreeMap<Name, Group>,
     clients: BTreeMap<ClientId, Client>,
     /// Local processes whose leave has not been delivered yet. They cannot rejoin until then, because the old
@@ -114,7 +114,7 @@ pub struct Groups {
     ending: BTreeSet<(Name, u32)>,
     /// Whether any group has members on several nodes.
     spans_nodes: bool,
-    pace: Pace,
+    pace: FlowControl,
     effects: VecDeque<Effect>,
 }
 
@@ -127,12 +127,12 @@ impl Groups {
             members: Vec::new(),
             known: BTreeSet::new(),
             listed: BTreeSet::new(),
-            strangers: BTreeMap::new(),
+            merging_nodes: BTreeMap::new(),
             groups: BTreeMap::new(),
             clients: BTreeMap::new(),
             ending: BTreeSet::new(),
             spans_nodes: false,
-            pace: Pace::default(),
+            pace: FlowControl::default(),
             effects: VecDeque::new(),
         }
     }
@@ -274,7 +274,7 @@ impl Groups {
     pub fn view(&mut self, ring: RingId, members: &[NodeId], together: &[NodeId]) {
         (self.ring, self.members) = (ring, members.to_vec());
         self.pace.view(members);
-        self.strangers.clear();
+        self.merging_nodes.clear();
         self.listed.clear();
         self.known.retain(|node| together.contains(node) && members.contains(node));
         self.known.insert(self.me);
@@ -287,7 +287,7 @@ impl Groups {
         }
         self.groups_changed();
         if self.known.len() == self.members.len() {
-            return self.tell_ring();
+            return self.notify_ring();
         }
         let me = self.me;
         let own = self.all().flat_map(move |(name, members)| {
@@ -324,10 +324,10 @@ impl Groups {
                 self.left(group, Process { node: sender, pid }, reason);
             }
             Message::Join { group, pid } => {
-                self.strangers.entry(sender).or_default().insert((group, pid), true);
+                self.merging_nodes.entry(sender).or_default().insert((group, pid), true);
             }
             Message::Leave { group, pid, .. } => {
-                self.strangers.entry(sender).or_default().insert((group, pid), false);
+                self.merging_nodes.entry(sender).or_default().insert((group, pid), false);
             }
             Message::Processes { ring, all, slow } => {
                 if ring == self.ring.seq && self.known.len() < self.members.len() {
@@ -339,7 +339,7 @@ impl Groups {
             }
             Message::End { .. } => {}
             Message::Slow(slow) => {
-                self.pace.told(sender, slow);
+                self.pace.set_node_slow(sender, slow);
             }
         }
     }
@@ -391,11 +391,11 @@ impl Groups {
     /// Handles a member's process list.
     fn listed(&mut self, sender: NodeId, all: Vec<(Name, u32)>, slow: bool) {
         self.listed.insert(sender);
-        self.pace.told(sender, slow);
+        self.pace.set_node_slow(sender, slow);
         if !self.known.contains(&sender) {
             // Joins and leaves that were already queued arrive before the list but are newer, so they take
             // precedence.
-            let stranger = self.strangers.entry(sender).or_default();
+            let stranger = self.merging_nodes.entry(sender).or_default();
             all.into_iter().for_each(|process| _ = stranger.entry(process).or_insert(true));
         }
         // A member's list can be skipped only if all members skip it.
@@ -411,7 +411,7 @@ impl Groups {
     /// Completes the merge; all members now have the same group state.
     fn merge(&mut self) {
         let mut joined: BTreeMap<Name, Vec<(Process, Reason)>> = BTreeMap::new();
-        for (node, stranger) in std::mem::take(&mut self.strangers) {
+        for (node, stranger) in std::mem::take(&mut self.merging_nodes) {
             for ((name, pid), _) in stranger.into_iter().filter(|(_, is_there)| *is_there) {
                 let process = Process { node, pid };
                 self.groups.entry(name.clone()).or_default().members.insert(process);
@@ -425,10 +425,10 @@ impl Groups {
         self.known = self.members.iter().copied().collect();
         self.listed.clear();
         self.groups_changed();
-        self.tell_ring();
+        self.notify_ring();
     }
 
-    fn tell_ring(&mut self) {
+    fn notify_ring(&mut self) {
         let to: Vec<ClientId> = self.clients.keys().copied().collect();
         if !to.is_empty() {
             let (ring, members) = (self.ring, self.members.clone());

@@ -8,18 +8,18 @@ use membership_base::{Instant, NodeId};
 use crate::ClientId;
 
 /// How long a lagging client may block all senders.
-const PATIENCE: Duration = Duration::from_secs(5);
+const LAG_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Flow control state.
 #[derive(Debug, Default)]
-pub(crate) struct Pace {
+pub(crate) struct FlowControl {
     /// Nodes with lagging clients.
     slow: BTreeSet<NodeId>,
     /// Lagging local clients, and since when.
     behind: BTreeMap<ClientId, Instant>,
 }
 
-impl Pace {
+impl FlowControl {
     /// Whether clients may send.
     pub(crate) fn is_open(&self) -> bool {
         self.slow.is_empty()
@@ -42,7 +42,7 @@ impl Pace {
         self.is_slow() != before
     }
 
-    pub(crate) fn told(&mut self, node: NodeId, is_slow: bool) {
+    pub(crate) fn set_node_slow(&mut self, node: NodeId, is_slow: bool) {
         if is_slow {
             self.slow.insert(node)
         } else {
@@ -56,12 +56,12 @@ impl Pace {
 
     /// The next deadline of a lagging client.
     pub(crate) fn timeout(&self) -> Option<Instant> {
-        self.behind.values().min().map(|since| *since + PATIENCE)
+        self.behind.values().min().map(|since| *since + LAG_TIMEOUT)
     }
 
     /// Lagging clients whose deadline has passed.
     pub(crate) fn too_slow(&self, now: Instant) -> Vec<ClientId> {
-        let late = self.behind.iter().filter(|(_, since)| **since + PATIENCE <= now);
+        let late = self.behind.iter().filter(|(_, since)| **since + LAG_TIMEOUT <= now);
         late.map(|(client, _)| *client).collect()
     }
 }

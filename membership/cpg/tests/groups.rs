@@ -25,7 +25,7 @@ struct World {
     rings: Vec<BTreeSet<NodeId>>,
     seq: u64,
     /// Each client's notifications, as text.
-    told: BTreeMap<ClientId, Vec<String>>,
+    set_node_slow: BTreeMap<ClientId, Vec<String>>,
     /// By node and group.
     since: BTreeMap<(NodeId, Name), Since>,
     /// The nodes whose rings tolerate pauses.
@@ -41,7 +41,7 @@ impl World {
             unsent: ids.clone().map(|id| (id, VecDeque::new())).collect(),
             rings: Vec::new(),
             seq: 0,
-            told: BTreeMap::new(),
+            set_node_slow: BTreeMap::new(),
             since: BTreeMap::new(),
             tolerant: BTreeSet::new(),
         };
@@ -137,7 +137,7 @@ impl World {
                 Effect::TooSlow(client) => (vec![client], "too slow".to_owned()),
             };
             for client in to {
-                self.told.entry(client).or_default().push(text.clone());
+                self.set_node_slow.entry(client).or_default().push(text.clone());
             }
         }
     }
@@ -151,7 +151,7 @@ impl World {
             let spans = groups.all().any(|(_, members)| nodes(members).len() > 1);
             assert_eq!(self.tolerant.contains(id), spans, "whether {id} tolerates pauses");
         }
-        for ((one, group), (told, digest, to)) in &self.since {
+        for ((one, group), (set_node_slow, digest, to)) in &self.since {
             let members = self.nodes[one].members(group);
             let ring = self.rings.iter().find(|ring| ring.contains(one)).unwrap();
             for other in ring.iter().filter(|id| members.iter().any(|p| p.node == **id)) {
@@ -161,8 +161,8 @@ impl World {
                     to.iter().any(|client| self.nodes[id].is_joined(*client))
                 };
                 let seen = self.since.get(&(*other, group.clone()));
-                let seen = seen.filter(|seen| seen.0 == *told && hears(other, &seen.2));
-                if let Some(seen) = seen.filter(|_| members == *told && hears(one, to)) {
+                let seen = seen.filter(|seen| seen.0 == *set_node_slow && hears(other, &seen.2));
+                if let Some(seen) = seen.filter(|_| members == *set_node_slow && hears(one, to)) {
                     assert_eq!(seen.1, *digest, "{one} and {other}: {group:?}");
                 }
             }
@@ -192,7 +192,7 @@ impl World {
 
     /// A client's notifications since the last call.
     fn news(&mut self, client: ClientId) -> Vec<String> {
-        self.told.remove(&client).unwrap_or_default()
+        self.set_node_slow.remove(&client).unwrap_or_default()
     }
 }
 

@@ -9,7 +9,7 @@ use crate::calls::{Error, OK, guard};
 use crate::channel::Channel;
 use crate::events::Item;
 use crate::handles::Handles;
-use crate::memory::{self, In, Kept, Out, Text};
+use crate::memory::{self, In, OpaquePtr, Out, Text};
 
 /// `CFG_MAX_LINKS` and `CFG_MAX_HOST_LEN`.
 const LINKS: usize = 8;
@@ -89,7 +89,7 @@ struct Control {
 static ALL: Handles<Control> = Handles::new();
 
 fn state(handle: u64) -> Result<Box<State>, Error> {
-    match ALL.get(handle)?.channel.ask(&Request::State)? {
+    match ALL.get(handle)?.channel.round_trip(&Request::State)? {
         Response::State(state) => Ok(state),
         _ => Err(CS::Library.into()),
     }
@@ -103,7 +103,7 @@ pub extern "C" fn corosync_cfg_initialize(handle: Out<u64>, callbacks: In<Callba
             return Err(CS::InvalidParam.into());
         }
         let callbacks = callbacks.get().unwrap_or(Callbacks { shutdown: None });
-        let channel = Channel::open(Library::Cfg, Kept(std::ptr::null_mut()))?;
+        let channel = Channel::open(Library::Cfg, OpaquePtr(std::ptr::null_mut()))?;
         handle.put(ALL.add(Control { channel, callbacks }))
     })
 }

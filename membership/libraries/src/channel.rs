@@ -15,8 +15,8 @@ use nix::sys::socket::{MsgFlags, getsockopt, send, sendmsg, setsockopt, sockopt}
 use nix::unistd::{getegid, geteuid, getgid, getuid};
 
 use crate::calls::Error;
-use crate::events::{Inbox, Item, Manner, read_exact};
-use crate::memory::{self, Kept, Part};
+use crate::events::{Inbox, Item, ReadOptions, read_exact};
+use crate::memory::{self, OpaquePtr, Part};
 
 /// Kernel send buffer size.
 const BUFFER: usize = 2 << 20;
@@ -25,7 +25,7 @@ const SMALL: usize = 16 << 10;
 /// A message with more parts is coalesced, because the kernel accepts at most 1024.
 const PARTS_MAX: usize = 1000;
 /// Response timeout.
-const PATIENCE: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Requests {
     stream: UnixStream,
@@ -53,7 +53,7 @@ pub(crate) struct Channel {
 
 impl Channel {
     /// Connects to the daemon.
-    pub(crate) fn open(library: Library, context: Kept) -> Result<Channel, Error> {
+    pub(crate) fn open(library: Library, context: OpaquePtr) -> Result<Channel, Error> {
         let path = folder().join(SOCKET);
         let connect = || {
             UnixStream::connect(&path).map_err(|error| match error.kind() {
@@ -64,12 +64,12 @@ impl Channel {
         };
         let events = connect()?;
         let hello = Hello::Events { versions: PROTOCOL, library };
-        let Response::Connected { connection, node } = ask(&events, &frame::words(&hello))? else {
+        let Response::Connected { connection, node } = round_trip(&events, &frame::words(&hello))? else {
             return Err(CS::Library.into());
         };
         events.set_read_timeout(None).map_err(|_| CS::Library)?;
         let stream = connect()?;
-        ask(&stream, &frame::words(&Hello::Requests { connection }))?;
+        round_trip(&stream, &frame::words(&Hello::Requests { connection }))?;
         // Without the required privilege, fall back to the system limit.
         if setsockopt(&stream, sockopt::SndBufForce, &BUFFER).is_err() {
             let _ = setsockopt(&stream, sockopt::SndBuf, &BUFFER);
@@ -97,11 +97,11 @@ impl Channel {
         self.polled.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn context(&self) -> Kept {
-        Kept(self.context.load(Ordering::Acquire))
+    pub(crate) fn context(&self) -> OpaquePtr {
+        OpaquePtr(self.context.load(Ordering::Acquire))
     }
 
-    pub(crate) fn set_context(&self, context: Kept) {
+    pub(crate) fn set_context(&self, context: OpaquePtr) {
         self.context.store(context.0, Ordering::Release);
     }
 
@@ -120,12 +120,12 @@ impl Channel {
     }
 
     /// Sends a request and waits for the response.
-    pub(crate) fn ask(&self, request: &Request) -> Result<Response, Error> {
+    pub(crate) fn round_trip(&self, request: &Request) -> Result<Response, Error> {
         let mut requests = self.requests();
         if requests.is_broken {
             return Err(CS::Library.into());
         }
-        let response = ask(&requests.stream, &frame::words(request));
+        let response = round_trip(&requests.stream, &frame::words(request));
         match (&response, request) {
             (Err(error), _) => {
                 requests.is_broken = *error == Error::from(CS::Timeout);
@@ -139,7 +139,7 @@ impl Channel {
 
     /// Sends a request that returns no data.
     pub(crate) fn tell(&self, request: &Request) -> Result<(), Error> {
-        self.ask(request).map(drop)
+        self.round_trip(request).map(drop)
     }
 
     /// Sends a message to the client's group if the send buffer has room.
@@ -211,7 +211,7 @@ impl Channel {
         loop {
             // Do not block if the event that made the socket readable was ignored.
             let waits = waits && !(only_one && skipped);
-            let next = inbox.next(&self.events, Manner { greedy: !only_one, waits });
+            let next = inbox.next(&self.events, ReadOptions { greedy: !only_one, waits });
             let is_closed = || self.is_closed.load(Ordering::Acquire);
             let item = match next {
                 Err(_) if is_closed() => return Ok(()),
@@ -241,9 +241,9 @@ fn folder() -> PathBuf {
 }
 
 /// Sends a control frame and waits for the response.
-fn ask(stream: &UnixStream, words: &[u8]) -> Result<Response, Error> {
+fn round_trip(stream: &UnixStream, words: &[u8]) -> Result<Response, Error> {
     write(stream, words)?;
-    stream.set_read_timeout(Some(PATIENCE)).map_err(|_| CS::Library)?;
+    stream.set_read_timeout(Some(RESPONSE_TIMEOUT)).map_err(|_| CS::Library)?;
     let failed = |error: std::io::Error| match error.kind() {
         ErrorKind::WouldBlock | ErrorKind::TimedOut => Error::from(CS::Timeout),
         _ => CS::Library.into(),

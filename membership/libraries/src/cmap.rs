@@ -10,7 +10,7 @@ use crate::calls::{Error, guard};
 use crate::channel::Channel;
 use crate::events::Item;
 use crate::handles::Handles;
-use crate::memory::{self, In, Kept, Out, Part, Text};
+use crate::memory::{self, In, OpaquePtr, Out, Part, Text};
 
 /// `CMAP_KEYNAME_MAXLEN`.
 const NAME_MAX: usize = 255;
@@ -32,7 +32,7 @@ pub struct NotifyValue {
     data: *const c_void,
 }
 
-type Notify = extern "C" fn(u64, u64, i32, *const c_char, NotifyValue, NotifyValue, Kept);
+type Notify = extern "C" fn(u64, u64, i32, *const c_char, NotifyValue, NotifyValue, OpaquePtr);
 
 /// A subscription to key changes.
 #[derive(Clone)]
@@ -41,7 +41,7 @@ struct Track {
     key: String,
     events: i32,
     notify: Notify,
-    data: Kept,
+    data: OpaquePtr,
 }
 
 struct Map {
@@ -75,7 +75,7 @@ impl Map {
 
     fn keys(&self, prefix: &str) -> Result<Vec<(String, Value)>, Error> {
         let prefix = if self.is_stats && prefix.is_empty() { STATS } else { prefix };
-        match self.channel.ask(&Request::Keys(prefix.to_owned()))? {
+        match self.channel.round_trip(&Request::Keys(prefix.to_owned()))? {
             Response::Keys(all) => Ok(all.into_iter().filter(|(key, _)| self.has(key)).collect()),
             _ => Err(CS::Library.into()),
         }
@@ -150,7 +150,7 @@ pub extern "C" fn cmap_initialize_map(handle: Out<u64>, map: u32) -> u32 {
         if handle.is_null() || map > 1 {
             return Err(CS::InvalidParam.into());
         }
-        let channel = Channel::open(Library::Cmap, Kept(std::ptr::null_mut()))?;
+        let channel = Channel::open(Library::Cmap, OpaquePtr(std::ptr::null_mut()))?;
         handle.put(MAPS.add(Map { channel, is_stats: map == 1, tracks: Mutex::default() }))
     })
 }
@@ -184,13 +184,13 @@ pub extern "C" fn cmap_dispatch(handle: u64, flags: u32) -> u32 {
 
 /// See cmap_context_get(3).
 #[unsafe(no_mangle)]
-pub extern "C" fn cmap_context_get(handle: u64, context: Out<Kept>) -> u32 {
+pub extern "C" fn cmap_context_get(handle: u64, context: Out<OpaquePtr>) -> u32 {
     guard(|| context.put(MAPS.get(handle)?.channel.context()))
 }
 
 /// See cmap_context_set(3).
 #[unsafe(no_mangle)]
-pub extern "C" fn cmap_context_set(handle: u64, context: Kept) -> u32 {
+pub extern "C" fn cmap_context_set(handle: u64, context: OpaquePtr) -> u32 {
     guard(|| {
         MAPS.get(handle)?.channel.set_context(context);
         Ok(())
@@ -301,8 +301,8 @@ pub extern "C" fn cmap_get(
             }
             value.fill(&bytes)?;
         }
-        length.put_if_wanted(bytes.len());
-        kind.put_if_wanted(found.kind);
+        length.write_optional(bytes.len());
+        kind.write_optional(found.kind);
         Ok(())
     })
 }
@@ -364,8 +364,8 @@ pub extern "C" fn cmap_iter_next(
         let next = iteration.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
         let (key, its_kind, its_length) = next.ok_or(Error::from(CS::NoSections))?;
         name.fill(&[key.as_bytes(), &[0]].concat())?;
-        length.put_if_wanted(its_length);
-        kind.put_if_wanted(its_kind);
+        length.write_optional(its_length);
+        kind.write_optional(its_kind);
         Ok(())
     })
 }
@@ -383,7 +383,7 @@ pub extern "C" fn cmap_track_add(
     name: Text,
     events: i32,
     notify: Option<Notify>,
-    data: Kept,
+    data: OpaquePtr,
     track: Out<u64>,
 ) -> u32 {
     guard(|| {

@@ -12,7 +12,7 @@ use crate::calls::{Error, guard};
 use crate::channel::Channel;
 use crate::events::{GroupName, Inbox, Item};
 use crate::handles::Handles;
-use crate::memory::{self, In, Kept, Out, Part};
+use crate::memory::{self, In, OpaquePtr, Out, Part};
 
 /// `CPG_MEMBERS_MAX`, the size of the arrays that clients pass.
 const MEMBERS_MAX: usize = 128;
@@ -103,7 +103,7 @@ struct Iteration {
 static GROUPS: Handles<Group> = Handles::new();
 static ITERATIONS: Handles<Iteration> = Handles::new();
 
-fn open(handle: &Out<u64>, model: Model, context: Kept) -> Result<(), Error> {
+fn open(handle: &Out<u64>, model: Model, context: OpaquePtr) -> Result<(), Error> {
     if handle.is_null() || model.flags & !WANTS_RING != 0 {
         return Err(CS::InvalidParam.into());
     }
@@ -117,7 +117,7 @@ pub extern "C" fn cpg_initialize(handle: Out<u64>, callbacks: In<Callbacks>) -> 
     guard(|| {
         let callbacks = callbacks.get().unwrap_or(Callbacks { deliver: None, changed: None });
         let model = Model { model: MODEL, callbacks, ring: None, flags: 0 };
-        open(&handle, model, Kept(std::ptr::null_mut()))
+        open(&handle, model, OpaquePtr(std::ptr::null_mut()))
     })
 }
 
@@ -127,7 +127,7 @@ pub extern "C" fn cpg_model_initialize(
     handle: Out<u64>,
     model: u32,
     data: In<Model>,
-    context: Kept,
+    context: OpaquePtr,
 ) -> u32 {
     guard(|| {
         if model != MODEL {
@@ -163,13 +163,13 @@ pub extern "C" fn cpg_max_atomic_msgsize_get(handle: u64, size: Out<u32>) -> u32
 
 /// See cpg_context_get(3).
 #[unsafe(no_mangle)]
-pub extern "C" fn cpg_context_get(handle: u64, context: Out<Kept>) -> u32 {
+pub extern "C" fn cpg_context_get(handle: u64, context: Out<OpaquePtr>) -> u32 {
     guard(|| context.put(GROUPS.get(handle)?.channel.context()))
 }
 
 /// See cpg_context_set(3).
 #[unsafe(no_mangle)]
-pub extern "C" fn cpg_context_set(handle: u64, context: Kept) -> u32 {
+pub extern "C" fn cpg_context_set(handle: u64, context: OpaquePtr) -> u32 {
     guard(|| {
         GROUPS.get(handle)?.channel.set_context(context);
         Ok(())
@@ -277,7 +277,7 @@ pub extern "C" fn cpg_membership_get(
     guard(|| {
         let group = group.get()?.bytes()?;
         let Response::Members(all) =
-            GROUPS.get(handle)?.channel.ask(&Request::Members { group })?
+            GROUPS.get(handle)?.channel.round_trip(&Request::Members { group })?
         else {
             return Err(CS::Library.into());
         };
@@ -303,20 +303,20 @@ pub extern "C" fn cpg_flow_control_state_get(handle: u64, is_on: Out<u32>) -> u3
 
 /// See cpg_zcb_alloc(3).
 #[unsafe(no_mangle)]
-pub extern "C" fn cpg_zcb_alloc(handle: u64, size: usize, buffer: Out<Kept>) -> u32 {
+pub extern "C" fn cpg_zcb_alloc(handle: u64, size: usize, buffer: Out<OpaquePtr>) -> u32 {
     guard(|| {
         GROUPS.get(handle)?;
         let memory = memory::allocate(size);
         if memory.is_null() {
             return Err(CS::NoMemory.into());
         }
-        buffer.put(Kept(memory)).inspect_err(|_| memory::free(Kept(memory)))
+        buffer.put(OpaquePtr(memory)).inspect_err(|_| memory::free(OpaquePtr(memory)))
     })
 }
 
 /// See cpg_zcb_free(3).
 #[unsafe(no_mangle)]
-pub extern "C" fn cpg_zcb_free(handle: u64, buffer: Kept) -> u32 {
+pub extern "C" fn cpg_zcb_free(handle: u64, buffer: OpaquePtr) -> u32 {
     guard(|| {
         GROUPS.get(handle)?;
         memory::free(buffer);
@@ -349,7 +349,7 @@ pub extern "C" fn cpg_iteration_initialize(
         if !(1..=3).contains(&kind) || (kind == 2) != wanted.is_some() || iteration.is_null() {
             return Err(CS::InvalidParam.into());
         }
-        let Response::Groups(all) = GROUPS.get(handle)?.channel.ask(&Request::Groups)? else {
+        let Response::Groups(all) = GROUPS.get(handle)?.channel.round_trip(&Request::Groups)? else {
             return Err(CS::Library.into());
         };
         let mut rest = VecDeque::new();

@@ -41,7 +41,7 @@ impl GroupName {
 
 /// Read options.
 #[derive(Clone, Copy)]
-pub(crate) struct Manner {
+pub(crate) struct ReadOptions {
     /// Read all available data. Otherwise read only the next event, so that the socket stays readable while
     /// more are pending.
     pub(crate) greedy: bool,
@@ -86,10 +86,10 @@ impl Inbox {
     pub(crate) fn next(
         &mut self,
         stream: &UnixStream,
-        manner: Manner,
+        read_options: ReadOptions,
     ) -> Result<Option<Item>, Error> {
         loop {
-            if !self.has(stream, HEAD, manner)? {
+            if !self.has(stream, HEAD, read_options)? {
                 return Ok(None);
             }
             let (kind, length) = self.head()?;
@@ -100,7 +100,7 @@ impl Inbox {
             let whole = HEAD + padded(length);
             match (kind, self.batch.as_ref().map(|sender| sender.left)) {
                 (Kind::Message, Some(left)) if left >= whole => {
-                    if !self.has(stream, whole, manner)? {
+                    if !self.has(stream, whole, read_options)? {
                         return Ok(None);
                     }
                     let start = self.start + HEAD;
@@ -111,7 +111,7 @@ impl Inbox {
                     return Ok(Some(Item::Message { start, length }));
                 }
                 (Kind::Batch, None) => {
-                    if !self.has(stream, HEAD + Batch::FIXED, manner)? {
+                    if !self.has(stream, HEAD + Batch::FIXED, read_options)? {
                         return Ok(None);
                     }
                     let fixed = self.bytes[self.start + HEAD..].first_chunk();
@@ -119,7 +119,7 @@ impl Inbox {
                     if size > length || size > 1024 {
                         return Err(CS::Library.into());
                     }
-                    if !self.has(stream, HEAD + size, manner)? {
+                    if !self.has(stream, HEAD + size, read_options)? {
                         return Ok(None);
                     }
                     let start = self.start + HEAD;
@@ -131,7 +131,7 @@ impl Inbox {
                     self.batch = Some(sender).filter(|sender| sender.left > 0);
                 }
                 (Kind::Words, None) => {
-                    if !self.has(stream, whole, manner)? {
+                    if !self.has(stream, whole, read_options)? {
                         return Ok(None);
                     }
                     let start = self.start + HEAD;
@@ -156,23 +156,23 @@ impl Inbox {
     }
 
     /// Whether `wanted` bytes are buffered, after reading if necessary.
-    fn has(&mut self, stream: &UnixStream, wanted: usize, manner: Manner) -> Result<bool, Error> {
+    fn has(&mut self, stream: &UnixStream, wanted: usize, read_options: ReadOptions) -> Result<bool, Error> {
         while self.end - self.start < wanted {
             if self.start > 0 {
                 self.bytes.copy_within(self.start..self.end, 0);
                 (self.start, self.end) = (0, self.end - self.start);
             }
             // Reading past a large message would require moving the excess before the next one.
-            let size = if manner.greedy { wanted.max(READ) } else { wanted };
+            let size = if read_options.greedy { wanted.max(READ) } else { wanted };
             if self.bytes.len() < size {
                 self.bytes.resize(size, 0);
             }
-            let flags = if manner.waits { MsgFlags::empty() } else { MsgFlags::MSG_DONTWAIT };
+            let flags = if read_options.waits { MsgFlags::empty() } else { MsgFlags::MSG_DONTWAIT };
             match recv(stream.as_raw_fd(), &mut self.bytes[self.end..size], flags) {
                 Ok(0) => return Err(CS::Library.into()),
                 Ok(count) => self.end += count,
                 Err(Errno::EAGAIN) => return Ok(false),
-                Err(Errno::EINTR) if manner.waits => {}
+                Err(Errno::EINTR) if read_options.waits => {}
                 Err(Errno::EINTR) => return Ok(false),
                 Err(_) => return Err(CS::Library.into()),
             }
@@ -200,8 +200,8 @@ mod tests {
 
     use super::*;
 
-    const ONE: Manner = Manner { greedy: false, waits: false };
-    const ALL: Manner = Manner { greedy: true, waits: false };
+    const ONE: ReadOptions = ReadOptions { greedy: false, waits: false };
+    const ALL: ReadOptions = ReadOptions { greedy: true, waits: false };
 
     fn messages(count: u8) -> Vec<u8> {
         let one = |n| [&frame::head(Kind::Message, 3)[..], &[n; 3], &[0; 5]].concat();
@@ -210,8 +210,8 @@ mod tests {
         [batch.encode(all.len()), all].concat()
     }
 
-    fn next(inbox: &mut Inbox, stream: &UnixStream, manner: Manner) -> Option<u8> {
-        let item = inbox.next(stream, manner).unwrap()?;
+    fn next(inbox: &mut Inbox, stream: &UnixStream, read_options: ReadOptions) -> Option<u8> {
+        let item = inbox.next(stream, read_options).unwrap()?;
         let Item::Message { start, length } = item else { panic!("an event") };
         assert_eq!((length, start % 8), (3, 0));
         let sender = inbox.batch.as_ref().unwrap();

@@ -21,7 +21,7 @@ impl<T: Copy> Out<T> {
     }
 
     /// Writes an optional output parameter.
-    pub(crate) fn put_if_wanted(&self, value: T) {
+    pub(crate) fn write_optional(&self, value: T) {
         // Null means that the caller does not want the value.
         let _ = self.put(value);
     }
@@ -119,12 +119,12 @@ impl Part {
 /// An opaque client pointer that is only stored and returned.
 #[repr(transparent)]
 #[derive(Clone, Copy)]
-pub struct Kept(pub(crate) *mut c_void);
+pub struct OpaquePtr(pub(crate) *mut c_void);
 
 // SAFETY: this crate never dereferences the pointer.
-unsafe impl Send for Kept {}
+unsafe impl Send for OpaquePtr {}
 // SAFETY: as above.
-unsafe impl Sync for Kept {}
+unsafe impl Sync for OpaquePtr {}
 
 /// Allocates memory that the client releases with `free`. Returns null on failure.
 pub(crate) fn allocate(size: usize) -> *mut c_void {
@@ -133,7 +133,7 @@ pub(crate) fn allocate(size: usize) -> *mut c_void {
 }
 
 /// Frees memory returned by [`allocate`].
-pub(crate) fn free(memory: Kept) {
+pub(crate) fn free(memory: OpaquePtr) {
     // SAFETY: the client passes only pointers that it received, each once.
     unsafe { libc::free(memory.0) };
 }

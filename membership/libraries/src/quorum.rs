@@ -8,7 +8,7 @@ use crate::calls::{Error, guard};
 use crate::channel::Channel;
 use crate::events::Item;
 use crate::handles::Handles;
-use crate::memory::{In, Kept, Out};
+use crate::memory::{In, OpaquePtr, Out};
 
 /// `struct quorum_ring_id`.
 #[repr(C)]
@@ -73,12 +73,12 @@ static ALL: Handles<Quorum> = Handles::new();
 /// `QUORUM_SET`: a quorum provider is configured.
 const SET: u32 = 1;
 
-fn open(handle: &Out<u64>, model: Model, kind: &Out<u32>, context: Kept) -> Result<(), Error> {
+fn open(handle: &Out<u64>, model: Model, kind: &Out<u32>, context: OpaquePtr) -> Result<(), Error> {
     if handle.is_null() {
         return Err(CS::InvalidParam.into());
     }
     let channel = Channel::open(Library::Quorum, context)?;
-    kind.put_if_wanted(SET);
+    kind.write_optional(SET);
     handle.put(ALL.add(Quorum { channel, model }))
 }
 
@@ -90,7 +90,7 @@ pub extern "C" fn quorum_initialize(
     kind: Out<u32>,
 ) -> u32 {
     let notify = callbacks.get().ok().and_then(|callbacks| callbacks.notify);
-    guard(|| open(&handle, Model::V0(notify), &kind, Kept(std::ptr::null_mut())))
+    guard(|| open(&handle, Model::V0(notify), &kind, OpaquePtr(std::ptr::null_mut())))
 }
 
 /// See quorum_model_initialize(3).
@@ -100,7 +100,7 @@ pub extern "C" fn quorum_model_initialize(
     model: u32,
     data: In<u32>,
     kind: Out<u32>,
-    context: Kept,
+    context: OpaquePtr,
 ) -> u32 {
     guard(|| {
         let model = match model {
@@ -132,13 +132,13 @@ pub extern "C" fn quorum_fd_get(handle: u64, descriptor: Out<c_int>) -> u32 {
 
 /// See quorum_context_get(3).
 #[unsafe(no_mangle)]
-pub extern "C" fn quorum_context_get(handle: u64, context: Out<Kept>) -> u32 {
+pub extern "C" fn quorum_context_get(handle: u64, context: Out<OpaquePtr>) -> u32 {
     guard(|| context.put(ALL.get(handle)?.channel.context()))
 }
 
 /// See quorum_context_set(3).
 #[unsafe(no_mangle)]
-pub extern "C" fn quorum_context_set(handle: u64, context: Kept) -> u32 {
+pub extern "C" fn quorum_context_set(handle: u64, context: OpaquePtr) -> u32 {
     guard(|| {
         ALL.get(handle)?.channel.set_context(context);
         Ok(())
@@ -149,7 +149,7 @@ pub extern "C" fn quorum_context_set(handle: u64, context: Kept) -> u32 {
 #[unsafe(no_mangle)]
 pub extern "C" fn quorum_getquorate(handle: u64, quorate: Out<c_int>) -> u32 {
     guard(|| {
-        let Response::State(state) = ALL.get(handle)?.channel.ask(&Request::State)? else {
+        let Response::State(state) = ALL.get(handle)?.channel.round_trip(&Request::State)? else {
             return Err(CS::Library.into());
         };
         quorate.put(c_int::from(state.quorate))

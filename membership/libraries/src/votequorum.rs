@@ -9,7 +9,7 @@ use crate::calls::{Error, guard};
 use crate::channel::Channel;
 use crate::events::Item;
 use crate::handles::Handles;
-use crate::memory::{In, Kept, Out, Text};
+use crate::memory::{In, OpaquePtr, Out, Text};
 use crate::quorum::{RingId, track};
 
 /// `VOTEQUORUM_QDEVICE_MAX_NAME_LEN`.
@@ -76,7 +76,7 @@ pub extern "C" fn votequorum_initialize(handle: Out<u64>, callbacks: In<Callback
         }
         let none = Callbacks { quorum: None, expected: None, nodes: None };
         let callbacks = callbacks.get().unwrap_or(none);
-        let channel = Channel::open(Library::Votequorum, Kept(std::ptr::null_mut()))?;
+        let channel = Channel::open(Library::Votequorum, OpaquePtr(std::ptr::null_mut()))?;
         handle.put(ALL.add(Votes { channel, callbacks, context: AtomicU64::new(0) }))
     })
 }
@@ -98,13 +98,13 @@ pub extern "C" fn votequorum_fd_get(handle: u64, descriptor: Out<c_int>) -> u32 
 
 /// See votequorum_context_get(3).
 #[unsafe(no_mangle)]
-pub extern "C" fn votequorum_context_get(handle: u64, context: Out<Kept>) -> u32 {
+pub extern "C" fn votequorum_context_get(handle: u64, context: Out<OpaquePtr>) -> u32 {
     guard(|| context.put(ALL.get(handle)?.channel.context()))
 }
 
 /// See votequorum_context_set(3).
 #[unsafe(no_mangle)]
-pub extern "C" fn votequorum_context_set(handle: u64, context: Kept) -> u32 {
+pub extern "C" fn votequorum_context_set(handle: u64, context: OpaquePtr) -> u32 {
     guard(|| {
         ALL.get(handle)?.channel.set_context(context);
         Ok(())
@@ -115,7 +115,7 @@ pub extern "C" fn votequorum_context_set(handle: u64, context: Kept) -> u32 {
 #[unsafe(no_mangle)]
 pub extern "C" fn votequorum_getinfo(handle: u64, node: c_uint, info: Out<Info>) -> u32 {
     guard(|| {
-        let Response::State(state) = ALL.get(handle)?.channel.ask(&Request::State)? else {
+        let Response::State(state) = ALL.get(handle)?.channel.round_trip(&Request::State)? else {
             return Err(CS::Library.into());
         };
         // Node 0 is the quorum device, whose state is the same on every node.

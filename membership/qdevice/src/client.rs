@@ -24,7 +24,7 @@ use crate::wire::{
 const RETRY: Duration = Duration::from_secs(1);
 /// Stagger between nodes that connect at the same time. Debian's `corosync-qnetd` may crash if a node
 /// connects or disconnects during another node's handshake.
-const GAP: Duration = Duration::from_millis(100);
+const CONNECT_GAP: Duration = Duration::from_millis(100);
 /// Echo requests per heartbeat interval, so that one late reply is tolerated.
 const ECHOES: u32 = 4;
 
@@ -161,7 +161,7 @@ pub struct Status {
     pub heuristics: Heuristics,
     pub connected_at: Option<Instant>,
     /// When the witness last replied.
-    pub heard_at: Option<Instant>,
+    pub last_reply_at: Option<Instant>,
 }
 
 /// The client state machine.
@@ -190,9 +190,9 @@ pub struct Client {
     /// The running heuristics belong to a membership report, which is sent with their result.
     check_for_members: bool,
     /// The last connection error, kept to report it only once.
-    trouble: Option<String>,
+    connection_error: Option<String>,
     connected_at: Option<Instant>,
-    heard_at: Option<Instant>,
+    last_reply_at: Option<Instant>,
     effects: VecDeque<Effect>,
 }
 
@@ -216,9 +216,9 @@ impl Client {
             heuristics: Heuristics::Undefined,
             next_check: None,
             check_for_members: false,
-            trouble: None,
+            connection_error: None,
             connected_at: None,
-            heard_at: None,
+            last_reply_at: None,
             effects: VecDeque::new(),
         }
     }
@@ -259,7 +259,7 @@ impl Client {
             vote: self.vote.map(|(vote, _)| vote),
             heuristics: self.heuristics,
             connected_at: self.connected_at,
-            heard_at: self.heard_at,
+            last_reply_at: self.last_reply_at,
         }
     }
 
@@ -310,12 +310,12 @@ impl Client {
             Link::Up if now >= self.fresh + self.settings.heartbeat => {
                 self.end(now, "the witness stopped responding");
             }
-            Link::Up => self.keep_up(now),
+            Link::Up => self.keep_alive(now),
             _ => {}
         }
     }
 
-    fn keep_up(&mut self, now: Instant) {
+    fn keep_alive(&mut self, now: Instant) {
         if now >= self.next_echo {
             self.next_echo = now + self.settings.heartbeat / ECHOES;
             self.send(Message::EchoRequest);
@@ -328,14 +328,14 @@ impl Client {
 
     fn new_ring(&mut self, now: Instant, ring: RingId, members: Vec<NodeId>) {
         if self.ring.is_none() {
-            self.link = Link::Down(now + self.turn());
+            self.link = Link::Down(now + self.stagger_delay());
         }
         self.ring = Some((ring, members));
         self.vote = None;
         match self.link {
             Link::Up => self.check(true),
             // No reply can be expected from the witness now, so do not make the members wait.
-            _ => self.say(false),
+            _ => self.announce_vote(false),
         }
     }
 
@@ -382,7 +382,7 @@ impl Client {
     }
 
     /// Notifies the members whether this node has the vote.
-    fn say(&mut self, vote: bool) {
+    fn announce_vote(&mut self, vote: bool) {
         let Some((ring, _)) = self.ring else { return };
         if self.vote.is_none_or(|(said, _)| said != vote) {
             self.vote = Some((vote, false));
@@ -394,9 +394,9 @@ impl Client {
     /// Closes the connection, but only after the members know that this node has lost the vote. The witness
     /// may reassign it as soon as the connection closes.
     fn end(&mut self, now: Instant, reason: &str) {
-        self.trouble(reason);
+        self.connection_error(reason);
         self.link = Link::Ending;
-        self.say(false);
+        self.announce_vote(false);
         self.finish_ending(now);
     }
 
@@ -409,23 +409,23 @@ impl Client {
 
     fn lost(&mut self, now: Instant, reason: &str) {
         if !matches!(self.link, Link::Down(_)) {
-            self.trouble(reason);
+            self.connection_error(reason);
             self.down(now);
-            self.say(false);
+            self.announce_vote(false);
         }
     }
 
-    fn trouble(&mut self, reason: &str) {
-        if self.trouble.as_deref() != Some(reason) {
-            self.trouble = Some(reason.to_owned());
+    fn connection_error(&mut self, reason: &str) {
+        if self.connection_error.as_deref() != Some(reason) {
+            self.connection_error = Some(reason.to_owned());
             self.effects.push_back(Effect::Notice(Notice::Lost(reason.to_owned())));
         }
     }
 
     fn down(&mut self, now: Instant) {
         // Nodes whose connection attempt failed are already staggered.
-        let turn = if self.connected_at.is_some() { self.turn() } else { Duration::ZERO };
-        self.link = Link::Down(now + RETRY + turn);
+        let stagger_delay = if self.connected_at.is_some() { self.stagger_delay() } else { Duration::ZERO };
+        self.link = Link::Down(now + RETRY + stagger_delay);
         self.reader = Reader::default();
         self.secured = false;
         self.unconfirmed.clear();
@@ -454,7 +454,7 @@ impl Client {
 
     fn message(&mut self, now: Instant, frame: Frame) {
         match (self.link, frame.message) {
-            (Link::Greeting, Message::PreinitReply { tls, .. }) => self.greeted(now, tls),
+            (Link::Greeting, Message::PreinitReply { tls, .. }) => self.on_preinit_reply(now, tls),
             (Link::Introducing, Message::InitReply { error: ErrorCode::NONE, .. }) => {
                 self.accepted(now);
             }
@@ -465,7 +465,7 @@ impl Client {
                 while let Some((seq, sent)) = self.echoes.pop_front() {
                     if Some(seq) == frame.seq {
                         self.fresh = sent;
-                        self.heard_at = Some(now);
+                        self.last_reply_at = Some(now);
                         break;
                     }
                 }
@@ -490,7 +490,7 @@ impl Client {
         }
     }
 
-    fn greeted(&mut self, now: Instant, theirs: Tls) {
+    fn on_preinit_reply(&mut self, now: Instant, theirs: Tls) {
         match (self.settings.tls, theirs) {
             (Tls::Required, Tls::Off) => {
                 self.end(now, "the witness does not offer TLS, but `tls: required` is configured");
@@ -524,9 +524,9 @@ impl Client {
 
     fn accepted(&mut self, now: Instant) {
         self.link = Link::Up;
-        self.trouble = None;
+        self.connection_error = None;
         self.connected_at = Some(now);
-        self.heard_at = Some(now);
+        self.last_reply_at = Some(now);
         self.next_echo = now;
         self.effects.push_back(Effect::Notice(Notice::Connected));
         let keep_active = Some(self.settings.keep_active);
@@ -546,11 +546,11 @@ impl Client {
     }
 
     /// This node's stagger delay. Nodes connect one at a time, all within [`RETRY`].
-    fn turn(&self) -> Duration {
+    fn stagger_delay(&self) -> Duration {
         let nodes = &self.settings.nodes;
         let count = |nodes: usize| u32::try_from(nodes).unwrap_or(u32::MAX);
         let before = count(nodes.iter().filter(|id| **id < self.settings.me).count());
-        GAP.min(RETRY / count(nodes.len()).max(1)) * before
+        CONNECT_GAP.min(RETRY / count(nodes.len()).max(1)) * before
     }
 
     /// Reconnects after this node's stagger delay.
@@ -561,8 +561,8 @@ impl Client {
         }
         self.down(now);
         // Add a gap so that the first node does not connect while the others are disconnecting.
-        self.link = Link::Down(now + GAP + self.turn());
-        self.trouble = None;
+        self.link = Link::Down(now + CONNECT_GAP + self.stagger_delay());
+        self.connection_error = None;
         self.heuristics = Heuristics::Undefined;
         self.check_for_members = false;
     }
@@ -578,8 +578,8 @@ impl Client {
             return;
         }
         match vote {
-            Vote::Ack => self.say(true),
-            Vote::Nack => self.say(false),
+            Vote::Ack => self.announce_vote(true),
+            Vote::Nack => self.announce_vote(false),
             // The witness always revokes the vote before reassigning it.
             Vote::AskLater | Vote::WaitForReply | Vote::NoChange => {}
         }

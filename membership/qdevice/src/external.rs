@@ -55,7 +55,7 @@ pub struct External {
     /// The ring id that members use in votes. Differs from `shown` after the device was replaced.
     ring: Option<RingId>,
     /// The vote announced to the members in this ring.
-    said: Option<bool>,
+    announced: Option<bool>,
     /// Deadline for the program's next poll.
     until: Option<Instant>,
     votes: VecDeque<(RingId, bool)>,
@@ -68,7 +68,7 @@ impl External {
         if std::mem::replace(&mut self.settings, settings) == settings {
             return None;
         }
-        (self.ring, self.said, self.until) = (None, None, None);
+        (self.ring, self.announced, self.until) = (None, None, None);
         self.program.take().map(|(connection, _)| connection)
     }
 
@@ -76,17 +76,17 @@ impl External {
     pub fn renewed(&mut self, ring: RingId) {
         if self.ring.is_none() {
             self.ring = Some(ring);
-            self.say(false);
+            self.announce_vote(false);
         }
     }
 
     /// Handles a new ring that is announced to programs.
     pub fn new_ring(&mut self, now: Instant, ring: RingId) {
-        (self.shown, self.ring, self.said) = (ring, Some(ring), None);
+        (self.shown, self.ring, self.announced) = (ring, Some(ring), None);
         match self.settings.filter(|_| self.until.is_some()) {
             Some(settings) => self.until = Some(now + settings.sync_timeout),
             // Do not make the members wait for a program that is silent or absent.
-            None => self.say(false),
+            None => self.announce_vote(false),
         }
     }
 
@@ -140,7 +140,7 @@ impl External {
             return Err(Refusal::OtherRing);
         }
         self.until = self.settings.map(|settings| now + settings.timeout);
-        self.say(vote);
+        self.announce_vote(vote);
         Ok(())
     }
 
@@ -183,13 +183,13 @@ impl External {
 
     fn expire(&mut self) {
         self.until = None;
-        self.say(false);
+        self.announce_vote(false);
     }
 
-    fn say(&mut self, vote: bool) {
+    fn announce_vote(&mut self, vote: bool) {
         if let Some(ring) = self.ring
             && self.settings.is_some_and(|settings| settings.is_external)
-            && self.said.replace(vote) != Some(vote)
+            && self.announced.replace(vote) != Some(vote)
         {
             self.votes.push_back((ring, vote));
         }

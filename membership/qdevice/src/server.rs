@@ -21,7 +21,7 @@ use crate::wire::{
 };
 
 /// Handshake timeout.
-const INIT_MAX: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Heartbeat intervals that are accepted, in milliseconds.
 const HEARTBEATS: std::ops::RangeInclusive<u32> = 1000..=120_000;
 /// Maximum nodes per cluster.
@@ -121,7 +121,7 @@ pub struct Node {
     /// The last vote sent to the node.
     pub vote: Option<Vote>,
     /// Sequence number of the last decision sent to the node.
-    told: u32,
+    last_sent_seq: u32,
     /// Whether the node has acknowledged that decision.
     confirmed: bool,
 }
@@ -230,7 +230,7 @@ impl Server {
             self.drop_connection(now, id, "the connection timed out");
         }
         for name in self.clusters.keys().cloned().collect::<Vec<_>>() {
-            self.give(now, &name);
+            self.grant_vote(now, &name);
         }
     }
 
@@ -248,7 +248,7 @@ impl Server {
             node: None,
             cluster: None,
             reader: Reader::default(),
-            until: now + INIT_MAX,
+            until: now + HANDSHAKE_TIMEOUT,
         };
         self.connections.insert(id, connection);
     }
@@ -271,7 +271,7 @@ impl Server {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         connection.reader.push(bytes);
         if let Some(node) = &connection.node {
-            connection.until = now + patience(&node.init);
+            connection.until = now + idle_timeout(&node.init);
         }
         while let Some(connection) = self.connections.get_mut(&id) {
             let Some(frame) = connection.reader.next() else { return };
@@ -366,9 +366,9 @@ impl Server {
                 self.send(id, seq, Message::AskForVoteReply { ring, vote });
             }
             Message::VoteInfoReply => {
-                node.confirmed |= seq == Some(node.told);
+                node.confirmed |= seq == Some(node.last_sent_seq);
                 if let Some(name) = connection.cluster.clone() {
-                    self.give(now, &name);
+                    self.grant_vote(now, &name);
                 }
             }
             Message::HeuristicsChange(heuristics) => {
@@ -405,7 +405,7 @@ impl Server {
         }
         let Some(connection) = self.connections.get_mut(&id) else { return Ok(()) };
         let Some(name) = connection.cluster.clone() else { return Ok(()) };
-        connection.until = now + patience(&init);
+        connection.until = now + idle_timeout(&init);
         connection.node = Some(Node {
             init,
             keep_active: self.settings.keep_active,
@@ -418,7 +418,7 @@ impl Server {
             },
             config_version: None,
             vote: None,
-            told: 0,
+            last_sent_seq: 0,
             confirmed: true,
         });
         let (cluster, address) = (name.clone(), connection.address.clone());
@@ -529,13 +529,13 @@ impl Server {
         };
         cluster.chosen = chosen.unwrap_or_default();
         cluster.phase = Phase::TakingBack;
-        self.tell(name, Vote::Nack);
-        self.give(now, name);
+        self.send_vote(name, Vote::Nack);
+        self.grant_vote(now, name);
         true
     }
 
     /// Grants the vote to the chosen partition once no other node can hold it.
-    fn give(&mut self, now: Instant, name: &str) {
+    fn grant_vote(&mut self, now: Instant, name: &str) {
         let Some(cluster) = self.clusters.get(name) else { return };
         let trusted_at = self.trusted_at(cluster);
         let Some(cluster) = self.clusters.get_mut(name) else { return };
@@ -563,7 +563,7 @@ impl Server {
         if !cluster.chosen.is_empty() {
             cluster.active.clone_from(&cluster.chosen);
         }
-        self.tell(name, Vote::Ack);
+        self.send_vote(name, Vote::Ack);
     }
 
     /// The time by which any vote granted before the witness restarted has expired on nodes that have not
@@ -579,18 +579,18 @@ impl Server {
 
     /// Sends this vote to all affected nodes. A node that has not reported its members yet is notified after
     /// it has, because corosync-qdevice disconnects on an unexpected vote.
-    fn tell(&mut self, name: &str, vote: Vote) {
+    fn send_vote(&mut self, name: &str, vote: Vote) {
         let Some(cluster) = self.clusters.get(name) else { return };
         for (id, at) in &cluster.nodes {
             let chosen = cluster.chosen.contains(id);
             let node = self.connections.get_mut(at).and_then(|c| c.node.as_mut());
             let node = node.filter(|node| !node.voter.members.is_empty());
             if let Some(node) = node.filter(|_| chosen == (vote == Vote::Ack)) {
-                node.told = node.told.wrapping_add(1);
+                node.last_sent_seq = node.last_sent_seq.wrapping_add(1);
                 node.confirmed = false;
                 node.vote = Some(vote);
                 let message = Message::VoteInfo { ring: node.voter.ring, vote };
-                let frame = Frame { seq: Some(node.told), message };
+                let frame = Frame { seq: Some(node.last_sent_seq), message };
                 self.effects.push_back(Effect::Send(*at, frame.encode()));
             }
         }
@@ -598,6 +598,6 @@ impl Server {
 }
 
 /// Idle timeout for a node, which releases its own vote after one heartbeat interval.
-fn patience(init: &Init) -> Duration {
+fn idle_timeout(init: &Init) -> Duration {
     Duration::from_millis(init.heartbeat_ms.into()) * 3 / 2
 }

@@ -25,7 +25,7 @@ pub struct Device {
 
 /// The members' reports in one ring.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Said {
+pub(crate) struct DeviceReports {
     pub(crate) ring: u64,
     /// Deadline for members that have not reported.
     pub(crate) until: Option<Instant>,
@@ -34,18 +34,18 @@ pub(crate) struct Said {
     pub(crate) changes: u32,
 }
 
-impl Said {
-    pub(crate) fn new(ring: u64) -> Said {
-        Said { ring, ..Said::default() }
+impl DeviceReports {
+    pub(crate) fn new(ring: u64) -> DeviceReports {
+        DeviceReports { ring, ..DeviceReports::default() }
     }
 
     /// Switches to a new device. In-flight reports about the old one have a lower number.
     pub(crate) fn renew(&mut self) {
-        *self = Said { changes: self.changes, ..Said::new(self.ring + 1) };
+        *self = DeviceReports { changes: self.changes, ..DeviceReports::new(self.ring + 1) };
     }
 
     /// Records whether a member has the device's votes. Reports from another ring are stale.
-    pub(crate) fn hear(&mut self, ring: u64, member: NodeId, vote: bool) {
+    pub(crate) fn record_vote(&mut self, ring: u64, member: NodeId, vote: bool) {
         if ring == self.ring {
             self.votes.insert(member, vote);
         }
@@ -59,7 +59,7 @@ impl Said {
     }
 
     /// Whether all members have the votes.
-    pub(crate) fn is_yes(&self, members: &[NodeId]) -> bool {
+    pub(crate) fn all_have_vote(&self, members: &[NodeId]) -> bool {
         self.changes <= CHANGES_MAX && members.iter().all(|m| self.votes.get(m) == Some(&true))
     }
 

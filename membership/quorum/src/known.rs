@@ -6,7 +6,7 @@ use membership_base::NodeId;
 
 /// One member's quorum state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Known {
+pub(crate) struct MemberState {
     /// Whether the member must wait for all nodes when it is alone.
     pub(crate) waiting: bool,
     pub(crate) quorate: bool,
@@ -19,7 +19,7 @@ pub(crate) struct Known {
     pub(crate) nodes: BTreeSet<NodeId>,
 }
 
-impl Known {
+impl MemberState {
     /// Encodes the state for members that have the same `nodes` configured.
     pub(crate) fn encode<'a>(&self, nodes: impl Iterator<Item = &'a NodeId>) -> Vec<u8> {
         let flags =
@@ -36,13 +36,13 @@ impl Known {
     pub(crate) fn decode<'a>(
         bytes: &[u8],
         nodes: impl Iterator<Item = &'a NodeId>,
-    ) -> Option<Known> {
+    ) -> Option<MemberState> {
         let (flags, rest) = bytes.split_first()?;
         let (expected, rest) = rest.split_first_chunk::<4>()?;
         let (ring, bits) = rest.split_first_chunk::<8>()?;
         let has = |at: usize| bits.get(at / 8).is_some_and(|byte| byte >> (at % 8) & 1 != 0);
         let nodes = nodes.enumerate().filter(|(at, _)| has(*at)).map(|(_, node)| *node);
-        Some(Known {
+        Some(MemberState {
             waiting: flags & 1 != 0,
             quorate: flags & 2 != 0,
             leaves: flags & 4 != 0,
@@ -53,11 +53,11 @@ impl Known {
     }
 
     /// The members whose expected votes are authoritative.
-    pub(crate) fn informed(told: &BTreeMap<NodeId, Known>, downscale: bool) -> Vec<&Known> {
+    pub(crate) fn informed(told: &BTreeMap<NodeId, MemberState>, downscale: bool) -> Vec<&MemberState> {
         // A node that was absent does not know which nodes have left or rejoined since.
         let last = told.values().map(|known| known.ring).max();
         let recent = told.values().filter(|known| !downscale || Some(known.ring) == last);
-        let recent: Vec<&Known> = recent.collect();
+        let recent: Vec<&MemberState> = recent.collect();
         // Members that were quorate know about lowered expected votes and operator decisions;
         // others do not.
         let quorate = recent.iter().any(|known| known.quorate);
@@ -65,7 +65,7 @@ impl Known {
     }
 
     /// Sets the expected nodes to `members` plus those that the informed members expect.
-    pub(crate) fn learn(&mut self, informed: &[&Known], members: &[NodeId]) {
+    pub(crate) fn learn(&mut self, informed: &[&MemberState], members: &[NodeId]) {
         self.ring = informed.iter().map(|known| known.ring).max().unwrap_or(self.ring);
         let nodes = informed.iter().flat_map(|known| &known.nodes).chain(members);
         self.nodes = nodes.copied().collect();

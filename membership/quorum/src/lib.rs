@@ -49,8 +49,8 @@ use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Instant, NodeId};
 
 pub use device::Device;
-use device::Said;
-use known::Known;
+use device::DeviceReports;
+use known::MemberState;
 pub use rules::{Rules, TieBreaker};
 pub use views::{Report, Views};
 
@@ -136,7 +136,7 @@ pub struct Status {
 
 /// Why a running partition cannot adopt other rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Unsafe {
+pub enum UnsafeChange {
     /// The partition has no quorum.
     NoQuorum,
     /// Another partition could also be quorate and would miss the change.
@@ -149,27 +149,27 @@ pub enum Unsafe {
     TooLarge,
 }
 
-impl fmt::Display for Unsafe {
+impl fmt::Display for UnsafeChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Unsafe::NoQuorum => f.write_str(
+            UnsafeChange::NoQuorum => f.write_str(
                 "this partition has no quorum; start more nodes, or stop all daemons, change the \
                  file on all nodes, and start them again",
             ),
-            Unsafe::NotExclusive => f.write_str(
+            UnsafeChange::NotExclusive => f.write_str(
                 "nodes outside the membership could also have quorum and would miss the change; start more \
                  nodes first. Until then, restore the file, because a restarted daemon would use it",
             ),
-            Unsafe::TooEarly => f.write_str(
+            UnsafeChange::TooEarly => f.write_str(
                 "this node has just joined and has not yet synchronized its quorum state; try again in a \
                  moment",
             ),
-            Unsafe::TooFewVotes { votes, needed } => write!(
+            UnsafeChange::TooFewVotes { votes, needed } => write!(
                 f,
                 "the members would lose quorum: they would have {votes} votes and need {needed}; \
                  start more nodes first, or add fewer"
             ),
-            Unsafe::TooLarge => f.write_str(
+            UnsafeChange::TooLarge => f.write_str(
                 "the change in votes is too large for one step: a network failure during the change could \
                  leave two quorate partitions; add or remove one vote at a time, and enable or disable \
                  auto_tie_breaker separately",
@@ -183,11 +183,11 @@ impl fmt::Display for Unsafe {
 pub struct Votequorum {
     rules: Rules,
     members: Vec<NodeId>,
-    known: Known,
+    known: MemberState,
     /// Whether the members of this view wait for all nodes.
     waiting: bool,
     shrink_at: Option<Instant>,
-    said: Said,
+    device_reports: DeviceReports,
     /// Other members have newer rules, which this node has yet to adopt.
     outdated: bool,
     /// See [`Votequorum::set_newer`].
@@ -204,14 +204,14 @@ impl Votequorum {
     /// Creates a counter that has seen no other node yet.
     pub fn new(rules: Rules) -> Votequorum {
         let waiting = rules.waits();
-        let known = Known { waiting, expected: rules.expected_votes, ..Known::default() };
+        let known = MemberState { waiting, expected: rules.expected_votes, ..MemberState::default() };
         Votequorum {
             members: vec![rules.me],
             rules,
             known,
             waiting,
             shrink_at: None,
-            said: Said::default(),
+            device_reports: DeviceReports::default(),
             outdated: false,
             newer: false,
             mixed: false,
@@ -226,12 +226,12 @@ impl Votequorum {
         let waiting =
             self.known.waiting || self.gives_up_device || self.known.leaves || self.only_votes();
         let quorate = self.known.quorate || self.newer;
-        Known { waiting, quorate, ..self.known.clone() }.encode(self.rules.votes.keys())
+        MemberState { waiting, quorate, ..self.known.clone() }.encode(self.rules.votes.keys())
     }
 
     /// Whether the member with this attachment was in a partition with quorum before.
     pub fn was_quorate(attachment: &[u8]) -> bool {
-        Known::decode(attachment, std::iter::empty()).is_some_and(|known| known.quorate)
+        MemberState::decode(attachment, std::iter::empty()).is_some_and(|known| known.quorate)
     }
 
     /// The current quorum decision.
@@ -249,16 +249,16 @@ impl Votequorum {
         attachments: &BTreeMap<NodeId, Vec<u8>>,
     ) -> bool {
         self.outdated |= self.known.leaves;
-        let read = |bytes: &[u8]| Known::decode(bytes, self.rules.votes.keys());
+        let read = |bytes: &[u8]| MemberState::decode(bytes, self.rules.votes.keys());
         let told = attachments.iter().filter_map(|(node, bytes)| Some((*node, read(bytes)?)));
-        let told: BTreeMap<NodeId, Known> = told.collect();
+        let told: BTreeMap<NodeId, MemberState> = told.collect();
         self.mixed = members.iter().any(|member| !told.contains_key(member));
-        let informed = Known::informed(&told, self.rules.allow_downscale);
+        let informed = MemberState::informed(&told, self.rules.allow_downscale);
         let expected = informed.iter().map(|known| known.expected).max();
         let leaves = |node: &NodeId| told.get(node).is_some_and(|known| known.leaves);
         let lost = self.members.iter().any(|m| !members.contains(m));
         self.members = members.iter().filter(|member| !leaves(member)).copied().collect();
-        self.said = Said::new(ring);
+        self.device_reports = DeviceReports::new(ring);
         self.others_expect = expected;
         self.known.expected = match expected {
             // Without the others, this node would count by its own rules again.
@@ -273,10 +273,10 @@ impl Votequorum {
         if waits && self.rules.shrinks() {
             // Nodes that are still waiting may not know the expected nodes, so they must not be decisive for
             // quorum.
-            let knowing = told.iter().filter(|(_, known)| !known.waiting).map(|(node, _)| *node);
-            let knowing: Vec<NodeId> = knowing.collect();
+            let full_members = told.iter().filter(|(_, known)| !known.waiting).map(|(node, _)| *node);
+            let full_members: Vec<NodeId> = full_members.collect();
             let expected = expected.unwrap_or(self.rules.expected_votes);
-            match self.is_enough_of(expected, &knowing, self.votes_of(&knowing)) {
+            match self.is_enough_of(expected, &full_members, self.votes_of(&full_members)) {
                 true => {}
                 false if self.others_may_act() => self.waiting = true,
                 // The remaining nodes cannot be quorate, but may be running and have newer state.
@@ -297,7 +297,7 @@ impl Votequorum {
             _ => {}
         }
         if self.is_undecided() {
-            self.said.until = self.rules.device.map(|device| now + device.timeout);
+            self.device_reports.until = self.rules.device.map(|device| now + device.timeout);
         }
         self.known.quorate
     }
@@ -308,7 +308,7 @@ impl Votequorum {
         let votes = self.total_votes().saturating_add(device.votes);
         let can_act = !self.waiting && !self.outdated && self.rules.enabled;
         let matters = can_act && !self.known.quorate;
-        matters && self.said.is_open(&self.members) && votes >= self.quorum(self.known.expected)
+        matters && self.device_reports.is_open(&self.members) && votes >= self.quorum(self.known.expected)
     }
 
     /// Whether these members, continuing from the current view, need the quorum device to be quorate. If so,
@@ -340,7 +340,7 @@ impl Votequorum {
     /// Whether these members intersect every possible quorum, by the configured votes and tie breaker, so
     /// that no other partition can act without their state. Vote-only members hold no state and do not count.
     pub fn is_exclusive(&self, members: &[NodeId]) -> bool {
-        self.is_majority(&self.knowing(members))
+        self.is_majority(&self.full_members(members))
     }
 
     fn only_votes(&self) -> bool {
@@ -348,7 +348,7 @@ impl Votequorum {
     }
 
     /// The members that are not vote-only.
-    fn knowing(&self, members: &[NodeId]) -> Vec<NodeId> {
+    fn full_members(&self, members: &[NodeId]) -> Vec<NodeId> {
         members.iter().filter(|node| !self.rules.votes_only.contains(node)).copied().collect()
     }
 
@@ -375,7 +375,7 @@ impl Votequorum {
         let others = self.rules.votes.iter().filter(|(node, _)| !self.members.contains(node));
         let others: u64 = others.map(|(_, votes)| u64::from(*votes)).sum();
         let is_reliable = self.rules.device.is_some_and(|device| !device.may_linger);
-        is_reliable && self.said.is_yes(&self.members) && others < self.rules.least_quorum()
+        is_reliable && self.device_reports.all_have_vote(&self.members) && others < self.rules.min_quorum()
     }
 
     /// Applies a delivered control message. Returns the quorum decision if it changed.
@@ -394,13 +394,13 @@ impl Votequorum {
                 }
                 self.shrink_at = None;
             }
-            Control::Device { ring, vote } => self.said.hear(ring, sender, vote),
-            Control::DeviceLate { ring } => self.said.close(ring, &self.members),
+            Control::Device { ring, vote } => self.device_reports.record_vote(ring, sender, vote),
+            Control::DeviceLate { ring } => self.device_reports.close(ring, &self.members),
             Control::Leave => self.leaves(sender),
         }
         self.judge();
         let changed = self.known.quorate != before;
-        self.said.changes += u32::from(changed);
+        self.device_reports.changes += u32::from(changed);
         changed.then_some(self.known.quorate)
     }
 
@@ -437,10 +437,10 @@ impl Votequorum {
     ///
     /// # Errors
     /// The reason why the change is unsafe.
-    pub fn may_adopt(&self, rules: &Rules) -> Result<(), Unsafe> {
+    pub fn may_adopt(&self, rules: &Rules) -> Result<(), UnsafeChange> {
         let two_node = self.rules.two_node || rules.two_node;
         if !self.known.quorate {
-            return Err(Unsafe::NoQuorum);
+            return Err(UnsafeChange::NoQuorum);
         }
         if !self.rules.enabled || !rules.enabled {
             return Ok(());
@@ -456,10 +456,10 @@ impl Votequorum {
             false => self.is_exclusive(&self.members),
         };
         if !self.rules.two_node && !is_exclusive && !by_device {
-            return Err(Unsafe::NotExclusive);
+            return Err(UnsafeChange::NotExclusive);
         }
         if !keeps_roles && !self.only_votes() && self.known.waiting {
-            return Err(Unsafe::TooEarly);
+            return Err(UnsafeChange::TooEarly);
         }
         let (old, rules) = match replaces {
             true => (self.rules.without_device(), rules.without_device()),
@@ -470,18 +470,18 @@ impl Votequorum {
         new.known.expected = rules.expected_votes.max(votes);
         if !new.is_enough(&self.members, votes) {
             let needed = new.quorum(new.known.expected);
-            return Err(Unsafe::TooFewVotes { votes, needed });
+            return Err(UnsafeChange::TooFewVotes { votes, needed });
         }
         // A configured non-member has not prepared and still relies on the old device.
         let all_prepare = self.rules.votes.keys().all(|node| self.members.contains(node));
         if replaces && !all_prepare && self.rules.may_act_beside(&rules) {
-            return Err(Unsafe::TooLarge);
+            return Err(UnsafeChange::TooLarge);
         }
         // Only one of the two partitions has the votes of the device.
         let may_split = old.may_act_beside(&rules) || rules.may_act_beside(&old);
         match two_node || old == rules || !may_split {
             true => Ok(()),
-            false => Err(Unsafe::TooLarge),
+            false => Err(UnsafeChange::TooLarge),
         }
     }
 
@@ -501,7 +501,7 @@ impl Votequorum {
     /// The number that identifies quorum device votes: the ring number, or a higher one after the device was
     /// replaced.
     pub fn device_ring(&self) -> u64 {
-        self.said.ring
+        self.device_reports.ring
     }
 
     /// Sets, before a view, whether other members have newer rules. An outdated node is not quorate until it
@@ -535,7 +535,7 @@ impl Votequorum {
             self.known.waiting = true;
         }
         if replaces {
-            self.said.renew();
+            self.device_reports.renew();
         }
         // An outdated node only ever receives the rules that the others already use.
         let expected = match self.outdated {
@@ -554,14 +554,14 @@ impl Votequorum {
 
     /// When to call [`Votequorum::handle_timeout`].
     pub fn poll_timeout(&self) -> Option<Instant> {
-        [self.shrink_at, self.said.until].into_iter().flatten().min()
+        [self.shrink_at, self.device_reports.until].into_iter().flatten().min()
     }
 
     /// Handles the timeout. Returns a control message to broadcast if this member is responsible for it.
     pub fn handle_timeout(&mut self, now: Instant) -> Option<Control> {
-        if self.said.until.is_some_and(|at| at <= now) {
-            self.said.until = None;
-            return self.is_undecided().then_some(Control::DeviceLate { ring: self.said.ring });
+        if self.device_reports.until.is_some_and(|at| at <= now) {
+            self.device_reports.until = None;
+            return self.is_undecided().then_some(Control::DeviceLate { ring: self.device_reports.ring });
         }
         if self.shrink_at.is_none_or(|at| at > now) {
             return None;
@@ -596,7 +596,7 @@ impl Votequorum {
             waiting_for_all: self.waiting,
             flags: flags.iter().filter(|(on, _)| *on).map(|(_, name)| *name).collect(),
             nodes: r.votes.iter().map(node).collect(),
-            device: r.device.map(|device| (device.votes, self.said.holders())),
+            device: r.device.map(|device| (device.votes, self.device_reports.holders())),
         }
     }
 
@@ -615,8 +615,8 @@ impl Votequorum {
             self.waiting = false;
         }
         // With an arbiter, a majority that does not depend on it need not wait for the other nodes.
-        let knowing = self.knowing(&self.members);
-        if !self.rules.wait_for_all && self.is_enough(&knowing, self.votes_of(&knowing)) {
+        let full_members = self.full_members(&self.members);
+        if !self.rules.wait_for_all && self.is_enough(&full_members, self.votes_of(&full_members)) {
             self.waiting = false;
         }
         // Any two majorities intersect, so one member knows the other majority's history.
@@ -626,7 +626,7 @@ impl Votequorum {
         }
         self.known.quorate = !self.waiting && self.is_enough(&self.members, self.total_votes());
         if self.known.quorate {
-            self.known.ring = self.said.ring;
+            self.known.ring = self.device_reports.ring;
         }
         // Crashing this node is safer than a split brain.
         let (votes, expected) = (u64::from(self.total_votes()), u64::from(self.known.expected));
@@ -646,9 +646,9 @@ impl Votequorum {
     /// Whether the absent nodes could be quorate, given that the expected votes may have been lowered.
     fn others_may_act(&self) -> bool {
         let r = &self.rules;
-        let floor = if r.allow_downscale { r.least_quorum() } else { u64::MAX };
-        let last_men = r.last_man_standing.map_or(u64::MAX, |_| r.last_men().into());
-        r.votes_of_all().saturating_sub(self.votes_of(&self.members).into()) >= floor.min(last_men)
+        let floor = if r.allow_downscale { r.min_quorum() } else { u64::MAX };
+        let lms_min_votes = r.last_man_standing.map_or(u64::MAX, |_| r.lms_min_votes().into());
+        r.votes_of_all().saturating_sub(self.votes_of(&self.members).into()) >= floor.min(lms_min_votes)
     }
 
     fn is_enough(&self, members: &[NodeId], votes: u32) -> bool {
@@ -682,7 +682,7 @@ impl Votequorum {
 
     fn may_shrink(&self) -> bool {
         let total = self.total_votes();
-        let least = self.rules.last_men();
+        let least = self.rules.lms_min_votes();
         self.rules.last_man_standing.is_some()
             && self.known.quorate
             && total < self.known.expected
@@ -691,7 +691,7 @@ impl Votequorum {
 
     /// The members' votes, plus the device's if all members have them.
     fn total_votes(&self) -> u32 {
-        let device = self.rules.device.filter(|_| self.said.is_yes(&self.members));
+        let device = self.rules.device.filter(|_| self.device_reports.all_have_vote(&self.members));
         self.votes_of(&self.members).saturating_add(device.map_or(0, |device| device.votes))
     }
 

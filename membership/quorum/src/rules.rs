@@ -8,7 +8,7 @@ use membership_base::NodeId;
 use crate::device::Device;
 
 /// Minimum expected votes for `last_man_standing` without a tie breaker.
-const LAST_MEN: u32 = 2;
+const LMS_MIN_VOTES: u32 = 2;
 
 /// Which half of an even split continues.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,7 +70,7 @@ impl Rules {
         let nodes: BTreeSet<&NodeId> = self.votes.keys().chain(other.votes.keys()).collect();
         let all: u64 = nodes.iter().map(|n| of(self, n).max(of(other, n))).sum();
         let device = self.device.map_or(0, |device| u64::from(device.votes));
-        let (least, others) = (self.least_quorum().saturating_sub(device), other.least_quorum());
+        let (least, others) = (self.min_quorum().saturating_sub(device), other.min_quorum());
         let common = nodes.iter().filter(|n| of(self, n) > 0 && of(other, n) > 0);
         let weakest = common.map(|n| of(other, n)).min().unwrap_or(0);
         let needs_all = self.device.is_some() && others + weakest > other.votes_of_all();
@@ -83,8 +83,8 @@ impl Rules {
     }
 
     /// Minimum expected votes for `last_man_standing`.
-    pub(crate) fn last_men(&self) -> u32 {
-        if self.tie_breaker.is_some() { 1 } else { LAST_MEN }
+    pub(crate) fn lms_min_votes(&self) -> u32 {
+        if self.tie_breaker.is_some() { 1 } else { LMS_MIN_VOTES }
     }
 
     /// The votes that must be present at once to end `wait_for_all`.
@@ -109,7 +109,7 @@ impl Rules {
     }
 
     /// The fewest votes with which a partition can be quorate.
-    pub(crate) fn least_quorum(&self) -> u64 {
+    pub(crate) fn min_quorum(&self) -> u64 {
         let expected = u64::from(self.expected_votes);
         let tie = self.tie_breaker.is_some() && expected.is_multiple_of(2);
         expected / 2 + u64::from(!tie)

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use membership_base::{Delivered, Instant, NodeId, View};
-use membership_quorum::{Control, Device, Report, Rules, Unsafe, Views, Votequorum};
+use membership_quorum::{Control, Device, Report, Rules, UnsafeChange, Views, Votequorum};
 
 const NOW: Instant = Instant(1);
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -39,11 +39,11 @@ fn counter(me: u32, nodes: u32, votes: u32) -> Votequorum {
 
 fn see(counter: &mut Votequorum, ring: u64, members: &[u32]) -> bool {
     let members: Vec<NodeId> = members.iter().copied().map(NodeId).collect();
-    let said: BTreeMap<_, _> = members.iter().map(|m| (*m, counter.attachment())).collect();
-    counter.view(NOW, ring, &members, &said)
+    let device_reports: BTreeMap<_, _> = members.iter().map(|m| (*m, counter.attachment())).collect();
+    counter.view(NOW, ring, &members, &device_reports)
 }
 
-fn hear(counter: &mut Votequorum, member: u32, vote: bool) -> Option<bool> {
+fn record_vote(counter: &mut Votequorum, member: u32, vote: bool) -> Option<bool> {
     counter.control(NodeId(member), Control::Device { ring: RING, vote })
 }
 
@@ -56,10 +56,10 @@ fn one_of_two_nodes_is_quorate_with_the_vote_only() {
     assert!(!counter.transitional(&[NodeId(1)]));
 
     assert!(!see(&mut counter, RING, &[1]) && counter.is_undecided());
-    assert_eq!(hear(&mut counter, 1, true), Some(true));
+    assert_eq!(record_vote(&mut counter, 1, true), Some(true));
     assert!(!counter.is_undecided());
     assert!(!counter.is_exclusive(&[NodeId(1)]), "the vote may go to the other node later");
-    assert_eq!(hear(&mut counter, 1, false), Some(false));
+    assert_eq!(record_vote(&mut counter, 1, false), Some(false));
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn lingering_votes_give_quorum_but_not_sole_quorum() {
         assert!(see(&mut counter, 0, &[1, 2]));
         counter.up_to_date();
         assert!(!see(&mut counter, RING, &[1]));
-        assert_eq!(hear(&mut counter, 1, true), Some(true));
+        assert_eq!(record_vote(&mut counter, 1, true), Some(true));
         assert_eq!(counter.is_sole(&[NodeId(1)]), !may_linger);
     }
 }
@@ -80,7 +80,7 @@ fn lingering_votes_give_quorum_but_not_sole_quorum() {
 fn a_node_that_has_just_started_is_not_quorate_by_the_vote() {
     let mut counter = Votequorum::new(rules(1, 4, 1));
     assert!(!see(&mut counter, RING, &[1, 2]) && !counter.is_undecided());
-    assert_eq!([1, 2].map(|member| hear(&mut counter, member, true)), [None, None]);
+    assert_eq!([1, 2].map(|member| record_vote(&mut counter, member, true)), [None, None]);
     assert!(see(&mut counter, RING * 2, &[1, 2, 3]), "a majority of the nodes does not need it");
 }
 
@@ -88,10 +88,10 @@ fn a_node_that_has_just_started_is_not_quorate_by_the_vote() {
 fn all_members_must_have_the_vote() {
     let mut counter = counter(1, 4, 1);
     assert!(!see(&mut counter, RING, &[1, 2]) && counter.is_undecided());
-    assert_eq!(hear(&mut counter, 1, true), None);
+    assert_eq!(record_vote(&mut counter, 1, true), None);
     assert!(counter.is_undecided(), "node 2 has said nothing");
-    assert_eq!(hear(&mut counter, 2, true), Some(true));
-    assert_eq!(hear(&mut counter, 2, false), Some(false));
+    assert_eq!(record_vote(&mut counter, 2, true), Some(true));
+    assert_eq!(record_vote(&mut counter, 2, false), Some(false));
     assert!(!counter.is_undecided(), "it is decided as soon as one member says no");
 }
 
@@ -99,9 +99,9 @@ fn all_members_must_have_the_vote() {
 fn a_vote_for_another_ring_does_not_count() {
     let mut counter = counter(1, 2, 1);
     see(&mut counter, RING, &[1]);
-    assert_eq!(hear(&mut counter, 1, true), Some(true));
+    assert_eq!(record_vote(&mut counter, 1, true), Some(true));
     assert!(!see(&mut counter, RING * 2, &[1]) && counter.is_undecided());
-    assert_eq!(hear(&mut counter, 1, true), None);
+    assert_eq!(record_vote(&mut counter, 1, true), None);
     assert!(counter.is_undecided());
 }
 
@@ -110,7 +110,7 @@ fn outdated_member_records_device_votes() {
     let mut counter = Votequorum::new(Rules { device: None, ..rules(1, 4, 1) });
     counter.set_outdated(true);
     assert!(!see(&mut counter, RING, &[1, 2]) && !counter.is_undecided());
-    assert_eq!([1, 2].map(|member| hear(&mut counter, member, true)), [None, None]);
+    assert_eq!([1, 2].map(|member| record_vote(&mut counter, member, true)), [None, None]);
     assert!(counter.adopt(rules(1, 4, 1)));
 }
 
@@ -119,8 +119,8 @@ fn partition_with_device_vote_can_remove_a_node() {
     let mut counter = counter(1, 3, 1);
     see(&mut counter, RING, &[1, 2]);
     let two = rules(1, 2, 1);
-    assert_eq!(counter.may_adopt(&two), Err(Unsafe::NoQuorum));
-    assert_eq!([1, 2].map(|member| hear(&mut counter, member, true)), [None, Some(true)]);
+    assert_eq!(counter.may_adopt(&two), Err(UnsafeChange::NoQuorum));
+    assert_eq!([1, 2].map(|member| record_vote(&mut counter, member, true)), [None, Some(true)]);
     assert_eq!(counter.may_adopt(&two), Ok(()));
     assert!(counter.adopt(two));
 }
@@ -136,7 +136,7 @@ fn with_lms_nodes_are_added_and_removed_although_the_votes_of_the_device_change(
         let mut counter = counter(1, nodes + 1, lms(nodes + 1));
         let rest: Vec<u32> = (1..=nodes).collect();
         see(&mut counter, RING, &rest);
-        rest.iter().for_each(|member| _ = hear(&mut counter, *member, true));
+        rest.iter().for_each(|member| _ = record_vote(&mut counter, *member, true));
         assert_eq!(counter.may_adopt(&rules(1, nodes, lms(nodes))), Ok(()), "{nodes} are left");
         assert!(counter.adopt(rules(1, nodes, lms(nodes))));
         assert_eq!(counter.may_adopt(&rules(1, nodes + 1, lms(nodes + 1))), Ok(()), "and back");
@@ -155,7 +155,7 @@ fn no_allowed_change_lets_two_partitions_act() {
         let members: Vec<u32> = (1..=common).collect();
         let mut running = counter(1, old, old_votes);
         see(&mut running, RING, &members);
-        members.iter().for_each(|member| _ = hear(&mut running, *member, true));
+        members.iter().for_each(|member| _ = record_vote(&mut running, *member, true));
         if running.may_adopt(&rules(1, new, new_votes)).is_err() {
             continue;
         }
@@ -167,7 +167,7 @@ fn no_allowed_change_lets_two_partitions_act() {
                 false => Votequorum::new(rules(1, nodes, votes)),
             };
             see(&mut counter, RING, &set);
-            set.iter().filter(|_| has_device).for_each(|n| _ = hear(&mut counter, *n, true));
+            set.iter().filter(|_| has_device).for_each(|n| _ = record_vote(&mut counter, *n, true));
             !set.is_empty() && counter.is_quorate()
         };
         for one in 0..32 {
@@ -204,19 +204,19 @@ fn a_device_is_added_replaced_and_removed_while_the_nodes_have_a_majority_withou
     }
     let mut alone = counter(1, 2, 1);
     see(&mut alone, RING, &[1]);
-    assert_eq!(hear(&mut alone, 1, true), Some(true));
-    assert_eq!(alone.may_adopt(&moved(1, 2, 1)), Err(Unsafe::NotExclusive), "it needs the vote");
+    assert_eq!(record_vote(&mut alone, 1, true), Some(true));
+    assert_eq!(alone.may_adopt(&moved(1, 2, 1)), Err(UnsafeChange::NotExclusive), "it needs the vote");
 }
 
 #[test]
 fn votes_for_replaced_device_are_discarded() {
     let mut counter = counter(1, 2, 1);
     see(&mut counter, RING, &[1, 2]);
-    [1, 2].iter().for_each(|member| _ = hear(&mut counter, *member, true));
+    [1, 2].iter().for_each(|member| _ = record_vote(&mut counter, *member, true));
     assert_eq!(counter.status().total_votes, 3);
     counter.adopt(moved(1, 2, 1));
-    hear(&mut counter, 1, true);
-    hear(&mut counter, 2, true);
+    record_vote(&mut counter, 1, true);
+    record_vote(&mut counter, 2, true);
     assert_eq!(counter.status().total_votes, 2, "these messages were on their way");
     let ring = counter.device_ring();
     assert!(ring > RING);
@@ -263,7 +263,7 @@ fn device_wait_times_out() {
     assert_eq!(Control::decode(&control.encode()), Some(control));
     assert_eq!(counter.control(NodeId(1), control), None);
     assert!(!counter.is_undecided() && !counter.is_quorate());
-    assert_eq!(hear(&mut counter, 1, true), Some(true), "it may still come");
+    assert_eq!(record_vote(&mut counter, 1, true), Some(true), "it may still come");
 }
 
 #[test]
@@ -277,14 +277,14 @@ fn no_wait_if_device_cannot_affect_quorum() {
 fn with_lms_the_last_node_is_quorate() {
     let mut counter = counter(1, 5, 4);
     assert!(!see(&mut counter, RING, &[1]));
-    assert_eq!(hear(&mut counter, 1, true), Some(true));
+    assert_eq!(record_vote(&mut counter, 1, true), Some(true));
 }
 
 #[test]
 fn flapping_device_is_eventually_ignored() {
     let mut counter = counter(1, 2, 1);
     see(&mut counter, RING, &[1]);
-    let changes = (0..2000).filter(|n| hear(&mut counter, 1, n % 2 == 0).is_some()).count();
+    let changes = (0..2000).filter(|n| record_vote(&mut counter, 1, n % 2 == 0).is_some()).count();
     assert!(changes < 600 && !counter.is_quorate());
     see(&mut counter, RING * 2, &[1]);
     let vote = Control::Device { ring: RING * 2, vote: true };
@@ -304,17 +304,17 @@ fn a_view_is_held_back_until_the_device_has_decided() {
         reports.filter_map(view).collect()
     };
     let message = |bytes| Delivered { sender: NodeId(1), bytes: vec![0; bytes] };
-    let said = |views: &Views, members: &[u32]| -> BTreeMap<NodeId, Vec<u8>> {
+    let device_reports = |views: &Views, members: &[u32]| -> BTreeMap<NodeId, Vec<u8>> {
         members.iter().map(|m| (NodeId(*m), views.quorum().attachment())).collect()
     };
     let mut views = Views::new(rules(1, 2, 1));
-    views.install(NOW, view(1024, &[1, 2]), Some(&said(&views, &[1, 2])));
+    views.install(NOW, view(1024, &[1, 2]), Some(&device_reports(&views, &[1, 2])));
     assert_eq!(seen(&mut views), [(1024, true)]);
     views.up_to_date();
 
     views.install(NOW, view(2047, &[1]), None);
     views.deliver(message(1));
-    views.install(NOW, view(2048, &[1]), Some(&said(&views, &[1])));
+    views.install(NOW, view(2048, &[1]), Some(&device_reports(&views, &[1])));
     views.deliver(message(1));
     assert!(views.is_waiting() && views.poll().is_none());
     views.control(NodeId(1), Control::Device { ring: 2048, vote: true });
@@ -322,23 +322,23 @@ fn a_view_is_held_back_until_the_device_has_decided() {
     views.control(NodeId(1), Control::Device { ring: 2048, vote: false });
     assert_eq!(seen(&mut views), [(2049, false)]);
 
-    views.install(NOW, view(3072, &[1]), Some(&said(&views, &[1])));
+    views.install(NOW, view(3072, &[1]), Some(&device_reports(&views, &[1])));
     views.deliver(message(64 << 20));
     assert!(views.is_waiting());
     views.deliver(message(1));
     assert_eq!(seen(&mut views), [(3072, false)], "no more can be held back");
 
-    views.install(NOW, view(4096, &[1, 2]), Some(&said(&views, &[1, 2])));
+    views.install(NOW, view(4096, &[1, 2]), Some(&device_reports(&views, &[1, 2])));
     views.hold();
     assert_eq!(seen(&mut views), []);
-    views.install(NOW, view(5120, &[1, 2]), Some(&said(&views, &[1, 2])));
+    views.install(NOW, view(5120, &[1, 2]), Some(&device_reports(&views, &[1, 2])));
     assert_eq!(seen(&mut views), [(4096, true), (5120, true)]);
 
     // The device's vote for the old ring does not apply to its surviving members.
-    views.install(NOW, view(6144, &[1]), Some(&said(&views, &[1])));
+    views.install(NOW, view(6144, &[1]), Some(&device_reports(&views, &[1])));
     views.install(NOW, view(7167, &[1]), None);
     views.control(NodeId(1), Control::Device { ring: 6144, vote: true });
     views.control(NodeId(1), Control::Device { ring: 6144, vote: false });
-    views.install(NOW, view(7168, &[1, 2]), Some(&said(&views, &[1, 2])));
+    views.install(NOW, view(7168, &[1, 2]), Some(&device_reports(&views, &[1, 2])));
     assert_eq!(seen(&mut views), [(6144, false), (7167, false), (7168, true)]);
 }

@@ -87,10 +87,10 @@ impl World {
     /// Installs an agreed ring on only some of its members.
     fn install_on(&mut self, some: &[NodeId], members: &[NodeId], attachments: &Attachments) {
         self.ring += 1024;
-        let said = members.iter().map(|id| (*id, attachments[id].clone())).collect();
+        let device_reports = members.iter().map(|id| (*id, attachments[id].clone())).collect();
         let (ring, mut verdicts) = (self.ring, BTreeSet::new());
         for id in some {
-            let quorate = self.node(*id).view(NOW, ring, members, &said);
+            let quorate = self.node(*id).view(NOW, ring, members, &device_reports);
             if !self.leaving.contains(id) {
                 verdicts.insert(quorate);
             }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use membership_base::{Instant, NodeId};
-use membership_quorum::{Control, Rules, TieBreaker, Unsafe, Votequorum};
+use membership_quorum::{Control, Rules, TieBreaker, UnsafeChange, Votequorum};
 
 const NOW: Instant = Instant(1);
 
@@ -46,11 +46,11 @@ fn together(counters: &mut BTreeMap<u32, Votequorum>, members: &[u32]) -> bool {
 
 /// Like `together`, but the view ends before the nodes have caught up.
 fn briefly(counters: &mut BTreeMap<u32, Votequorum>, members: &[u32]) -> bool {
-    let said = members.iter().map(|m| (NodeId(*m), counters[m].attachment())).collect();
+    let device_reports = members.iter().map(|m| (NodeId(*m), counters[m].attachment())).collect();
     let ring = 1 + counters.values().map(Votequorum::device_ring).max().unwrap_or(0);
     let verdicts: Vec<bool> = members
         .iter()
-        .map(|m| counters.get_mut(m).unwrap().view(NOW, ring, &ids(members), &said))
+        .map(|m| counters.get_mut(m).unwrap().view(NOW, ring, &ids(members), &device_reports))
         .collect();
     assert!(verdicts.iter().all(|v| *v == verdicts[0]), "one verdict for all: {verdicts:?}");
     verdicts[0]
@@ -243,8 +243,8 @@ fn a_restarted_daemon_waits_again() {
     let mut all = counters(&r);
     assert!(together(&mut all, &[1, 2]) && together(&mut all, &[1]));
     let mut restarted = Votequorum::new(Rules { me: NodeId(2), ..r });
-    let said = [(NodeId(2), restarted.attachment())].into();
-    assert!(!restarted.view(NOW, 1, &ids(&[2]), &said), "the other one may be going on");
+    let device_reports = [(NodeId(2), restarted.attachment())].into();
+    assert!(!restarted.view(NOW, 1, &ids(&[2]), &device_reports), "the other one may be going on");
     all.insert(2, restarted);
     assert!(together(&mut all, &[1, 2]));
 }
@@ -314,7 +314,7 @@ fn any_two_exclusive_partitions_share_a_node_whatever_the_rules() {
 }
 
 /// The result of a partition's attempt to adopt new rules.
-fn adoption(old: &Rules, members: &[u32], new: &Rules) -> Result<bool, Unsafe> {
+fn adoption(old: &Rules, members: &[u32], new: &Rules) -> Result<bool, UnsafeChange> {
     let mut counter = Votequorum::new(old.clone());
     see(&mut counter, members);
     counter.may_adopt(new)?;
@@ -338,12 +338,12 @@ fn nodes_are_added_and_removed_online_one_at_a_time() {
 fn rejects_changes_risking_quorum_loss_or_split_brain() {
     let refused =
         |old: &Rules, members: &[u32], new: &Rules| adoption(old, members, new).unwrap_err();
-    assert_eq!(refused(&rules(3), &[1], &rules(2)), Unsafe::NoQuorum);
-    assert_eq!(refused(&rules(3), &[1, 2], &rules(4)), Unsafe::TooFewVotes { votes: 2, needed: 3 });
+    assert_eq!(refused(&rules(3), &[1], &rules(2)), UnsafeChange::NoQuorum);
+    assert_eq!(refused(&rules(3), &[1, 2], &rules(4)), UnsafeChange::TooFewVotes { votes: 2, needed: 3 });
     // {1, 2} could count as a majority of three while {3, 4, 5} already is one of five.
-    assert_eq!(refused(&rules(3), &[1, 2, 3], &rules(5)), Unsafe::TooLarge);
+    assert_eq!(refused(&rules(3), &[1, 2, 3], &rules(5)), UnsafeChange::TooLarge);
     let tie = Rules { tie_breaker: Some(TieBreaker::Lowest), ..rules(4) };
-    assert_eq!(refused(&rules(5), &[1, 2, 3, 4], &tie), Unsafe::TooLarge);
+    assert_eq!(refused(&rules(5), &[1, 2, 3, 4], &tie), UnsafeChange::TooLarge);
     assert_eq!(adoption(&rules(4), &[1, 2, 3, 4], &tie), Ok(true), "as a step of its own");
 }
 
@@ -391,7 +391,7 @@ fn no_allowed_change_lets_two_partitions_act() {
 
 /// Installs a view in which node `last` has different rules from the rest.
 fn with_outdated(counters: &mut BTreeMap<u32, Votequorum>, members: &[u32], last: u32) {
-    let said: BTreeMap<_, _> = members
+    let device_reports: BTreeMap<_, _> = members
         .iter()
         .filter(|m| **m != last)
         .map(|m| (NodeId(*m), counters[m].attachment()))
@@ -399,7 +399,7 @@ fn with_outdated(counters: &mut BTreeMap<u32, Votequorum>, members: &[u32], last
     for m in members {
         let counter = counters.get_mut(m).unwrap();
         counter.set_outdated(*m == last);
-        assert_eq!(counter.view(NOW, 1, &ids(members), &said), *m != last, "node {m}");
+        assert_eq!(counter.view(NOW, 1, &ids(members), &device_reports), *m != last, "node {m}");
     }
 }
 
@@ -506,10 +506,10 @@ fn leaving_member_is_not_counted_for_quorum() {
         all.get_mut(&id).unwrap().control(NodeId(4), control);
     }
     // Node 4 has not received its own message yet.
-    let said: BTreeMap<_, _> = [1, 4].map(|n| (NodeId(n), all[&n].attachment())).into();
+    let device_reports: BTreeMap<_, _> = [1, 4].map(|n| (NodeId(n), all[&n].attachment())).into();
     let with_it = all.get_mut(&1).unwrap();
     assert!(!with_it.transitional(&ids(&[1, 4])));
-    assert!(!with_it.view(NOW, 2, &ids(&[1, 4]), &said));
+    assert!(!with_it.view(NOW, 2, &ids(&[1, 4]), &device_reports));
     assert!(together(&mut all, &[2, 3]), "two of the three that are expected");
 }
 
@@ -527,9 +527,9 @@ fn nodes_that_leave_together_are_not_expected_afterwards() {
         }
     }
     let members = [1, 2, 3, 5, 6, 7];
-    let said: BTreeMap<_, _> = members.map(|n| (NodeId(n), all[&n].attachment())).into();
+    let device_reports: BTreeMap<_, _> = members.map(|n| (NodeId(n), all[&n].attachment())).into();
     for id in 1..=3 {
-        assert!(all.get_mut(&id).unwrap().view(NOW, 2, &ids(&members), &said));
+        assert!(all.get_mut(&id).unwrap().view(NOW, 2, &ids(&members), &device_reports));
     }
     assert!(together(&mut all, &[1, 2, 3]));
     assert_eq!(all[&1].status().expected_votes, 3);
@@ -652,11 +652,11 @@ fn changing_votes_only_needs_enough_full_members() {
     assert!(together(&mut all, &[1, 2, 3]));
     assert_eq!(all[&1].may_adopt(&rules(3)), Ok(()));
     assert!(together(&mut all, &[1, 3]));
-    assert_eq!(all[&1].may_adopt(&rules(3)), Err(Unsafe::NotExclusive));
+    assert_eq!(all[&1].may_adopt(&rules(3)), Err(UnsafeChange::NotExclusive));
     assert_eq!(all[&1].may_adopt(&with_arbiter()), Ok(()), "other settings can change");
     all.insert(2, Votequorum::new(Rules { me: NodeId(2), ..with_arbiter() }));
     assert!(briefly(&mut all, &[1, 2, 3]));
-    assert_eq!(all[&2].may_adopt(&rules(3)), Err(Unsafe::TooEarly), "node 1 may be lost now");
+    assert_eq!(all[&2].may_adopt(&rules(3)), Err(UnsafeChange::TooEarly), "node 1 may be lost now");
 }
 
 /// Node 5 is vote-only, as node 4 was until now.

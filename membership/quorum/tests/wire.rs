@@ -41,8 +41,8 @@ fn quorum_messages_match_earlier_releases() {
     let shrinks = Rules { two_node: false, allow_downscale: true, expected_votes: 1, ..rules };
     let mut counter = Votequorum::new(shrinks);
     let members = [NodeId(1), NodeId(2)];
-    let said = members.map(|member| (member, counter.attachment())).into();
-    counter.view(Instant(1), 1, &members, &said);
+    let device_reports = members.map(|member| (member, counter.attachment())).into();
+    counter.view(Instant(1), 1, &members, &device_reports);
     counter.control(NodeId(2), Control::Leave);
     all.push(("Attachment without node 2".to_owned(), counter.attachment()));
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/wire.txt");

@@ -31,11 +31,11 @@ use serde::{Deserialize, Serialize};
 /// Maximum fragment size in bytes. Corosync accepts up to 1 MB at a time.
 const PART: usize = 256 << 10;
 /// A member stops sending while this many of its bytes are in flight.
-const UNDER_WAY_MAX: usize = 4 << 20;
+const IN_FLIGHT_MAX: usize = 4 << 20;
 /// A member also stops sending while it holds this many unacknowledged bytes.
 const HELD_MAX: usize = 16 << 20;
 /// Heartbeat interval.
-const BEAT: Duration = Duration::from_secs(1);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// A member is considered hung and evicted if it stays silent while this many heartbeats of another member
 /// are delivered. Corosync only detects dead processes and hosts. Elapsed time is not usable, because
 /// Corosync delivers nothing during ring formation.
@@ -225,9 +225,9 @@ pub struct Group {
     parts: BTreeMap<Process, Vec<u8>>,
     /// Unsent payloads with their safe flag, and payloads sent but not yet delivered.
     outbox: VecDeque<(Vec<u8>, bool)>,
-    under_way: VecDeque<(Vec<u8>, bool)>,
+    in_flight: VecDeque<(Vec<u8>, bool)>,
     outbox_bytes: usize,
-    under_way_bytes: usize,
+    in_flight_bytes: usize,
     /// Local heartbeats delivered since the last message from each member.
     missed: BTreeMap<Process, u32>,
     /// When to send the next heartbeat; `None` until the previous one is delivered.
@@ -262,11 +262,11 @@ impl Group {
             received: BTreeMap::new(),
             parts: BTreeMap::new(),
             outbox: VecDeque::new(),
-            under_way: VecDeque::new(),
+            in_flight: VecDeque::new(),
             outbox_bytes: 0,
-            under_way_bytes: 0,
+            in_flight_bytes: 0,
             missed: BTreeMap::new(),
-            beat_at: Some(now + BEAT),
+            beat_at: Some(now + HEARTBEAT_INTERVAL),
             effects: VecDeque::new(),
         }
     }
@@ -288,7 +288,7 @@ impl Group {
 
     /// Bytes submitted but not yet ordered by Corosync.
     pub fn backlog(&self) -> usize {
-        self.outbox_bytes + self.under_way_bytes
+        self.outbox_bytes + self.in_flight_bytes
     }
 
     /// Applies new quorum rules.
@@ -361,10 +361,10 @@ impl Group {
         self.forming = true;
         self.met.extend(self.now.members.iter().map(|process| process.node));
         self.parts.clear();
-        while let Some(payload) = self.under_way.pop_back() {
+        while let Some(payload) = self.in_flight.pop_back() {
             self.outbox.push_front(payload);
         }
-        self.outbox_bytes += std::mem::take(&mut self.under_way_bytes);
+        self.outbox_bytes += std::mem::take(&mut self.in_flight_bytes);
         self.states.clear();
         self.verdicts.clear();
         self.missed.clear();
@@ -434,7 +434,7 @@ impl Group {
             Message::Quorum { ring, quorate } => {
                 if ring == self.now.ring {
                     self.verdicts.insert(from, quorate);
-                    self.count_again();
+                    self.reevaluate_quorum();
                 }
             }
             Message::Part { last, safe, bytes } => {
@@ -451,8 +451,8 @@ impl Group {
                 self.confirm();
             }
             Message::Beat if from == self.me => {
-                self.beat_at = Some(now + BEAT);
-                self.look_for_silence();
+                self.beat_at = Some(now + HEARTBEAT_INTERVAL);
+                self.check_heartbeats();
             }
             Message::Beat => {}
             Message::Exclude(process) => self.exclude(from, process),
@@ -461,13 +461,13 @@ impl Group {
             Message::GoOn if self.forming => {}
             Message::GoOn => {
                 self.is_new &= !std::mem::take(&mut self.waits);
-                self.count_again();
+                self.reevaluate_quorum();
             }
         }
         self.pump();
     }
 
-    fn look_for_silence(&mut self) {
+    fn check_heartbeats(&mut self) {
         let mut silent = Vec::new();
         for process in self.now.members.iter().filter(|process| **process != self.me) {
             let missed = self.missed.entry(*process).or_default();
@@ -519,9 +519,9 @@ impl Group {
         let last = self.states.values().map(|state| state.last).max().unwrap_or_default();
         let transitional = std::mem::replace(&mut self.transitional, self.now.members.clone());
         self.waits = self.states.values().all(|state| state.waits);
-        let quorate = self.judge();
+        let quorate = self.evaluate_quorum();
         let exclusive = self.votes.is_exclusive(&members);
-        let outnumbered = self.are_outnumbered(&members);
+        let outnumbered = self.are_daemon_minority(&members);
         if outnumbered && !self.view.outnumbered && !self.waits {
             self.warn(
                 "Systole is running on too few of Corosync's nodes: the configuration cannot be changed \
@@ -539,7 +539,7 @@ impl Group {
             id: first.max(last + 1),
             quorate,
             exclusive,
-            sole: exclusive || (quorate && quorum_is_sole(&self.rules)),
+            sole: exclusive || (quorate && quorum_is_unique(&self.rules)),
             outnumbered,
             transitional_members: nodes(&transitional),
             members,
@@ -565,7 +565,7 @@ impl Group {
 
     /// See [`View::outnumbered`]. A minority that is quorate by its own votes was explicitly allowed by the
     /// operator.
-    fn are_outnumbered(&self, members: &[NodeId]) -> bool {
+    fn are_daemon_minority(&self, members: &[NodeId]) -> bool {
         let Rules { votes, votes_only, .. } = &self.rules;
         let is_absent = |node: &&NodeId| !members.contains(node) && !votes_only.contains(node);
         let absent: Vec<NodeId> = votes.keys().filter(is_absent).copied().collect();
@@ -580,7 +580,7 @@ impl Group {
     }
 
     /// Whether the members are quorate. Warns if only the wait prevents quorum.
-    fn judge(&mut self) -> bool {
+    fn evaluate_quorum(&mut self) -> bool {
         let has_votes = self.verdicts.values().all(|quorate| *quorate);
         if has_votes && self.waits && self.is_new {
             self.warn(
@@ -619,18 +619,18 @@ impl Group {
     }
 
     /// Re-evaluates quorum after a member's decision changed.
-    fn count_again(&mut self) {
+    fn reevaluate_quorum(&mut self) {
         if self.forming {
             return self.install();
         }
-        let quorate = self.judge();
+        let quorate = self.evaluate_quorum();
         if quorate != self.view.quorate {
             let members = self.view.members.clone();
             let exclusive = self.view.exclusive;
             self.announce(View {
                 id: self.view.id + 1,
                 quorate,
-                sole: exclusive || (quorate && quorum_is_sole(&self.rules)),
+                sole: exclusive || (quorate && quorum_is_unique(&self.rules)),
                 transitional_members: members,
                 met: Vec::new(),
                 ..self.view.clone()
@@ -692,24 +692,24 @@ impl Group {
             self.parts.insert(from, bytes);
             return;
         }
-        if from == self.me && self.under_way.pop_front().is_some() {
-            self.under_way_bytes -= bytes.len();
+        if from == self.me && self.in_flight.pop_front().is_some() {
+            self.in_flight_bytes -= bytes.len();
         }
         self.accept(Delivered { sender: from.node, bytes }, safe);
     }
 
     /// Sends as much as flow control allows.
     fn pump(&mut self) {
-        while !self.forming && self.under_way_bytes < UNDER_WAY_MAX && self.held_bytes < HELD_MAX {
+        while !self.forming && self.in_flight_bytes < IN_FLIGHT_MAX && self.held_bytes < HELD_MAX {
             let Some((bytes, safe)) = self.outbox.pop_front() else { return };
             self.outbox_bytes -= bytes.len();
-            self.under_way_bytes += bytes.len();
+            self.in_flight_bytes += bytes.len();
             let count = bytes.len().div_ceil(PART).max(1);
             for number in 1..=count {
                 let part = bytes[(number - 1) * PART..bytes.len().min(number * PART)].to_vec();
                 self.send(&Message::Part { last: number == count, safe, bytes: part });
             }
-            self.under_way.push_back((bytes, safe));
+            self.in_flight.push_back((bytes, safe));
         }
     }
 }
@@ -718,7 +718,7 @@ impl Group {
 /// the other votes belong to vote-only nodes, since each is in a single ring. False with a quorum device:
 /// `corosync-qdevice` may keep a vote that the witness has reassigned, indefinitely with `lms` and
 /// `wait_for_all`.
-fn quorum_is_sole(rules: &Rules) -> bool {
+fn quorum_is_unique(rules: &Rules) -> bool {
     rules.enabled && !rules.votes_only.is_empty() && rules.device.is_none()
 }
 

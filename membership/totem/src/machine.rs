@@ -333,7 +333,7 @@ pub struct Totem {
     /// When the token last arrived.
     pub(crate) visited_at: Instant,
     /// Peers that should get an extra heartbeat soon.
-    pub(crate) tell: BTreeSet<NodeId>,
+    pub(crate) heartbeats_due: BTreeSet<NodeId>,
     pub(crate) last_heartbeat: Instant,
     /// Heartbeat counter for measuring links in round-robin order.
     pub(crate) measured: u64,
@@ -400,7 +400,7 @@ impl Totem {
             stalled: None,
             doubt: 0,
             visited_at: now,
-            tell: BTreeSet::new(),
+            heartbeats_due: BTreeSet::new(),
             last_heartbeat: now,
             measured: 0,
             passed_at: None,
@@ -545,7 +545,7 @@ impl Totem {
         self.effects.push_back(Effect::Paused(gap));
         match self.phase {
             Phase::Operational if alone => {}
-            Phase::Operational => self.doubt_ring(),
+            Phase::Operational => self.verify_ring(),
             _ => self.start_gather(Reason::Paused),
         }
         true
@@ -553,26 +553,26 @@ impl Totem {
 
     /// Checks whether the others continued without us. If not, the token still rotates and they need not be
     /// disturbed. If so, they answer our probes from another ring.
-    fn doubt_ring(&mut self) {
+    fn verify_ring(&mut self) {
         self.doubt = DOUBTFUL_VISITS;
         let members: Vec<NodeId> =
             self.ring.members.iter().filter(|m| **m != self.me).copied().collect();
         self.beat(&members, true);
-        self.timers.token_loss = Some(self.now + self.doubt_time());
+        self.timers.token_loss = Some(self.now + self.verification_timeout());
         self.release_token();
-        self.ask_for_token();
+        self.request_token();
     }
 
     /// Token timeout after a pause. While pauses are tolerated, the others still wait for this node, which
     /// may not be reachable yet, e.g. after a live migration.
-    pub(crate) fn doubt_time(&self) -> Duration {
+    pub(crate) fn verification_timeout(&self) -> Duration {
         let rest = self.tolerated().saturating_sub(self.now.since(self.visited_at));
         rest.max(self.settings.timing.suspect + self.round())
     }
 
     fn finish(&mut self) {
         if self.soon_deadline().is_some_and(|at| at <= self.now) {
-            let targets: Vec<NodeId> = std::mem::take(&mut self.tell).into_iter().collect();
+            let targets: Vec<NodeId> = std::mem::take(&mut self.heartbeats_due).into_iter().collect();
             self.beat(&targets, false);
         }
     }
@@ -580,7 +580,7 @@ impl Totem {
     /// When to send an extra heartbeat.
     fn soon_deadline(&self) -> Option<Instant> {
         let active = !matches!(self.phase, Phase::Idle | Phase::Left);
-        (!self.tell.is_empty() && active).then(|| self.last_heartbeat + SOON)
+        (!self.heartbeats_due.is_empty() && active).then(|| self.last_heartbeat + SOON)
     }
 
     fn submit(&mut self, ticket: u64, bytes: Vec<u8>, guarantee: Guarantee) {

@@ -74,15 +74,15 @@ impl Outbox {
             let space = room.saturating_sub(body.len());
             let left = front.bytes.len() - front.sent;
             if front.sent == 0 && left + PIECE_HEADER <= space {
-                put_piece(body, WHOLE, &front.bytes);
+                put_fragment(body, WHOLE, &front.bytes);
             } else if front.sent > 0 && left + PIECE_HEADER <= space {
-                put_piece(body, LAST, &front.bytes[front.sent..]);
+                put_fragment(body, LAST, &front.bytes[front.sent..]);
             } else if body.is_empty() || space >= PIECE_WORTH {
                 // Small messages are not fragmented; they start the next frame instead.
                 if front.sent == 0 && left + PIECE_HEADER <= room && !body.is_empty() {
                     break;
                 }
-                put_cut(body, front, space);
+                put_partial(body, front, space);
                 safe |= front.safe;
                 break;
             } else {
@@ -103,7 +103,7 @@ impl Outbox {
     }
 }
 
-fn put_piece(body: &mut BytesMut, kind: u8, bytes: &[u8]) {
+fn put_fragment(body: &mut BytesMut, kind: u8, bytes: &[u8]) {
     let len = u32::try_from(bytes.len()).expect("a piece fits into a frame");
     body.put_u8(kind);
     body.extend_from_slice(&len.to_le_bytes());
@@ -111,7 +111,7 @@ fn put_piece(body: &mut BytesMut, kind: u8, bytes: &[u8]) {
 }
 
 /// Writes as much of `front` as fits into `space` bytes, but never all of it.
-fn put_cut(body: &mut BytesMut, front: &mut Pending, space: usize) {
+fn put_partial(body: &mut BytesMut, front: &mut Pending, space: usize) {
     let header = if front.sent == 0 { FIRST_HEADER } else { PIECE_HEADER };
     let rest = front.bytes.len() - front.sent;
     let take = space.saturating_sub(header).min(rest.saturating_sub(1));
@@ -124,7 +124,7 @@ fn put_cut(body: &mut BytesMut, front: &mut Pending, space: usize) {
         body.extend_from_slice(&total.to_le_bytes());
         body.extend_from_slice(part);
     } else {
-        put_piece(body, MIDDLE, part);
+        put_fragment(body, MIDDLE, part);
     }
     front.sent += take;
 }

@@ -108,7 +108,7 @@ pub(crate) fn resolve(
 }
 
 /// Peer addresses by node and link.
-pub(crate) type Places = BTreeMap<(NodeId, u8), SocketAddr>;
+pub(crate) type PeerAddresses = BTreeMap<(NodeId, u8), SocketAddr>;
 
 /// An address that could not be resolved yet.
 #[derive(Clone, Debug)]
@@ -128,11 +128,11 @@ impl Unresolved {
 }
 
 /// Keeps the old configuration's addresses for unchanged names that cannot be resolved now.
-pub(crate) fn keep_known(
-    places: &mut Places,
+pub(crate) fn reuse_resolved(
+    places: &mut PeerAddresses,
     unresolved: &[Unresolved],
     old: &Config,
-    known: &Places,
+    known: &PeerAddresses,
 ) {
     for same in unresolved.iter().filter(|u| u.is_in(old)) {
         let key = (same.node, same.link);
@@ -144,8 +144,8 @@ pub(crate) fn keep_known(
 pub(crate) fn resolve_nodes(
     config: &Config,
     me: NodeId,
-) -> Result<(Places, Vec<Unresolved>), AddressError> {
-    let (mut places, mut later) = (Places::new(), Vec::new());
+) -> Result<(PeerAddresses, Vec<Unresolved>), AddressError> {
+    let (mut places, mut later) = (PeerAddresses::new(), Vec::new());
     for node in &config.nodes {
         for (link, address) in &node.addresses {
             let port = config.port(*link);
@@ -180,7 +180,7 @@ pub(crate) fn resolve_nodes(
 
 /// Links on which the local node has a loopback address while other nodes do not. Debian maps the host's own
 /// name to such an address.
-fn cut_off(places: &Places, me: NodeId) -> Vec<(u8, IpAddr)> {
+fn cut_off(places: &PeerAddresses, me: NodeId) -> Vec<(u8, IpAddr)> {
     let is_remote =
         |link| places.iter().any(|((_, other), place)| *other == link && !place.ip().is_loopback());
     let own = places.iter().filter(|((node, link), place)| {
@@ -220,7 +220,7 @@ mod tests {
     fn a_loopback_address_among_others_is_found() {
         let places = |own: &str, other: &str| {
             let place = |text: &str| SocketAddr::new(text.parse().unwrap(), 5405);
-            Places::from([((NodeId(1), 0), place(own)), ((NodeId(2), 0), place(other))])
+            PeerAddresses::from([((NodeId(1), 0), place(own)), ((NodeId(2), 0), place(other))])
         };
         let own = "127.0.1.1".parse().unwrap();
         assert_eq!(cut_off(&places("127.0.1.1", "192.0.2.2"), NodeId(1)), [(0, own)]);
@@ -233,7 +233,7 @@ mod tests {
         let old = config(&[("a", "127.0.0.1"), ("b", "b.invalid"), ("c", "c.invalid")]);
         let new = config(&[("a", "127.0.0.1"), ("b", "b.invalid"), ("c", "d.invalid")]);
         let place = |text: &str| text.parse::<SocketAddr>().unwrap();
-        let known = Places::from([
+        let known = PeerAddresses::from([
             ((NodeId(2), 0), place("203.0.113.2:5405")),
             ((NodeId(3), 0), place("203.0.113.3:5405")),
         ]);
@@ -242,8 +242,8 @@ mod tests {
             Unresolved { node: NodeId(node), link: 0, address, port }
         };
         let missing = [unresolved(2, "b.invalid"), unresolved(3, "d.invalid")];
-        let mut places = Places::new();
-        keep_known(&mut places, &missing, &old, &known);
+        let mut places = PeerAddresses::new();
+        reuse_resolved(&mut places, &missing, &old, &known);
         assert_eq!(places, [((NodeId(2), 0), place("203.0.113.2:5405"))].into());
         assert!(!unresolved(3, "c.invalid").is_in(&new), "a late answer for the old name");
     }

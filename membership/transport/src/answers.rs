@@ -12,7 +12,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 /// Maximum replies read per call.
 const READS: usize = 32;
 /// A reply quotes the start of the original datagram.
-const ANSWER_MAX: usize = 576;
+const ICMP_REPLY_MAX: usize = 576;
 
 /// ICMP's and ICMPv6's "destination unreachable", and the code for "port unreachable" of each.
 const UNREACHABLE_V4: (u8, u8) = (3, 3);
@@ -23,13 +23,13 @@ const FILTER: libc::c_int = 1;
 const UDP: u8 = 17;
 
 /// The raw sockets. The standard library has no type for them, but `UdpSocket` makes the same calls.
-pub(crate) struct Answers {
+pub(crate) struct IcmpSockets {
     sockets: Vec<UdpSocket>,
 }
 
-impl Answers {
+impl IcmpSockets {
     /// Opens the IPv4 and IPv6 sockets, where permitted.
-    pub(crate) fn open() -> Answers {
+    pub(crate) fn open() -> IcmpSockets {
         let mut sockets = Vec::new();
         let families =
             [(Domain::IPV4, Protocol::ICMPV4, "IPv4"), (Domain::IPV6, Protocol::ICMPV6, "IPv6")];
@@ -43,7 +43,7 @@ impl Answers {
                 ),
             }
         }
-        Answers { sockets }
+        IcmpSockets { sockets }
     }
 
     pub(crate) fn fds(&self) -> impl Iterator<Item = RawFd> + '_ {
@@ -52,7 +52,7 @@ impl Answers {
 
     /// Calls `each` with the source and destination of every datagram that hit a closed port.
     pub(crate) fn read(&self, mut each: impl FnMut(SocketAddr, SocketAddr)) {
-        let mut buffer = [0; ANSWER_MAX];
+        let mut buffer = [0; ICMP_REPLY_MAX];
         for socket in &self.sockets {
             for _ in 0..READS {
                 let Ok((length, host)) = socket.recv_from(&mut buffer) else { break };
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn receives_port_unreachable() {
-        let answers = Answers::open();
+        let answers = IcmpSockets::open();
         if answers.sockets.is_empty() {
             return; // Raw sockets need CAP_NET_RAW.
         }

@@ -24,8 +24,8 @@ use membership_quorum::{Control, Views};
 use membership_totem::{Guarantee, Input, KeyChange, Totem};
 use socket2::SockAddr;
 
-use crate::address::{self, Places, Unresolved};
-use crate::answers::Answers;
+use crate::address::{self, PeerAddresses, Unresolved};
+use crate::answers::IcmpSockets;
 use crate::keyfile::{self, Key};
 use crate::mail::Mailbox;
 use crate::pulse::Pulse;
@@ -33,7 +33,7 @@ use crate::realtime;
 use crate::shared::{
     Event, GROUPS_MAX, Options, Reload, Shared, SilenceLimit, Sink, StartError, Status, silence,
 };
-use crate::socket::{LinkSocket, Train};
+use crate::socket::{LinkSocket, SegmentBatch};
 use crate::state::{self, Saved};
 
 /// Reads per socket before timers and requests are serviced.
@@ -46,10 +46,10 @@ const WAIT_MAX: Duration = Duration::from_millis(500);
 const PULSE_CHECK: Duration = Duration::from_millis(50);
 const RESOLVE_AGAIN: Duration = Duration::from_secs(5);
 /// Delay before the effective configuration is proposed again to members that differ.
-const ALIGN_AGAIN: Duration = Duration::from_secs(30);
+const REALIGN_DELAY: Duration = Duration::from_secs(30);
 /// How long a leaving node tries to send accepted messages, and then lingers so that the others can
 /// request them again.
-const LEAVE_MAX: Duration = Duration::from_millis(500);
+const LEAVE_TIMEOUT: Duration = Duration::from_millis(500);
 const LEAVE_LINGER: Duration = Duration::from_millis(20);
 
 pub(crate) use reload::Answer;
@@ -64,7 +64,7 @@ const FOR_CONFIGURATION: u8 = 2;
 const FOR_GROUPS: u8 = 3;
 
 /// Requests from other threads.
-pub(crate) enum Mail {
+pub(crate) enum DriverRequest {
     Submit(Vec<u8>, Guarantee),
     /// A message for process groups.
     Group(Vec<u8>),
@@ -83,20 +83,20 @@ pub(crate) enum Mail {
     Kill,
 }
 
-impl Mail {
+impl DriverRequest {
     /// The bytes this request adds to the backlog.
     pub(crate) fn cost(&self) -> usize {
         match self {
-            Mail::Submit(bytes, _) | Mail::Group(bytes) => bytes.len() + 8,
+            DriverRequest::Submit(bytes, _) | DriverRequest::Group(bytes) => bytes.len() + 8,
             _ => 0,
         }
     }
 }
 
 /// State shared between the thread and the handles.
-pub(crate) struct Wiring {
+pub(crate) struct DriverShared {
     pub(crate) shared: Arc<Shared>,
-    pub(crate) mail: Arc<Mailbox<Mail>>,
+    pub(crate) mail: Arc<Mailbox<DriverRequest>>,
     pub(crate) sink: Sink,
 }
 
@@ -106,13 +106,13 @@ pub(crate) struct Driver {
     machine: Totem,
     views: Views<Box<Config>>,
     sockets: Vec<LinkSocket>,
-    places: Places,
+    places: PeerAddresses,
     targets: BTreeMap<(NodeId, u8), SockAddr>,
     known_sources: BTreeSet<IpAddr>,
     shared: Arc<Shared>,
-    mail: Arc<Mailbox<Mail>>,
+    mail: Arc<Mailbox<DriverRequest>>,
     /// Requests taken out of the mailbox; empty between rounds.
-    inbox: VecDeque<Mail>,
+    inbox: VecDeque<DriverRequest>,
     unresolved: Vec<Unresolved>,
     sink: Sink,
     saver: state::Writer,
@@ -128,7 +128,7 @@ pub(crate) struct Driver {
     /// For each socket, whether data has arrived.
     readable: Vec<bool>,
     /// Sockets for "port unreachable" replies, and whether they are readable.
-    answers: Answers,
+    answers: IcmpSockets,
     answered: bool,
     rejected: (u64, Option<Instant>),
     /// The vote counter has a new attachment for the next view.
@@ -162,7 +162,7 @@ pub(crate) struct Driver {
     /// Up and down counts per node and link.
     link_changes: BTreeMap<(NodeId, u8), (u32, u32)>,
     /// Whether this node has the effective configuration.
-    in_force: bool,
+    is_effective: bool,
     /// When to propose the effective configuration to members that differ.
     align_at: Option<Instant>,
     /// Sockets to switch to after a configuration was adopted.
@@ -180,9 +180,9 @@ impl Driver {
         me: NodeId,
         key: Option<Key>,
         saved: Saved,
-        wiring: Wiring,
+        wiring: DriverShared,
     ) -> Result<Driver, StartError> {
-        let Wiring { shared, mail, sink } = wiring;
+        let DriverShared { shared, mail, sink } = wiring;
         let Options { config, config_file, key: key_option, state_dir, lock_memory, .. } = options;
         let Options { pulse, versions, silence_limit, .. } = options;
         let (places, unresolved) = address::resolve_nodes(&config, me)?;
@@ -215,7 +215,7 @@ impl Driver {
             sockets,
             targets: BTreeMap::new(),
             known_sources: BTreeSet::new(),
-            places: Places::new(),
+            places: PeerAddresses::new(),
             shared,
             mail,
             inbox: VecDeque::new(),
@@ -231,7 +231,7 @@ impl Driver {
             encrypted,
             leaving: None,
             readable: Vec::new(),
-            answers: Answers::open(),
+            answers: IcmpSockets::open(),
             answered: false,
             rejected: (0, None),
             attach: true,
@@ -253,7 +253,7 @@ impl Driver {
             generation: saved.generation,
             joins: BTreeMap::new(),
             link_changes: BTreeMap::new(),
-            in_force: true,
+            is_effective: true,
             new_sockets: None,
             agreed_before: false,
             align_at: None,
@@ -272,7 +272,7 @@ impl Driver {
     /// Runs until the node has left the ring.
     pub(crate) fn run(mut self) {
         self.prepare_thread();
-        self.resolve_rest();
+        self.retry_resolution();
         let now = realtime::now();
         self.drain();
         self.machine.handle(now, Input::Start);
@@ -282,7 +282,7 @@ impl Driver {
             self.wait();
             self.await_pulse();
             self.read_sockets();
-            self.read_answers();
+            self.read_icmp();
             self.read_mail();
             self.run_timers();
             self.finish_leaving();
@@ -341,7 +341,7 @@ impl Driver {
     }
 
     /// Retries name resolution on a separate thread.
-    fn resolve_rest(&mut self) {
+    fn retry_resolution(&mut self) {
         let mut rest = std::mem::take(&mut self.unresolved);
         if rest.is_empty() {
             return;
@@ -354,7 +354,7 @@ impl Driver {
                 rest.retain(|u| match address::resolve(&u.address, u.port, version.as_deref()) {
                     Ok(place) => {
                         tracing::info!(node = %u.node, link = u.link, %place, "address resolved");
-                        mail.insist(Mail::Resolved(u.clone(), place), || shared.ring_bell());
+                        mail.post_blocking(DriverRequest::Resolved(u.clone(), place), || shared.ring_bell());
                         false
                     }
                     Err(_) => true,
@@ -402,7 +402,7 @@ impl Driver {
         self.answered = self.readable.split_off(self.sockets.len()).contains(&true);
     }
 
-    fn read_answers(&mut self) {
+    fn read_icmp(&mut self) {
         if !std::mem::take(&mut self.answered) {
             return;
         }
@@ -433,7 +433,7 @@ impl Driver {
                 let link = socket.link;
                 let mut batch = Vec::new();
                 let known = &self.known_sources;
-                let take = |from: &SocketAddr, train: Train<'_>| {
+                let take = |from: &SocketAddr, train: SegmentBatch<'_>| {
                     if known.contains(&from.ip()) {
                         batch.push(train.datagrams());
                     }
@@ -488,40 +488,40 @@ impl Driver {
         for mail in inbox.drain(..) {
             let cost = mail.cost();
             match mail {
-                Mail::Submit(bytes, guarantee) => {
+                DriverRequest::Submit(bytes, guarantee) => {
                     self.submit(bytes, FOR_USER, guarantee);
                     self.shared.waiting.fetch_sub(cost, Ordering::AcqRel);
                 }
-                Mail::Group(bytes) => {
+                DriverRequest::Group(bytes) => {
                     self.submit(bytes, FOR_GROUPS, Guarantee::Agreed);
                     self.shared.waiting.fetch_sub(cost, Ordering::AcqRel);
                 }
-                Mail::Control(control) => {
+                DriverRequest::Control(control) => {
                     // The sender acts on its own report as soon as all members have it.
                     let safe = matches!(control, Control::Device { .. });
                     let guarantee = if safe { Guarantee::Safe } else { Guarantee::Agreed };
                     self.submit(control.encode(), FOR_QUORUM, guarantee);
                 }
-                Mail::Status(answer) => answer(self.status()),
+                DriverRequest::Status(answer) => answer(self.status()),
                 // The configured address may have changed meanwhile.
-                Mail::Resolved(found, place) if found.is_in(&self.config) => {
+                DriverRequest::Resolved(found, place) if found.is_in(&self.config) => {
                     self.place(found.node, found.link, place);
                 }
-                Mail::Resolved(..) => {}
-                Mail::Reload(request, answer) => self.reload(request, answer),
-                Mail::Read(read, answer) => {
+                DriverRequest::Resolved(..) => {}
+                DriverRequest::Reload(request, answer) => self.reload(request, answer),
+                DriverRequest::Read(read, answer) => {
                     self.propose(*read, answer);
                     self.drain();
                 }
-                Mail::Align(proposal) => {
+                DriverRequest::Align(proposal) => {
                     self.propose_own(proposal);
                     self.drain();
                 }
-                Mail::Checked(number, result) => {
+                DriverRequest::Checked(number, result) => {
                     self.checked(number, *result);
                     self.drain();
                 }
-                Mail::Leave => {
+                DriverRequest::Leave => {
                     if self.leaving.is_none()
                         && let Some(farewell) = self.views.farewell()
                     {
@@ -529,9 +529,9 @@ impl Driver {
                         self.drain();
                         self.submit(farewell.encode(), FOR_QUORUM, Guarantee::Agreed);
                     }
-                    self.leaving.get_or_insert(realtime::now() + LEAVE_MAX);
+                    self.leaving.get_or_insert(realtime::now() + LEAVE_TIMEOUT);
                 }
-                Mail::Kill => self.done = true,
+                DriverRequest::Kill => self.done = true,
             }
         }
         self.inbox = inbox;
@@ -564,7 +564,7 @@ impl Driver {
             self.drain();
         }
         if self.align_at.is_some_and(|at| at <= now) {
-            self.align_at = Some(now + ALIGN_AGAIN);
+            self.align_at = Some(now + REALIGN_DELAY);
             self.align();
         }
         self.flush();
@@ -593,7 +593,7 @@ impl Driver {
     /// Executes the state machine's effects. The last datagrams may stay buffered until [`Driver::flush`].
     fn drain(&mut self) {
         self.drain_effects();
-        while let Some(input) = self.own_input() {
+        while let Some(input) = self.next_internal_input() {
             self.machine.handle(realtime::now(), input);
             self.drain_effects();
         }
@@ -601,7 +601,7 @@ impl Driver {
     }
 
     /// The next input generated by the state machine's own effects.
-    fn own_input(&mut self) -> Option<Input> {
+    fn next_internal_input(&mut self) -> Option<Input> {
         if let Some(change) = self.key_changes.pop_front() {
             return Some(Input::Key(change));
         }

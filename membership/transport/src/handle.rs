@@ -17,7 +17,7 @@ use membership_totem::Guarantee;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 
 use crate::address;
-use crate::driver::{Driver, Mail, Wiring};
+use crate::driver::{Driver, DriverRequest, DriverShared};
 use crate::keyfile;
 use crate::mail::{Mailbox, Refusal};
 use crate::pulse::Pulse;
@@ -28,7 +28,7 @@ use crate::state;
 const MESSAGE_MAX: usize = 64 << 20;
 /// The thread counts as hung if one loop iteration takes longer than this.
 const THREAD_LIMIT: Duration = Duration::from_secs(2);
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Begins a new incarnation of this node: a number that grows with every start, even if the clock
 /// is set back. It is stored in `state_dir`, which is [`Options::state_dir`]. Call this once per
@@ -124,7 +124,7 @@ pub trait Membership: Send + Sync {
 #[derive(Clone)]
 pub struct Transport {
     me: NodeId,
-    mail: Arc<Mailbox<Mail>>,
+    mail: Arc<Mailbox<DriverRequest>>,
     shared: Arc<Shared>,
     thread: Arc<Mutex<Option<JoinHandle<()>>>>,
 }
@@ -167,7 +167,7 @@ impl Transport {
             pulse: Pulse::new(THREAD_LIMIT),
         });
         let mail = Arc::new(Mailbox::new());
-        let wiring = Wiring { shared: shared.clone(), mail: mail.clone(), sink };
+        let wiring = DriverShared { shared: shared.clone(), mail: mail.clone(), sink };
         let driver = Driver::new(options, me, key, saved, wiring)?;
         let thread = thread::Builder::new().name("ring".to_owned()).spawn(move || driver.run())?;
         Ok(Transport { me, mail, shared, thread: Arc::new(Mutex::new(Some(thread))) })
@@ -211,10 +211,10 @@ impl Transport {
         while self.shared.waiting.load(Ordering::Acquire) < GROUPS_MAX
             && let Some(bytes) = queue.pop_front()
         {
-            let mail = Mail::Group(bytes);
+            let mail = DriverRequest::Group(bytes);
             let cost = mail.cost();
             self.shared.waiting.fetch_add(cost, Ordering::AcqRel);
-            if let Err((refusal, Mail::Group(bytes))) = self.mail.post(mail) {
+            if let Err((refusal, DriverRequest::Group(bytes))) = self.mail.post(mail) {
                 self.shared.waiting.fetch_sub(cost, Ordering::AcqRel);
                 queue.push_front(bytes);
                 return Err(refusal.into());
@@ -226,7 +226,7 @@ impl Transport {
     /// Notifies all members whether this node has the quorum device's votes in this ring. Blocks while the
     /// queue is full, so it must not be called from the callback.
     pub fn device_vote(&self, ring: wire::RingId, vote: bool) {
-        self.insist(Mail::Control(Control::Device { ring: ring.seq, vote }));
+        self.post_blocking(DriverRequest::Control(Control::Device { ring: ring.seq, vote }));
     }
 
     /// Requests the state and waits for it, for at most two seconds.
@@ -237,13 +237,13 @@ impl Transport {
             let _ = sender.send(status);
         };
         self.status_with(Box::new(answer)).ok()?;
-        receiver.recv_timeout(ANSWER_MAX).ok()
+        receiver.recv_timeout(STATUS_TIMEOUT).ok()
     }
 
     /// Stops without notifying the others, as if the process had died. For tests.
     #[doc(hidden)]
     pub fn kill(&self) {
-        self.insist(Mail::Kill);
+        self.post_blocking(DriverRequest::Kill);
         let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(thread) = thread {
             let _ = thread.join();
@@ -251,11 +251,11 @@ impl Transport {
     }
 
     /// Posts a request that must not be lost, waiting for room if necessary.
-    fn insist(&self, mail: Mail) {
-        self.mail.insist(mail, || self.shared.ring_bell());
+    fn post_blocking(&self, mail: DriverRequest) {
+        self.mail.post_blocking(mail, || self.shared.ring_bell());
     }
 
-    fn post(&self, mail: Mail) -> Result<(), SubmitError> {
+    fn post(&self, mail: DriverRequest) -> Result<(), SubmitError> {
         let cost = mail.cost();
         self.shared.waiting.fetch_add(cost, Ordering::AcqRel);
         let sent = self.mail.post(mail).map_err(|(refusal, _)| refusal.into());
@@ -287,15 +287,15 @@ impl Membership for Transport {
             self.shared.ring_bell();
             return Err(SubmitError::Busy);
         }
-        self.post(Mail::Submit(bytes, guarantee))
+        self.post(DriverRequest::Submit(bytes, guarantee))
     }
 
     fn set_expected_votes(&self, votes: u32) -> Result<(), SubmitError> {
-        self.post(Mail::Control(Control::ExpectedVotes(votes)))
+        self.post(DriverRequest::Control(Control::ExpectedVotes(votes)))
     }
 
     fn cancel_wait_for_all(&self) -> Result<(), SubmitError> {
-        self.post(Mail::Control(Control::CancelWaitForAll))
+        self.post(DriverRequest::Control(Control::CancelWaitForAll))
     }
 
     fn reload(
@@ -303,11 +303,11 @@ impl Membership for Transport {
         request: Reload,
         answer: Box<dyn FnOnce(Result<Vec<Change>, String>) + Send>,
     ) -> Result<(), SubmitError> {
-        self.post(Mail::Reload(request, answer))
+        self.post(DriverRequest::Reload(request, answer))
     }
 
     fn status_with(&self, answer: Box<dyn FnOnce(Status) + Send>) -> Result<(), SubmitError> {
-        self.post(Mail::Status(answer))
+        self.post(DriverRequest::Status(answer))
     }
 
     fn synced(&self, view: u64) {
@@ -316,7 +316,7 @@ impl Membership for Transport {
     }
 
     fn leave(&self) {
-        self.insist(Mail::Leave);
+        self.post_blocking(DriverRequest::Leave);
         let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(thread) = thread {
             let _ = thread.join();

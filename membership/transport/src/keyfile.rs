@@ -13,7 +13,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 
 const LEN_MIN: u64 = 128;
 const LEN_MAX: u64 = 4096;
-const LEN_MADE: usize = 256;
+const GENERATED_LEN: usize = 256;
 
 /// The contents of a key file; redacted in logs.
 #[derive(Clone, PartialEq, Eq)]
@@ -27,7 +27,7 @@ impl Key {
 
     /// Generates a random key.
     pub(crate) fn generate() -> io::Result<Key> {
-        let mut bytes = vec![0; LEN_MADE];
+        let mut bytes = vec![0; GENERATED_LEN];
         SystemRandom::new()
             .fill(&mut bytes)
             .map_err(|_| io::Error::other("the system's random number generator failed"))?;

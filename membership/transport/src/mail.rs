@@ -58,7 +58,7 @@ impl<T> Mailbox<T> {
 
     /// Adds a request and wakes the thread, blocking while the queue is full. The request is dropped if the
     /// thread has exited.
-    pub(crate) fn insist(&self, mut mail: T, ring_bell: impl Fn()) {
+    pub(crate) fn post_blocking(&self, mut mail: T, ring_bell: impl Fn()) {
         while let Err((Refusal::Full, refused)) = self.post(mail) {
             ring_bell();
             thread::sleep(TRY_AGAIN);
@@ -104,7 +104,7 @@ mod tests {
         assert_eq!(mailbox.post(2), Err((Refusal::Full, 2)));
         // The thread is woken to make room, and finds the queue unlocked.
         let taken = RefCell::new(VecDeque::new());
-        mailbox.insist(3, || {
+        mailbox.post_blocking(3, || {
             let mut now = VecDeque::new();
             mailbox.take(&mut now);
             taken.borrow_mut().append(&mut now);
@@ -112,7 +112,7 @@ mod tests {
         assert_eq!(taken.borrow().len(), WAITING_MAX + 1);
         assert_eq!(taken.borrow().back(), Some(&3));
         mailbox.close();
-        mailbox.insist(2, || {});
+        mailbox.post_blocking(2, || {});
         assert_eq!(mailbox.post(2), Err((Refusal::Closed, 2)));
         let mut taken = VecDeque::new();
         mailbox.take(&mut taken);

@@ -21,7 +21,7 @@ const BATCH_IN: usize = 16;
 /// Maximum UDP packet size.
 const PACKET_MAX: usize = 65_535;
 /// Maximum datagrams and bytes per train.
-const TRAIN_MAX: usize = 60;
+const SEGMENT_BATCH_MAX: usize = 60;
 const TRAIN_BYTES: usize = 64_000;
 /// Flush once this many datagrams are queued for one node; at the usual size they fill a train.
 const FULL: usize = 44;
@@ -56,12 +56,12 @@ pub(crate) struct Outgoing {
 }
 
 /// Datagrams that have arrived together; all but the last one are of the same size.
-pub(crate) struct Train<'a> {
+pub(crate) struct SegmentBatch<'a> {
     bytes: &'a [u8],
     size: usize,
 }
 
-impl Train<'_> {
+impl SegmentBatch<'_> {
     /// Copies of the datagrams, which share one allocation.
     pub(crate) fn datagrams(&self) -> impl Iterator<Item = BytesMut> + use<> {
         let (mut rest, size) = (BytesMut::from(self.bytes), self.size);
@@ -93,7 +93,7 @@ impl LinkSocket {
             SocketAddr::V6(_) => socket.set_tclass_v6(0xb8),
         };
         socket.bind(&local.into())?;
-        accept_trains(&socket);
+        enable_gro(&socket);
         let buffers = (0..BATCH_IN).map(|_| vec![0; PACKET_MAX]).collect();
         let (is_v6, trains) = (local.is_ipv6(), AtomicBool::new(true));
         Ok(LinkSocket { link, socket, is_v6, buffers, queue: Vec::new(), to_first: 0, trains })
@@ -111,7 +111,7 @@ impl LinkSocket {
     /// Reads at most one batch; true if there may be more.
     pub(crate) fn receive(
         &mut self,
-        mut each: impl FnMut(&SocketAddr, Train<'_>),
+        mut each: impl FnMut(&SocketAddr, SegmentBatch<'_>),
     ) -> io::Result<bool> {
         // SAFETY: all-zero is a valid value of these plain C structures.
         let mut names: [libc::sockaddr_storage; BATCH_IN] = unsafe { std::mem::zeroed() };
@@ -160,8 +160,8 @@ impl LinkSocket {
                 SockAddr::new(ptr::read(storage), header.msg_hdr.msg_namelen)
             };
             let Some(from) = from.as_socket().filter(|_| whole && len > 0) else { continue };
-            let size = train_size(&header.msg_hdr).unwrap_or(len);
-            each(&from, Train { bytes: &self.buffers[at][..len], size });
+            let size = gro_segment_size(&header.msg_hdr).unwrap_or(len);
+            each(&from, SegmentBatch { bytes: &self.buffers[at][..len], size });
         }
         Ok(count == BATCH_IN)
     }
@@ -196,7 +196,7 @@ impl LinkSocket {
         let mut trains = self.trains.load(Ordering::Relaxed);
         let mut waited = false;
         while !rest.is_empty() {
-            let lengths = train_lengths(rest, trains);
+            let lengths = segment_batch_lengths(rest, trains);
             match self.send_some(rest, &lengths) {
                 Ok(sent) => {
                     let datagrams: usize = lengths[..sent.max(1)].iter().sum();
@@ -222,7 +222,7 @@ impl LinkSocket {
     }
 
     /// Sends a datagram with fragmentation disabled. An oversized one is silently lost.
-    pub(crate) fn send_whole(&self, to: &SockAddr, bytes: &[u8]) {
+    pub(crate) fn send_unfragmented(&self, to: &SockAddr, bytes: &[u8]) {
         // The option applies to the whole socket; no other thread uses it meanwhile.
         self.set_fragmented(false);
         let _ = self.socket.send_to(bytes, to);
@@ -274,7 +274,7 @@ impl LinkSocket {
             if *length > 1 {
                 header.msg_control = ptr::from_mut(&mut controls[at]).cast();
                 header.msg_controllen = size_of::<Control>();
-                put_train_size(header, head.bytes.len());
+                put_segment_size(header, head.bytes.len());
             }
             first += length;
         }
@@ -312,7 +312,7 @@ fn grow_buffers(socket: &Socket) {
 }
 
 /// Enables UDP GRO, so that the kernel passes a train as one buffer.
-fn accept_trains(socket: &Socket) {
+fn enable_gro(socket: &Socket) {
     let on: libc::c_int = 1;
     // SAFETY: the value is a C int that outlives the call, and its length is correct.
     unsafe {
@@ -328,14 +328,14 @@ fn accept_trains(socket: &Socket) {
 
 /// Splits the front of the queue into trains: equal-sized datagrams to one node, of which the last may be
 /// shorter.
-fn train_lengths(queue: &[Outgoing], trains: bool) -> Vec<usize> {
+fn segment_batch_lengths(queue: &[Outgoing], trains: bool) -> Vec<usize> {
     let mut lengths = Vec::new();
     let mut rest = queue;
     while let Some(head) = rest.first()
         && lengths.len() < BATCH
     {
         let size = head.bytes.len();
-        let most = if trains { (TRAIN_BYTES / size.max(1)).clamp(1, TRAIN_MAX) } else { 1 };
+        let most = if trains { (TRAIN_BYTES / size.max(1)).clamp(1, SEGMENT_BATCH_MAX) } else { 1 };
         let mut length = 1;
         while length < most
             && rest[length - 1].bytes.len() == size
@@ -357,7 +357,7 @@ fn passes_one_by_one(error: &io::Error) -> bool {
 }
 
 /// Sets the train's segment size. The header's control buffer must be a [`Control`].
-fn put_train_size(header: &mut libc::msghdr, size: usize) {
+fn put_segment_size(header: &mut libc::msghdr, size: usize) {
     let size = u16::try_from(size).unwrap_or(u16::MAX);
     // SAFETY: the control buffer is 64 bytes and 8-byte aligned, enough for one message with two bytes of
     // data, so `CMSG_FIRSTHDR` is not null and `CMSG_DATA` is in bounds.
@@ -372,7 +372,7 @@ fn put_train_size(header: &mut libc::msghdr, size: usize) {
 }
 
 /// The size of the datagrams in a received train, if it is one.
-fn train_size(header: &libc::msghdr) -> Option<usize> {
+fn gro_segment_size(header: &libc::msghdr) -> Option<usize> {
     // SAFETY: the kernel has filled the control buffer and set its length, so the macros stay in bounds; this
     // message type holds a C int.
     unsafe {
@@ -409,7 +409,7 @@ mod tests {
         let to = receiver.socket.local_addr().unwrap();
         // `lo` has an MTU of 65,536 bytes, which exceeds the largest UDP packet.
         for size in [65_508, 1400] {
-            sender.send_whole(&to, &vec![7; size]);
+            sender.send_unfragmented(&to, &vec![7; size]);
         }
         let mut fd = libc::pollfd { fd: receiver.fd(), events: libc::POLLIN, revents: 0 };
         // SAFETY: one valid structure.
@@ -430,10 +430,10 @@ mod tests {
             [(1, 1400), (1, 1400), (1, 60), (1, 1400), (2, 1400), (2, 1401), (2, 9), (2, 9)]
                 .map(|(node, size)| outgoing(node, size, 0, to))
                 .into();
-        assert_eq!(train_lengths(&queue, true), [3, 1, 1, 2, 1]);
-        assert_eq!(train_lengths(&queue, false), [1; 8]);
+        assert_eq!(segment_batch_lengths(&queue, true), [3, 1, 1, 2, 1]);
+        assert_eq!(segment_batch_lengths(&queue, false), [1; 8]);
         let many: Vec<Outgoing> = (0..100).map(|_| outgoing(1, 1400, 0, to)).collect();
-        assert_eq!(train_lengths(&many, true), [45, 45, 10]);
+        assert_eq!(segment_batch_lengths(&many, true), [45, 45, 10]);
     }
 
     #[test]

@@ -40,9 +40,9 @@ impl Saved {
     /// Records that `generation` is effective in a quorate partition. A differing local configuration must
     /// rank lower, because this node may not get the new file before the next view, in which it counts as
     /// previously quorate.
-    pub(crate) fn confirm(self, generation: u64, in_force: bool) -> Saved {
+    pub(crate) fn confirm(self, generation: u64, is_effective: bool) -> Saved {
         let below = self.generation.min(generation.saturating_sub(1));
-        Saved { generation: if in_force { generation } else { below }, ..self }
+        Saved { generation: if is_effective { generation } else { below }, ..self }
     }
 }
 

@@ -44,7 +44,7 @@ const CA: &str = "QNet CA";
 
 /// The location of one side's certificates.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place {
+pub(crate) struct CertLocation {
     /// Directory of the exported files. The database is in its `nssdb` subdirectory.
     pub(crate) folder: &'static str,
     /// The certificate's name in the database.
@@ -54,14 +54,14 @@ pub(crate) struct Place {
 }
 
 /// A node's certificate.
-pub(crate) const NODE: Place = Place {
+pub(crate) const NODE: CertLocation = CertLocation {
     folder: "/etc/corosync/qdevice/net",
     name: "Cluster Cert",
     remedy: "corosync-qdevice-net-certutil -Q",
 };
 
 /// The witness's certificate.
-pub(crate) const SERVER: Place = Place {
+pub(crate) const SERVER: CertLocation = CertLocation {
     folder: "/etc/corosync/qnetd",
     name: "QNetd Cert",
     remedy: "corosync-qnetd-certutil -i",
@@ -73,7 +73,7 @@ struct Files {
     key: PrivateKeyDer<'static>,
 }
 
-fn load(place: Place) -> anyhow::Result<Files> {
+fn load(place: CertLocation) -> anyhow::Result<Files> {
     let folder = Path::new(place.folder);
     export(place).with_context(|| {
         format!("cannot export the certificates of {}", folder.join("nssdb").display())
@@ -94,7 +94,7 @@ fn load(place: Place) -> anyhow::Result<Files> {
 
 /// Exports the database if it changed since the last export. This takes many seconds on a busy host, because
 /// `pk12util` uses 600,000 key derivation rounds.
-pub(crate) fn export(place: Place) -> anyhow::Result<()> {
+pub(crate) fn export(place: CertLocation) -> anyhow::Result<()> {
     static EXPORTING: Mutex<()> = Mutex::new(());
     // A concurrent export would only slow this one down.
     let _one = EXPORTING.lock().unwrap_or_else(PoisonError::into_inner);

@@ -10,24 +10,24 @@ use std::sync::{Arc, Mutex, PoisonError};
 use membership_qdevice::client::{Input, Settings};
 use tokio::sync::mpsc;
 
-pub(crate) enum Mail {
+pub(crate) enum DeviceEvent {
     Input(Input),
     /// Switch to another device.
     Replace(Box<(Settings, membership_conf::Device)>),
 }
 
-impl Mail {
-    fn replaces(&self, earlier: &Mail) -> bool {
+impl DeviceEvent {
+    fn replaces(&self, earlier: &DeviceEvent) -> bool {
         match (self, earlier) {
-            (Mail::Input(new), Mail::Input(old)) => discriminant(new) == discriminant(old),
+            (DeviceEvent::Input(new), DeviceEvent::Input(old)) => discriminant(new) == discriminant(old),
             // A replacement includes the node list.
-            (Mail::Replace(_), Mail::Replace(_) | Mail::Input(Input::Configured(_))) => true,
+            (DeviceEvent::Replace(_), DeviceEvent::Replace(_) | DeviceEvent::Input(Input::Configured(_))) => true,
             _ => false,
         }
     }
 }
 
-type Waiting = Arc<Mutex<VecDeque<Mail>>>;
+type Waiting = Arc<Mutex<VecDeque<DeviceEvent>>>;
 
 /// The ring thread's end. After it is dropped, the receiver gets the remaining messages and then `None`.
 pub(crate) struct Sender {
@@ -48,7 +48,7 @@ pub(crate) fn channel() -> (Sender, Receiver) {
 }
 
 impl Sender {
-    pub(crate) fn send(&self, mail: Mail) {
+    pub(crate) fn send(&self, mail: DeviceEvent) {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         waiting.retain(|earlier| !mail.replaces(earlier));
         waiting.push_back(mail);
@@ -59,7 +59,7 @@ impl Sender {
 }
 
 impl Receiver {
-    pub(crate) async fn recv(&mut self) -> Option<Mail> {
+    pub(crate) async fn recv(&mut self) -> Option<DeviceEvent> {
         loop {
             let next = self.waiting.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
             if next.is_some() {
@@ -82,14 +82,14 @@ mod tests {
         let (sender, mut receiver) = channel();
         let ring = |seq| RingId { node: NodeId(1), seq };
         for seq in 1..=1000 {
-            sender.send(Mail::Input(Input::Quorate(seq < 1000)));
-            sender.send(Mail::Input(Input::Ring { ring: ring(seq), members: Vec::new() }));
-            sender.send(Mail::Input(Input::Told { ring: ring(seq), vote: true }));
+            sender.send(DeviceEvent::Input(Input::Quorate(seq < 1000)));
+            sender.send(DeviceEvent::Input(Input::Ring { ring: ring(seq), members: Vec::new() }));
+            sender.send(DeviceEvent::Input(Input::Told { ring: ring(seq), vote: true }));
         }
         drop(sender);
         let mut received = Vec::new();
         while let Some(mail) = receiver.recv().await {
-            let Mail::Input(input) = mail else { panic!("the device is the same") };
+            let DeviceEvent::Input(input) = mail else { panic!("the device is the same") };
             received.push(input);
         }
         let last = ring(1000);

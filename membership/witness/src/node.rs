@@ -22,15 +22,15 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use crate::certificates;
 use crate::checks;
 use crate::clock::Clock;
-use crate::mailbox::{self, Mail};
+use crate::mailbox::{self, DeviceEvent};
 use crate::show;
 use crate::stream::Stream;
-use crate::tools::{self, Question};
+use crate::tools::{self, ToolRequest};
 
 /// Bytes read at once.
 const READ: usize = 4096;
 /// Send timeout, after which the witness counts as lost.
-const SEND_MAX: Duration = Duration::from_secs(5);
+const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Called with the ring, and whether this node has the witness's vote in it. It may block.
 pub type Vote = Arc<dyn Fn(RingId, bool) + Send + Sync>;
@@ -68,7 +68,7 @@ impl Device {
             }
             Some((running, mail)) => {
                 *running = identity;
-                mail.send(Mail::Replace(Box::new((settings, device))));
+                mail.send(DeviceEvent::Replace(Box::new((settings, device))));
             }
             None => match start(settings, device, self.vote.clone()) {
                 Ok(mail) => {
@@ -102,7 +102,7 @@ impl Device {
 
     fn input(&self, input: Input) {
         if let Some((_, mail)) = &self.running {
-            mail.send(Mail::Input(input));
+            mail.send(DeviceEvent::Input(input));
         }
     }
 }
@@ -181,7 +181,7 @@ async fn read(stream: &mut Option<Stream>, buffer: &mut [u8]) -> io::Result<usiz
 
 impl Driver {
     async fn run(mut self, mut inbox: mailbox::Receiver) {
-        let mut questions = tools::listen(Path::new(SOCKET)).unwrap_or_else(|error| {
+        let mut tool_requests = tools::listen(Path::new(SOCKET)).unwrap_or_else(|error| {
             tracing::warn!(SOCKET, %error, "corosync-qdevice-tool will not work");
             mpsc::channel(1).1
         });
@@ -190,8 +190,8 @@ impl Driver {
             let timeout = self.machine.poll_timeout();
             let input = tokio::select! {
                 mail = inbox.recv() => Some(match mail {
-                    Some(Mail::Input(input)) => input,
-                    Some(Mail::Replace(new)) => {
+                    Some(DeviceEvent::Input(input)) => input,
+                    Some(DeviceEvent::Replace(new)) => {
                         let (settings, device) = *new;
                         self.device = device;
                         // Abort a run of heuristics that are no longer configured.
@@ -202,8 +202,8 @@ impl Driver {
                     }
                     None => return,
                 }),
-                Some(question) = questions.recv() => {
-                    self.answer(question);
+                Some(tool_request) = tool_requests.recv() => {
+                    self.answer(tool_request);
                     None
                 }
                 read = read(&mut self.stream, &mut buffer) => Some(match read {
@@ -224,22 +224,22 @@ impl Driver {
             };
             if let Some(input) = input {
                 self.machine.handle(self.clock.now(), input);
-                self.carry_out().await;
+                self.execute_effects().await;
             }
             let now = self.clock.now();
             if self.machine.poll_timeout().is_some_and(|at| at <= now) {
                 self.machine.handle_timeout(now);
-                self.carry_out().await;
+                self.execute_effects().await;
             }
         }
     }
 
-    fn answer(&self, question: Question) {
+    fn answer(&self, tool_request: ToolRequest) {
         let (status, now) = (self.machine.status(), self.clock.now());
-        let reply = match question.command.as_str() {
+        let reply = match tool_request.command.as_str() {
             "status" => {
                 let settings = self.machine.settings();
-                Ok(show::node(settings, &self.device, &status, now, question.verbose))
+                Ok(show::node(settings, &self.device, &status, now, tool_request.verbose))
             }
             "shutdown" => {
                 Err("the quorum device is part of the cluster daemon and stops with it; to run without the \
@@ -249,7 +249,7 @@ impl Driver {
             other => Err(format!("unknown command '{other}'")),
         };
         // The tool may have disconnected.
-        let _ = question.answer.send(reply);
+        let _ = tool_request.answer.send(reply);
     }
 
     fn closed(&mut self, reason: String) -> Input {
@@ -257,7 +257,7 @@ impl Driver {
         Input::Closed(reason)
     }
 
-    async fn carry_out(&mut self) {
+    async fn execute_effects(&mut self) {
         while let Some(effect) = self.machine.poll_effect() {
             match effect {
                 Effect::Connect => {
@@ -290,7 +290,7 @@ impl Driver {
 
     async fn send(&mut self, bytes: &[u8]) {
         let Some(stream) = &mut self.stream else { return };
-        let sent = tokio::time::timeout(SEND_MAX, stream.write_all(bytes)).await;
+        let sent = tokio::time::timeout(SEND_TIMEOUT, stream.write_all(bytes)).await;
         let error = match sent {
             Ok(Ok(())) => return,
             Ok(Err(error)) => error.to_string(),

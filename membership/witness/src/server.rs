@@ -20,18 +20,18 @@ use crate::certificates::{self, common_name};
 use crate::clock::Clock;
 use crate::show;
 use crate::stream::Stream;
-use crate::tools::{self, Question};
+use crate::tools::{self, ToolRequest};
 
 /// Send queue capacity per node; a node that lets it fill up is disconnected.
 const SEND_MAX: usize = 64;
 /// Event queue capacity; a full queue applies backpressure to the connections.
 const EVENTS_MAX: usize = 1024;
 /// Timeout for a write to a node and for the TLS handshake.
-const PEER_MAX: Duration = Duration::from_secs(10);
+const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Listen backlog.
 const BACKLOG: u32 = 128;
 
-enum Order {
+enum ConnectionCommand {
     Send(Vec<u8>),
     StartTls,
 }
@@ -74,7 +74,7 @@ async fn serve(options: &Options, tls: Option<Arc<ServerConfig>>) -> anyhow::Res
         let address = options.address.map_or_else(|| "*".to_owned(), |ip| ip.to_string());
         format!("cannot listen on {address} port {}; is another witness running?", options.port)
     })?;
-    let mut questions = tools::listen(&options.socket)
+    let mut tool_requests = tools::listen(&options.socket)
         .with_context(|| format!("cannot use the socket {}", options.socket.display()))?;
     let mut terminate = signal(SignalKind::terminate()).context("cannot install signal handlers")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot install signal handlers")?;
@@ -97,8 +97,8 @@ async fn serve(options: &Options, tls: Option<Arc<ServerConfig>>) -> anyhow::Res
             Some((id, input)) = inbox.recv() => {
                 witness.machine.handle(clock.now(), id, input);
             }
-            Some(question) = questions.recv() => {
-                if witness.answer(question, options) {
+            Some(tool_request) = tool_requests.recv() => {
+                if witness.answer(tool_request, options) {
                     return Ok(());
                 }
             }
@@ -110,7 +110,7 @@ async fn serve(options: &Options, tls: Option<Arc<ServerConfig>>) -> anyhow::Res
         if witness.machine.poll_timeout().is_some_and(|at| at <= now) {
             witness.machine.handle_timeout(now);
         }
-        witness.carry_out();
+        witness.execute_effects();
     }
 }
 
@@ -119,7 +119,7 @@ struct Witness {
     clock: Clock,
     acceptor: Option<TlsAcceptor>,
     events: Events,
-    nodes: Vec<(ConnectionId, mpsc::Sender<Order>)>,
+    nodes: Vec<(ConnectionId, mpsc::Sender<ConnectionCommand>)>,
     count: u64,
 }
 
@@ -141,11 +141,11 @@ impl Witness {
         });
     }
 
-    fn carry_out(&mut self) {
+    fn execute_effects(&mut self) {
         while let Some(effect) = self.machine.poll_effect() {
             match effect {
-                Effect::Send(to, bytes) => self.order(to, Order::Send(bytes)),
-                Effect::StartTls(to) => self.order(to, Order::StartTls),
+                Effect::Send(to, bytes) => self.order(to, ConnectionCommand::Send(bytes)),
+                Effect::StartTls(to) => self.order(to, ConnectionCommand::StartTls),
                 // The task flushes its queue and exits once the channel is closed.
                 Effect::Close(id) => self.nodes.retain(|(node, _)| *node != id),
                 Effect::Notice(notice @ (Notice::Left { .. } | Notice::Refused { .. })) => {
@@ -157,7 +157,7 @@ impl Witness {
         self.nodes.retain(|(_, orders)| !orders.is_closed());
     }
 
-    fn order(&mut self, to: ConnectionId, order: Order) {
+    fn order(&mut self, to: ConnectionId, order: ConnectionCommand) {
         let sent = self.nodes.iter().find(|(id, _)| *id == to).map(|(_, o)| o.try_send(order));
         if matches!(sent, Some(Err(_))) {
             // The node is not reading. Dropping the channel ends the task, which reports the close.
@@ -166,8 +166,8 @@ impl Witness {
     }
 
     /// Answers a tool request; returns whether the witness must exit.
-    fn answer(&mut self, question: Question, options: &Options) -> bool {
-        let Question { command, verbose, cluster, answer } = question;
+    fn answer(&mut self, tool_request: ToolRequest, options: &Options) -> bool {
+        let ToolRequest { command, verbose, cluster, answer } = tool_request;
         let reply = match command.as_str() {
             "status" => Ok(show::witness(&self.machine, options, verbose)),
             "list" => Ok(show::clusters(&self.machine, cluster.as_deref(), verbose)),
@@ -194,7 +194,7 @@ fn refused(from: SocketAddr, error: &io::Error) {
 async fn connection(
     id: ConnectionId,
     stream: TcpStream,
-    mut orders: mpsc::Receiver<Order>,
+    mut orders: mpsc::Receiver<ConnectionCommand>,
     events: &Events,
     acceptor: Option<TlsAcceptor>,
 ) -> io::Result<()> {
@@ -207,16 +207,16 @@ async fn connection(
         let mut part = vec![0; wire::missing(&message)];
         tokio::select! {
             order = orders.recv() => match order {
-                Some(Order::Send(bytes)) => {
-                    tokio::time::timeout(PEER_MAX, stream.write_all(&bytes)).await??;
-                    tokio::time::timeout(PEER_MAX, stream.flush()).await??;
+                Some(ConnectionCommand::Send(bytes)) => {
+                    tokio::time::timeout(PEER_TIMEOUT, stream.write_all(&bytes)).await??;
+                    tokio::time::timeout(PEER_TIMEOUT, stream.flush()).await??;
                 }
-                Some(Order::StartTls) => {
+                Some(ConnectionCommand::StartTls) => {
                     let (Stream::Plain(plain), Some(acceptor)) = (stream, &acceptor) else {
                         return Err(io::Error::other("TLS has already started"));
                     };
                     let from = plain.peer_addr()?;
-                    let begun = tokio::time::timeout(PEER_MAX, acceptor.accept(plain)).await?;
+                    let begun = tokio::time::timeout(PEER_TIMEOUT, acceptor.accept(plain)).await?;
                     let secured = begun.inspect_err(|error| refused(from, error))?;
                     let shown = secured.get_ref().1.peer_certificates();
                     let name = shown.and_then(|chain| chain.first()).and_then(common_name);
@@ -226,7 +226,7 @@ async fn connection(
                     let _ = events.send((id, Input::Secured { name })).await;
                 }
                 None => {
-                    let _ = tokio::time::timeout(PEER_MAX, stream.shutdown()).await;
+                    let _ = tokio::time::timeout(PEER_TIMEOUT, stream.shutdown()).await;
                     return Ok(());
                 }
             },

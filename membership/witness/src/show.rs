@@ -88,7 +88,7 @@ pub(crate) fn node(
         let secured = if status.secured { "Yes (client certificate sent)" } else { "No" };
         lines.push(("TLS active:\t\t", secured.to_owned()));
         lines.extend(status.connected_at.map(|at| ("Connected since:\t", ago(at))));
-        lines.extend(status.heard_at.map(|at| ("Echo reply received:\t", ago(at))));
+        lines.extend(status.last_reply_at.map(|at| ("Echo reply received:\t", ago(at))));
     }
     let lines: Vec<String> = lines.iter().map(|(name, value)| format!("{name}{value}\n")).collect();
     lines.concat()

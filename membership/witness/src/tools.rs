@@ -13,12 +13,12 @@ use tokio::sync::{mpsc, oneshot};
 /// Maximum request size.
 const REQUEST_MAX: u64 = 4096;
 /// Timeout for a tool to send its request and read the reply.
-const TOOL_MAX: Duration = Duration::from_secs(5);
+const TOOL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Request queue capacity.
 const WAITING_MAX: usize = 10;
 
 /// A tool's request.
-pub(crate) struct Question {
+pub(crate) struct ToolRequest {
     /// The command: `status`, `list` or `shutdown`.
     pub(crate) command: String,
     pub(crate) verbose: bool,
@@ -32,7 +32,7 @@ pub(crate) struct Question {
 ///
 /// # Errors
 /// If the socket cannot be created.
-pub(crate) fn listen(path: &Path) -> io::Result<mpsc::Receiver<Question>> {
+pub(crate) fn listen(path: &Path) -> io::Result<mpsc::Receiver<ToolRequest>> {
     if let Some(folder) = path.parent() {
         std::fs::create_dir_all(folder)?;
     }
@@ -42,13 +42,13 @@ pub(crate) fn listen(path: &Path) -> io::Result<mpsc::Receiver<Question>> {
     }
     let listener = UnixListener::bind(path)?;
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600))?;
-    let (questions, receiver) = mpsc::channel(WAITING_MAX);
+    let (tool_requests, receiver) = mpsc::channel(WAITING_MAX);
     tokio::spawn(async move {
         loop {
             match listener.accept().await {
                 Ok((stream, _)) => {
                     // Serve sequentially; requests are rare and answered immediately.
-                    let _ = tokio::time::timeout(TOOL_MAX, serve(stream, &questions)).await;
+                    let _ = tokio::time::timeout(TOOL_TIMEOUT, serve(stream, &tool_requests)).await;
                 }
                 Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
             }
@@ -57,15 +57,15 @@ pub(crate) fn listen(path: &Path) -> io::Result<mpsc::Receiver<Question>> {
     Ok(receiver)
 }
 
-async fn serve(stream: UnixStream, questions: &mpsc::Sender<Question>) -> io::Result<()> {
+async fn serve(stream: UnixStream, tool_requests: &mpsc::Sender<ToolRequest>) -> io::Result<()> {
     let mut line = String::new();
     let mut stream = BufReader::new(stream);
     (&mut stream).take(REQUEST_MAX).read_line(&mut line).await?;
     let (answer, receiver) = oneshot::channel();
     let reply = match parse(&line, answer) {
-        Ok(question) => {
+        Ok(tool_request) => {
             // Fails only during process exit.
-            let _ = questions.send(question).await;
+            let _ = tool_requests.send(tool_request).await;
             receiver.await.unwrap_or_else(|_| Err("the daemon is shutting down".to_owned()))
         }
         Err(reason) => Err(reason),
@@ -78,7 +78,7 @@ async fn serve(stream: UnixStream, questions: &mpsc::Sender<Question>) -> io::Re
     stream.get_mut().shutdown().await
 }
 
-fn parse(line: &str, answer: oneshot::Sender<Result<String, String>>) -> Result<Question, String> {
+fn parse(line: &str, answer: oneshot::Sender<Result<String, String>>) -> Result<ToolRequest, String> {
     let line = line.trim();
     let (command, rest) = line.split_once(' ').unwrap_or((line, ""));
     let (options, cluster) = match rest.split_once("cluster ") {
@@ -90,7 +90,7 @@ fn parse(line: &str, answer: oneshot::Sender<Result<String, String>>) -> Result<
         "verbose" => true,
         other => return Err(format!("unknown option '{other}'")),
     };
-    Ok(Question { command: command.to_owned(), verbose, cluster, answer })
+    Ok(ToolRequest { command: command.to_owned(), verbose, cluster, answer })
 }
 
 /// Tools quote names and escape embedded quotes with backslashes.
@@ -111,11 +111,11 @@ mod tests {
     #[test]
     fn parses_requests() {
         let ask = |line| parse(line, oneshot::channel().0);
-        let question = ask("list verbose cluster \"a \\\"b\\\" \\\\\" \n").expect("a request");
-        assert_eq!((question.command.as_str(), question.verbose), ("list", true));
-        assert_eq!(question.cluster.as_deref(), Some("a \"b\" \\"));
-        let question = ask("status \n").expect("a request");
-        assert_eq!((question.verbose, question.cluster), (false, None));
+        let tool_request = ask("list verbose cluster \"a \\\"b\\\" \\\\\" \n").expect("a request");
+        assert_eq!((tool_request.command.as_str(), tool_request.verbose), ("list", true));
+        assert_eq!(tool_request.cluster.as_deref(), Some("a \"b\" \\"));
+        let tool_request = ask("status \n").expect("a request");
+        assert_eq!((tool_request.verbose, tool_request.cluster), (false, None));
         assert!(ask("status nonsense").is_err());
     }
 }

@@ -174,7 +174,7 @@ impl State {
 
 /// Whether a Docker or Podman error means that this container does not exist. Other errors, such as "no such
 /// file or directory" for the engine's socket, are inconclusive.
-fn says_absent(message: &str, name: &str) -> bool {
+fn is_not_found(message: &str, name: &str) -> bool {
     const WORDINGS: [&str; 3] =
         ["no such container", "no such object", "no container with name or id"];
     let message = message.to_ascii_lowercase();

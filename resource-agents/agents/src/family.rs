@@ -51,25 +51,25 @@ pub(crate) fn boot_id() -> String {
     fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
 }
 
-pub(crate) struct Family {
+pub(crate) struct ProcessTree {
     leader: i32,
     started: u64,
     /// Members seen earlier. One in another session stays a member when its parent exits.
     known: BTreeSet<(i32, u64)>,
 }
 
-impl Family {
-    pub(crate) fn new(leader: i32, started: u64) -> Family {
-        Family { leader, started, known: BTreeSet::new() }
+impl ProcessTree {
+    pub(crate) fn new(leader: i32, started: u64) -> ProcessTree {
+        ProcessTree { leader, started, known: BTreeSet::new() }
     }
 
     /// Reads `PID STARTED [BOOT]`. `None` if it is not such a record, or one of an earlier boot.
-    pub(crate) fn from_record(text: &str, boot: &str) -> Option<Family> {
+    pub(crate) fn from_record(text: &str, boot: &str) -> Option<ProcessTree> {
         let mut words = text.split_whitespace();
         let leader = words.next()?.parse().ok().filter(|pid| *pid > 1)?;
         let started = words.next()?.parse().ok()?;
         let is_current = boot.is_empty() || words.next().is_none_or(|word| word == boot);
-        is_current.then(|| Family::new(leader, started))
+        is_current.then(|| ProcessTree::new(leader, started))
     }
 
     pub(crate) fn living_leader(&self) -> Option<i32> {
@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn descendants_in_other_sessions_stay_members_after_the_leader_has_ended() {
-        let mut family = Family::new(10, 500);
+        let mut family = ProcessTree::new(10, 500);
         let all = [process(10, 1, 10, 500), process(9, 10, 9, 501), process(12, 1, 12, 502)];
         assert_eq!(family.living(&all), [10, 9]);
         assert_eq!(family.living(&[process(9, 1, 9, 501), all[2]]), [9]);
@@ -121,10 +121,10 @@ mod tests {
     #[test]
     fn reused_pid_is_not_a_member() {
         let all = [process(10, 1, 10, 800), process(11, 10, 10, 801)];
-        assert_eq!(Family::new(10, 500).living(&all), [0; 0]);
-        assert!(Family::from_record("10 500 earlier", "now").is_none());
-        assert!(Family::from_record("10 500 now", "now").is_some());
-        assert!(Family::from_record("10 500", "now").is_some(), "as written by 0.1.0");
+        assert_eq!(ProcessTree::new(10, 500).living(&all), [0; 0]);
+        assert!(ProcessTree::from_record("10 500 earlier", "now").is_none());
+        assert!(ProcessTree::from_record("10 500 now", "now").is_some());
+        assert!(ProcessTree::from_record("10 500", "now").is_some(), "as written by 0.1.0");
     }
 
     #[test]

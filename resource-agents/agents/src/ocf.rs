@@ -165,7 +165,7 @@ impl Context {
     }
 
     /// The directory for state that must not survive a reboot.
-    pub(crate) fn state_folder(&self) -> PathBuf {
+    pub(crate) fn state_dir(&self) -> PathBuf {
         PathBuf::from(self.variable("HA_RSCTMP").unwrap_or("/run/resource-agents"))
     }
 

@@ -10,7 +10,7 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, setsid};
 
-use crate::family::{self, Family, Process};
+use crate::family::{self, ProcessTree, Process};
 use crate::metadata::{Action, Kind, Metadata, Parameter};
 use crate::ocf::{self, Context, ExitCode, Failure};
 use crate::statefile::StateFile;
@@ -113,11 +113,11 @@ fn monitor(context: &Context, state: &StateFile) -> Result<(), Failure> {
     }
 }
 
-fn recorded(state: &StateFile) -> Result<Option<Family>, Failure> {
-    Ok(state.read()?.and_then(|text| Family::from_record(&text, &family::boot_id())))
+fn recorded(state: &StateFile) -> Result<Option<ProcessTree>, Failure> {
+    Ok(state.read()?.and_then(|text| ProcessTree::from_record(&text, &family::boot_id())))
 }
 
-fn living(family: &mut Family) -> Result<Vec<i32>, Failure> {
+fn living(family: &mut ProcessTree) -> Result<Vec<i32>, Failure> {
     let all = Process::all()
         .map_err(|error| Failure::generic(format!("Cannot list the processes: {error}")))?;
     Ok(family.living(&all))
@@ -151,7 +151,7 @@ fn start<'a>(
     let started = Process::read(pid).map_or(0, |process| process.started);
     if let Err(failure) = state.write(&format!("{pid} {started} {}", family::boot_id())) {
         // Without the state file, a later stop could not find the process.
-        end(context, Family::new(pid, started))?;
+        end(context, ProcessTree::new(pid, started))?;
         return Err(failure);
     }
     sleep(SETTLE);
@@ -173,7 +173,7 @@ fn stop(context: &Context, state: &StateFile) -> Result<(), Failure> {
 }
 
 /// Returns once no process of the family is left.
-fn end(context: &Context, mut family: Family) -> Result<(), Failure> {
+fn end(context: &Context, mut family: ProcessTree) -> Result<(), Failure> {
     let grace_s = context.parsed_or_default::<u64>("stop_timeout").unwrap_or(STOP_TIMEOUT_S);
     let grace = Duration::from_secs(grace_s).min(context.timeout() / 10 * 9);
     let begun = Instant::now();

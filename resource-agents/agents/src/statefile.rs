@@ -30,7 +30,7 @@ impl StateFile {
 
     /// A file in the state directory.
     pub(crate) fn named(context: &Context, name: &str) -> Self {
-        Self { path: context.state_folder().join(format!("{}.state", name.replace('/', "_"))) }
+        Self { path: context.state_dir().join(format!("{}.state", name.replace('/', "_"))) }
     }
 
     /// Like `of`, for `monitor` and `stop`; `None` if a start would have rejected the parameters.

@@ -20,7 +20,7 @@ use crate::ocf::{Context, ExitCode, Failure};
 use announce::Announcement;
 use config::{Broadcast, Config, address};
 use own::Record;
-use place::{Place, Wanted};
+use place::{Placement, AddressSpec};
 
 pub(crate) const METADATA: Metadata = Metadata {
     name: "vip",
@@ -193,7 +193,7 @@ impl Network {
     }
 
     /// The interfaces that have the address, limited to the configured one if given.
-    fn holders(&self, wanted: &Wanted) -> Vec<(Link, Address)> {
+    fn holders(&self, wanted: &AddressSpec) -> Vec<(Link, Address)> {
         let held = self.addresses.iter().filter(|address| address.ip == wanted.ip);
         held.filter_map(|address| {
             let link = self.links.iter().find(|link| link.index == address.link)?;
@@ -203,7 +203,7 @@ impl Network {
         .collect()
     }
 
-    fn find_place(&mut self, wanted: &Wanted) -> Result<Place, Failure> {
+    fn find_place(&mut self, wanted: &AddressSpec) -> Result<Placement, Failure> {
         let routes = self.netlink.routes().map_err(Failure::generic)?;
         place::find(wanted, &self.links, &self.addresses, &routes).map_err(Failure::generic)
     }
@@ -248,7 +248,7 @@ fn start(context: &Context, config: &Config) -> Result<(), Failure> {
     Ok(())
 }
 
-fn new_address(config: &Config, place: &Place) -> Result<NewAddress, Failure> {
+fn new_address(config: &Config, place: &Placement) -> Result<NewAddress, Failure> {
     let ip = config.wanted.ip;
     let mut new = NewAddress::new(place.link.index, ip, place.prefix_len);
     if let Some(label) = &config.label {
@@ -355,7 +355,7 @@ fn announce(config: &Config, link: &Link) {
     }
 }
 
-fn stop(context: &Context, wanted: &Wanted) -> Result<(), Failure> {
+fn stop(context: &Context, wanted: &AddressSpec) -> Result<(), Failure> {
     let mut network = Network::read()?;
     let holders = network.holders(wanted);
     if !holders.is_empty()
@@ -416,7 +416,7 @@ fn restore_siblings(
     Ok(())
 }
 
-fn monitor(context: &Context, wanted: &Wanted) -> Result<(), Failure> {
+fn monitor(context: &Context, wanted: &AddressSpec) -> Result<(), Failure> {
     let mut network = Network::read()?;
     let holders = network.holders(wanted);
     let Some((link, address)) = holders.first() else {

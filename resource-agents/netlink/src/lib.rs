@@ -1,7 +1,7 @@
 //! Links, addresses, bridges and veth pairs through rtnetlink, synchronously.
 //!
 //! It is synchronous because agents and the simulated hosts have no async runtime; the daemon waits
-//! for [`Losses`] on a thread of its own. A [`Netlink`] is a socket in the network namespace of the
+//! for [`AddressRemovals`] on a thread of its own. A [`Netlink`] is a socket in the network namespace of the
 //! thread that opened it, and stays there even if the thread enters another one.
 //!
 //! Invariants:
@@ -24,7 +24,7 @@ mod socket;
 pub use address::{Address, NewAddress};
 pub use changes::Changes;
 pub use link::{Link, LinkKind, VethPeer};
-pub use losses::Losses;
+pub use losses::AddressRemovals;
 pub use neighbour::Neighbour;
 pub use route::{NewRoute, Route};
 pub use socket::{Error, Netlink};

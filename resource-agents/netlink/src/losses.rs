@@ -12,14 +12,14 @@ use crate::{Address, Error, Link, Netlink};
 
 /// Reports the addresses of the calling thread's network namespace that are removed, or whose interface
 /// is set down. An interface that loses its carrier keeps its addresses, and is not reported.
-pub struct Losses {
+pub struct AddressRemovals {
     socket: Socket,
     netlink: Netlink,
     /// Interfaces already reported as down. The kernel repeats the state with every interface change.
     down: BTreeSet<u32>,
 }
 
-impl Losses {
+impl AddressRemovals {
     /// Subscribes to the events.
     pub fn open() -> Result<Self, Error> {
         let (socket, netlink) = (connect(LINKS_AND_ADDRESSES)?, Netlink::open()?);

@@ -6,7 +6,7 @@ use std::os::fd::AsFd;
 
 use nix::sched::{CloneFlags, setns, unshare};
 use resource_agents_netlink::{
-    LinkKind, Losses, Namespace, Netlink, NewAddress, NewRoute, VethPeer,
+    LinkKind, AddressRemovals, Namespace, Netlink, NewAddress, NewRoute, VethPeer,
 };
 
 /// Runs `test` on a thread in a new namespace.
@@ -100,7 +100,7 @@ fn reports_address_loss_on_removal_and_link_down() {
         netlink.set_up(link, true).unwrap();
         netlink.add_address(&NewAddress::new(link, first, 32)).unwrap();
         netlink.add_address(&NewAddress::new(link, second, 32)).unwrap();
-        let mut losses = Losses::open().unwrap();
+        let mut losses = AddressRemovals::open().unwrap();
         // The kernel gives the interface an IPv6 address, and takes it away.
         let mut next = || {
             loop {

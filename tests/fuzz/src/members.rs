@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use cib_store::{Operation, Target, Who, disk};
+use cib_store::{Operation, Target, Requester, disk};
 use crm_api::Request;
 use crm_executor::Outcome;
-use crm_node::{Effect, Input, Node, SecretErrand, Setup};
+use crm_node::{Effect, Input, Node, SecretJob, Setup};
 use membership_base::{Delivered, Incarnation, Instant, NodeId, View};
 use membership_totem::{self as totem, NodeLinks, Settings, Totem};
 
@@ -17,8 +17,8 @@ fn at_ms(ms: u64) -> Instant {
     Instant(ms * 1_000_000)
 }
 
-fn root() -> Who {
-    Who { user: "root".to_owned(), client: "fuzz".to_owned(), ..Who::default() }
+fn root() -> Requester {
+    Requester { user: "root".to_owned(), client: "fuzz".to_owned(), ..Requester::default() }
 }
 
 /// Two nodes on a perfect ring, whose disks and agents respond immediately.
@@ -103,7 +103,7 @@ impl Pair {
                         self.input(id, Input::Answered { id: client, answer });
                     }
                 }
-                Effect::Secrets(SecretErrand::Look { view, .. }) => {
+                Effect::Secrets(SecretJob::Look { view, .. }) => {
                     self.input(id, Input::SecretsFound { view, secrets: Vec::new() });
                 }
                 _ => {}

@@ -37,7 +37,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cib_model::Time;
-use cib_store::{Operation, Target, Version, Who};
+use cib_store::{Operation, Target, Version, Requester};
 use crm_api::Request;
 use crm_graph::Transition;
 use crm_node::{Input, Load, Node};
@@ -409,7 +409,7 @@ impl World {
             }
             What::Secrets { host, incarnation, errand } => {
                 if self.alive(host, incarnation) {
-                    let inputs = errand.carry_out(&mut self.host(host).disk);
+                    let inputs = errand.execute(&mut self.host(host).disk);
                     inputs.into_iter().for_each(|input| self.input(host, input));
                 }
             }
@@ -665,7 +665,7 @@ impl World {
         let (host, node) = replicas(&self.hosts).next()?;
         let now_s = (host.clock + self.now.since(Instant(0))).as_secs();
         let now = Time::from_epoch(i64::try_from(now_s).unwrap_or(0));
-        let flags = PlanFlags::to_carry_out();
+        let flags = PlanFlags::for_live_cluster();
         let plan = crm_scheduler::schedule(&Arc::new(node.cib().clone()), now, flags, 0).transition;
         Some(in_words(&plan)).filter(|words| !words.is_empty())
     }
@@ -723,9 +723,9 @@ fn in_words(plan: &Transition) -> String {
     real.map(word).collect::<Vec<_>>().join(" ")
 }
 
-fn operator() -> Who {
+fn operator() -> Requester {
     let (user, client) = ("root".to_owned(), "sim".to_owned());
-    Who { user, client, ..Who::default() }
+    Requester { user, client, ..Requester::default() }
 }
 
 fn hash(bytes: &[u8]) -> u64 {

@@ -20,7 +20,7 @@ const SAVE: &str = "save the file as UTF-8";
 /// # Errors
 /// If the file has another encoding or is not text.
 pub fn decode(bytes: Vec<u8>) -> Result<String, DecodeError> {
-    let text = match (Wide::of(&bytes), xml::declared_encoding(&bytes)) {
+    let text = match (WideEncoding::of(&bytes), xml::declared_encoding(&bytes)) {
         (Some(wide), _) => wide.decode(&bytes)?,
         (None, Some(name)) => declared(bytes, &name)?,
         (None, None) => utf8(bytes)?,
@@ -51,28 +51,28 @@ fn normalized(mut text: String) -> String {
 
 /// Encodings with more than one byte for ASCII.
 #[derive(Clone, Copy)]
-enum Wide {
+enum WideEncoding {
     Utf16(fn([u8; 2]) -> u16),
     Utf32,
 }
 
-impl Wide {
+impl WideEncoding {
     /// Without a byte order mark, the first two characters have to be ASCII.
-    fn of(bytes: &[u8]) -> Option<Wide> {
+    fn of(bytes: &[u8]) -> Option<WideEncoding> {
         match bytes {
-            [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Some(Wide::Utf32),
+            [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Some(WideEncoding::Utf32),
             [0xff, 0xfe, ..] | [1..0x80, 0, 1..0x80, 0, ..] => {
-                Some(Wide::Utf16(u16::from_le_bytes))
+                Some(WideEncoding::Utf16(u16::from_le_bytes))
             }
             [0xfe, 0xff, ..] | [0, 1..0x80, 0, 1..0x80, ..] => {
-                Some(Wide::Utf16(u16::from_be_bytes))
+                Some(WideEncoding::Utf16(u16::from_be_bytes))
             }
             _ => None,
         }
     }
 
     fn decode(self, bytes: &[u8]) -> Result<String, DecodeError> {
-        let Wide::Utf16(unit) = self else {
+        let WideEncoding::Utf16(unit) = self else {
             return Err(DecodeError::after("", format!("UTF-32 is not supported; {SAVE}")));
         };
         let invalid =
@@ -109,8 +109,8 @@ fn utf8(bytes: Vec<u8>) -> Result<String, DecodeError> {
     };
     let bytes = bytes.strip_prefix(BOM).unwrap_or(&bytes);
     let mut place = match bytes.trim_ascii_start().starts_with(b"<") {
-        true => Place::Markup,
-        false => Place::LineStart,
+        true => LexerState::Markup,
+        false => LexerState::LineStart,
     };
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
@@ -130,7 +130,7 @@ fn utf8(bytes: Vec<u8>) -> Result<String, DecodeError> {
 
 /// Lexer state, used only to distinguish comments from other text.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum LexerState {
     Markup,
     MarkupComment,
     LineStart,
@@ -141,27 +141,27 @@ enum Place {
     LineComment,
 }
 
-impl Place {
+impl LexerState {
     fn is_comment(self) -> bool {
-        matches!(self, Place::MarkupComment | Place::LineComment)
+        matches!(self, LexerState::MarkupComment | LexerState::LineComment)
     }
 
-    fn after(self, text: &str) -> Place {
-        if matches!(self, Place::Markup | Place::MarkupComment) {
+    fn after(self, text: &str) -> LexerState {
+        if matches!(self, LexerState::Markup | LexerState::MarkupComment) {
             return match (text.rfind("<!--"), text.rfind("-->")) {
                 (None, None) => self,
-                (start, end) if start > end => Place::MarkupComment,
-                _ => Place::Markup,
+                (start, end) if start > end => LexerState::MarkupComment,
+                _ => LexerState::Markup,
             };
         }
         text.bytes().fold(self, |place, byte| match (place, byte) {
-            (_, b'\n' | b'\r') => Place::LineStart,
-            (Place::Quoted(end), _) if byte == end => Place::Word,
-            (Place::Quoted(_) | Place::LineComment, _) | (Place::LineStart, b' ' | b'\t') => place,
-            (Place::LineStart, b'#' | b';') | (Place::AfterBlank, b'#') => Place::LineComment,
-            (_, b'"' | b'\'') => Place::Quoted(byte),
-            (_, b' ' | b'\t') => Place::AfterBlank,
-            _ => Place::Word,
+            (_, b'\n' | b'\r') => LexerState::LineStart,
+            (LexerState::Quoted(end), _) if byte == end => LexerState::Word,
+            (LexerState::Quoted(_) | LexerState::LineComment, _) | (LexerState::LineStart, b' ' | b'\t') => place,
+            (LexerState::LineStart, b'#' | b';') | (LexerState::AfterBlank, b'#') => LexerState::LineComment,
+            (_, b'"' | b'\'') => LexerState::Quoted(byte),
+            (_, b' ' | b'\t') => LexerState::AfterBlank,
+            _ => LexerState::Word,
         })
     }
 }
@@ -169,7 +169,7 @@ impl Place {
 /// Encodes `text`, an edited version of the file `old`. Unchanged lines keep their bytes, regardless of the
 /// encoding of their comments; new lines use the line ending of the first line of `old`.
 pub fn encode_like(old: &[u8], text: &str) -> Vec<u8> {
-    if let Some(Wide::Utf16(unit)) = Wide::of(old) {
+    if let Some(WideEncoding::Utf16(unit)) = WideEncoding::of(old) {
         let (pairs, _) = old.as_chunks::<2>();
         let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
         let new = encode_like(String::from_utf16_lossy(&units).as_bytes(), text);

@@ -86,7 +86,7 @@ pub(crate) async fn log_in(
         let text = "too many concurrent login attempts";
         return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text).remedy("try again"));
     };
-    let who = throttle::Who::new(address, &login.user);
+    let who = throttle::ThrottleKey::new(address, &login.user);
     if let Err(wait) = access.throttle().attempt(&who, Instant::now()) {
         let seconds = wait.as_secs() + 1;
         let text = "too many failed logins for this user from this address";
@@ -108,7 +108,7 @@ pub(crate) async fn log_in(
 /// Checks the password and returns the user name.
 async fn check(daemon: &Daemon, from: IpAddr, login: Login) -> Result<String, Problem> {
     let from = from.to_string();
-    let checked = daemon.run_as_itself(move |cluster| {
+    let checked = daemon.run_as_server(move |cluster| {
         match cluster.ask(Request::CheckLogin { login, from })? {
             Response::User(name) => Ok(name),
             _ => bail!("unexpected response from the daemon"),
@@ -172,7 +172,7 @@ where
 }
 
 /// Rejects a cross-site login form submission.
-pub(crate) fn refuse_forged(method: &Method, headers: &HeaderMap) -> Result<(), Problem> {
+pub(crate) fn check_csrf(method: &Method, headers: &HeaderMap) -> Result<(), Problem> {
     match origin(headers) {
         Origin::Foreign if !method.is_safe() => Err(forged()),
         _ => Ok(()),

@@ -81,7 +81,7 @@ pub(crate) fn routes() -> Router<App> {
         .route("/configuration", get(configuration::show).put(configuration::replace))
         .route("/configuration/verification", get(verification::verify))
         .route("/configuration/history", get(configuration::history))
-        .route("/configuration/history/{id}/undo", post(configuration::take_back))
+        .route("/configuration/history/{id}/undo", post(configuration::undo_change))
 }
 
 /// Maximum size of a login request, which needs no authentication.
@@ -157,14 +157,14 @@ pub(crate) fn login<T: 'static>(handler: impl Handler<T, App>) -> MethodRouter<A
         configuration::replace,
         verification::verify,
         configuration::history,
-        configuration::take_back,
+        configuration::undo_change,
     )
 )]
 struct Document;
 
 /// Rejects users subject to ACLs, because conclusions from their partial view would be wrong.
-async fn ensure_sees_all(app: &App, user: &User) -> Result<(), Problem> {
-    if app.daemon.sees_all(&user.name).await? {
+async fn ensure_full_access(app: &App, user: &User) -> Result<(), Problem> {
+    if app.daemon.has_full_access(&user.name).await? {
         return Ok(());
     }
     let text = format!(

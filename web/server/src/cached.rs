@@ -7,12 +7,12 @@ use tokio::sync::Mutex;
 
 use crate::problem::Problem;
 
-type Answer<T> = Result<Arc<T>, Problem>;
+type CachedResult<T> = Result<Arc<T>, Problem>;
 
 /// A value that is recomputed at most once per interval, regardless of the request rate.
 pub(crate) struct Cached<T> {
     age: Duration,
-    last: Mutex<Option<(Instant, Answer<T>)>>,
+    last: Mutex<Option<(Instant, CachedResult<T>)>>,
 }
 
 impl<T> Cached<T> {
@@ -28,7 +28,7 @@ impl<T> Cached<T> {
     pub(crate) async fn get(
         &self,
         find_out: impl Future<Output = Result<T, Problem>>,
-    ) -> Answer<T> {
+    ) -> CachedResult<T> {
         let mut last = self.last.lock().await;
         if let Some((at, answer)) = &*last
             && at.elapsed() < self.age

@@ -25,26 +25,26 @@ const PAUSE: Duration = Duration::from_secs(10);
 
 /// The other clusters, in configuration order.
 #[derive(Clone, Default)]
-pub(crate) struct Clusters(Arc<[Other]>);
+pub(crate) struct Clusters(Arc<[RemoteCluster]>);
 
 /// Another cluster.
-pub(crate) struct Other {
+pub(crate) struct RemoteCluster {
     entry: Entry,
-    known: Mutex<Known>,
+    known: Mutex<LastKnownState>,
 }
 
 /// The last known state of another cluster.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Known {
+pub(crate) struct LastKnownState {
     /// The latest response.
-    pub(crate) heard: Option<Heard>,
+    pub(crate) heard: Option<LastResponse>,
     /// When the cluster stopped responding, in seconds since the epoch, and why.
     pub(crate) silent: Option<(i64, String)>,
 }
 
 /// A response from another cluster.
 #[derive(Clone, Debug)]
-pub(crate) struct Heard {
+pub(crate) struct LastResponse {
     /// Receive time, in seconds since the epoch.
     pub(crate) at_s: i64,
     pub(crate) status: Arc<Status>,
@@ -59,7 +59,7 @@ impl Clusters {
         let failed = || format!("cannot use the list of clusters in {}", path.display());
         let entries = list::parse(&text_files::read(path).with_context(failed)?);
         let all = entries.with_context(failed)?.into_iter();
-        Ok(Clusters(all.map(|entry| Other { entry, known: Mutex::default() }).collect()))
+        Ok(Clusters(all.map(|entry| RemoteCluster { entry, known: Mutex::default() }).collect()))
     }
 
     /// Polls all clusters for the lifetime of the process.
@@ -68,7 +68,7 @@ impl Clusters {
             let clusters = self.clone();
             let follow = move || {
                 loop {
-                    clusters.0[at].look();
+                    clusters.0[at].poll_status();
                     thread::sleep(PAUSE);
                 }
             };
@@ -78,12 +78,12 @@ impl Clusters {
         Ok(())
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Other> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &RemoteCluster> {
         self.0.iter()
     }
 }
 
-impl Other {
+impl RemoteCluster {
     /// The configured name.
     pub(crate) fn name(&self) -> &str {
         &self.entry.name
@@ -95,15 +95,15 @@ impl Other {
         &self.entry.urls[server]
     }
 
-    pub(crate) fn known(&self) -> Known {
+    pub(crate) fn known(&self) -> LastKnownState {
         self.lock().clone()
     }
 
-    fn lock(&self) -> MutexGuard<'_, Known> {
+    fn lock(&self) -> MutexGuard<'_, LastKnownState> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn look(&self) {
+    fn poll_status(&self) {
         let Entry { name, urls, .. } = &self.entry;
         let first = self.known().heard.map_or(0, |heard| heard.server);
         let answer = match Client::new(&self.entry) {
@@ -121,12 +121,12 @@ impl Other {
     }
 }
 
-impl Known {
+impl LastKnownState {
     fn take(&mut self, now_s: i64, answer: Result<(usize, Status), String>) {
         match answer {
             Ok((server, status)) => {
-                let heard = Heard { at_s: now_s, status: Arc::new(status), server };
-                *self = Known { heard: Some(heard), silent: None };
+                let heard = LastResponse { at_s: now_s, status: Arc::new(status), server };
+                *self = LastKnownState { heard: Some(heard), silent: None };
             }
             Err(reason) => {
                 let since_s = self.silent.as_ref().map_or(now_s, |(since_s, _)| *since_s);
@@ -189,7 +189,7 @@ mod tests {
 
     #[test]
     fn unreachable_cluster_keeps_first_failure_time_and_last_status() {
-        let mut known = Known::default();
+        let mut known = LastKnownState::default();
         known.take(10, Ok((0, status(true))));
         known.take(20, Err("late".to_owned()));
         known.take(30, Err("gone".to_owned()));

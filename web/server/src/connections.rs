@@ -27,7 +27,7 @@ use crate::tls::Files;
 /// Maximum connections in total.
 const CONNECTIONS_MAX: usize = 512;
 /// Maximum connections per address, so that one host cannot lock out all others.
-const FROM_ONE_MAX: usize = 64;
+const PER_HOST_MAX: usize = 64;
 /// TLS handshake timeout.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
 /// Timeout for the next request's headers, including idle time.
@@ -88,7 +88,7 @@ pub(crate) async fn serve(
                 let from = from.ip().to_canonical();
                 let host = place(from);
                 let of_host = open.values().filter(|other| **other == host).count();
-                if open.len() >= CONNECTIONS_MAX || of_host >= FROM_ONE_MAX {
+                if open.len() >= CONNECTIONS_MAX || of_host >= PER_HOST_MAX {
                     debug!("rejected a connection from {from}: too many connections");
                     continue;
                 }
@@ -127,13 +127,13 @@ async fn converse(
     socket.set_tcp_user_timeout(Some(READ_TIME))?;
     socket.set_keepalive(true)?;
     stream.set_nodelay(true)?;
-    let Some(files) = tls else { return converse_over(stream, from, router).await };
+    let Some(files) = tls else { return serve_stream(stream, from, router).await };
     let acceptor = tokio::task::spawn_blocking(move || files.acceptor()).await??;
     let stream = timeout(HANDSHAKE_TIME, acceptor.accept(stream)).await??;
-    converse_over(stream, from, router).await
+    serve_stream(stream, from, router).await
 }
 
-async fn converse_over(
+async fn serve_stream(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     from: IpAddr,
     router: Router,

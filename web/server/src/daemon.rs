@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use cib_store::{Who, acl};
+use cib_store::{Requester, acl};
 use cli_operator::Cluster;
 use crm_api::Request;
 use crm_ipc::Client;
@@ -17,24 +17,24 @@ use crate::problem::Problem;
 
 /// Maximum concurrent daemon requests. This stays below the daemon's limit for the cluster user, which also
 /// runs other tools.
-const AT_ONCE_MAX: usize = 48;
+const CONCURRENT_MAX: usize = 48;
 /// How long a request waits for a free slot.
-const TURN_TIME: Duration = Duration::from_secs(5);
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Members of this group may use the cluster.
 const GROUP: &str = "haclient";
 
 /// A type-erased job to run on a connection.
-type Work = Box<dyn FnOnce(&mut Cluster) -> anyhow::Result<Box<dyn Any + Send>> + Send>;
+type Job = Box<dyn FnOnce(&mut Cluster) -> anyhow::Result<Box<dyn Any + Send>> + Send>;
 
 /// The daemon on this node.
 #[derive(Clone)]
 pub(crate) struct Daemon {
-    turns: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
 impl Daemon {
     pub(crate) fn new() -> Daemon {
-        Daemon { turns: Arc::new(Semaphore::new(AT_ONCE_MAX)) }
+        Daemon { permits: Arc::new(Semaphore::new(CONCURRENT_MAX)) }
     }
 
     /// Runs `work` with a user's permissions.
@@ -47,8 +47,8 @@ impl Daemon {
         work: impl FnOnce(&mut Cluster) -> anyhow::Result<T> + Send + 'static,
     ) -> Result<T, Problem> {
         let user = user.to_owned();
-        self.run_as_itself(move |cluster| {
-            cluster.ask(act_for(&user)?)?;
+        self.run_as_server(move |cluster| {
+            cluster.ask(impersonate(&user)?)?;
             work(cluster)
         })
         .await
@@ -58,37 +58,37 @@ impl Daemon {
     ///
     /// # Errors
     /// If the daemon is unreachable.
-    pub(crate) async fn sees_all(&self, user: &str) -> Result<bool, Problem> {
-        let who = Who { user: user.to_owned(), ..Who::default() };
+    pub(crate) async fn has_full_access(&self, user: &str) -> Result<bool, Problem> {
+        let who = Requester { user: user.to_owned(), ..Requester::default() };
         if !acl::required(&who) {
             return Ok(true);
         }
         let user = user.to_owned();
         let look = move |cluster: &mut Cluster| {
             // The user may have been removed from the group since logging in.
-            act_for(&user)?;
+            impersonate(&user)?;
             Ok(!acl::enabled(&cluster.cib()?))
         };
-        self.run_as_itself(look).await
+        self.run_as_server(look).await
     }
 
     /// Runs `work` with this process's permissions, i.e. as the cluster user.
     ///
     /// # Errors
     /// As [`Daemon::run`].
-    pub(crate) async fn run_as_itself<T: Send + 'static>(
+    pub(crate) async fn run_as_server<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Cluster) -> anyhow::Result<T> + Send + 'static,
     ) -> Result<T, Problem> {
-        let answer = self.carry_out(Box::new(move |cluster| Ok(Box::new(work(cluster)?)))).await?;
+        let answer = self.execute(Box::new(move |cluster| Ok(Box::new(work(cluster)?)))).await?;
         Ok(*answer.downcast::<T>().expect("the value has the type that `work` returned"))
     }
 
     /// Non-generic, so that it is compiled only once.
-    async fn carry_out(&self, work: Work) -> Result<Box<dyn Any + Send>, Problem> {
-        let turn = tokio::time::timeout(TURN_TIME, Arc::clone(&self.turns).acquire_owned()).await;
+    async fn execute(&self, work: Job) -> Result<Box<dyn Any + Send>, Problem> {
+        let turn = tokio::time::timeout(QUEUE_TIMEOUT, Arc::clone(&self.permits).acquire_owned()).await;
         let Ok(Ok(turn)) = turn else {
-            let text = format!("{AT_ONCE_MAX} requests are already waiting for the cluster daemon");
+            let text = format!("{CONCURRENT_MAX} requests are already waiting for the cluster daemon");
             return Err(
                 Problem::new(StatusCode::SERVICE_UNAVAILABLE, text).remedy("try again later")
             );
@@ -115,7 +115,7 @@ impl Daemon {
 ///
 /// # Errors
 /// If the user may no longer use the cluster.
-pub(crate) fn act_for(user: &str) -> Result<Request, Problem> {
+pub(crate) fn impersonate(user: &str) -> Result<Request, Problem> {
     let groups = groups_of(user);
     if !groups.iter().any(|group| group == GROUP) {
         let text = format!("user {user} is not a member of the group {GROUP}");

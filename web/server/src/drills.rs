@@ -5,13 +5,13 @@ use std::thread::{Builder, JoinHandle};
 
 use axum::http::StatusCode;
 use cli_operator::Cluster;
-use cli_operator::disruption::Consent;
-use cli_operator::drill::{self, Passed, Said};
+use cli_operator::disruption::DisruptionPolicy;
+use cli_operator::drill::{self, DrillTimings, ProgressMessage};
 use crm_ipc::Client;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::daemon::act_for;
+use crate::daemon::impersonate;
 use crate::problem::Problem;
 
 /// The progress of a drill.
@@ -67,7 +67,7 @@ impl Drills {
     /// If another drill is running.
     pub(crate) fn begin(&self, user: &str, node: &str) -> Result<(), Problem> {
         let (drills, who, target) = (self.clone(), user.to_owned(), node.to_owned());
-        self.start(user, node, move || drills.carry_out(&who, &target))
+        self.start(user, node, move || drills.execute(&who, &target))
     }
 
     /// Runs `work` on a detached thread, which does not delay server shutdown.
@@ -93,29 +93,29 @@ impl Drills {
         Ok(())
     }
 
-    fn carry_out(&self, user: &str, node: &str) {
-        match self.try_to(user, node) {
-            Ok(Passed { fenced, back }) => {
+    fn execute(&self, user: &str, node: &str) {
+        match self.run_drill(user, node) {
+            Ok(DrillTimings { fenced, back }) => {
                 let (fenced, back) = (fenced.as_secs_f64(), back.as_secs_f64());
                 let text =
                     format!("{node} was fenced after {fenced:.1} s and rejoined {back:.1} s later");
-                self.tell("passed", &text);
+                self.set_progress("passed", &text);
             }
-            Err(error) => self.tell("failed", &format!("{error:#}")),
+            Err(error) => self.set_progress("failed", &format!("{error:#}")),
         }
     }
 
-    fn try_to(&self, user: &str, node: &str) -> anyhow::Result<Passed> {
+    fn run_drill(&self, user: &str, node: &str) -> anyhow::Result<DrillTimings> {
         let mut cluster = Cluster::over(Client::connect()?);
-        cluster.ask(act_for(user)?)?;
-        drill::carry_out(&mut cluster, node, drill::PATIENCE, Consent::NOW, |said| {
-            let (Said::Step(text) | Said::Warning(text)) = said;
-            self.tell("running", text);
+        cluster.ask(impersonate(user)?)?;
+        drill::execute(&mut cluster, node, drill::DEFAULT_TIMEOUT, DisruptionPolicy::NOW, |said| {
+            let (ProgressMessage::Step(text) | ProgressMessage::Warning(text)) = said;
+            self.set_progress("running", text);
         })
     }
 
     /// Records the progress of the running drill.
-    fn tell(&self, state: &str, text: &str) {
+    fn set_progress(&self, state: &str, text: &str) {
         if let Some(Latest { progress, .. }) = self.latest().as_mut() {
             state.clone_into(&mut progress.state);
             progress.steps.push(text.to_owned());
@@ -136,10 +136,10 @@ mod tests {
         let (end, ended) = channel::<()>();
         let own = drills.clone();
         let work = move || {
-            own.tell("running", "Fencing node2");
+            own.set_progress("running", "Fencing node2");
             // Block until the test ends the drill.
             let _ = ended.recv();
-            own.tell("passed", "node2 is back");
+            own.set_progress("passed", "node2 is back");
         };
         drills.start("ann", "node2", work).unwrap();
         let refused = drills.start("bob", "node3", || {}).unwrap_err();

@@ -33,9 +33,9 @@ use crate::problem::Problem;
 /// Maximum concurrently subscribed users.
 const USERS_MAX: usize = 64;
 /// Maximum streams per user.
-const OF_USER_MAX: usize = 32;
+const STREAMS_PER_USER_MAX: usize = 32;
 /// Events retained for clients that reconnect.
-const KEPT_MAX: usize = 1000;
+const RETAINED_MAX: usize = 1000;
 /// Maximum stream duration. Clients then reconnect without missing events, which re-checks their
 /// authorization.
 const STREAM_MAX: Duration = Duration::from_secs(15 * 60);
@@ -199,7 +199,7 @@ impl Feed {
     fn push(&mut self, event: &Event) {
         self.count += 1;
         let bytes = frame(Some(&format!("{}-{}", self.begun_ms, self.count)), event);
-        if self.latest.len() >= KEPT_MAX {
+        if self.latest.len() >= RETAINED_MAX {
             self.latest.pop_front();
         }
         self.latest.push_back(bytes.clone());
@@ -306,13 +306,13 @@ impl Feeds {
         }
         let Some(feed) = feeds.get_mut(user) else { return full("the event feed was closed".to_owned()) };
         feed.streams.retain(|sink| !sink.sender.is_closed());
-        if feed.streams.len() >= OF_USER_MAX {
-            return full(format!("user {user} already has {OF_USER_MAX} event streams"));
+        if feed.streams.len() >= STREAMS_PER_USER_MAX {
+            return full(format!("user {user} already has {STREAMS_PER_USER_MAX} event streams"));
         }
         Ok(feed.stream(last))
     }
 
-    fn tell(&self, user: &str, at_ms: u64, what: What) {
+    fn publish(&self, user: &str, at_ms: u64, what: What) {
         if let Some(feed) = self.lock().get_mut(user) {
             feed.push(&Event { at_ms, what });
         }
@@ -338,7 +338,7 @@ impl Feeds {
             if reachable {
                 reachable = false;
                 let reason = Some(format!("{error:#}"));
-                self.tell(&user, now_ms(), What::Daemon { reachable, reason });
+                self.publish(&user, now_ms(), What::Daemon { reachable, reason });
             }
             tokio::time::sleep(PAUSE).await;
         }
@@ -349,13 +349,13 @@ impl Feeds {
         let (mut events, _reader) = connect(Some(user)).await?;
         let read = self.daemon.run(user, |cluster| {
             let cib = cluster.cib()?;
-            Ok((Version::of(&cib).config(), Places::of(cib)))
+            Ok((Version::of(&cib).config(), ResourceLocations::of(cib)))
         });
         let (mut version, mut places) = read.await?;
         if !*reachable {
             *reachable = true;
-            self.tell(user, now_ms(), What::Daemon { reachable: true, reason: None });
-            self.tell(user, now_ms(), What::Missed);
+            self.publish(user, now_ms(), What::Daemon { reachable: true, reason: None });
+            self.publish(user, now_ms(), What::Missed);
         }
         let mut beat = tokio::time::interval(BEAT);
         let (mut look, mut elements) = (None, Vec::new());
@@ -374,8 +374,8 @@ impl Feeds {
                         elements.extend(changes.iter().flat_map(configured));
                         elements.truncate(ELEMENTS_MAX);
                     }
-                    if let Some(what) = places.told(event.kind) {
-                        self.tell(user, event.at_ms, what);
+                    if let Some(what) = places.convert_event(event.kind) {
+                        self.publish(user, event.at_ms, what);
                     }
                 }
                 () = settled => {
@@ -385,7 +385,7 @@ impl Feeds {
                     if Version::of(&root).config() != version || !elements.is_empty() {
                         version = Version::of(&root).config();
                         let elements = std::mem::take(&mut elements);
-                        self.tell(user, now_ms(), changed(&root, elements));
+                        self.publish(user, now_ms(), changed(&root, elements));
                     }
                 }
                 _ = beat.tick() => if !self.is_watched(user) { return Ok(()) },
@@ -418,7 +418,7 @@ pub(crate) async fn connect(
     user: Option<&str>,
 ) -> anyhow::Result<(mpsc::Receiver<crm_api::Event>, JoinSet<()>)> {
     let act = match user.map(str::to_owned) {
-        Some(user) => Some(tokio::task::spawn_blocking(move || daemon::act_for(&user)).await??),
+        Some(user) => Some(tokio::task::spawn_blocking(move || daemon::impersonate(&user)).await??),
         None => None,
     };
     let mut stream = UnixStream::connect(crm_ipc::socket_path()).await?;
@@ -451,15 +451,15 @@ async fn receive(stream: &mut UnixStream) -> anyhow::Result<Response> {
 
 /// Tracks resource locations to detect moves.
 #[derive(Default)]
-struct Places {
+struct ResourceLocations {
     /// Resources with their nodes.
     active: BTreeSet<(String, String)>,
     /// The last node of each resource that has stopped and not started elsewhere yet.
     left: BTreeMap<String, String>,
 }
 
-impl Places {
-    fn of(cib: Doc) -> Places {
+impl ResourceLocations {
+    fn of(cib: Doc) -> ResourceLocations {
         let view = view_of(cib);
         let single = view.resources.iter().filter(|rsc| rsc.def.kind == ResourceKind::Primitive);
         let on = single.flat_map(|rsc| rsc.nodes.iter().map(move |node| (rsc, *node)));
@@ -467,11 +467,11 @@ impl Places {
             let id = rsc.history_id.as_deref().unwrap_or(&rsc.def.id);
             (id.to_owned(), view.nodes[node].name.to_string())
         });
-        Places { active: active.collect(), left: BTreeMap::new() }
+        ResourceLocations { active: active.collect(), left: BTreeMap::new() }
     }
 
     /// Converts a daemon event to a client event.
-    fn told(&mut self, kind: EventKind) -> Option<What> {
+    fn convert_event(&mut self, kind: EventKind) -> Option<What> {
         Some(match kind {
             EventKind::Membership { members, lost, quorate } => {
                 let gone = self.active.extract_if(.., |(_, node)| lost.contains(node));
@@ -586,7 +586,7 @@ mod tests {
 
     #[test]
     fn a_resource_that_starts_elsewhere_has_moved() {
-        let mut places = Places::default();
+        let mut places = ResourceLocations::default();
         let mut run = |node: &str, action: &str, code| {
             let place = (node.to_owned(), "vip".to_owned());
             match places.operation(place, (action, 0), code, String::new()) {
@@ -600,7 +600,7 @@ mod tests {
         assert_eq!(run("n2", "start", 1), Some(("failed".into(), None)));
         assert_eq!(run("n3", "start", 0), Some(("started".into(), Some("n1".into()))));
         let lost = vec!["n3".to_owned()];
-        places.told(EventKind::Membership { members: vec![], lost, quorate: true });
+        places.convert_event(EventKind::Membership { members: vec![], lost, quorate: true });
         let place = ("n1".to_owned(), "vip".to_owned());
         let moved = places.operation(place, ("start", 0), 0, String::new());
         assert!(matches!(moved, Some(What::Resource { from: Some(from), .. }) if from == "n3"));

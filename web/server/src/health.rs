@@ -24,22 +24,22 @@ use crate::problem::Problem;
 const AGE: Duration = Duration::from_millis(250);
 
 /// A snapshot of this node's state.
-pub(crate) struct Seen {
+pub(crate) struct Snapshot {
     info: Info,
     view: Overview,
 }
 
 /// State shared by the handlers.
 #[derive(Clone)]
-pub(crate) struct Look {
+pub(crate) struct HealthState {
     daemon: Daemon,
-    latest: Arc<Cached<Seen>>,
+    latest: Arc<Cached<Snapshot>>,
 }
 
-impl Look {
-    async fn seen(&self) -> Result<Arc<Seen>, Problem> {
-        let look = self.daemon.run_as_itself(|cluster| {
-            Ok(Seen { info: cluster.info()?, view: view_of(cluster.cib()?) })
+impl HealthState {
+    async fn seen(&self) -> Result<Arc<Snapshot>, Problem> {
+        let look = self.daemon.run_as_server(|cluster| {
+            Ok(Snapshot { info: cluster.info()?, view: view_of(cluster.cib()?) })
         });
         self.latest.get(look).await
     }
@@ -70,7 +70,7 @@ impl Health {
 }
 
 pub(crate) fn routes<S>(app: &App) -> Router<S> {
-    let look = Look { daemon: app.daemon.clone(), latest: Arc::new(Cached::new(AGE)) };
+    let look = HealthState { daemon: app.daemon.clone(), latest: Arc::new(Cached::new(AGE)) };
     Router::new()
         .route("/health", get(health))
         .route("/primary", get(primary))
@@ -89,7 +89,7 @@ fn status(good: bool) -> StatusCode {
         responding", body = Health),
 ))]
 pub(crate) async fn health(
-    State(look): State<Look>,
+    State(look): State<HealthState>,
 ) -> Result<(StatusCode, Json<Health>), Problem> {
     let health = Health::of(&look.seen().await?.info);
     Ok((status(health.is_good()), Json(health)))
@@ -98,7 +98,7 @@ pub(crate) async fn health(
 /// The resource to check.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub(crate) struct Which {
+pub(crate) struct ResourceQuery {
     /// The id of the resource. For a clone, either its own id or its child's.
     resource: String,
 }
@@ -116,35 +116,35 @@ pub(crate) struct Part {
 }
 
 /// Whether to route writes to this node: the resource is promoted here, or is active here and not promotable.
-#[utoipa::path(get, path = "/primary", operation_id = "primary", tag = "health", params(Which), responses(
+#[utoipa::path(get, path = "/primary", operation_id = "primary", tag = "health", params(ResourceQuery), responses(
     (status = 200, description = "Writes should be routed to this node", body = Part),
     (status = 404, description = "The resource does not exist", body = Problem),
     (status = 503, description = "Writes should not be routed to this node", body = Part),
 ))]
 pub(crate) async fn primary(
-    State(look): State<Look>,
-    Query(which): Query<Which>,
+    State(look): State<HealthState>,
+    Query(which): Query<ResourceQuery>,
 ) -> Result<(StatusCode, Json<Part>), Problem> {
     part(&look, which, |role| matches!(role, Role::Promoted | Role::Started)).await
 }
 
 /// Whether to route read-only clients to this node: the resource is promotable and active here, but not
 /// promoted.
-#[utoipa::path(get, path = "/replica", operation_id = "replica", tag = "health", params(Which), responses(
+#[utoipa::path(get, path = "/replica", operation_id = "replica", tag = "health", params(ResourceQuery), responses(
     (status = 200, description = "Read-only clients should be routed to this node", body = Part),
     (status = 404, description = "The resource does not exist", body = Problem),
     (status = 503, description = "Read-only clients should not be routed to this node", body = Part),
 ))]
 pub(crate) async fn replica(
-    State(look): State<Look>,
-    Query(which): Query<Which>,
+    State(look): State<HealthState>,
+    Query(which): Query<ResourceQuery>,
 ) -> Result<(StatusCode, Json<Part>), Problem> {
     part(&look, which, |role| role == Role::Unpromoted).await
 }
 
 async fn part(
-    look: &Look,
-    Which { resource }: Which,
+    look: &HealthState,
+    ResourceQuery { resource }: ResourceQuery,
     wanted: impl Fn(Role) -> bool,
 ) -> Result<(StatusCode, Json<Part>), Problem> {
     let seen = look.seen().await?;

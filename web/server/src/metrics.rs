@@ -92,12 +92,12 @@ pub(crate) async fn metrics(
     Shared(source): Shared<Source>,
     user: Result<User, Problem>,
 ) -> Result<Text, Problem> {
-    if !source.open && !source.daemon.sees_all(&user?.name).await? {
+    if !source.open && !source.daemon.has_full_access(&user?.name).await? {
         let text = "this user is restricted by ACLs, but metrics cover the whole cluster";
         return Err(Problem::new(StatusCode::FORBIDDEN, text));
     }
     let read = async {
-        let collected = source.daemon.run_as_itself(collect).await;
+        let collected = source.daemon.run_as_server(collect).await;
         match collected {
             Ok(collected) => text(&collected, &source.timings, &source.traces),
             Err(problem) => without_cluster(&problem),

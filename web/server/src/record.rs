@@ -24,7 +24,7 @@ pub(crate) fn entries(
 /// # Errors
 /// If the daemon is unreachable.
 pub(crate) fn newest(cluster: &mut Cluster, limit: u32) -> anyhow::Result<Option<Vec<Entry>>> {
-    let answer = cluster.ask_if_allowed(Request::History { id: None, limit })?;
+    let answer = cluster.request_if_allowed(Request::History { id: None, limit })?;
     answer.as_ref().map(read).transpose()
 }
 
@@ -33,7 +33,7 @@ pub(crate) fn newest(cluster: &mut Cluster, limit: u32) -> anyhow::Result<Option
 /// # Errors
 /// If the daemon is unreachable.
 pub(crate) fn one(cluster: &mut Cluster, id: String) -> anyhow::Result<Option<Entry>> {
-    let answer = cluster.ask_if_allowed(Request::History { id: Some(id), limit: 1 })?;
+    let answer = cluster.request_if_allowed(Request::History { id: Some(id), limit: 1 })?;
     Ok(answer.as_ref().map(read).transpose()?.and_then(|mut found| found.pop()))
 }
 

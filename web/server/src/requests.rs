@@ -14,7 +14,7 @@ use ureq::{Agent, Error};
 /// Connect timeout.
 const CONNECT_TIME: Duration = Duration::from_secs(3);
 /// Overall request timeout.
-const ANSWER_TIME: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An HTTP agent that trusts these certificates and those signed by them.
 pub(crate) fn agent(trusted: &[Certificate<'static>]) -> Agent {
@@ -29,7 +29,7 @@ pub(crate) fn agent(trusted: &[Certificate<'static>]) -> Agent {
         .max_redirects_will_error(false)
         .http_status_as_error(false)
         .timeout_connect(Some(CONNECT_TIME))
-        .timeout_global(Some(ANSWER_TIME))
+        .timeout_global(Some(REQUEST_TIMEOUT))
         .build();
     config.into()
 }
@@ -51,7 +51,7 @@ pub(crate) fn certificates(path: &Path) -> anyhow::Result<Vec<Certificate<'stati
 }
 
 /// Whether a server is on this host, so that traffic to it cannot be intercepted.
-pub(crate) fn is_here(uri: &Uri) -> bool {
+pub(crate) fn is_loopback_uri(uri: &Uri) -> bool {
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
     host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }

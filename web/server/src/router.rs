@@ -38,13 +38,13 @@ pub(crate) fn of(app: App, open_metrics: bool) -> Router {
         .merge(health::routes(&app))
         .merge(metrics::routes(&app, open_metrics))
         .nest("/api/v1", api::routes())
-        .fallback(nothing)
+        .fallback(not_found)
         .layer(DefaultBodyLimit::max(BODY_BYTES))
         .layer(from_fn(guard))
         .with_state(app)
 }
 
-async fn nothing(request: Request) -> Problem {
+async fn not_found(request: Request) -> Problem {
     let text = format!("path not found: {}", request.uri().path());
     Problem::new(StatusCode::NOT_FOUND, text).remedy("see /api/v1/openapi.json")
 }

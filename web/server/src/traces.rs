@@ -23,12 +23,12 @@ use tracing::{debug, info, warn};
 
 use crate::feed::connect;
 use crate::record;
-use collector::Trouble;
+use collector::ExportError;
 
 pub(crate) use collector::Collector;
 
 /// Polling interval.
-const LOOK: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Number of recent history entries read first, which usually covers all new ones.
 const FEW: u32 = 20;
 /// Number of entries read if that is not enough.
@@ -37,7 +37,7 @@ const ENTRIES: u32 = 300;
 const WAITING_MAX: usize = 16 << 20;
 /// Maximum time spent sending before the next poll.
 const SENDING: Duration = Duration::from_secs(10);
-/// Maximum backoff after a failed export. The backoff starts at [`LOOK`] and doubles.
+/// Maximum backoff after a failed export. The backoff starts at [`POLL_INTERVAL`] and doubles.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// Delay before resubscribing to the daemon's events.
 const LISTEN_AGAIN: Duration = Duration::from_secs(2);
@@ -64,11 +64,11 @@ impl Traces {
             ended,
             collector,
             dropped: self.dropped.clone(),
-            last: Last { ended_ms: now_ms(), id: String::new() },
+            last: LastExported { ended_ms: now_ms(), id: String::new() },
             waiting: VecDeque::new(),
-            pause: LOOK,
+            pause: POLL_INTERVAL,
             next: Instant::now(),
-            fate: Fate::Taken,
+            fate: ExportState::Taken,
         };
         let thread = thread::Builder::new().name("traces".to_owned());
         thread.spawn(move || sender.run()).context("cannot start the thread that sends traces")?;
@@ -98,7 +98,7 @@ struct Sender {
     ended: Arc<AtomicU64>,
     collector: Collector,
     dropped: Counter,
-    last: Last,
+    last: LastExported,
     /// Queued requests, oldest first.
     waiting: VecDeque<String>,
     /// The backoff after the next failure.
@@ -106,12 +106,12 @@ struct Sender {
     /// Earliest time for the next send.
     next: Instant,
     /// The export state last logged.
-    fate: Fate,
+    fate: ExportState,
 }
 
 /// The state of the export.
 #[derive(PartialEq, Eq)]
-enum Fate {
+enum ExportState {
     Taken,
     Waiting,
     Refused,
@@ -126,9 +126,9 @@ impl Sender {
                 self.send();
             }
             // The daemon reports the end of a transition shortly before it is in the history.
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
             if ended != looked {
-                match self.look() {
+                match self.poll_history() {
                     Ok(()) => looked = ended,
                     Err(error) => debug!("cannot read the transition history: {error:#}"),
                 }
@@ -137,7 +137,7 @@ impl Sender {
     }
 
     /// Builds traces for the transitions recorded since the last poll.
-    fn look(&mut self) -> anyhow::Result<()> {
+    fn poll_history(&mut self) -> anyhow::Result<()> {
         let mut cluster = Cluster::over(Client::connect()?);
         let (mut all, mut known, mut more) = self.newest(&mut cluster, FEW)?;
         if known == 0 && more {
@@ -157,14 +157,14 @@ impl Sender {
                  the last poll"
             );
         }
-        for at in own.into_iter().filter(|at| otlp::is_told(&all[*at])) {
+        for at in own.into_iter().filter(|at| otlp::should_export(&all[*at])) {
             let before = at.checked_sub(1).map(|at| &all[at]);
             let request = otlp::request(&info, &all[at], before, &absences);
             self.waiting.push_back(request.to_string());
-            self.dropped.inc_by(make_room(&mut self.waiting, WAITING_MAX));
+            self.dropped.inc_by(drop_oldest(&mut self.waiting, WAITING_MAX));
         }
         if let Some(Transition { ended_ms, id, .. }) = all[known..settled].last() {
-            self.last = Last { ended_ms: *ended_ms, id: id.clone() };
+            self.last = LastExported { ended_ms: *ended_ms, id: id.clone() };
         }
         Ok(())
     }
@@ -198,30 +198,30 @@ impl Sender {
             let result = self.collector.send(&agent, request);
             let address = self.collector.address();
             match result {
-                Err(Trouble::Later(reason)) => return self.postpone(&reason),
-                Err(Trouble::Refused(reason)) => {
+                Err(ExportError::Later(reason)) => return self.postpone(&reason),
+                Err(ExportError::Refused(reason)) => {
                     self.dropped.inc();
-                    if self.fate != Fate::Refused {
+                    if self.fate != ExportState::Refused {
                         warn!(
                             "{address} rejected a trace, which was dropped: {reason}; further drops are \
                              counted in the metric systole_traces_dropped_total"
                         );
                     }
-                    self.fate = Fate::Refused;
+                    self.fate = ExportState::Refused;
                 }
-                Ok(()) if self.fate != Fate::Taken => {
+                Ok(()) if self.fate != ExportState::Taken => {
                     info!("resumed sending traces to {address}");
-                    self.fate = Fate::Taken;
+                    self.fate = ExportState::Taken;
                 }
                 Ok(()) => {}
             }
-            self.pause = LOOK;
+            self.pause = POLL_INTERVAL;
             self.waiting.pop_front();
         }
     }
 
     fn postpone(&mut self, reason: &str) {
-        if self.fate != Fate::Waiting {
+        if self.fate != ExportState::Waiting {
             warn!(
                 "cannot send traces to {}: {reason}; up to {} MiB are queued for retry, after which the \
                  oldest are dropped and counted in the metric systole_traces_dropped_total",
@@ -229,19 +229,19 @@ impl Sender {
                 WAITING_MAX >> 20
             );
         }
-        self.fate = Fate::Waiting;
+        self.fate = ExportState::Waiting;
         self.next = Instant::now() + self.pause;
         self.pause = (self.pause * 2).min(PAUSE_MAX);
     }
 }
 
 /// The last processed transition.
-struct Last {
+struct LastExported {
     ended_ms: u64,
     id: String,
 }
 
-impl Last {
+impl LastExported {
     /// How many of these transitions are already processed. The last processed one may no longer be in the
     /// list.
     fn position(&self, all: &[Transition]) -> usize {
@@ -272,7 +272,7 @@ fn own(all: &[Transition], known: usize, node: &str) -> (Vec<usize>, usize) {
 }
 
 /// Drops the oldest requests until at most `max` bytes remain. Returns the number dropped.
-fn make_room(waiting: &mut VecDeque<String>, max: usize) -> u64 {
+fn drop_oldest(waiting: &mut VecDeque<String>, max: usize) -> u64 {
     let mut bytes: usize = waiting.iter().map(String::len).sum();
     let mut dropped = 0;
     while bytes > max
@@ -325,7 +325,7 @@ mod tests {
     #[test]
     fn nothing_is_processed_twice_after_history_rotates() {
         let all = [1, 2, 3].map(|number| transition(number, "n1", Outcome::Complete));
-        let position = |ended_ms, id: &str| Last { ended_ms, id: id.to_owned() }.position(&all);
+        let position = |ended_ms, id: &str| LastExported { ended_ms, id: id.to_owned() }.position(&all);
         assert_eq!(position(250, "2-abcd"), 2);
         assert_eq!(position(260, ""), 2, "the server has started after it");
         assert_eq!(position(50, "0-abcd"), 0);
@@ -335,8 +335,8 @@ mod tests {
     #[test]
     fn full_queue_drops_oldest_traces() {
         let mut waiting: VecDeque<String> = ["aaaa", "bbb", "cc"].map(str::to_owned).into();
-        assert_eq!((make_room(&mut waiting, 9), waiting.len()), (0, 3));
-        assert_eq!((make_room(&mut waiting, 8), waiting.len()), (1, 2));
-        assert_eq!((make_room(&mut waiting, 1), waiting.len()), (2, 0));
+        assert_eq!((drop_oldest(&mut waiting, 9), waiting.len()), (0, 3));
+        assert_eq!((drop_oldest(&mut waiting, 8), waiting.len()), (1, 2));
+        assert_eq!((drop_oldest(&mut waiting, 1), waiting.len()), (2, 0));
     }
 }

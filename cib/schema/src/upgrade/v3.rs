@@ -10,7 +10,7 @@ use super::Dropped;
 /// Prefix of the ids of blocks that replace references.
 const UNFOLDED: &str = "_cibtr-2_";
 /// Prefix of the ids of new elements.
-const MADE: &str = "_2TO3_";
+const NEW_ID_PREFIX: &str = "_2TO3_";
 
 const CLUSTER_OPTIONS: [(&str, &str); 13] = [
     ("cluster_recheck_interval", "cluster-recheck-interval"),
@@ -43,12 +43,12 @@ pub fn is_former_default(option: &str) -> bool {
 }
 
 /// Callback for removed items.
-type Tell<'a> = &'a mut dyn FnMut(Dropped);
+type OnDropped<'a> = &'a mut dyn FnMut(Dropped);
 
 /// The steps that convert a configuration, in order.
-pub(super) const PASSES: [fn(&mut Doc, Tell<'_>); 3] = [|doc, _| unfold(doc), transform, fold];
+pub(super) const PASSES: [fn(&mut Doc, OnDropped<'_>); 3] = [|doc, _| unfold(doc), transform, fold];
 
-fn transform(doc: &mut Doc, tell: Tell<'_>) {
+fn transform(doc: &mut Doc, on_dropped: OnDropped<'_>) {
     let root = doc.root_id();
     doc.set_attr(root, "validate-with", "pacemaker-3.0");
     cluster_options(doc);
@@ -60,7 +60,7 @@ fn transform(doc: &mut Doc, tell: Tell<'_>) {
     for id in named(doc, &["primitive", "template"]) {
         parameters(doc, id);
         meta(doc, id);
-        requires(doc, id, tell);
+        requires(doc, id, on_dropped);
         operations(doc, id);
     }
     for id in named(doc, &["rsc_colocation"]) {
@@ -132,7 +132,7 @@ fn same(a: Node<'_>, b: Node<'_>) -> bool {
         && left.iter().zip(&right).all(|(x, y)| same(*x, *y))
 }
 
-fn fold(doc: &mut Doc, tell: Tell<'_>) {
+fn fold(doc: &mut Doc, on_dropped: OnDropped<'_>) {
     for id in blocks(doc) {
         let node = doc.node(id);
         let Some(target) = node.attr("id").and_then(|i| i.strip_prefix(UNFOLDED)) else {
@@ -145,7 +145,7 @@ fn fold(doc: &mut Doc, tell: Tell<'_>) {
             .descendants()
             .find(|n| n.name() == kind && n.attr("id") == Some(target.as_str()));
         if found.is_none() {
-            tell(Dropped::Reference { block: kind.to_string(), target });
+            on_dropped(Dropped::Reference { block: kind.to_string(), target });
         } else if found.is_some_and(|original| same(original, node)) {
             let below: Vec<NodeId> = node.all_children().map(Node::id).collect();
             below.into_iter().for_each(|child| doc.detach(child));
@@ -174,7 +174,7 @@ fn to_defaults(doc: &mut Doc, pair: NodeId, section: &str) {
     let own = sets.into_iter().find(|set| doc.node(*set).attr("id").is_some());
     let set = own.unwrap_or_else(|| {
         let set = doc.append_element(section_id, "meta_attributes");
-        doc.set_attr(set, "id", &format!("{MADE}-{}", section.replace('_', "-")));
+        doc.set_attr(set, "id", &format!("{NEW_ID_PREFIX}-{}", section.replace('_', "-")));
         set
     });
     doc.attach(set, pair, None);
@@ -306,7 +306,7 @@ enum Requires {
 
 /// Moves `requires` from start and promote operations to the resource's meta-attributes, and
 /// removes it from other operations, where it has no effect.
-fn requires(doc: &mut Doc, rsc: NodeId, tell: Tell<'_>) {
+fn requires(doc: &mut Doc, rsc: NodeId, on_dropped: OnDropped<'_>) {
     let known = doc
         .node(rsc)
         .children_named("meta_attributes")
@@ -321,8 +321,8 @@ fn requires(doc: &mut Doc, rsc: NodeId, tell: Tell<'_>) {
         if let Some(value) = doc.node(op).attr("requires").map(str::to_string) {
             doc.remove_attr(op, "requires");
             if counts && found.is_none() {
-                let pair = format!("{MADE}{}-meta-requires", attr(doc, op, "id"));
-                found = Some((format!("{MADE}{rsc_id}-meta"), Requires::New(pair, value)));
+                let pair = format!("{NEW_ID_PREFIX}{}-meta-requires", attr(doc, op, "id"));
+                found = Some((format!("{NEW_ID_PREFIX}{rsc_id}-meta"), Requires::New(pair, value)));
             }
         }
         for kind in ["meta_attributes", "instance_attributes"] {
@@ -334,7 +334,7 @@ fn requires(doc: &mut Doc, rsc: NodeId, tell: Tell<'_>) {
                         doc.detach(pair);
                         changed = true;
                         if !starts {
-                            tell(Dropped::Option {
+                            on_dropped(Dropped::Option {
                                 block: kind,
                                 block_id: set_id.clone(),
                                 operation: attr(doc, op, "id"),
@@ -343,7 +343,7 @@ fn requires(doc: &mut Doc, rsc: NodeId, tell: Tell<'_>) {
                             });
                         }
                         if counts && found.is_none() {
-                            found = Some((format!("{MADE}{set_id}"), Requires::Moved(pair)));
+                            found = Some((format!("{NEW_ID_PREFIX}{set_id}"), Requires::Moved(pair)));
                         }
                     }
                 }
@@ -403,7 +403,7 @@ fn operations(doc: &mut Doc, rsc: NodeId) {
                 let own = metas.into_iter().find(|m| doc.node(*m).attr("id").is_some());
                 let target = own.unwrap_or_else(|| {
                     let target = doc.append_element(op, "meta_attributes");
-                    doc.set_attr(target, "id", &format!("{MADE}{set_id}"));
+                    doc.set_attr(target, "id", &format!("{NEW_ID_PREFIX}{set_id}"));
                     target
                 });
                 doc.attach(target, pair, None);

@@ -20,21 +20,21 @@ const SETS: [&str; 4] =
     ["cluster_property_set", "instance_attributes", "meta_attributes", "utilization"];
 
 /// Callback for removed items.
-type Tell<'a> = &'a mut dyn FnMut(Dropped);
+type OnDropped<'a> = &'a mut dyn FnMut(Dropped);
 
 /// Converts a configuration.
-pub(super) fn transform(doc: &mut Doc, tell: Tell<'_>) {
+pub(super) fn transform(doc: &mut Doc, on_dropped: OnDropped<'_>) {
     resolve(doc);
     let root = doc.root_id();
     doc.set_attr(root, "validate-with", "pacemaker-4.0");
     sort_sets(doc);
-    values(doc, tell);
+    values(doc, on_dropped);
     duplicates(doc);
     ping_nodes(doc);
     promotable(doc);
     split_locations(doc);
-    lifetimes(doc, tell);
-    unsupported(doc, tell);
+    lifetimes(doc, on_dropped);
+    unsupported(doc, on_dropped);
     finish(doc);
 }
 
@@ -174,7 +174,7 @@ fn sort_sets(doc: &mut Doc) {
 }
 
 /// Options that were renamed or removed.
-fn values(doc: &mut Doc, tell: Tell<'_>) {
+fn values(doc: &mut Doc, on_dropped: OnDropped<'_>) {
     for id in named(doc, "nvpair") {
         let node = doc.node(id);
         let option = node.parent().is_some_and(|p| p.name() == "cluster_property_set");
@@ -192,7 +192,7 @@ fn values(doc: &mut Doc, tell: Tell<'_>) {
             "remove-after-stop" => {
                 let name = attr(doc, id, "id");
                 let why = "the remove-after-stop property is unsupported";
-                tell(Dropped::Unsupported(format!("nvpair {name} because {why}")));
+                on_dropped(Dropped::Unsupported(format!("nvpair {name} because {why}")));
                 doc.detach(id);
             }
             "stonith-action" if value == "poweroff" => doc.set_attr(id, "value", "off"),
@@ -204,7 +204,7 @@ fn values(doc: &mut Doc, tell: Tell<'_>) {
             let name = attr(doc, id, "id");
             let why = "moon phase is no longer supported";
             let text = format!("moon attribute from date spec {name} because {why}");
-            tell(Dropped::Unsupported(text));
+            on_dropped(Dropped::Unsupported(text));
         }
         doc.remove_attr(id, "moon");
     }
@@ -340,7 +340,7 @@ fn split_locations(doc: &mut Doc) {
 }
 
 /// Replaces `lifetime` elements by rules.
-fn lifetimes(doc: &mut Doc, tell: Tell<'_>) {
+fn lifetimes(doc: &mut Doc, on_dropped: OnDropped<'_>) {
     keep_rules(doc);
     for id in named(doc, "lifetime") {
         let Some(parent) = doc.node(id).parent() else { continue };
@@ -348,7 +348,7 @@ fn lifetimes(doc: &mut Doc, tell: Tell<'_>) {
         doc.detach(id);
         let name = attr(doc, parent, "id");
         if !is_location {
-            tell(Dropped::Unsupported(format!(
+            on_dropped(Dropped::Unsupported(format!(
                 "lifetime element from constraint {name} because lifetime elements are no longer \
                  supported. Any rules contained there will no longer apply to the constraint"
             )));
@@ -440,7 +440,7 @@ fn keep_rules(doc: &mut Doc) {
 }
 
 /// Removes resources that are no longer supported, and references to them.
-fn unsupported(doc: &mut Doc, tell: Tell<'_>) {
+fn unsupported(doc: &mut Doc, on_dropped: OnDropped<'_>) {
     let gone_class = |node: Node<'_>| {
         let class = node.attr("class").unwrap_or_default().to_ascii_lowercase();
         class == "nagios" || class == "upstart"
@@ -528,12 +528,12 @@ fn unsupported(doc: &mut Doc, tell: Tell<'_>) {
         }
     }
     let told = everything.iter().filter(|id| drop.contains(id)).map(|id| doc.node(*id));
-    told.filter_map(why_dropped).for_each(|text| tell(Dropped::Unsupported(text)));
+    told.filter_map(drop_reason).for_each(|text| on_dropped(Dropped::Unsupported(text)));
     drop.into_iter().for_each(|id| doc.detach(id));
 }
 
 /// Describes a removed element and the reason; `None` if it is removed along with another.
-fn why_dropped(node: Node<'_>) -> Option<String> {
+fn drop_reason(node: Node<'_>) -> Option<String> {
     let id = node.attr("id").unwrap_or_default();
     let no_longer = |what: &str| format!("because {what} are no longer supported");
     let classes = || no_longer(&format!("{} resources", class_of(node)));

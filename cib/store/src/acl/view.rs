@@ -6,7 +6,7 @@
 use cib_xml::{Doc, Node};
 
 use super::readable_copy;
-use crate::operation::Who;
+use crate::operation::Requester;
 
 /// The data visible to a user.
 pub enum AclView {
@@ -17,7 +17,7 @@ pub enum AclView {
 
 impl AclView {
     /// Builds the view for `who` from the rules in `cib`.
-    pub fn of(cib: &Doc, who: &Who) -> AclView {
+    pub fn of(cib: &Doc, who: &Requester) -> AclView {
         match readable_copy(cib, who) {
             Ok(None) => AclView::All,
             Ok(Some(copy)) => AclView::Part(Some(copy)),
@@ -83,7 +83,7 @@ xpath="//node_state[@uname='n1']"/></acl_role><acl_target id="ann"><role id="r"/
 </transient_attributes></node_state></status></cib>"#;
 
     fn acl_view(user: &str) -> AclView {
-        let who = Who { user: user.into(), ..Who::default() };
+        let who = Requester { user: user.into(), ..Requester::default() };
         AclView::of(&Doc::parse(CIB).unwrap(), &who)
     }
 

@@ -142,7 +142,7 @@ mod tests {
 
     use super::*;
     use crate::apply;
-    use crate::operation::Who;
+    use crate::operation::Requester;
 
     const CIB: &str = "<cib validate-with=\"pacemaker-4.0\" admin_epoch=\"0\" epoch=\"1\" num_updates=\"0\">\
         <configuration><crm_config/><nodes><node id=\"1\" uname=\"n\"/></nodes><resources><primitive id=\"a\" \
@@ -155,7 +155,7 @@ mod tests {
     fn patchset_is_validated_incrementally_with_same_result() {
         let before = Doc::parse(CIB).unwrap();
         assert!(cib_schema::validate(&before).is_empty());
-        let who = Who { user: "root".into(), ..Who::default() };
+        let who = Requester { user: "root".into(), ..Requester::default() };
         let all: Vec<NodeId> = before.root().descendants().skip(1).map(|node| node.id()).collect();
         let set = [("id", "new"), ("id", "b"), ("class", "lsb"), ("type", "z"), ("value", "2")];
         let (mut made, mut refused) = (0, 0);

@@ -8,7 +8,7 @@ use cib_xml::{Budget, Doc, Node, NodeId, XPath, XPathError};
 use super::Run;
 use crate::acl::{self, Guard};
 use crate::error::{ErrorKind, StoreError};
-use crate::operation::Who;
+use crate::operation::Requester;
 
 /// The number of elements that a request may visit if access rules apply to its user. A simple
 /// XPath search visits each element of the CIB about seven times.
@@ -23,7 +23,7 @@ pub(super) struct Limits {
 
 impl Limits {
     /// The limits of `who`, according to the access rules in `doc`.
-    pub(super) fn of(doc: &Doc, who: &Who) -> Limits {
+    pub(super) fn of(doc: &Doc, who: &Requester) -> Limits {
         let budget = acl::required(who).then(|| Budget::new(VISITS_MAX));
         Limits { guard: acl::guard(doc, who), budget }
     }
@@ -105,7 +105,7 @@ impl Limits {
 }
 
 /// The budget of a query.
-pub(super) fn query_budget(who: &Who) -> Budget {
+pub(super) fn query_budget(who: &Requester) -> Budget {
     Budget::new(if acl::required(who) { VISITS_MAX } else { cib_xml::VISITS_MAX })
 }
 
@@ -137,7 +137,7 @@ mod tests {
     }
 
     fn change(user: &str, op: &Operation) -> Result<(), StoreError> {
-        let who = Who { user: user.into(), ..Who::default() };
+        let who = Requester { user: user.into(), ..Requester::default() };
         let cx = Context::of(&who);
         apply(&mut large(), op, &cx).map(|_| ())
     }
@@ -201,7 +201,7 @@ mod tests {
                 };
                 let mut results = Vec::new();
                 for (doc, user) in docs.iter_mut().zip(["root", "ann"]) {
-                    let who = Who { user: user.into(), ..Who::default() };
+                    let who = Requester { user: user.into(), ..Requester::default() };
                     let text = |doc: &Doc| doc.root().to_xml(cib_xml::Style::Compact);
                     let result = apply(doc, &op, &Context::of(&who));
                     let result = result.map(|done| (done.patch.as_ref().map(text), done.edits));
@@ -217,7 +217,7 @@ mod tests {
     #[test]
     fn non_root_query_has_smaller_budget() {
         let ask = |user: &str, xpath: &str| {
-            let who = Who { user: user.into(), ..Who::default() };
+            let who = Requester { user: user.into(), ..Requester::default() };
             query(&large(), &who, &Target::XPath(xpath.into()), false, false).map(|_| ())
         };
         let search = "//primitive[count(following-sibling::*) = 2]";

@@ -14,10 +14,10 @@ use crate::version::{Term, Version};
 
 /// Maximum bytes buffered for a CIB received in parts. [`Doc::parse`] rejects a longer one, which is reported
 /// after the last part.
-const HEARD_MAX: usize = 1 << 30;
+const RECEIVED_BYTES_MAX: usize = 1 << 30;
 
 impl Store {
-    pub(super) fn tell_state(&mut self) {
+    pub(super) fn broadcast_state(&mut self) {
         if self.has_reservation() {
             self.emit(Effect::Broadcast(Message::Reserved { generation: self.reserved }));
         }
@@ -105,7 +105,7 @@ impl Store {
         if sender != *winner || view != self.view.id {
             return;
         }
-        if heard.len() < HEARD_MAX {
+        if heard.len() < RECEIVED_BYTES_MAX {
             heard.push_str(xml);
         }
         if sender == self.local {
@@ -204,7 +204,7 @@ impl Store {
 
     /// Logs the members that have not reported their state and asks them again. None can be skipped: it may
     /// hold acknowledged writes, and would continue as a member with a different CIB.
-    pub(super) fn ask_for_states(&mut self) {
+    pub(super) fn request_states(&mut self) {
         let Some((_, waited)) = self.states_due.filter(|(at, _)| *at <= self.now) else { return };
         let Phase::Comparing { states } = &self.phase else { return };
         let silent = self.view.members.iter().filter(|member| !states.contains_key(member));
@@ -219,7 +219,7 @@ impl Store {
         self.states_due = Some((self.now + waited, waited * 2));
         self.emit(Effect::Warning(text));
         // A member that has not received this node's state has the same problem.
-        self.tell_state();
+        self.broadcast_state();
     }
 
     /// Emits the local state for backup if its configuration is not in the winner's history.

@@ -163,7 +163,7 @@ impl Store {
     }
 
     /// The CIB now records these nodes as down.
-    pub(super) fn told_down(&mut self, nodes: &[NodeId]) {
+    pub(super) fn reported_down(&mut self, nodes: &[NodeId]) {
         self.met.retain(|node| !nodes.contains(node));
     }
 
@@ -268,7 +268,7 @@ impl Store {
         let took = self.now - written.began;
         let rest_until = (self.now + took).min(written.began + WRITE_INTERVAL);
         self.rest_until = (written.changes >= STREAM).then_some(rest_until);
-        self.tell_durable();
+        self.broadcast_durable();
         self.persist();
     }
 
@@ -307,7 +307,7 @@ impl Store {
         }
     }
 
-    pub(super) fn tell_durable(&mut self) {
+    pub(super) fn broadcast_durable(&mut self) {
         let (term, version) = self.local_durable;
         self.emit(Effect::Broadcast(Message::Persisted { term, version }));
     }
@@ -343,8 +343,8 @@ impl Store {
             !enough
         });
         self.applying = applying;
-        if waits && !self.applying.is_empty() && !self.said_unsettled {
-            self.said_unsettled = true;
+        if waits && !self.applying.is_empty() && !self.logged_unsettled {
+            self.logged_unsettled = true;
             let rivals: Vec<String> = self.rivals().iter().map(NodeId::to_string).collect();
             self.emit(Effect::Warning(format!(
                 "configuration changes are not acknowledged yet: node {} is not known to be down and may \
@@ -358,10 +358,10 @@ impl Store {
 }
 
 /// The nodes that an operation on the status reports as down, whether or not that changes anything.
-pub(super) fn told_down(op: &Operation) -> Vec<NodeId> {
+pub(super) fn reported_down(op: &Operation) -> Vec<NodeId> {
     let Operation::Modify { target: Target::Section(section), xml, .. } = op else {
         return match op {
-            Operation::Transaction(steps) => steps.iter().flat_map(told_down).collect(),
+            Operation::Transaction(steps) => steps.iter().flat_map(reported_down).collect(),
             _ => Vec::new(),
         };
     };

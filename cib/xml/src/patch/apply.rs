@@ -60,7 +60,7 @@ fn version_fits(doc: &Doc, patch: &Doc) -> Result<(), PatchError> {
 }
 
 /// A creation or move, to be done by ascending position after everything else.
-struct Late<'a> {
+struct DeferredChange<'a> {
     position: i64,
     /// The parent for a creation, the node itself for a move.
     at: NodeId,
@@ -70,7 +70,7 @@ struct Late<'a> {
 fn early_change<'a>(
     doc: &mut Doc,
     change: Node<'a>,
-    late: &mut Vec<Late<'a>>,
+    late: &mut Vec<DeferredChange<'a>>,
 ) -> Result<(), PatchError> {
     let Some(operation) = change.attr("operation") else { return Ok(()) };
     let path = change.attr("path").unwrap_or_default();
@@ -103,7 +103,7 @@ fn early_change<'a>(
             let Some(node) = change.all_children().next() else {
                 return Err(PatchError::Invalid(format!("nothing to create in {path}")));
             };
-            late.push(Late { position: number.unwrap_or(-1), at: found, create: Some(node) });
+            late.push(DeferredChange { position: number.unwrap_or(-1), at: found, create: Some(node) });
         }
         "move" => {
             let Some(parent) = doc.node(found).parent().map(|p| p.id()) else {
@@ -111,14 +111,14 @@ fn early_change<'a>(
             };
             doc.detach(found);
             doc.attach(parent, found, None);
-            late.push(Late { position: number.unwrap_or(-1), at: found, create: None });
+            late.push(DeferredChange { position: number.unwrap_or(-1), at: found, create: None });
         }
         other => return Err(PatchError::Invalid(format!("unknown operation {other}"))),
     }
     Ok(())
 }
 
-fn late_change(doc: &mut Doc, change: &Late<'_>) -> Result<(), PatchError> {
+fn late_change(doc: &mut Doc, change: &DeferredChange<'_>) -> Result<(), PatchError> {
     let wanted = usize::try_from(change.position).unwrap_or(0);
     if let Some(node) = change.create {
         let before = doc.node(change.at).child_at(wanted).map(|n| n.id());

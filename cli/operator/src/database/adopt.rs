@@ -10,7 +10,7 @@ use super::{parameter, primitives};
 use crate::resource;
 
 /// Parameters of `pgsql` and PAF, and the ones of the built-in agent that mean the same.
-const CARRIED: [(&str, &str); 7] = [
+const PARAMETER_MAP: [(&str, &str); 7] = [
     ("bindir", "bin_dir"),
     ("config", "config_file"),
     ("pgdba", "user"),
@@ -21,15 +21,15 @@ const CARRIED: [(&str, &str); 7] = [
 ];
 
 /// The resource that manages the data so far.
-pub(super) struct Former {
+pub(super) struct AdoptedResource {
     /// The id of its primitive, and that of its clone if it is in one.
     pub(super) primitive: String,
     pub(super) top: String,
     pub(super) params: Vec<(String, String)>,
 }
 
-impl Former {
-    pub(super) fn find(cib: &Doc, data_dir: &str) -> Option<Former> {
+impl AdoptedResource {
+    pub(super) fn find(cib: &Doc, data_dir: &str) -> Option<AdoptedResource> {
         let manages = |primitive: &Node<'_>| {
             let own =
                 parameter(*primitive, "pgdata").unwrap_or_else(|| "/var/lib/pgsql/data".to_owned());
@@ -43,10 +43,10 @@ impl Former {
                 .filter(|value| *new != "socket_dir" || value.starts_with('/'))?;
             Some(((*new).to_owned(), value))
         };
-        Some(Former {
+        Some(AdoptedResource {
             primitive: primitive.attr("id")?.to_owned(),
             top: top.unwrap_or(primitive).attr("id")?.to_owned(),
-            params: CARRIED.iter().filter_map(carry).collect(),
+            params: PARAMETER_MAP.iter().filter_map(carry).collect(),
         })
     }
 

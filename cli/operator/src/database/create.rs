@@ -12,9 +12,9 @@ use crm_api::Request;
 use crm_api::secret::{Change, MARK, Place, Secret};
 use database_replication::{Durability, State, list, names};
 
-use super::adopt::{self, Former};
-use super::{AGENT, Tell, check, find, parameter, primitives, wait};
-use crate::disruption::Consent;
+use super::adopt::{self, AdoptedResource};
+use super::{AGENT, ProgressFn, check, find, parameter, primitives, wait};
+use crate::disruption::DisruptionPolicy;
 use crate::edit::{self, difference, refusal, unknown, xml_id};
 use crate::status::view_of;
 use crate::{Cluster, change, deletion, resource, settle, text};
@@ -104,7 +104,7 @@ pub fn create(
     cluster: &mut Cluster,
     new: &New,
     agents: &dyn Agents,
-    tell: Tell<'_>,
+    on_progress: ProgressFn<'_>,
 ) -> anyhow::Result<Created> {
     cluster.ensure_live()?;
     let (cib, id) = (cluster.cib()?, new.id.as_str());
@@ -115,7 +115,7 @@ pub fn create(
     if cib.root().find_id(id).is_some() {
         return Err(refusal(exit::EXISTS, format!("'{id}' already exists: choose another name")));
     }
-    let former = new.adopt.as_deref().and_then(|data_dir| Former::find(&cib, data_dir));
+    let former = new.adopt.as_deref().and_then(|data_dir| AdoptedResource::find(&cib, data_dir));
     let mut params = new.params.clone();
     new.adopt.iter().for_each(|data_dir| default(&mut params, "data_dir", data_dir));
     former
@@ -141,7 +141,7 @@ pub fn create(
     let (generated, mut password) = (random_password()?, MARK);
     if get(&params, "password").is_none() {
         let value = Some(Secret::new(&generated).map_err(anyhow::Error::msg)?);
-        if cluster.ask_if_allowed(Request::KeepSecret(Change { place, value }))?.is_none() {
+        if cluster.request_if_allowed(Request::KeepSecret(Change { place, value }))?.is_none() {
             password = &generated;
             created.warnings.push(format!(
                 "only root can store secrets, so the replication password is in the CIB: run 'systole \
@@ -149,8 +149,8 @@ pub fn create(
             ));
         }
     }
-    if let Some(Former { top, .. }) = &former {
-        tell(&format!("Stopping {top}, which currently manages the server"));
+    if let Some(AdoptedResource { top, .. }) = &former {
+        on_progress(&format!("Stopping {top}, which currently manages the server"));
         let stop =
             resource::set(&cib, top, "meta_attributes", &["target-role=Stopped".to_owned()])?;
         stop.into_iter().try_for_each(|operation| {
@@ -280,7 +280,7 @@ fn configured(
     cib: &Doc,
     new: &New,
     params: &[(String, String)],
-    former: Option<&Former>,
+    former: Option<&AdoptedResource>,
 ) -> anyhow::Result<Doc> {
     let New { id, nodes, .. } = new;
     let (clone, score) = (format!("{id}-clone"), names::score(id));
@@ -356,7 +356,7 @@ pub fn wait_until_ready(
     cluster: &mut Cluster,
     id: &str,
     timeout: Duration,
-    tell: Tell<'_>,
+    on_progress: ProgressFn<'_>,
 ) -> anyhow::Result<()> {
     let (before, mut told) = (cluster.cib()?, Vec::new());
     settle::settle(cluster, timeout, |_| {})?;
@@ -382,7 +382,7 @@ pub fn wait_until_ready(
         };
         let lines: Vec<String> =
             snapshot.reports.iter().filter(is_worth_telling).map(line).collect();
-        lines.iter().filter(|line| !told.contains(*line)).for_each(|line| tell(line));
+        lines.iter().filter(|line| !told.contains(*line)).for_each(|line| on_progress(line));
         told = lines;
         let is_ready = |report: &database_replication::Report| {
             report.state == State::Primary
@@ -400,7 +400,7 @@ pub fn wait_until_ready(
 ///
 /// # Errors
 /// If there is no such database, or it cannot be stopped.
-pub fn delete(cluster: &mut Cluster, id: &str, consent: Consent) -> anyhow::Result<String> {
+pub fn delete(cluster: &mut Cluster, id: &str, consent: DisruptionPolicy) -> anyhow::Result<String> {
     let cib = cluster.cib()?;
     let primitive = find(&cib, id)?;
     let user = parameter(primitive, "user").unwrap_or_else(|| "postgres".to_owned());
@@ -423,7 +423,7 @@ pub fn delete(cluster: &mut Cluster, id: &str, consent: Consent) -> anyhow::Resu
     })?;
     cluster.ask(Request::Cib { operation, force: false })?;
     if let Some(place) = Place::new(id, "password").ok().filter(|_| has_secret) {
-        cluster.ask_if_allowed(Request::KeepSecret(Change { place, value: None }))?;
+        cluster.request_if_allowed(Request::KeepSecret(Change { place, value: None }))?;
     }
     Ok(format!("The data is kept in {data_dir} on each node."))
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use cli_tools::exit;
 use database_replication::{Request, State, election};
 
-use super::{Snapshot, Tell, ask_member, wait};
+use super::{Snapshot, ProgressFn, request_on_member, wait};
 use crate::edit::refusal;
 use crate::{Cluster, settle};
 
@@ -14,7 +14,7 @@ const PROMOTION_TIME: Duration = Duration::from_secs(150);
 /// How long a member may take to begin a copy.
 const BEGIN_TIME: Duration = Duration::from_secs(90);
 
-fn unsafe_because(reason: String) -> anyhow::Error {
+fn unsafe_refusal(reason: String) -> anyhow::Error {
     refusal(exit::UNSAFE, format!("nothing was changed: {reason}"))
 }
 
@@ -33,7 +33,7 @@ pub fn switchover_target(
         Some(node) => match snapshot.report(node)?.state {
             State::Primary | State::Streaming => node,
             state => {
-                return Err(unsafe_because(format!(
+                return Err(unsafe_refusal(format!(
                     "{node} is {}, and must be streaming",
                     state.name()
                 )));
@@ -44,14 +44,14 @@ pub fn switchover_target(
                 snapshot.reports.iter().filter(|(_, report)| report.state == State::Streaming);
             let best =
                 streaming.min_by_key(|(node, own)| (!own.is_candidate, report.lag.get(*node)));
-            best.ok_or_else(|| unsafe_because(format!("no standby of {id} is streaming")))?.0
+            best.ok_or_else(|| unsafe_refusal(format!("no standby of {id} is streaming")))?.0
         }
     };
     Ok((primary.to_owned(), target.to_owned()))
 }
 
 fn no_primary(id: &str) -> anyhow::Error {
-    unsafe_because(format!("{id} has no primary; see 'systole database status {id}'"))
+    unsafe_refusal(format!("{id} has no primary; see 'systole database status {id}'"))
 }
 
 /// Has `node` take over from the running primary, and waits until it accepts writes at the address.
@@ -68,7 +68,7 @@ fn request_promotion(
     node: &str,
     request: Request,
 ) -> anyhow::Result<()> {
-    ask_member(cluster, id, node, request)?;
+    request_on_member(cluster, id, node, request)?;
     let what =
         format!("{node} was not promoted (a constraint may forbid it: see 'systole explain {id}')");
     wait(cluster, id, (&what, PROMOTION_TIME), |snapshot| {
@@ -91,20 +91,20 @@ fn request_promotion(
 pub fn loss(cluster: &mut Cluster, id: &str, node: &str) -> anyhow::Result<Option<String>> {
     let snapshot = Snapshot::read(cluster, id)?;
     if let Some((primary, _)) = snapshot.primary() {
-        return Err(unsafe_because(format!(
+        return Err(unsafe_refusal(format!(
             "{primary} is the primary: use 'systole database switchover {id} --to {node}'"
         )));
     }
     let report = snapshot.report(node)?;
     let Some(record) = &snapshot.record else {
-        return Err(unsafe_because(format!(
+        return Err(unsafe_refusal(format!(
             "{id} has not been created yet; see 'systole database status {id}'"
         )));
     };
     if !matches!(report.state, State::Detached | State::Streaming)
         || report.system.as_ref() != Some(&record.system)
     {
-        return Err(unsafe_because(format!(
+        return Err(unsafe_refusal(format!(
             "{node} has no running replica of {id}: it is {}",
             report.state.name()
         )));
@@ -138,20 +138,20 @@ pub fn promote(cluster: &mut Cluster, id: &str, node: &str) -> anyhow::Result<()
 ///
 /// # Errors
 /// If the node is the primary, or there is none to copy from.
-pub fn rebuild(cluster: &mut Cluster, id: &str, node: &str, tell: Tell<'_>) -> anyhow::Result<()> {
+pub fn rebuild(cluster: &mut Cluster, id: &str, node: &str, on_progress: ProgressFn<'_>) -> anyhow::Result<()> {
     let before = Snapshot::read(cluster, id)?;
     let started = before.report(node)?.details.started_ms;
     let (primary, _) = before.primary().ok_or_else(|| no_primary(id))?;
     if primary == node {
-        return Err(unsafe_because(format!(
+        return Err(unsafe_refusal(format!(
             "{node} is the primary: run 'systole database switchover {id}' first"
         )));
     }
-    ask_member(cluster, id, node, Request::Rebuild)?;
+    request_on_member(cluster, id, node, Request::Rebuild)?;
     wait(cluster, id, ("the copy did not start", BEGIN_TIME), |snapshot| {
         let report = snapshot.report(node)?;
         Ok(report.state == State::Copying || ![0, started].contains(&report.details.started_ms))
     })?;
-    tell(&format!("{node} is copying the data from {primary}"));
+    on_progress(&format!("{node} is copying the data from {primary}"));
     Ok(())
 }

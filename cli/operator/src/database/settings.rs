@@ -8,7 +8,7 @@ use cli_tools::exit;
 use database_replication::{Report, Request, State, list};
 
 use super::operate::{switchover, switchover_target};
-use super::{Snapshot, Tell, ask_member, find, parameter, wait};
+use super::{Snapshot, ProgressFn, request_on_member, find, parameter, wait};
 use crate::edit::{refusal, refused};
 use crate::{Cluster, change, resource, settle};
 
@@ -37,7 +37,7 @@ pub fn set(
     items: &[String],
     restarts: bool,
     agents: &dyn Agents,
-    tell: Tell<'_>,
+    on_progress: ProgressFn<'_>,
 ) -> anyhow::Result<()> {
     let before = Snapshot::read(cluster, id)?;
     let primitive = find(&before.cib, id)?;
@@ -70,14 +70,14 @@ pub fn set(
         .collect();
     write(cluster, id, &pairs, agents)?;
     let applied = await_settings(cluster, id, &new).and_then(|()| match restarts {
-        true => restart_standbys(cluster, id, tell),
+        true => restart_standbys(cluster, id, on_progress),
         false => Ok(()),
     });
     if let Err(error) = applied {
         write(cluster, id, &restored, agents)?;
         return Err(refusal(exit::CONFIG, format!("the previous settings were restored: {error}")));
     }
-    if restarts { restart_primary(cluster, id, tell) } else { Ok(()) }
+    if restarts { restart_primary(cluster, id, on_progress) } else { Ok(()) }
 }
 
 /// An invalid parameter would fail the reload, and stop the database on all nodes.
@@ -128,13 +128,13 @@ fn is_pending(report: &Report) -> bool {
 }
 
 /// One at a time, so that commits go on.
-fn restart_standbys(cluster: &mut Cluster, id: &str, tell: Tell<'_>) -> anyhow::Result<()> {
+fn restart_standbys(cluster: &mut Cluster, id: &str, on_progress: ProgressFn<'_>) -> anyhow::Result<()> {
     let snapshot = Snapshot::read(cluster, id)?;
     let mut standbys = snapshot
         .reports
         .iter()
         .filter(|(_, report)| report.state != State::Primary && is_pending(report));
-    standbys.try_for_each(|(node, report)| restart(cluster, id, node, report, tell))
+    standbys.try_for_each(|(node, report)| restart(cluster, id, node, report, on_progress))
 }
 
 fn restart(
@@ -142,10 +142,10 @@ fn restart(
     id: &str,
     node: &str,
     before: &Report,
-    tell: Tell<'_>,
+    on_progress: ProgressFn<'_>,
 ) -> anyhow::Result<()> {
-    tell(&format!("Restarting {node} for {}", before.details.pending_restart.join(", ")));
-    ask_member(cluster, id, node, Request::Restart)?;
+    on_progress(&format!("Restarting {node} for {}", before.details.pending_restart.join(", ")));
+    request_on_member(cluster, id, node, Request::Restart)?;
     let is_back = |snapshot: &Snapshot| {
         let report = snapshot.report(node)?;
         if let Some(problem) = report.problem.as_ref().filter(|_| report.state == State::Waiting) {
@@ -161,7 +161,7 @@ fn restart(
 
 /// A standby keeps a limit such as `max_connections` at the primary's value. So a switchover can raise it, but only a
 /// restart in place can lower it, after which the standbys follow.
-fn restart_primary(cluster: &mut Cluster, id: &str, tell: Tell<'_>) -> anyhow::Result<()> {
+fn restart_primary(cluster: &mut Cluster, id: &str, on_progress: ProgressFn<'_>) -> anyhow::Result<()> {
     let snapshot = Snapshot::read(cluster, id)?;
     let Some((primary, report)) = snapshot.primary().filter(|(_, report)| is_pending(report))
     else {
@@ -171,10 +171,10 @@ fn restart_primary(cluster: &mut Cluster, id: &str, tell: Tell<'_>) -> anyhow::R
     match target.filter(|node| snapshot.reports.get(node).is_some_and(|report| !is_pending(report)))
     {
         Some(node) => {
-            tell(&format!("Switching over from {primary} to {node}"));
+            on_progress(&format!("Switching over from {primary} to {node}"));
             switchover(cluster, id, &node)?;
         }
-        None => restart(cluster, id, primary, report, tell)?,
+        None => restart(cluster, id, primary, report, on_progress)?,
     }
     // The standbys must have applied the primary's record of the new values.
     let end = Snapshot::read(cluster, id)?.primary().and_then(|(_, report)| report.position);
@@ -190,5 +190,5 @@ fn restart_primary(cluster: &mut Cluster, id: &str, tell: Tell<'_>) -> anyhow::R
         };
         Ok(now.reports.iter().all(|(node, report)| !expected(node) || has_it(report)))
     })?;
-    restart_standbys(cluster, id, tell)
+    restart_standbys(cluster, id, on_progress)
 }

@@ -5,12 +5,12 @@ use cib_xml::{Doc, NodeId};
 use cli_tools::checks::hint;
 
 use super::rule;
-use super::shape::{First, List, Pairs, Shape};
+use super::shape::{Positional, List, Pairs, Syntax};
 use crate::agents;
 
 /// An element under construction.
-struct Open {
-    shape: &'static Shape,
+struct OpenElement {
+    shape: &'static Syntax,
     node: NodeId,
     /// Number of positional tokens read.
     first: usize,
@@ -20,19 +20,19 @@ struct Open {
     expression: Vec<String>,
 }
 
-impl Open {
-    fn new(shape: &'static Shape, node: NodeId) -> Open {
-        Open { shape, node, first: 0, takes_first: true, expression: Vec::new() }
+impl OpenElement {
+    fn new(shape: &'static Syntax, node: NodeId) -> OpenElement {
+        OpenElement { shape, node, first: 0, takes_first: true, expression: Vec::new() }
     }
 
     /// Whether the next token is the id, which may be any word.
     fn expects_id(&self) -> bool {
-        self.first == 0 && self.shape.first.first() == Some(&First::Attribute("id"))
+        self.first == 0 && self.shape.first.first() == Some(&Positional::Attribute("id"))
     }
 }
 
 /// Builds the element that the tokens describe, and lists its child resources.
-pub(super) fn build(shape: &'static Shape, words: &[String]) -> anyhow::Result<(Doc, Vec<String>)> {
+pub(super) fn build(shape: &'static Syntax, words: &[String]) -> anyhow::Result<(Doc, Vec<String>)> {
     let (mut doc, members) = parts(shape, words, true)?;
     let operations = doc.root().descendants().filter(|node| node.name() == "op");
     let lacking = operations.filter(|op| op.attr("interval").is_none()).map(|op| op.id());
@@ -45,28 +45,28 @@ pub(super) fn build(shape: &'static Shape, words: &[String]) -> anyhow::Result<(
 
 /// Builds a partial element with only what the tokens specify; positional tokens are optional.
 pub(super) fn parts(
-    shape: &'static Shape,
+    shape: &'static Syntax,
     words: &[String],
     has_first: bool,
 ) -> anyhow::Result<(Doc, Vec<String>)> {
     let mut doc = Doc::new(shape.element);
     let mut members = Vec::new();
-    let mut top = Open::new(shape, doc.root_id());
+    let mut top = OpenElement::new(shape, doc.root_id());
     if !has_first {
         // The id cannot be changed.
-        top.first = usize::from(shape.first.first() == Some(&First::Attribute("id")));
+        top.first = usize::from(shape.first.first() == Some(&Positional::Attribute("id")));
         top.takes_first = false;
     }
     let mut open = vec![top];
     for word in words {
         // A part belongs to the innermost element that accepts it.
-        let is_id = open.last().is_some_and(Open::expects_id);
+        let is_id = open.last().is_some_and(OpenElement::expects_id);
         let part = open.iter().enumerate().rev().filter(|_| !is_id);
         let part = part.filter_map(|(level, at)| Some((level, at.shape.part(word)?))).next();
         if let Some((level, part)) = part {
             close(&mut doc, open.drain(level + 1..))?;
             let node = begin(&mut doc, open[level].node, part);
-            open.push(Open::new(part, node));
+            open.push(OpenElement::new(part, node));
         } else if let Some(at) = open.last_mut() {
             take(&mut doc, at, word, &mut members)?;
         }
@@ -76,7 +76,7 @@ pub(super) fn parts(
 }
 
 /// Sorts an element's parts into table order, regardless of token order.
-fn sort(doc: &mut Doc, element: NodeId, shape: &Shape) {
+fn sort(doc: &mut Doc, element: NodeId, shape: &Syntax) {
     let rank = |name: &str| {
         let mut parts = shape.parts.iter();
         parts
@@ -93,7 +93,7 @@ fn sort(doc: &mut Doc, element: NodeId, shape: &Shape) {
 }
 
 /// Closes completed elements.
-fn close(doc: &mut Doc, open: impl Iterator<Item = Open>) -> anyhow::Result<()> {
+fn close(doc: &mut Doc, open: impl Iterator<Item = OpenElement>) -> anyhow::Result<()> {
     for at in open {
         if at.shape.list == List::Expression {
             rule::parse(doc, at.node, &at.expression)?;
@@ -106,7 +106,7 @@ fn close(doc: &mut Doc, open: impl Iterator<Item = Open>) -> anyhow::Result<()> 
 }
 
 /// Adds the element of a part.
-fn begin(doc: &mut Doc, parent: NodeId, part: &Shape) -> NodeId {
+fn begin(doc: &mut Doc, parent: NodeId, part: &Syntax) -> NodeId {
     let parent = part.within.map_or(parent, |name| child(doc, parent, name));
     // A bundle's network element may already have been created for its ports.
     let is_single = part.element == "network";
@@ -124,13 +124,13 @@ fn child(doc: &mut Doc, parent: NodeId, name: &str) -> NodeId {
 }
 
 /// Adds a token to its element.
-fn take(doc: &mut Doc, at: &mut Open, word: &str, members: &mut Vec<String>) -> anyhow::Result<()> {
+fn take(doc: &mut Doc, at: &mut OpenElement, word: &str, members: &mut Vec<String>) -> anyhow::Result<()> {
     if at.shape.list == List::Expression {
         at.expression.push(word.to_owned());
         return Ok(());
     }
     // Filler words are optional.
-    if let Some(First::Filler(filler)) = at.shape.first.get(at.first)
+    if let Some(Positional::Filler(filler)) = at.shape.first.get(at.first)
         && at.takes_first
     {
         at.first += 1;
@@ -141,7 +141,7 @@ fn take(doc: &mut Doc, at: &mut Open, word: &str, members: &mut Vec<String>) -> 
     let pair = word.split_once('=').filter(|(name, _)| !name.is_empty());
     let first = at.shape.first.get(at.first).filter(|_| at.takes_first);
     match (first, pair) {
-        (Some(First::Agent), _) => {
+        (Some(Positional::Agent), _) => {
             set_agent(doc, at.node, word)?;
             at.first += 1;
         }
@@ -162,7 +162,7 @@ fn take(doc: &mut Doc, at: &mut Open, word: &str, members: &mut Vec<String>) -> 
             doc.set_attr(nvpair, "name", name);
             doc.set_attr(nvpair, "value", value);
         }
-        (Some(First::Attribute(name)), None) => {
+        (Some(Positional::Attribute(name)), None) => {
             doc.set_attr(at.node, name, word);
             at.first += 1;
         }
@@ -180,11 +180,11 @@ fn take(doc: &mut Doc, at: &mut Open, word: &str, members: &mut Vec<String>) -> 
     Ok(())
 }
 
-fn similar(shape: &Shape, name: &str) -> String {
+fn similar(shape: &Syntax, name: &str) -> String {
     hint(name, shape.named.iter().copied())
 }
 
-fn unknown(shape: &Shape, name: &str) -> String {
+fn unknown(shape: &Syntax, name: &str) -> String {
     let remedy = match similar(shape, name) {
         hint if hint.is_empty() => format!("; valid options: {}", shape.named.join(", ")),
         hint => hint,

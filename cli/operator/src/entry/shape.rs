@@ -1,7 +1,7 @@
 //! The grammar of each kind of entry, as a table that drives both parsing and printing.
 
 /// The text syntax of an element.
-pub(super) struct Shape {
+pub(super) struct Syntax {
     /// The leading keyword.
     pub(super) word: &'static str,
     /// The element's name.
@@ -11,7 +11,7 @@ pub(super) struct Shape {
     /// An attribute implied by the keyword.
     pub(super) implied: Option<(&'static str, &'static str)>,
     /// Positional tokens.
-    pub(super) first: &'static [First],
+    pub(super) first: &'static [Positional],
     /// Attributes that are written `NAME=VALUE`.
     pub(super) named: &'static [&'static str],
     /// Destination of all other `NAME=VALUE` tokens.
@@ -19,12 +19,12 @@ pub(super) struct Shape {
     /// Meaning of all remaining tokens.
     pub(super) list: List,
     /// Child elements, each introduced by its own keyword.
-    pub(super) parts: &'static [&'static Shape],
+    pub(super) parts: &'static [&'static Syntax],
 }
 
 /// A positional token.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum First {
+pub(super) enum Positional {
     /// The value of this attribute.
     Attribute(&'static str),
     /// A fixed word for readability, written only if another token follows.
@@ -55,9 +55,9 @@ pub(super) enum List {
     Expression,
 }
 
-use First::{Agent, Attribute, Filler};
+use Positional::{Agent, Attribute, Filler};
 
-const PLAIN: Shape = Shape {
+const PLAIN: Syntax = Syntax {
     word: "",
     element: "",
     within: None,
@@ -69,19 +69,19 @@ const PLAIN: Shape = Shape {
     parts: &[],
 };
 
-const ID: First = Attribute("id");
+const ID: Positional = Attribute("id");
 
-const RULE: Shape = Shape { word: "rule", element: "rule", list: List::Expression, ..PLAIN };
+const RULE: Syntax = Syntax { word: "rule", element: "rule", list: List::Expression, ..PLAIN };
 
-const fn block(word: &'static str, element: &'static str) -> Shape {
-    Shape { word, element, pairs: Pairs::Own, parts: &[&RULE], ..PLAIN }
+const fn block(word: &'static str, element: &'static str) -> Syntax {
+    Syntax { word, element, pairs: Pairs::Own, parts: &[&RULE], ..PLAIN }
 }
 
-const PARAMS: Shape = block("params", "instance_attributes");
-const META: Shape = block("meta", "meta_attributes");
-const UTILIZATION: Shape = block("utilization", "utilization");
+const PARAMS: Syntax = block("params", "instance_attributes");
+const META: Syntax = block("meta", "meta_attributes");
+const UTILIZATION: Syntax = block("utilization", "utilization");
 
-const OP: Shape = Shape {
+const OP: Syntax = Syntax {
     word: "op",
     element: "op",
     within: Some("operations"),
@@ -101,7 +101,7 @@ const OP: Shape = Shape {
     ..PLAIN
 };
 
-const PRIMITIVE: Shape = Shape {
+const PRIMITIVE: Syntax = Syntax {
     word: "primitive",
     element: "primitive",
     first: &[ID, Agent],
@@ -111,7 +111,7 @@ const PRIMITIVE: Shape = Shape {
     ..PLAIN
 };
 
-const GROUP: Shape = Shape {
+const GROUP: Syntax = Syntax {
     word: "group",
     element: "group",
     first: &[ID],
@@ -132,11 +132,11 @@ const CONTAINER: [&str; 8] = [
     "options",
 ];
 
-const fn engine(name: &'static str) -> Shape {
-    Shape { word: name, element: name, named: &CONTAINER, ..PLAIN }
+const fn engine(name: &'static str) -> Syntax {
+    Syntax { word: name, element: name, named: &CONTAINER, ..PLAIN }
 }
 
-const BUNDLE: Shape = Shape {
+const BUNDLE: Syntax = Syntax {
     word: "bundle",
     element: "bundle",
     first: &[ID],
@@ -146,7 +146,7 @@ const BUNDLE: Shape = Shape {
         &META,
         &engine("podman"),
         &engine("docker"),
-        &Shape {
+        &Syntax {
             word: "network",
             element: "network",
             named: &[
@@ -158,14 +158,14 @@ const BUNDLE: Shape = Shape {
             ],
             ..PLAIN
         },
-        &Shape {
+        &Syntax {
             word: "port",
             element: "port-mapping",
             within: Some("network"),
             named: &["port", "internal-port", "range"],
             ..PLAIN
         },
-        &Shape {
+        &Syntax {
             word: "storage",
             element: "storage-mapping",
             within: Some("storage"),
@@ -176,7 +176,7 @@ const BUNDLE: Shape = Shape {
     ..PLAIN
 };
 
-const SET: Shape = Shape {
+const SET: Syntax = Syntax {
     word: "set",
     element: "resource_set",
     named: &["sequential", "require-all", "ordering", "action", "role", "score", "kind"],
@@ -184,7 +184,7 @@ const SET: Shape = Shape {
     ..PLAIN
 };
 
-const LOCATION: Shape = Shape {
+const LOCATION: Syntax = Syntax {
     word: "location",
     element: "rsc_location",
     first: &[ID, Attribute("rsc")],
@@ -193,7 +193,7 @@ const LOCATION: Shape = Shape {
     ..PLAIN
 };
 
-const COLOCATION: Shape = Shape {
+const COLOCATION: Syntax = Syntax {
     word: "colocation",
     element: "rsc_colocation",
     first: &[ID, Attribute("rsc"), Filler("with"), Attribute("with-rsc")],
@@ -202,7 +202,7 @@ const COLOCATION: Shape = Shape {
     ..PLAIN
 };
 
-const ORDER: Shape = Shape {
+const ORDER: Syntax = Syntax {
     word: "order",
     element: "rsc_order",
     first: &[ID, Attribute("first"), Filler("then"), Attribute("then")],
@@ -211,7 +211,7 @@ const ORDER: Shape = Shape {
     ..PLAIN
 };
 
-const TICKET: Shape = Shape {
+const TICKET: Syntax = Syntax {
     word: "ticket",
     element: "rsc_ticket",
     first: &[ID, Attribute("ticket"), Attribute("rsc")],
@@ -220,8 +220,8 @@ const TICKET: Shape = Shape {
     ..PLAIN
 };
 
-const fn permission(kind: &'static str) -> Shape {
-    Shape {
+const fn permission(kind: &'static str) -> Syntax {
+    Syntax {
         word: kind,
         element: "acl_permission",
         implied: Some(("kind", kind)),
@@ -230,7 +230,7 @@ const fn permission(kind: &'static str) -> Shape {
     }
 }
 
-const ACL_ROLE: Shape = Shape {
+const ACL_ROLE: Syntax = Syntax {
     word: "acl-role",
     element: "acl_role",
     first: &[ID],
@@ -239,7 +239,7 @@ const ACL_ROLE: Shape = Shape {
     ..PLAIN
 };
 
-const ACL_USER: Shape = Shape {
+const ACL_USER: Syntax = Syntax {
     word: "acl-user",
     element: "acl_target",
     first: &[ID],
@@ -248,11 +248,11 @@ const ACL_USER: Shape = Shape {
     ..PLAIN
 };
 
-const fn select(word: &'static str, element: &'static str) -> Shape {
-    Shape { word, element, within: Some("select"), ..PLAIN }
+const fn select(word: &'static str, element: &'static str) -> Syntax {
+    Syntax { word, element, within: Some("select"), ..PLAIN }
 }
 
-const ALERT: Shape = Shape {
+const ALERT: Syntax = Syntax {
     word: "alert",
     element: "alert",
     first: &[ID, Attribute("path")],
@@ -260,14 +260,14 @@ const ALERT: Shape = Shape {
     pairs: Pairs::In("instance_attributes"),
     parts: &[
         &META,
-        &Shape {
+        &Syntax {
             list: List::Names("attribute"),
             ..select("select-attributes", "select_attributes")
         },
         &select("select-fencing", "select_fencing"),
         &select("select-nodes", "select_nodes"),
         &select("select-resources", "select_resources"),
-        &Shape {
+        &Syntax {
             word: "recipient",
             element: "recipient",
             first: &[Attribute("value")],
@@ -283,10 +283,10 @@ const ALERT: Shape = Shape {
 /// An entry of a section of the configuration.
 pub(super) struct Kind {
     pub(super) section: &'static str,
-    pub(super) shape: Shape,
+    pub(super) shape: Syntax,
 }
 
-const fn kind(section: &'static str, shape: Shape) -> Kind {
+const fn kind(section: &'static str, shape: Syntax) -> Kind {
     Kind { section, shape }
 }
 
@@ -294,7 +294,7 @@ const fn kind(section: &'static str, shape: Shape) -> Kind {
 pub(super) static KINDS: [Kind; 19] = [
     kind(
         "nodes",
-        Shape {
+        Syntax {
             word: "node",
             element: "node",
             first: &[Attribute("uname")],
@@ -306,10 +306,10 @@ pub(super) static KINDS: [Kind; 19] = [
     kind("crm_config", block("property", "cluster_property_set")),
     kind("rsc_defaults", block("defaults", "meta_attributes")),
     kind("op_defaults", block("op-defaults", "meta_attributes")),
-    kind("resources", Shape { word: "template", element: "template", ..PRIMITIVE }),
+    kind("resources", Syntax { word: "template", element: "template", ..PRIMITIVE }),
     kind("resources", PRIMITIVE),
     kind("resources", GROUP),
-    kind("resources", Shape { word: "clone", element: "clone", ..GROUP }),
+    kind("resources", Syntax { word: "clone", element: "clone", ..GROUP }),
     kind("resources", BUNDLE),
     kind("constraints", LOCATION),
     kind("constraints", COLOCATION),
@@ -317,7 +317,7 @@ pub(super) static KINDS: [Kind; 19] = [
     kind("constraints", TICKET),
     kind(
         "fencing-topology",
-        Shape {
+        Syntax {
             word: "level",
             element: "fencing-level",
             first: &[Attribute("target"), Attribute("index"), Attribute("devices")],
@@ -327,7 +327,7 @@ pub(super) static KINDS: [Kind; 19] = [
     ),
     kind(
         "tags",
-        Shape {
+        Syntax {
             word: "tag",
             element: "tag",
             first: &[ID],
@@ -337,7 +337,7 @@ pub(super) static KINDS: [Kind; 19] = [
     ),
     kind("acls", ACL_ROLE),
     kind("acls", ACL_USER),
-    kind("acls", Shape { word: "acl-group", element: "acl_group", ..ACL_USER }),
+    kind("acls", Syntax { word: "acl-group", element: "acl_group", ..ACL_USER }),
     kind("alerts", ALERT),
 ];
 
@@ -351,7 +351,7 @@ pub(super) fn of(section: &str, element: &str) -> Option<&'static Kind> {
     KINDS.iter().find(|kind| kind.section == section && kind.shape.element == element)
 }
 
-impl Shape {
+impl Syntax {
     /// Whether `name` is an attribute, after `read` positional tokens.
     pub(super) fn has(&self, name: &str, read: usize) -> bool {
         let mut missing = self.first.iter().skip(read);
@@ -360,7 +360,7 @@ impl Shape {
     }
 
     /// The part with this keyword.
-    pub(super) fn part(&self, word: &str) -> Option<&'static Shape> {
+    pub(super) fn part(&self, word: &str) -> Option<&'static Syntax> {
         self.parts.iter().find(|part| part.word == word).copied()
     }
 }

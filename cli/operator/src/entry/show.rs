@@ -3,11 +3,11 @@
 use cib_xml::Node;
 
 use super::rule;
-use super::shape::{First, List, Pairs, Shape};
+use super::shape::{Positional, List, Pairs, Syntax};
 
 /// One line for the element and one per part. `members` are its child resources.
 pub(super) fn lines(
-    shape: &'static Shape,
+    shape: &'static Syntax,
     element: Node<'_>,
     members: &[String],
 ) -> Vec<Vec<String>> {
@@ -16,23 +16,23 @@ pub(super) fn lines(
     lines
 }
 
-fn add(shape: &'static Shape, element: Node<'_>, members: &[String], lines: &mut Vec<Vec<String>>) {
+fn add(shape: &'static Syntax, element: Node<'_>, members: &[String], lines: &mut Vec<Vec<String>>) {
     let mut line = vec![shape.word.to_owned()];
     let mut by_name: Vec<&str> = shape.named.to_vec();
     let mut first = shape.first.iter().peekable();
     while let Some(next) = first.next() {
         let word = match next {
-            First::Agent => agent(element),
-            First::Attribute(name) => element.attr(name).map(str::to_owned),
-            First::Filler(filler) => {
-                let follows = matches!(first.peek(), Some(First::Attribute(name)) if element.attr(name).is_some());
+            Positional::Agent => agent(element),
+            Positional::Attribute(name) => element.attr(name).map(str::to_owned),
+            Positional::Filler(filler) => {
+                let follows = matches!(first.peek(), Some(Positional::Attribute(name)) if element.attr(name).is_some());
                 follows.then(|| (*filler).to_owned())
             }
         };
         // After a missing positional value, the rest would be ambiguous, so write them by name.
         let Some(word) = word else {
             by_name.extend(first.filter_map(|first| match first {
-                First::Attribute(name) => Some(*name),
+                Positional::Attribute(name) => Some(*name),
                 _ => None,
             }));
             break;
@@ -66,7 +66,7 @@ fn add(shape: &'static Shape, element: Node<'_>, members: &[String], lines: &mut
 }
 
 /// The tokens that belong to no attribute.
-fn listed(shape: &Shape, element: Node<'_>, members: &[String]) -> Vec<String> {
+fn listed(shape: &Syntax, element: Node<'_>, members: &[String]) -> Vec<String> {
     let all = |name: &'static str, attribute: &'static str| {
         let found = element.children_named(name).filter_map(move |child| child.attr(attribute));
         found.map(str::to_owned).collect()

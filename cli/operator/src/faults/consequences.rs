@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cib_model::{Model, base_name};
-use cli_tools::Course;
+use cli_tools::SimulationResult;
 use cli_tools::dates::Date;
 use crm_api::{Info, Membership};
 use crm_scheduler::Change;
@@ -12,8 +12,8 @@ use crm_scheduler::explain::{Obstacles, obstacles};
 use crm_scheduler::overview::{Overview, RscView};
 
 use super::fault::Fault;
-use super::services::{all, is_up, promoted, running, such, whole};
-use super::{Consequence, Outcome, listed, play};
+use super::services::{all, is_up, promoted, running, services_where, outermost};
+use super::{Consequence, Outcome, listed, simulate_events};
 use crate::edit::refused;
 use crate::{change, node};
 
@@ -21,29 +21,29 @@ use crate::{change, node};
 const REASONS_MAX: usize = 3;
 
 /// Names, grouped by outcome and detail.
-type Found = BTreeMap<(Outcome, String), BTreeSet<String>>;
+type ConsequenceMap = BTreeMap<(Outcome, String), BTreeSet<String>>;
 
 /// The consequences of a fault in an idle cluster.
 pub(super) fn of(
     fault: &Fault,
     info: &Info,
     ring: &Membership,
-    before: &Course,
+    before: &SimulationResult,
 ) -> anyhow::Result<Vec<Consequence>> {
     let after = match fault {
-        Fault::Nothing => play(&before.cib, &[])?,
+        Fault::Nothing => simulate_events(&before.cib, &[])?,
         Fault::Lost(nodes) => {
             let lost = nodes.iter().map(|node| format!("--node-fail={node}"));
             let quorum = (!node::others_have_quorum(ring, nodes)).then(|| "--quorum=0".to_owned());
-            play(&before.cib, &lost.chain(quorum).collect::<Vec<String>>())?
+            simulate_events(&before.cib, &lost.chain(quorum).collect::<Vec<String>>())?
         }
         Fault::Standby(node) => {
             let operation = node::set(&before.cib, info, node, "standby", "on")?;
             let cib = change::after(&before.cib, &operation).map_err(refused)?;
-            play(&Arc::new(cib), &[])?
+            simulate_events(&Arc::new(cib), &[])?
         }
         Fault::Failure { monitor: Some(monitor), node, .. } => {
-            play(&before.cib, &[format!("--op-inject={monitor}@{node}=1")])?
+            simulate_events(&before.cib, &[format!("--op-inject={monitor}@{node}=1")])?
         }
         Fault::Failure { name, promoted, .. } => {
             let what = if *promoted { "monitor with role=Promoted" } else { "recurring monitor" };
@@ -51,7 +51,7 @@ pub(super) fn of(
             return Ok(vec![Consequence { outcome: Outcome::Unnoticed, names, detail }]);
         }
     };
-    let mut found = troubles(fault, &before.view, &after);
+    let mut found = lost_services(fault, &before.view, &after);
     let known: BTreeSet<String> = found.values().flatten().cloned().collect();
     let moves = after.changes.iter().filter_map(|change| disturbance(fault, &before.view, change));
     for (outcome, name, detail) in moves.filter(|(_, name, _)| !known.contains(name)) {
@@ -70,23 +70,23 @@ pub(super) fn of(
 }
 
 /// Services that were, or should have been, available before the fault and are not now.
-fn troubles(fault: &Fault, before: &Overview, after: &Course) -> Found {
+fn lost_services(fault: &Fault, before: &Overview, after: &SimulationResult) -> ConsequenceMap {
     let now = &after.view;
-    let mut found = Found::new();
+    let mut found = ConsequenceMap::new();
     let mut add = |outcome: Outcome, name: &str, detail: String| {
         found.entry((outcome, detail)).or_default().insert(name.to_owned());
     };
     let blocked = |rsc: &RscView| rsc.blocked;
-    for name in such(now, blocked).difference(&such(before, blocked)) {
+    for name in services_where(now, blocked).difference(&services_where(before, blocked)) {
         let detail = format!("an operator intervenes: systole resource cleanup {name}");
         add(Outcome::Blocked, name, detail);
     }
     let ignored = |rsc: &RscView| rsc.failure_ignored;
-    for name in such(now, ignored).difference(&such(before, ignored)) {
+    for name in services_where(now, ignored).difference(&services_where(before, ignored)) {
         add(Outcome::Down, name, "its failure is ignored (on-fail=ignore)".to_owned());
     }
     let there = match fault {
-        Fault::Nothing => such(before, |rsc| !rsc.disabled),
+        Fault::Nothing => services_where(before, |rsc| !rsc.disabled),
         _ => running(before),
     };
     let down: BTreeSet<&str> = &there - &running(now);
@@ -98,7 +98,7 @@ fn troubles(fault: &Fault, before: &Overview, after: &Course) -> Found {
         let first = if *part.def.id == *name { &*part.id } else { name };
         for (outcome, these) in [(Outcome::Down, &down), (Outcome::Unpromoted, &unpromoted)] {
             if these.contains(name) {
-                gone.entry((outcome, whole(before, (name, ix), these))).or_insert(first);
+                gone.entry((outcome, outermost(before, (name, ix), these))).or_insert(first);
             }
         }
     }

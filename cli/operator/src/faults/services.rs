@@ -43,23 +43,23 @@ pub(super) fn host<'a>(view: &'a Overview, rsc: &RscView) -> Option<&'a NodeView
 }
 
 /// Names of the services with an instance that satisfies the predicate.
-pub(super) fn such(view: &Overview, is_such: impl Fn(&RscView) -> bool) -> BTreeSet<&str> {
+pub(super) fn services_where(view: &Overview, is_such: impl Fn(&RscView) -> bool) -> BTreeSet<&str> {
     let all = all(view).into_iter();
     all.filter(|(_, ix)| is_such(&view.resources[*ix])).map(|(name, _)| name).collect()
 }
 
 /// Names of the running services.
 pub(super) fn running(view: &Overview) -> BTreeSet<&str> {
-    such(view, |rsc| host(view, rsc).is_some())
+    services_where(view, |rsc| host(view, rsc).is_some())
 }
 
 /// Names of the services with a promoted instance.
 pub(super) fn promoted(view: &Overview) -> BTreeSet<&str> {
-    such(view, |rsc| rsc.role == Role::Promoted && host(view, rsc).is_some())
+    services_where(view, |rsc| rsc.role == Role::Promoted && host(view, rsc).is_some())
 }
 
 /// The outermost resource that consists only of `these` services: a group is down if all its members are.
-pub(super) fn whole<'a>(
+pub(super) fn outermost<'a>(
     view: &'a Overview,
     (name, ix): (&'a str, usize),
     these: &BTreeSet<&str>,

@@ -11,12 +11,12 @@ use crm_attributes::{Change, Update};
 use crm_scheduler::disruption::{HOLD, HOLD_MAX_S, Hold, holds, places, too_late};
 use crm_scheduler::overview::{NodeView, Overview, RscView};
 
-use super::{LOOK, find};
+use super::{POLL_INTERVAL, find};
 use crate::edit::no_such;
 use crate::{Cluster, model_of, status};
 
 /// Timeout for the node attributes to reach the CIB, where planned changes check them.
-const RECORDED: Duration = Duration::from_secs(10);
+const CIB_UPDATE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Holds a resource on its current nodes until `end`. `reason` identifies the requester and purpose;
 /// repeating it extends the hold.
@@ -100,10 +100,10 @@ fn recorded(cluster: &mut Cluster, is_so: impl Fn(&Overview) -> bool) -> anyhow:
             return Ok(cib);
         }
         ensure!(
-            since.elapsed() < RECORDED,
+            since.elapsed() < CIB_UPDATE_TIMEOUT,
             "the change did not appear in the CIB within {} s: see 'systole status'",
-            RECORDED.as_secs()
+            CIB_UPDATE_TIMEOUT.as_secs()
         );
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }

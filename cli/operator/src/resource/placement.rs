@@ -9,15 +9,15 @@ use cli_tools::preference::{Preference, role};
 use crm_api::{Info, exit};
 use crm_scheduler::overview::Overview;
 
-use super::{Wish, find};
+use super::{PlacementKind, find};
 use crate::edit::{change, refusal};
 use crate::node;
 
 /// A requested placement.
 #[derive(Clone, Copy, Debug)]
-pub struct Wanted<'a> {
+pub struct PlacementRequest<'a> {
     /// Whether to prefer or ban the node.
-    pub wish: Wish,
+    pub placement_kind: PlacementKind,
     pub node: &'a str,
     /// Whether only the promoted instance is affected.
     pub promoted: bool,
@@ -29,12 +29,12 @@ pub struct Wanted<'a> {
 ///
 /// # Errors
 /// If there is no such resource or node.
-pub fn place(cib: &Doc, info: &Info, id: &str, wanted: &Wanted<'_>) -> anyhow::Result<Operation> {
+pub fn place(cib: &Doc, info: &Info, id: &str, wanted: &PlacementRequest<'_>) -> anyhow::Result<Operation> {
     find(cib, id)?;
-    let Wanted { wish, node, promoted, end } = *wanted;
+    let PlacementRequest { placement_kind, node, promoted, end } = *wanted;
     let node = &node::spelling(cib, info, node);
     node::id(cib, info, node)?;
-    let ban = wish == Wish::Ban;
+    let ban = placement_kind == PlacementKind::Ban;
     let preference = Preference { ban, rsc: id, node, role: role(cib, promoted), end };
     let new = Doc::parse(&preference.to_xml())?;
     let mut gone = vec![format!("cli-ban-{id}-on-{node}")];

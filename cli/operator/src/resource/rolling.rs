@@ -10,14 +10,14 @@ use cli_tools::pause::{Pause, ban_id, end_after};
 use crm_scheduler::overview::RscView;
 
 use super::{ensure_restartable, find, release};
-use crate::disruption::{self, Consent};
+use crate::disruption::{self, DisruptionPolicy};
 use crate::{Cluster, settle, status};
 
 /// Restarts a clone's instances node by node, waiting each time until as many run as before. Promoted
 /// instances come last, and the cluster promotes another one meanwhile if possible. Each stop and each start
-/// times out after `patience`. `tell` receives the clone and each completed node.
+/// times out after `max_wait`. `on_progress` receives the clone and each completed node.
 ///
-/// If this process is lost, the stopped instance starts again after `patience`. The expired constraint then
+/// If this process is lost, the stopped instance starts again after `max_wait`. The expired constraint then
 /// has no effect; the next restart or `clear` deletes it.
 ///
 /// # Errors
@@ -26,9 +26,9 @@ use crate::{Cluster, settle, status};
 pub fn restart(
     cluster: &mut Cluster,
     id: &str,
-    patience: Duration,
-    consent: Consent,
-    mut tell: impl FnMut(&str, &str),
+    max_wait: Duration,
+    consent: DisruptionPolicy,
+    mut on_progress: impl FnMut(&str, &str),
 ) -> anyhow::Result<()> {
     let cib = cluster.cib()?;
     let clone = clone_of(find(&cib, id)?);
@@ -36,7 +36,7 @@ pub fn restart(
     ensure_restartable(&cib, &clone)?;
     cluster.ensure_live()?;
     // Wait first: the only other instance may still be starting.
-    let mut cib = settle::settle(cluster, patience, |_| {})?;
+    let mut cib = settle::settle(cluster, max_wait, |_| {})?;
     let running = Running::of(cib.clone(), &clone);
     if let Some(node) = running.kept {
         bail!("{clone} is not managed on {node}, so it cannot be restarted there");
@@ -45,10 +45,10 @@ pub fn restart(
     let mut nodes: Vec<(bool, String)> = nodes.map(|(node, promoted)| (promoted, node)).collect();
     nodes.sort();
     for (_, node) in nodes {
-        cib = restart_on(cluster, &cib, &clone, &node, patience, consent).with_context(|| {
+        cib = restart_on(cluster, &cib, &clone, &node, max_wait, consent).with_context(|| {
             format!("the restart of {clone} stopped at {node}; the other instances keep running")
         })?;
-        tell(&clone, &node);
+        on_progress(&clone, &node);
     }
     Ok(())
 }
@@ -104,11 +104,11 @@ fn restart_on(
     before: &Doc,
     clone: &str,
     node: &str,
-    patience: Duration,
-    consent: Consent,
+    max_wait: Duration,
+    consent: DisruptionPolicy,
 ) -> anyhow::Result<Doc> {
     let wanted = Running::of(before.clone(), clone);
-    let (mut end, seconds) = (String::new(), patience.as_secs());
+    let (mut end, seconds) = (String::new(), max_wait.as_secs());
     let cib = cluster.cib()?;
     disruption::change(cluster, cib, consent, &mut |cib| {
         let view = status::view_of(cib.clone());
@@ -119,15 +119,15 @@ fn restart_on(
                  'systole resource clear {clone}'"
             );
         }
-        end = end_after(patience);
+        end = end_after(max_wait);
         Ok(Pause::on_node(clone, node, &end).begin)
     })?;
     let resume = Pause::on_node(clone, node, &end).end;
     let is_stopped = |cib| !Running::of(cib, clone).nodes.contains_key(node);
-    let stopped = release(cluster, &resume, patience, is_stopped)
+    let stopped = release(cluster, &resume, max_wait, is_stopped)
         .with_context(|| format!("the instance cannot be started on that node before {end}"))?;
     ensure!(stopped, "the instance did not stop within {seconds} s; it is allowed to start again");
-    let after = settle::settle(cluster, patience, |_| {})?;
+    let after = settle::settle(cluster, max_wait, |_| {})?;
     let running = Running::of(after.clone(), clone);
     if running.up >= wanted.up && running.promoted >= wanted.promoted {
         return Ok(after);

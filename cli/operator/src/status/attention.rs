@@ -158,7 +158,7 @@ pub(super) fn waiting(cib: &Doc, now: i64) -> Option<String> {
             left % 60
         ));
     }
-    Some(match unconfirmed::taken_back(cib) {
+    Some(match unconfirmed::rollback_operation(cib) {
         Ok(_) => "A configuration change was not confirmed in time: it will be rolled back as soon as \
             there is a DC with quorum."
             .to_owned(),

@@ -4,7 +4,7 @@
 //! digest instead of the name, because agents grep the CIB for their names. Its value is the resource id.
 
 use cib_model::section;
-use cib_store::{Applied, Context, Operation, StoreError, Who};
+use cib_store::{Applied, Context, Operation, StoreError, Requester};
 use cib_xml::{Doc, Node, Style, digest, quoted};
 
 use super::{Item, Kind, attach_in_place, items, owned, primitives, without_instance};
@@ -36,7 +36,7 @@ pub(super) fn id_of(kind: Kind, name: &str) -> String {
 }
 
 /// Adds the marks of `live` that `cib` lacks.
-pub fn carry_over(cib: &mut Doc, live: &Doc) {
+pub fn copy_missing_marks(cib: &mut Doc, live: &Doc) {
     let Some(source) = block(live) else { return };
     match block(cib).map(Node::id) {
         Some(target) => {
@@ -111,7 +111,7 @@ impl Cib for Marking {
 /// removes the marks of deleted resources.
 fn marking(before: &Doc, op: &Operation, resource: &str) -> Result<Option<Operation>, String> {
     let exists = |id: &str| primitives(before).any(|known| known.attr("id") == Some(id));
-    let (mut after, who) = (before.clone(), Who { user: "root".to_owned(), ..Who::default() });
+    let (mut after, who) = (before.clone(), Requester { user: "root".to_owned(), ..Requester::default() });
     if !exists(resource) || cib_store::apply(&mut after, op, &Context::of(&who)).is_err() {
         return Ok(None);
     }
@@ -182,7 +182,7 @@ mod tests {
         </configuration><status/></cib>";
 
     fn apply(cib: &mut Doc, op: &Operation) {
-        let who = Who { user: "root".to_owned(), ..Who::default() };
+        let who = Requester { user: "root".to_owned(), ..Requester::default() };
         cib_store::apply(cib, op, &Context::of(&who)).unwrap();
     }
 

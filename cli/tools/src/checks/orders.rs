@@ -106,7 +106,7 @@ fn cycle(edges: &Edges<'_>) -> Option<String> {
             }
         };
         match seen.get(&next) {
-            Some(Some(from)) => return Some(sentence(path[*from..].iter().map(|(step, _)| *step))),
+            Some(Some(from)) => return Some(describe_cycle(path[*from..].iter().map(|(step, _)| *step))),
             Some(None) => {}
             None => {
                 seen.insert(next, Some(path.len()));
@@ -116,7 +116,7 @@ fn cycle(edges: &Edges<'_>) -> Option<String> {
     }
 }
 
-fn sentence<'a>(steps: impl Iterator<Item = Step<'a>>) -> String {
+fn describe_cycle<'a>(steps: impl Iterator<Item = Step<'a>>) -> String {
     let words = steps.filter_map(|step| match step {
         Step::Action(id, action) => Some(format!("{action} {id}")),
         Step::Barrier(_) => None,

@@ -9,7 +9,7 @@ use cib_xml::{Doc, Node};
 use super::{Agents, hint, pairs};
 
 /// Parameters that the cluster itself passes to fence agents.
-const GIVEN: [&str; 4] = ["action", "port", "plug", "nodename"];
+const CLUSTER_PARAMETERS: [&str; 4] = ["action", "port", "plug", "nodename"];
 
 /// Actions that every agent may be called with.
 const ACTIONS: [&str; 12] = [
@@ -69,7 +69,7 @@ fn sources<'a>(doc: &'a Doc, primitive: Node<'a>) -> Vec<Node<'a>> {
 
 /// Cache of agent responses by agent name, since each query spawns a process.
 #[derive(Default)]
-pub(super) struct Answers {
+pub(super) struct AgentCache {
     /// The metadata; for an agent that is not installed, the remedy.
     descriptions: BTreeMap<String, Result<Option<Doc>, String>>,
     /// Validation result per agent and parameter set.
@@ -91,7 +91,7 @@ pub(super) fn check(
     doc: &Doc,
     primitive: Node<'_>,
     agents: &dyn Agents,
-    known: &mut Answers,
+    known: &mut AgentCache,
 ) -> Vec<String> {
     let id = primitive.attr("id").unwrap_or_default();
     let sources = sources(doc, primitive);
@@ -133,7 +133,7 @@ fn against(agent: &Agent, sources: &[Node<'_>], known: &[Parameter<'_>]) -> Vec<
     let mut found = Vec::new();
     for (name, value) in &given {
         match known.iter().find(|parameter| parameter.name == *name) {
-            Some(parameter) => found.extend(wrong_value(parameter, value)),
+            Some(parameter) => found.extend(value_error(parameter, value)),
             None if is_fencing && is_for_fencer(name) => {}
             None if known.is_empty() || name.starts_with("trace_") => {}
             None => {
@@ -150,7 +150,7 @@ fn against(agent: &Agent, sources: &[Node<'_>], known: &[Parameter<'_>]) -> Vec<
         let given = is_given(name) || parameter.obsoletes.is_some_and(is_given);
         // The deprecation may be marked on another name of the parameter.
         let renamed = known.iter().any(|p| p.obsoletes == Some(name));
-        let supplied = is_fencing && GIVEN.contains(&name);
+        let supplied = is_fencing && CLUSTER_PARAMETERS.contains(&name);
         if !(given || renamed || supplied) {
             found.push(format!("the parameter '{name}' is required by {agent} but is not set"));
         }
@@ -158,7 +158,7 @@ fn against(agent: &Agent, sources: &[Node<'_>], known: &[Parameter<'_>]) -> Vec<
     found
 }
 
-fn wrong_value(parameter: &Parameter<'_>, value: &str) -> Option<String> {
+fn value_error(parameter: &Parameter<'_>, value: &str) -> Option<String> {
     let (name, text) = (parameter.name, value.trim());
     // The value of a secret is stored elsewhere.
     if text.starts_with("lrm://") {

@@ -4,7 +4,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::args::Given;
+use crate::args::ParsedArgs;
 use crate::error::ToolError;
 use crate::exit;
 
@@ -18,7 +18,7 @@ const FILES: [&str; 5] = ["output-to", "as-html", "pid-file", "external-agent", 
 ///
 /// # Errors
 /// If it is already running or cannot be started, or the pid file cannot be written.
-pub(super) fn start(given: &Given) -> Result<(), ToolError> {
+pub(super) fn start(given: &ParsedArgs) -> Result<(), ToolError> {
     if !["output-to", "as-html", "external-agent"].iter().any(|option| given.has(option)) {
         let text = "--daemonize requires --output-to or --external-agent";
         return Err(ToolError::new(exit::USAGE, text));

@@ -36,17 +36,17 @@ impl Notify {
         client.ask(&Request::Subscribe)?;
         loop {
             if let Response::Event(event) = client.receive()?
-                && let Some(told) = told(&event, self.fencing)
+                && let Some(event_environment) = event_environment(&event, self.fencing)
             {
-                self.call(&told);
+                self.call(&event_environment);
             }
         }
     }
 
-    fn call(&self, told: &[(&str, String)]) {
+    fn call(&self, event_environment: &[(&str, String)]) {
         let mut command = Command::new(&self.agent);
         command.env("CRM_notify_recipient", &self.recipient);
-        command.envs(told.iter().map(|(name, value)| (format!("CRM_notify_{name}"), value)));
+        command.envs(event_environment.iter().map(|(name, value)| (format!("CRM_notify_{name}"), value)));
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         // Run sequentially, so that the program need not handle concurrency. A spawn failure cannot be
         // reported anywhere.
@@ -55,7 +55,7 @@ impl Notify {
 }
 
 /// The program's environment for an event; `None` if the event is filtered out.
-fn told(event: &Event, fencing: bool) -> Option<Vec<(&'static str, String)>> {
+fn event_environment(event: &Event, fencing: bool) -> Option<Vec<(&'static str, String)>> {
     let text = |s: &str| s.to_string();
     match &event.kind {
         EventKind::Operation { node, resource, action, code, reason, .. } => {
@@ -100,8 +100,8 @@ mod tests {
 
     fn check(kind: EventKind, fencing: bool, expect: Option<&str>) {
         let event = Event { at_ms: 0, kind };
-        let words = told(&event, fencing).map(|told| {
-            told.into_iter().map(|(n, v)| format!("{n}={v}")).collect::<Vec<_>>().join(" ")
+        let words = event_environment(&event, fencing).map(|event_environment| {
+            event_environment.into_iter().map(|(n, v)| format!("{n}={v}")).collect::<Vec<_>>().join(" ")
         });
         assert_eq!(words.as_deref(), expect);
     }
@@ -124,8 +124,8 @@ mod tests {
             error: Some("no answer".into()),
         };
         check(fencing(), false, None);
-        let told = "node=n2 rsc= task=st_notify_fence rc=1 target_rc=0 status=0 \
+        let event_environment = "node=n2 rsc= task=st_notify_fence rc=1 target_rc=0 status=0 \
                     desc=Operation off of n2: no answer";
-        check(fencing(), true, Some(told));
+        check(fencing(), true, Some(event_environment));
     }
 }

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use super::usage;
 use crate::agents::{self, Agent, ocf, providers};
-use crate::args::Given;
+use crate::args::ParsedArgs;
 use crate::error::ToolError;
 use crate::exit;
 use crate::output::{Element, Out};
 
 /// Lists the installed agents.
-pub(super) fn list(command: &str, given: &Given, out: &mut Out) -> Result<(), ToolError> {
+pub(super) fn list(command: &str, given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     let spec = given.get(command).unwrap_or_default();
     let names = match command {
         "list-standards" => {

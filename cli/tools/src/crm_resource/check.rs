@@ -2,7 +2,7 @@
 
 use cib_model::Role;
 
-use super::Work;
+use super::CommandContext;
 use crate::error::ToolError;
 use crate::output::{Element, Out};
 use crate::show::{Cluster, meta};
@@ -88,7 +88,7 @@ fn runs(cluster: &Cluster, ix: usize, node: Option<usize>) -> bool {
     }
 }
 
-pub(super) fn why(work: &Work<'_>, out: &mut Out) -> Result<(), ToolError> {
+pub(super) fn why(work: &CommandContext<'_>, out: &mut Out) -> Result<(), ToolError> {
     let cluster = &work.cluster;
     let mut reason = Element::new("reason");
     match (work.rsc, work.node) {

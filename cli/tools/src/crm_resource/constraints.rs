@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use cib_model::{Role, readable_score};
 use crm_scheduler::overview::ColocationView;
 
-use super::Work;
+use super::CommandContext;
 use crate::error::ToolError;
 use crate::output::{Element, Out};
 use crate::show::Cluster;
@@ -19,7 +19,7 @@ enum Side {
     Primaries,
 }
 
-pub(super) fn list(work: &Work<'_>, recursive: bool, out: &mut Out) -> Result<(), ToolError> {
+pub(super) fn list(work: &CommandContext<'_>, recursive: bool, out: &mut Out) -> Result<(), ToolError> {
     let mut rsc = work.rsc()?;
     if !work.force {
         // Constraints refer to the whole resource, not to members and instances.

@@ -8,9 +8,9 @@ use cib_model::{Attrs, ResourceKind, RuleInput};
 use crm_scheduler::overview::RscView;
 use text_base::{escaped, shortened};
 
-use super::{Work, agent_name, usage};
+use super::{CommandContext, agent_name, usage};
 use crate::agents::Agent;
-use crate::args::Given;
+use crate::args::ParsedArgs;
 use crate::child;
 use crate::dates::Date;
 use crate::error::ToolError;
@@ -96,7 +96,7 @@ fn action(command: &str) -> &str {
 }
 
 /// The primitive whose agent is to run.
-fn target(command: &str, work: &Work<'_>) -> Result<usize, ToolError> {
+fn target(command: &str, work: &CommandContext<'_>) -> Result<usize, ToolError> {
     let cluster = &work.cluster;
     let mut at = work.instance_here()?;
     let rsc = cluster.rsc(at);
@@ -123,7 +123,7 @@ fn target(command: &str, work: &Work<'_>) -> Result<usize, ToolError> {
 }
 
 /// An action's configured timeout: the operation's own, or the default.
-fn configured_timeout(work: &Work<'_>, rsc: &RscView, action: &str) -> Option<String> {
+fn configured_timeout(work: &CommandContext<'_>, rsc: &RscView, action: &str) -> Option<String> {
     let def = &rsc.def;
     let op = def.ops.iter().filter(|op| *op.name == *action).min_by_key(|op| op.interval_ms);
     let input = RuleInput {
@@ -143,13 +143,13 @@ fn timeout(text: Option<&str>) -> Duration {
 }
 
 /// The option's value, unless that is the first override: `--validate name=value`.
-fn check_level(command: &str, given: &Given) -> Result<Option<u32>, ToolError> {
+fn check_level(command: &str, given: &ParsedArgs) -> Result<Option<u32>, ToolError> {
     let Some(text) = given.get(command).filter(|text| !text.contains('=')) else { return Ok(None) };
     let level = text.parse().map(Some);
     level.or_else(|_| usage(&format!("Invalid check level '{text}': specify a number such as 10")))
 }
 
-fn overrides(command: &str, given: &Given) -> Result<Vec<(String, String)>, ToolError> {
+fn overrides(command: &str, given: &ParsedArgs) -> Result<Vec<(String, String)>, ToolError> {
     let first = given.get(command).filter(|text| text.contains('='));
     pairs(first.into_iter().chain(given.rest.iter().map(String::as_str)))
 }
@@ -169,7 +169,7 @@ pub(crate) fn agent_params(
 }
 
 /// Runs the agent of a configured resource.
-pub(super) fn configured(command: &str, work: &Work<'_>, out: &mut Out) -> Result<(), ToolError> {
+pub(super) fn configured(command: &str, work: &CommandContext<'_>, out: &mut Out) -> Result<(), ToolError> {
     let at = target(command, work)?;
     let rsc = work.cluster.rsc(at);
     let node = work.node_name().unwrap_or_else(crate::nvattrs::local_node);
@@ -190,7 +190,7 @@ pub(super) fn configured(command: &str, work: &Work<'_>, out: &mut Out) -> Resul
 }
 
 /// Runs an agent that the command line describes.
-pub(super) fn given(command: &str, given: &Given, out: &mut Out) -> Result<(), ToolError> {
+pub(super) fn given(command: &str, given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     let class = given.get("class").unwrap_or("ocf").to_string();
     let Some(kind) = given.get("agent") else { return usage("--agent is required with --class") };
     let provider = given.get("provider").map(str::to_string);
@@ -264,11 +264,11 @@ impl Call {
         }
         out.flush();
         let (code, execution, stdout, stderr) = match child::run(&mut agent, self.timeout) {
-            Ok(child::Ended { status: Some(status), stdout, stderr }) => {
+            Ok(child::ChildOutput { status: Some(status), stdout, stderr }) => {
                 let code = status.code().unwrap_or(exit::ERROR);
                 (service.map_or(code, |service| service.status(action, code)), DONE, stdout, stderr)
             }
-            Ok(child::Ended { status: None, stdout, stderr }) => {
+            Ok(child::ChildOutput { status: None, stdout, stderr }) => {
                 (exit::ERROR, TIMED_OUT, stdout, stderr)
             }
             Err(e) => {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crm_api::Request;
 use crm_ipc::idle::{self, Waited};
 
-use super::{Work, agent_name, check, refused};
+use super::{CommandContext, agent_name, check, refused};
 use crate::error::ToolError;
 use crate::exit;
 use crate::live;
@@ -13,7 +13,7 @@ use crate::output::Out;
 use crate::show::Cluster;
 
 /// Commands for the cluster.
-pub(super) fn run(command: &str, work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
+pub(super) fn run(command: &str, work: &mut CommandContext<'_>, out: &mut Out) -> Result<(), ToolError> {
     match command {
         "cleanup" => forget(work, true, out),
         "refresh" => forget(work, false, out),
@@ -23,7 +23,7 @@ pub(super) fn run(command: &str, work: &mut Work<'_>, out: &mut Out) -> Result<(
 }
 
 /// Primitives below a resource.
-pub(super) fn primitives(work: &Work<'_>, ix: usize, list: &mut Vec<usize>) {
+pub(super) fn primitives(work: &CommandContext<'_>, ix: usize, list: &mut Vec<usize>) {
     let rsc = work.cluster.rsc(ix);
     if rsc.children.is_empty() {
         list.push(ix);
@@ -32,7 +32,7 @@ pub(super) fn primitives(work: &Work<'_>, ix: usize, list: &mut Vec<usize>) {
 }
 
 /// Deletes the history of failed or all resources on the selected nodes.
-fn forget(work: &mut Work<'_>, failed_only: bool, out: &mut Out) -> Result<(), ToolError> {
+fn forget(work: &mut CommandContext<'_>, failed_only: bool, out: &mut Out) -> Result<(), ToolError> {
     let host = work.node_name();
     let on = host.clone().unwrap_or("all nodes".into());
     let rsc = work.rsc.map(|at| if work.force { at } else { work.cluster.top(at, true) });
@@ -104,7 +104,7 @@ fn forget(work: &mut Work<'_>, failed_only: bool, out: &mut Out) -> Result<(), T
 }
 
 /// Makes the cluster react as if a resource had failed on a node.
-fn fail(work: &Work<'_>) -> Result<(), ToolError> {
+fn fail(work: &CommandContext<'_>) -> Result<(), ToolError> {
     let (Some(node), Some(name)) = (work.node, work.node_name()) else {
         return Err(ToolError::new(exit::USAGE, "Must supply a node name with -N/--node"));
     };
@@ -126,13 +126,13 @@ fn fail(work: &Work<'_>) -> Result<(), ToolError> {
 }
 
 /// Timeout for waiting for the cluster.
-pub(super) fn timeout(work: &Work<'_>) -> Duration {
+pub(super) fn timeout(work: &CommandContext<'_>) -> Duration {
     let ms = work.given.get("timeout").map(|t| cib_model::parse_interval_ms(Some(t)));
     Duration::from_millis(ms.map_or(3_600_000, u64::from))
 }
 
 /// Waits until the cluster is idle and `done` holds.
-pub(super) fn wait(work: &mut Work<'_>, done: &dyn Fn(&Cluster) -> bool) -> Result<(), ToolError> {
+pub(super) fn wait(work: &mut CommandContext<'_>, done: &dyn Fn(&Cluster) -> bool) -> Result<(), ToolError> {
     let is_done = |cluster: &Cluster| !cluster.is_busy() && done(cluster);
     if !work.cib.is_live() {
         return if is_done(&work.cluster) { Ok(()) } else { Err(no_cluster()) };

@@ -6,7 +6,7 @@ use cib_model::{Attrs, ResourceKind, RuleInput};
 use cib_store::{Operation, Target};
 use cib_xml::{Doc, Style, quoted};
 
-use super::{Work, refused, usage};
+use super::{CommandContext, refused, usage};
 use crate::checks;
 use crate::cib::{deleting, merging};
 use crate::dates::Date;
@@ -26,7 +26,7 @@ enum Kind {
 }
 
 impl Kind {
-    fn of(work: &Work<'_>) -> Kind {
+    fn of(work: &CommandContext<'_>) -> Kind {
         match work.given.last_of(&["meta", "utilization", "element"]) {
             Some("meta") => Kind::Meta,
             Some("utilization") => Kind::Utilization,
@@ -45,7 +45,7 @@ impl Kind {
     }
 }
 
-pub(super) fn get(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
+pub(super) fn get(work: &mut CommandContext<'_>, out: &mut Out) -> Result<(), ToolError> {
     let at = work.instance_here()?;
     let name = work.given.get("get-parameter").unwrap_or_default().to_string();
     let id = work.cluster.rsc(at).id.to_string();
@@ -88,13 +88,13 @@ pub(super) fn get(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
 }
 
 /// An attribute of the resource's element.
-fn property(work: &Work<'_>, at: usize, name: &str) -> Option<String> {
+fn property(work: &CommandContext<'_>, at: usize, name: &str) -> Option<String> {
     let attrs = &work.cluster.rsc(at).def.attrs;
     attrs.iter().find(|(n, _)| **n == *name).map(|(_, value)| value.to_string())
 }
 
 /// The legacy form of `--get-parameter --element`, which is silent about a missing attribute.
-pub(super) fn get_property(work: &Work<'_>, out: &mut Out) -> Result<(), ToolError> {
+pub(super) fn get_property(work: &CommandContext<'_>, out: &mut Out) -> Result<(), ToolError> {
     let name = work.given.get("get-property").unwrap_or_default();
     if let Some(value) = property(work, work.rsc()?, name) {
         out.value(&value);
@@ -105,7 +105,7 @@ pub(super) fn get_property(work: &Work<'_>, out: &mut Out) -> Result<(), ToolErr
 }
 
 /// The legacy form of `--set-parameter --element`.
-pub(super) fn set_property(work: &mut Work<'_>) -> Result<(), ToolError> {
+pub(super) fn set_property(work: &mut CommandContext<'_>) -> Result<(), ToolError> {
     let given = work.given;
     let Some(kind) = given.get("resource-type").filter(|kind| !kind.is_empty()) else {
         return usage("Must specify -t with resource type");
@@ -123,7 +123,7 @@ pub(super) fn set_property(work: &mut Work<'_>) -> Result<(), ToolError> {
 
 /// The nvpairs of a resource; there may be none.
 fn lookup(
-    work: &mut Work<'_>,
+    work: &mut CommandContext<'_>,
     rsc: &str,
     kind: Kind,
     set: Option<&str>,
@@ -152,7 +152,7 @@ fn lookup(
 
 /// Like [`lookup`], and reports if there are several.
 fn search(
-    work: &mut Work<'_>,
+    work: &mut CommandContext<'_>,
     rsc: &str,
     kind: Kind,
     (set, id, name): (Option<&str>, Option<&str>, &str),
@@ -168,7 +168,7 @@ fn search(
 
 /// The resources that a meta-attribute change applies to.
 fn targets(
-    work: &mut Work<'_>,
+    work: &mut CommandContext<'_>,
     at: usize,
     what: (Option<&str>, Option<&str>, &str),
     kind: Kind,
@@ -211,7 +211,7 @@ fn targets(
 }
 
 fn matching(
-    work: &mut Work<'_>,
+    work: &mut CommandContext<'_>,
     at: usize,
     what: (Option<&str>, Option<&str>, &str),
     kind: Kind,
@@ -243,11 +243,11 @@ struct Change {
 }
 
 /// The name of the element that holds a resource.
-fn element_name(work: &Work<'_>, id: &str) -> String {
+fn element_name(work: &CommandContext<'_>, id: &str) -> String {
     work.element(id).map_or("primitive", |element| element.name()).to_owned()
 }
 
-pub(super) fn set(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
+pub(super) fn set(work: &mut CommandContext<'_>, out: &mut Out) -> Result<(), ToolError> {
     let name = work.given.get("set-parameter").unwrap_or_default().to_string();
     let Some(value) = work.given.get("parameter-value").filter(|v| !v.is_empty()) else {
         return usage("You need to supply a value with the -v option");
@@ -286,7 +286,7 @@ pub(super) fn set(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
 
 #[allow(clippy::too_many_arguments, reason = "called in one place and by itself")]
 fn update(
-    work: &mut Work<'_>,
+    work: &mut CommandContext<'_>,
     at: usize,
     given: &str,
     name: &str,
@@ -387,7 +387,7 @@ fn update(
 
 /// Rejects a parameter that the agent would not accept, unless forced. Skipped for a CIB file, which may
 /// target other agents than the local ones.
-fn check(work: &Work<'_>, xml: &str) -> Result<(), ToolError> {
+fn check(work: &CommandContext<'_>, xml: &str) -> Result<(), ToolError> {
     if work.force || !work.checked || !work.cib.is_live() {
         return Ok(());
     }
@@ -411,7 +411,7 @@ fn check(work: &Work<'_>, xml: &str) -> Result<(), ToolError> {
 
 /// Sets or removes an attribute of the resource's element.
 fn change_element(
-    work: &mut Work<'_>,
+    work: &mut CommandContext<'_>,
     at: usize,
     name: &str,
     value: Option<&str>,
@@ -431,7 +431,7 @@ fn change_element(
     work.cib.apply(&op, false).map(|_| ()).map_err(refused)
 }
 
-pub(super) fn delete(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
+pub(super) fn delete(work: &mut CommandContext<'_>, out: &mut Out) -> Result<(), ToolError> {
     let name = work.given.get("delete-parameter").unwrap_or_default().to_string();
     let set = work.given.get("set-name").map(str::to_string);
     let id = work.given.get("nvpair").map(str::to_string);

@@ -4,7 +4,7 @@ use cib_model::{ResourceKind, Role};
 use cib_store::Operation;
 use cib_xml::{Doc, Style, quoted};
 
-use super::{Work, usage};
+use super::{CommandContext, usage};
 use crate::cib::{deleting, merging};
 use crate::dates::{Date, Duration};
 use crate::error::ToolError;
@@ -13,7 +13,7 @@ use crate::output::Out;
 use crate::preference::{self, Preference};
 
 /// The constraint's expiry time, if any.
-fn lifetime(work: &Work<'_>, out: &mut Out) -> Result<Option<String>, ToolError> {
+fn lifetime(work: &CommandContext<'_>, out: &mut Out) -> Result<Option<String>, ToolError> {
     let Some(text) = work.given.get("lifetime") else { return Ok(None) };
     let Some(duration) = Duration::parse(text) else {
         out.error(&format!(
@@ -28,7 +28,7 @@ fn lifetime(work: &Work<'_>, out: &mut Out) -> Result<Option<String>, ToolError>
 }
 
 fn ban_on(
-    work: &mut Work<'_>,
+    work: &mut CommandContext<'_>,
     rsc: &str,
     node: &str,
     promoted: bool,
@@ -39,7 +39,7 @@ fn ban_on(
 }
 
 fn banning(
-    work: &Work<'_>,
+    work: &CommandContext<'_>,
     rsc: &str,
     node: &str,
     promoted: bool,
@@ -65,23 +65,23 @@ fn banning(
     Ok(steps)
 }
 
-fn role(work: &Work<'_>, promoted: bool) -> Option<&'static str> {
+fn role(work: &CommandContext<'_>, promoted: bool) -> Option<&'static str> {
     preference::role(&work.cluster.doc, promoted)
 }
 
-fn promoted_only(work: &Work<'_>) -> bool {
+fn promoted_only(work: &CommandContext<'_>) -> bool {
     work.given.has("promoted")
 }
 
 /// Nodes where a resource is active or promoted.
-fn promoted_nodes(work: &Work<'_>, ix: usize) -> Vec<usize> {
+fn promoted_nodes(work: &CommandContext<'_>, ix: usize) -> Vec<usize> {
     let cluster = &work.cluster;
     let children = cluster.rsc(ix).children.iter().map(|c| cluster.rsc(*c));
     children.filter(|c| c.state == Role::Promoted).filter_map(|c| c.current).collect()
 }
 
 /// Bans a resource from its current node.
-fn ban_here(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
+fn ban_here(work: &mut CommandContext<'_>, out: &mut Out) -> Result<(), ToolError> {
     let at = work.rsc()?;
     let name = work.name.clone();
     let promoted = promoted_only(work);
@@ -113,7 +113,7 @@ fn ban_here(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
 }
 
 /// Nodes on which the resource counts as active.
-fn active_nodes(work: &Work<'_>, ix: usize) -> Vec<usize> {
+fn active_nodes(work: &CommandContext<'_>, ix: usize) -> Vec<usize> {
     let rsc = work.cluster.rsc(ix);
     if rsc.def.kind == ResourceKind::Clone {
         let online = |n: &usize| {
@@ -125,7 +125,7 @@ fn active_nodes(work: &Work<'_>, ix: usize) -> Vec<usize> {
     rsc.nodes.clone()
 }
 
-pub(super) fn ban(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
+pub(super) fn ban(work: &mut CommandContext<'_>, out: &mut Out) -> Result<(), ToolError> {
     match work.node_name() {
         None => ban_here(work, out),
         Some(node) => {
@@ -135,7 +135,7 @@ pub(super) fn ban(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
     }
 }
 
-pub(super) fn move_to(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
+pub(super) fn move_to(work: &mut CommandContext<'_>, out: &mut Out) -> Result<(), ToolError> {
     let Some(dest) = work.node else { return ban_here(work, out) };
     let mut at = work.rsc()?;
     let mut name = work.name.clone();
@@ -214,7 +214,7 @@ fn removing(id: &str, node: Option<&str>) -> Operation {
 }
 
 /// Removes constraints made by this tool, for one node or for all.
-fn clearing(work: &Work<'_>, node: Option<&str>) -> Vec<Operation> {
+fn clearing(work: &CommandContext<'_>, node: Option<&str>) -> Vec<Operation> {
     let rsc = &work.name;
     let nodes: Vec<&str> = match node {
         Some(node) => vec![node],
@@ -249,7 +249,7 @@ fn location_ids(doc: &Doc) -> Vec<String> {
     ids
 }
 
-pub(super) fn clear(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
+pub(super) fn clear(work: &mut CommandContext<'_>, out: &mut Out) -> Result<(), ToolError> {
     let before = location_ids(&work.cluster.doc);
     let node = work.node_name();
     let steps = match work.given.has("expired") {
@@ -267,7 +267,7 @@ pub(super) fn clear(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError>
     Ok(())
 }
 
-fn clearing_expired(work: &Work<'_>, node: Option<&str>) -> Vec<Operation> {
+fn clearing_expired(work: &CommandContext<'_>, node: Option<&str>) -> Vec<Operation> {
     let now = Date::now().epoch();
     let mut over = Vec::new();
     for location in work.cluster.doc.root().descendants().filter(|n| n.name() == "rsc_location") {

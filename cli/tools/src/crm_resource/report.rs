@@ -3,7 +3,7 @@
 use cib_model::{ResourceKind, Role};
 use cib_xml::{Doc, Node, Style};
 
-use super::Work;
+use super::CommandContext;
 use crate::dates::Date;
 use crate::error::ToolError;
 use crate::exit;
@@ -18,7 +18,7 @@ fn add_names(cluster: &Cluster, ix: usize, list: &mut Vec<String>) {
     rsc.children.iter().for_each(|c| add_names(cluster, *c, list));
 }
 
-pub(super) fn names(work: &Work<'_>, out: &mut Out) -> Result<(), ToolError> {
+pub(super) fn names(work: &CommandContext<'_>, out: &mut Out) -> Result<(), ToolError> {
     let mut list = Vec::new();
     work.cluster.view.top.iter().for_each(|r| add_names(&work.cluster, *r, &mut list));
     if list.is_empty() {
@@ -83,7 +83,7 @@ pub(super) fn for_cts(cluster: &Cluster, out: &mut Out) {
     }
 }
 
-pub(super) fn locate(work: &Work<'_>, out: &mut Out) -> Result<(), ToolError> {
+pub(super) fn locate(work: &CommandContext<'_>, out: &mut Out) -> Result<(), ToolError> {
     let cluster = &work.cluster;
     let at = work.rsc()?;
     let rsc = cluster.rsc(at);
@@ -145,7 +145,7 @@ fn expanded(doc: &Doc, found: Node<'_>) -> Doc {
     out
 }
 
-pub(super) fn config(work: &Work<'_>, with_template: bool, out: &mut Out) -> Result<(), ToolError> {
+pub(super) fn config(work: &CommandContext<'_>, with_template: bool, out: &mut Out) -> Result<(), ToolError> {
     let cluster = &work.cluster;
     let at = work.rsc()?;
     let show = Show { pending: true, ..Show::default() };
@@ -185,7 +185,7 @@ fn in_effect(ops: &[Node<'_>]) -> usize {
     if start < stop { ops.len() } else { start.unwrap_or(0) }
 }
 
-pub(super) fn operations(work: &Work<'_>, active: bool, out: &mut Out) -> Result<(), ToolError> {
+pub(super) fn operations(work: &CommandContext<'_>, active: bool, out: &mut Out) -> Result<(), ToolError> {
     let cluster = &work.cluster;
     let host = work.node_name();
     let mut xml = Element::new("operations");
@@ -277,7 +277,7 @@ pub(crate) fn hash<T: AsRef<str>>(params: &[(T, T)]) -> String {
     cib_xml::digest::on_disk(doc.root())
 }
 
-pub(super) fn digests(work: &Work<'_>, out: &mut Out) -> Result<(), ToolError> {
+pub(super) fn digests(work: &CommandContext<'_>, out: &mut Out) -> Result<(), ToolError> {
     let cluster = &work.cluster;
     let at = work.instance_here()?;
     let rsc = cluster.rsc(at);

@@ -9,7 +9,7 @@ use cib_xml::{Doc, Node, Style, quoted};
 use nix::sys::signal::{SigSet, Signal};
 
 use super::maintain::{no_cluster, primitives, timeout, wait};
-use super::{Work, refused};
+use super::{CommandContext, refused};
 use crate::cib::merging;
 use crate::error::ToolError;
 use crate::exit;
@@ -23,7 +23,7 @@ type Active = BTreeMap<String, usize>;
 /// The operations that let the resource start again, while it is being kept stopped.
 type Release = Arc<Mutex<Vec<Operation>>>;
 
-pub(super) fn run(work: &mut Work<'_>, out: &mut Out) -> Result<(), ToolError> {
+pub(super) fn run(work: &mut CommandContext<'_>, out: &mut Out) -> Result<(), ToolError> {
     for option in ["lifetime", "promoted"].into_iter().filter(|option| work.given.has(option)) {
         out.fail(&format!("warning: --{option} has no effect with --restart"));
     }
@@ -74,7 +74,7 @@ struct Target {
 }
 
 impl Target {
-    fn of(work: &Work<'_>) -> Result<Target, ToolError> {
+    fn of(work: &CommandContext<'_>) -> Result<Target, ToolError> {
         let cluster = &work.cluster;
         let top = cluster.top(work.rsc()?, true);
         let kind = cluster.rsc(top).def.kind;
@@ -103,7 +103,7 @@ impl Target {
 }
 
 /// Stops the resource, and records the operations that undo the stop.
-fn stop(work: &mut Work<'_>, target: &Target, release: &Release) -> Result<(), ToolError> {
+fn stop(work: &mut CommandContext<'_>, target: &Target, release: &Release) -> Result<(), ToolError> {
     let end = end_after(timeout(work));
     let doc = work.cluster.doc.clone();
     let resources = cib_model::section(doc.root(), "resources");
@@ -198,10 +198,10 @@ fn missing(wanted: &Active, active: &Active) -> Active {
 
 #[cfg(test)]
 mod tests {
-    use cib_store::{Context, Who};
+    use cib_store::{Context, Requester};
 
     use super::*;
-    use crate::args::Given;
+    use crate::args::ParsedArgs;
     use crate::cib::FileCib;
 
     /// A group whose members have their own roles, and a clone, all running.
@@ -246,16 +246,16 @@ mod tests {
     fn open(xml: &str) -> (FileCib, Cluster) {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), xml).unwrap();
-        let mut cib = FileCib::open(file.path().to_str().unwrap(), Who::default()).unwrap();
+        let mut cib = FileCib::open(file.path().to_str().unwrap(), Requester::default()).unwrap();
         let cluster = Cluster::load(&mut cib).unwrap();
         (cib, cluster)
     }
 
     fn target(name: &str, node: Option<usize>) -> String {
         let (cib, cluster) = open(&cib());
-        let (given, rsc, name) = (&Given::default(), cluster.find(name), name.to_owned());
+        let (given, rsc, name) = (&ParsedArgs::default(), cluster.find(name), name.to_owned());
         let cib = Box::new(cib);
-        let work = Work { given, cib, cluster, name, rsc, node, force: false, checked: false };
+        let work = CommandContext { given, cib, cluster, name, rsc, node, force: false, checked: false };
         match Target::of(&work) {
             Ok(Target { id, node, running }) => format!("{id} {node:?} {}", running.join(",")),
             Err(error) => error.text,
@@ -279,7 +279,7 @@ mod tests {
     #[test]
     fn members_with_a_role_of_their_own_are_stopped_and_released() {
         let stopped_after = |doc: &mut Doc, steps: Vec<Operation>| {
-            let who = Who::default();
+            let who = Requester::default();
             let cx = Context { validate: true, ..Context::of(&who) };
             cib_store::apply(doc, &Operation::Transaction(steps), &cx).unwrap();
             let (_, cluster) = open(&doc.root().to_xml(Style::Compact));

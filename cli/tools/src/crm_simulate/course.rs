@@ -19,7 +19,7 @@ use crate::output::Out;
 const PLANS_MAX: usize = 4;
 
 /// The result of a simulation.
-pub struct Course {
+pub struct SimulationResult {
     /// The final CIB.
     pub cib: Arc<Doc>,
     /// The final cluster state.
@@ -35,17 +35,17 @@ pub struct Course {
 ///
 /// # Errors
 /// If an event is impossible in this cluster.
-pub fn simulate(cib: Arc<Doc>, events: &[String]) -> Result<Course, ToolError> {
+pub fn simulate(cib: Arc<Doc>, events: &[String]) -> Result<SimulationResult, ToolError> {
     let wrong = |text| ToolError::new(exit::USAGE, text);
     let given = &args::parse(OPTIONS, events).map_err(wrong)?;
     let out = &mut Out::new("crm_simulate", &[], given).map_err(wrong)?;
-    let flags = PlanFlags { sanitized: true, ..PlanFlags::to_carry_out() };
+    let flags = PlanFlags { sanitized: true, ..PlanFlags::for_live_cluster() };
     let mut session = Session { given, out, quiet: true, flags };
     let mut state = State { doc: cib, add_nodes: false };
-    let (cluster, _) = session.take_in(&state)?;
+    let (cluster, _) = session.load_state(&state)?;
     session.inject(&mut state, &cluster)?;
     let (mut changes, mut fenced) = (Vec::new(), Vec::new());
-    let (mut cluster, mut present) = session.take_in(&state)?;
+    let (mut cluster, mut present) = session.load_state(&state)?;
     for _ in 0..PLANS_MAX {
         let plan = schedule_present(present, 1);
         let possible = plan.summary().iter().filter(|change| !change.blocked);
@@ -58,7 +58,7 @@ pub fn simulate(cib: Arc<Doc>, events: &[String]) -> Result<Course, ToolError> {
         let fences = actions.filter(|a| a.kind == ActionKind::Cluster && !a.downed.is_empty());
         fenced.extend(fences.filter_map(|action| action.on_node.as_deref().map(str::to_owned)));
         session.execute(&mut state, plan);
-        (cluster, present) = session.take_in(&state)?;
+        (cluster, present) = session.load_state(&state)?;
     }
-    Ok(Course { cib: state.doc, view: cluster.view, changes, fenced })
+    Ok(SimulationResult { cib: state.doc, view: cluster.view, changes, fenced })
 }

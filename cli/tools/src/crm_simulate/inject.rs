@@ -2,7 +2,7 @@
 
 use super::Session;
 use super::state::{Record, State};
-use crate::args::Given;
+use crate::args::ParsedArgs;
 use crate::error::ToolError;
 use crate::exit;
 
@@ -23,7 +23,7 @@ const EVENTS: [&str; 10] = [
 ];
 
 /// Whether the command line injects any events.
-pub(super) fn wanted(given: &Given) -> bool {
+pub(super) fn wanted(given: &ParsedArgs) -> bool {
     EVENTS.iter().any(|event| given.has(event))
 }
 
@@ -70,7 +70,7 @@ impl<'a> Spec<'a> {
     }
 
     /// Rejects a result that is impossible in this cluster, because it would have no effect or invent a node.
-    pub(super) fn check(&self, given: &Given, cluster: &Cluster) -> Result<(), ToolError> {
+    pub(super) fn check(&self, given: &ParsedArgs, cluster: &Cluster) -> Result<(), ToolError> {
         let Spec { resource, operation, interval_ms, node, .. } = *self;
         check_node(given, cluster, node)?;
         let Some(found) = cluster.find(resource) else {
@@ -102,7 +102,7 @@ fn refused(text: String) -> ToolError {
 }
 
 /// Rejects an unknown node. Only `--node-up` may introduce one.
-fn check_node(given: &Given, cluster: &Cluster, name: &str) -> Result<(), ToolError> {
+fn check_node(given: &ParsedArgs, cluster: &Cluster, name: &str) -> Result<(), ToolError> {
     let nodes = || cluster.view.nodes.iter().map(|node| &*node.name);
     if nodes().chain(given.all("node-up")).any(|known| known == name) {
         return Ok(());

@@ -118,7 +118,7 @@ pub(super) fn with_node(text: &str, config: &Config, node: &NewNode) -> anyhow::
     let before = lines[..list.end - 1].join("\n");
     let after = lines[list.end - 1..].join("\n");
     let text = format!("{before}\n{}{after}\n", block(node, id));
-    settle(&text, decides_alone(config) && config.nodes.len() == 1)
+    settle(&text, has_no_witness(config) && config.nodes.len() == 1)
 }
 
 /// Removes a node from `text`.
@@ -134,7 +134,7 @@ pub(super) fn without_node(text: &str, config: &Config, name: &str) -> anyhow::R
     let lines: Vec<&str> = text.lines().collect();
     let block = section(&lines, node.line - 1, "node").context("cannot find the end of the node section")?;
     let kept: Vec<&str> = [&lines[..block.start], &lines[block.end..]].concat();
-    settle(&kept.join("\n"), decides_alone(config) && config.nodes.len() == 3)
+    settle(&kept.join("\n"), has_no_witness(config) && config.nodes.len() == 3)
 }
 
 /// Maximum number of links per node.
@@ -309,7 +309,7 @@ fn set(lines: &mut Vec<String>, option: &DeviceOption) -> anyhow::Result<()> {
 }
 
 /// Whether quorum is decided without a witness.
-fn decides_alone(config: &Config) -> bool {
+fn has_no_witness(config: &Config) -> bool {
     config.quorum.enabled && config.quorum.device.is_none()
 }
 

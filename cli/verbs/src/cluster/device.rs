@@ -43,7 +43,7 @@ pub(crate) struct Options {
 
 impl Verb {
     /// Runs the verb offline if it specifies a file.
-    pub(crate) fn run_alone(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
+    pub(crate) fn run_offline(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
         match self {
             Verb::Add(Options { words, config: Some(file) }) => {
                 Ok(local::change(&file, json, |text, config| added(text, config, &words)))

@@ -24,11 +24,11 @@ use crate::session::Session;
 use crate::{stonith, words};
 
 /// Timeout for a device test.
-const PATIENCE: Duration = Duration::from_secs(30);
+const DEVICE_TEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Parameters that the cluster itself passes to fence agents.
-const GIVEN: [&str; 4] = ["action", "port", "plug", "nodename"];
+const CLUSTER_SUPPLIED: [&str; 4] = ["action", "port", "plug", "nodename"];
 /// Parameters that most devices need, even if the agent does not mark them as required.
-const USUAL: [&str; 3] = ["ip", "username", "password"];
+const COMMON_PARAMETERS: [&str; 3] = ["ip", "username", "password"];
 /// Answers that are often the same for all nodes. Any other answer may identify the node: reusing it would
 /// make a device fence the wrong node and report success.
 const SHARED: [&str; 3] = ["agent", "username", "password"];
@@ -112,13 +112,13 @@ impl Device {
     }
 
     /// Tests the device from this host before it is added to the cluster.
-    fn try_out(&self, session: &mut Session) -> anyhow::Result<()> {
+    fn test_device(&self, session: &mut Session) -> anyhow::Result<()> {
         let before = session.cib()?;
         let after = change::after(&before, &creation(slice::from_ref(self))?)?;
         session.check(&before, Some(&after))?;
         let known = Configuration::from(cib_model::fencing(after.root(), Date::now().time()));
         let device = known.devices.get(&self.id()).context("the resource is not a fence device")?;
-        cli_tools::answers(device, PATIENCE).map_err(|why| anyhow!("the device does not respond: {why}"))
+        cli_tools::answers(device, DEVICE_TEST_TIMEOUT).map_err(|why| anyhow!("the device does not respond: {why}"))
     }
 }
 
@@ -183,7 +183,7 @@ pub(super) fn ask(
             answers.remove("ip");
             continue;
         }
-        match device.try_out(session) {
+        match device.test_device(session) {
             Ok(()) => complain!("The device responds."),
             // A node never fences itself, and often cannot reach its own BMC.
             Err(error) if node == own => {
@@ -220,8 +220,8 @@ fn needed(metadata: &str) -> anyhow::Result<Vec<String>> {
     let wanted = list.filter(|parameter| {
         let name = parameter.attr("name").unwrap_or_default();
         let has_default = parameter.child("content").is_some_and(|c| c.attr("default").is_some());
-        let required = is(parameter.attr("required")) && !has_default && !GIVEN.contains(&name);
-        !is(parameter.attr("deprecated")) && (required || USUAL.contains(&name))
+        let required = is(parameter.attr("required")) && !has_default && !CLUSTER_SUPPLIED.contains(&name);
+        !is(parameter.attr("deprecated")) && (required || COMMON_PARAMETERS.contains(&name))
     });
     Ok(wanted.filter_map(|parameter| parameter.attr("name").map(str::to_owned)).collect())
 }

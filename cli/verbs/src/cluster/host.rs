@@ -27,7 +27,7 @@ impl Host {
     }
 
     /// Finds the node with this host's name, or else one of its addresses. The daemon uses the same rule.
-    pub(super) fn among<'a>(&self, config: &'a Config) -> Option<&'a Node> {
+    pub(super) fn find_node<'a>(&self, config: &'a Config) -> Option<&'a Node> {
         let short = self.name.split('.').next().unwrap_or_default();
         let named = |name: &str| config.nodes.iter().find(|n| n.name.as_deref() == Some(name));
         let has = |address: &String| {
@@ -40,7 +40,7 @@ impl Host {
 
     /// The name of the matching node, or else the host name.
     pub(super) fn node_name<'a>(&'a self, config: Option<&'a Config>) -> &'a str {
-        let node = config.and_then(|config| self.among(config));
+        let node = config.and_then(|config| self.find_node(config));
         node.map_or(self.name.as_str(), name)
     }
 }
@@ -64,7 +64,7 @@ mod tests {
             membership_conf::parse(&format!("totem {{\n version: 2\n}}\n{nodes}")).unwrap();
         let is = |host: &str, address: &str| {
             let addresses = vec![address.parse().unwrap()];
-            Host { name: host.to_owned(), addresses }.among(&config).map(|node| node.id.0)
+            Host { name: host.to_owned(), addresses }.find_node(&config).map(|node| node.id.0)
         };
         assert_eq!(is("b.example.org", "192.0.2.1"), Some(2));
         assert_eq!(is("other", "192.0.2.1"), Some(1));

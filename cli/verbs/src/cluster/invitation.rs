@@ -25,24 +25,24 @@ const PATTERN: &str = "Noise_NNpsk0_25519_ChaChaPoly_SHA256";
 /// Both sides must use the same protocol version.
 const PROLOGUE: &[u8] = b"systole cluster join 2";
 /// First byte that the member sends on an accepted connection.
-const HEARD: u8 = b'+';
+const ACCEPTED: u8 = b'+';
 /// Maximum Noise message size, and the overhead per message.
 const FRAME_MAX: usize = 65_535;
 const OVERHEAD: usize = 16;
 /// Maximum size of the configuration plus key.
 const MESSAGE_MAX: usize = 1 << 20;
 /// Timeout for an unauthenticated peer to complete the handshake.
-const PROOF_TIME: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Response timeout after authentication; covers the cluster's configuration change.
-const ANSWER_TIME: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum concurrent unauthenticated connections, in total and per address; excess ones are closed.
-const STRANGERS_MAX: usize = 16;
-const FROM_ONE_MAX: usize = 2;
+const UNAUTHENTICATED_MAX: usize = 16;
+const PER_ADDRESS_MAX: usize = 2;
 /// How long a new node retries connecting, and the retry interval.
-const HEARING_TIME: Duration = Duration::from_secs(60);
-const HEARING_PAUSE: Duration = Duration::from_millis(200);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
+const CONNECT_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum number of nodes queued for their files; excess ones are disconnected and can retry.
-const GUESTS_MAX: usize = 16;
+const QUEUED_NODES_MAX: usize = 16;
 
 /// The join token that the operator enters on the new node.
 #[derive(Clone, PartialEq, Eq)]
@@ -87,16 +87,16 @@ pub(super) struct Grant {
 
 /// A connection with one deadline for the whole handshake: a per-read timeout would let an unauthenticated
 /// peer trickle bytes indefinitely.
-struct Limited {
+struct DeadlineStream {
     stream: TcpStream,
     until: Option<Instant>,
 }
 
-impl Limited {
-    fn new(stream: TcpStream, time: Duration) -> std::io::Result<Limited> {
+impl DeadlineStream {
+    fn new(stream: TcpStream, time: Duration) -> std::io::Result<DeadlineStream> {
         stream.set_read_timeout(Some(time))?;
         stream.set_write_timeout(Some(time))?;
-        Ok(Limited { stream, until: Some(Instant::now() + time) })
+        Ok(DeadlineStream { stream, until: Some(Instant::now() + time) })
     }
 
     /// Switches from the handshake deadline to a per-read timeout, once the peer is authenticated.
@@ -106,7 +106,7 @@ impl Limited {
     }
 }
 
-impl Read for Limited {
+impl Read for DeadlineStream {
     fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
         if let Some(until) = self.until {
             let left = until.saturating_duration_since(Instant::now());
@@ -121,52 +121,52 @@ impl Read for Limited {
 
 /// An encrypted connection, mutually authenticated by the token.
 pub(super) struct Channel {
-    stream: Limited,
+    stream: DeadlineStream,
     noise: TransportState,
 }
 
 impl Channel {
     /// Connects to the member specified in the token.
     pub(super) fn connect(token: &Token) -> anyhow::Result<Channel> {
-        let until = Instant::now() + HEARING_TIME;
+        let until = Instant::now() + CONNECT_TIMEOUT;
         let mut stream = loop {
             let stream =
-                TcpStream::connect_timeout(&token.member, PROOF_TIME).with_context(|| {
+                TcpStream::connect_timeout(&token.member, HANDSHAKE_TIMEOUT).with_context(|| {
                     format!(
                         "no invitation at {}: it may have expired or been used, or a firewall blocks the \
                          port; rerun the command that printed the token",
                         token.member
                     )
                 })?;
-            let mut stream = Limited::new(stream, ANSWER_TIME)?;
+            let mut stream = DeadlineStream::new(stream, RESPONSE_TIMEOUT)?;
             match stream.read_exact(&mut [0]) {
                 Ok(()) => break stream,
                 Err(error) if Instant::now() > until => {
                     return Err(error).context("the member is busy with other connections");
                 }
-                Err(_) => std::thread::sleep(HEARING_PAUSE),
+                Err(_) => std::thread::sleep(CONNECT_RETRY_INTERVAL),
             }
         };
         let mut noise = builder(&token.secret)?.build_initiator()?;
-        tell(&mut stream, &mut noise)?;
+        send_handshake(&mut stream, &mut noise)?;
         let refused = "the member did not accept the token; check that it is complete";
-        hear(&mut stream, &mut noise).context(refused)?;
+        receive_handshake(&mut stream, &mut noise).context(refused)?;
         let mut channel = Channel { stream, noise: noise.into_transport_mode()? };
-        channel.stream.trust(ANSWER_TIME)?;
+        channel.stream.trust(RESPONSE_TIMEOUT)?;
         // A replay of the first handshake message cannot be followed by this one.
         channel.send(&Host::here())?;
         Ok(channel)
     }
 
     fn accept(stream: TcpStream, secret: &[u8; 32]) -> anyhow::Result<(Channel, Host)> {
-        let mut stream = Limited::new(stream, PROOF_TIME)?;
-        stream.stream.write_all(&[HEARD])?;
+        let mut stream = DeadlineStream::new(stream, HANDSHAKE_TIMEOUT)?;
+        stream.stream.write_all(&[ACCEPTED])?;
         let mut noise = builder(secret)?.build_responder()?;
-        hear(&mut stream, &mut noise)?;
-        tell(&mut stream, &mut noise)?;
+        receive_handshake(&mut stream, &mut noise)?;
+        send_handshake(&mut stream, &mut noise)?;
         let mut channel = Channel { stream, noise: noise.into_transport_mode()? };
         let host = channel.receive()?;
-        channel.stream.trust(ANSWER_TIME)?;
+        channel.stream.trust(RESPONSE_TIMEOUT)?;
         Ok((channel, host))
     }
 
@@ -208,25 +208,25 @@ fn builder(secret: &[u8; 32]) -> anyhow::Result<Builder<'_>> {
 }
 
 /// Sends the next message of the handshake.
-fn tell(stream: &mut Limited, noise: &mut HandshakeState) -> anyhow::Result<()> {
+fn send_handshake(stream: &mut DeadlineStream, noise: &mut HandshakeState) -> anyhow::Result<()> {
     let mut frame = [0; 256];
     let size = noise.write_message(&[], &mut frame)?;
     write_frame(stream, &frame[..size])
 }
 
 /// Receives the next message of the handshake.
-fn hear(stream: &mut Limited, noise: &mut HandshakeState) -> anyhow::Result<()> {
+fn receive_handshake(stream: &mut DeadlineStream, noise: &mut HandshakeState) -> anyhow::Result<()> {
     let frame = read_frame(stream)?;
     noise.read_message(&frame, &mut vec![0; FRAME_MAX])?;
     Ok(())
 }
 
-fn write_frame(stream: &mut Limited, frame: &[u8]) -> anyhow::Result<()> {
+fn write_frame(stream: &mut DeadlineStream, frame: &[u8]) -> anyhow::Result<()> {
     let length = u16::try_from(frame.len())?.to_be_bytes();
     Ok(stream.stream.write_all(&[&length[..], frame].concat())?)
 }
 
-fn read_frame(stream: &mut Limited) -> anyhow::Result<Vec<u8>> {
+fn read_frame(stream: &mut DeadlineStream) -> anyhow::Result<Vec<u8>> {
     let mut length = [0; 2];
     stream.read_exact(&mut length)?;
     let mut frame = vec![0; u16::from_be_bytes(length).into()];
@@ -243,14 +243,14 @@ pub(super) struct Invitation {
 
 /// How many nodes may use a token.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Guests {
+pub(super) enum TokenUses {
     One,
     Many,
 }
 
 impl Invitation {
     /// Listens for new nodes at this address; port 0 lets the system choose.
-    pub(super) fn open(at: SocketAddr, expected: Guests) -> anyhow::Result<Invitation> {
+    pub(super) fn open(at: SocketAddr, expected: TokenUses) -> anyhow::Result<Invitation> {
         let listener = TcpListener::bind(at)
             .with_context(|| format!("cannot listen at {at}; choose another port with --port"))?;
         let mut secret = [0; 32];
@@ -258,7 +258,7 @@ impl Invitation {
             bail!("cannot generate random numbers: {error}");
         }
         let token = Token { secret, member: listener.local_addr()? };
-        let (sender, guests) = sync_channel(GUESTS_MAX);
+        let (sender, guests) = sync_channel(QUEUED_NODES_MAX);
         let over = Arc::new(AtomicBool::new(false));
         let ended = Arc::clone(&over);
         std::thread::Builder::new()
@@ -283,21 +283,21 @@ impl Drop for Invitation {
     fn drop(&mut self) {
         self.over.store(true, Ordering::Release);
         // Wake the accept thread so that it sees the flag.
-        let _ = TcpStream::connect_timeout(&self.token.member, PROOF_TIME);
+        let _ = TcpStream::connect_timeout(&self.token.member, HANDSHAKE_TIMEOUT);
     }
 }
 
 /// Addresses of connected peers that have not authenticated yet.
 #[derive(Default)]
-struct Strangers(Mutex<Vec<IpAddr>>);
+struct UnauthenticatedPeers(Mutex<Vec<IpAddr>>);
 
-impl Strangers {
+impl UnauthenticatedPeers {
     /// Whether another connection may be accepted. The per-address limit keeps one host from taking all
     /// slots.
     fn admit(&self, from: IpAddr) -> bool {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let alike = all.iter().filter(|other| **other == from).count();
-        let has_room = all.len() < STRANGERS_MAX && alike < FROM_ONE_MAX;
+        let has_room = all.len() < UNAUTHENTICATED_MAX && alike < PER_ADDRESS_MAX;
         all.extend(has_room.then_some(from));
         has_room
     }
@@ -314,31 +314,31 @@ impl Strangers {
 fn listen(
     listener: &TcpListener,
     secret: [u8; 32],
-    expected: Guests,
+    expected: TokenUses,
     guests: &SyncSender<(Channel, Host)>,
     over: &Arc<AtomicBool>,
 ) {
-    let strangers = Arc::new(Strangers::default());
+    let unauthenticated = Arc::new(UnauthenticatedPeers::default());
     for stream in listener.incoming() {
         if over.load(Ordering::Acquire) {
             return;
         }
         let Ok(stream) = stream else { continue };
         let Ok(from) = stream.peer_addr().map(|from| from.ip()) else { continue };
-        if !strangers.admit(from) {
+        if !unauthenticated.admit(from) {
             continue;
         }
         let (guests, over) = (guests.clone(), Arc::clone(over));
-        let strangers = Arc::clone(&strangers);
+        let unauthenticated = Arc::clone(&unauthenticated);
         std::thread::spawn(move || {
             // A single-node token is consumed by the first peer that authenticates.
             if let Ok(guest) = Channel::accept(stream, &secret)
-                && (expected == Guests::Many || !over.swap(true, Ordering::AcqRel))
+                && (expected == TokenUses::Many || !over.swap(true, Ordering::AcqRel))
             {
                 // If the receiver is gone or the queue is full, the connection is closed.
                 let _ = guests.try_send(guest);
             }
-            strangers.dismiss(from);
+            unauthenticated.dismiss(from);
         });
     }
 }
@@ -348,7 +348,7 @@ mod tests {
     use super::*;
 
     fn open() -> Invitation {
-        Invitation::open("127.0.0.1:0".parse().unwrap(), Guests::One).unwrap()
+        Invitation::open("127.0.0.1:0".parse().unwrap(), TokenUses::One).unwrap()
     }
 
     fn soon() -> Instant {
@@ -395,16 +395,16 @@ mod tests {
     #[test]
     fn idle_unauthenticated_peers_do_not_block_a_join() {
         let [one, other]: [IpAddr; 2] = ["192.0.2.1", "192.0.2.2"].map(|ip| ip.parse().unwrap());
-        let strangers = Strangers::default();
-        assert_eq!([one, one, one, other].map(|ip| strangers.admit(ip)), [true, true, false, true]);
-        strangers.dismiss(one);
-        assert!(strangers.admit(one));
+        let unauthenticated = UnauthenticatedPeers::default();
+        assert_eq!([one, one, one, other].map(|ip| unauthenticated.admit(ip)), [true, true, false, true]);
+        unauthenticated.dismiss(one);
+        assert!(unauthenticated.admit(one));
 
         let invitation = open();
         let connect = || TcpStream::connect(invitation.token.member).unwrap();
-        let silent: Vec<TcpStream> = (0..=FROM_ONE_MAX).map(|_| connect()).collect();
+        let silent: Vec<TcpStream> = (0..=PER_ADDRESS_MAX).map(|_| connect()).collect();
         let heard = silent.iter().map(|mut stream| stream.read_exact(&mut [0]).is_ok());
-        assert_eq!(heard.filter(|heard| *heard).count(), FROM_ONE_MAX);
+        assert_eq!(heard.filter(|heard| *heard).count(), PER_ADDRESS_MAX);
         let token = invitation.token.clone();
         let guest = std::thread::spawn(move || Channel::connect(&token).is_ok());
         drop(silent);
@@ -415,19 +415,19 @@ mod tests {
     fn trickled_bytes_do_not_extend_handshake_deadline() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut stranger = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        let mut stream = Limited::new(listener.accept().unwrap().0, PROOF_TIME).unwrap();
+        let mut stream = DeadlineStream::new(listener.accept().unwrap().0, HANDSHAKE_TIMEOUT).unwrap();
         stranger.write_all(&[0, 9, 1]).unwrap();
         assert_eq!(stream.read(&mut [0; 2]).unwrap(), 2);
         // The deadline has passed, although data is still available.
         stream.until = Some(Instant::now());
         assert_eq!(stream.read(&mut [0]).unwrap_err().kind(), std::io::ErrorKind::TimedOut);
-        stream.trust(PROOF_TIME).unwrap();
+        stream.trust(HANDSHAKE_TIMEOUT).unwrap();
         assert_eq!(stream.read(&mut [0]).unwrap(), 1);
     }
 
     #[test]
     fn token_is_single_use_except_for_cluster_setup() {
-        for (expected, good_for) in [(Guests::One, 1), (Guests::Many, 2)] {
+        for (expected, good_for) in [(TokenUses::One, 1), (TokenUses::Many, 2)] {
             let invitation = Invitation::open("127.0.0.1:0".parse().unwrap(), expected).unwrap();
             let mut came = 0;
             for _ in 0..2 {

@@ -91,7 +91,7 @@ pub(super) fn grant(node: &str, conf: String) -> anyhow::Result<Grant> {
 }
 
 /// Sends a new node its files, or the reason for refusal.
-pub(super) fn hand_over(guest: &mut Channel, granted: anyhow::Result<Grant>) -> anyhow::Result<()> {
+pub(super) fn send_grant(guest: &mut Channel, granted: anyhow::Result<Grant>) -> anyhow::Result<()> {
     guest.send(&granted.as_ref().map_err(|error| format!("{error:#}")))?;
     let name = granted?.name;
     let again = "the node may not have received its files; run the command again";
@@ -143,7 +143,7 @@ fn replace_files(
     let path = local::key_of(file, &config);
     let was_in_it = key.is_some() && std::fs::read(&path).ok().as_deref() == key;
     if let Some(cib) = cib.filter(|_| !was_in_it) {
-        let kept = set_aside(cib);
+        let kept = move_to_backup(cib);
         let kept = kept.with_context(|| format!("cannot move the CIB in {}", cib.display()))?;
         if let Some(kept) = kept {
             let kept = kept.display();
@@ -159,7 +159,7 @@ fn replace_files(
 
 /// Moves a CIB with its journal and backups to a new directory and returns that path; `None` if there is no
 /// CIB.
-fn set_aside(folder: &Path) -> std::io::Result<Option<PathBuf>> {
+fn move_to_backup(folder: &Path) -> std::io::Result<Option<PathBuf>> {
     let entries = match std::fs::read_dir(folder) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         entries => entries?,

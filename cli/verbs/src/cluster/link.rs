@@ -32,7 +32,7 @@ pub(crate) enum Verb {
 
 impl Verb {
     /// Runs the verb offline if it specifies a file.
-    pub(super) fn run_alone(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
+    pub(super) fn run_offline(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
         match self {
             Verb::Add { nodes, config: Some(file) } => {
                 Ok(local::change(&file, json, |text, config| conf::with_link(text, config, &nodes)))

@@ -89,7 +89,7 @@ pub(crate) fn run(verb: Verb, json: bool) -> anyhow::Result<()> {
             let (_, config) = read(&place.file)?;
             match json {
                 true => print_json(&copy_commands(&place.file, &config)),
-                false => copy_advice(&place.file, &config),
+                false => print_copy_advice(&place.file, &config),
             }
             bail!(
                 "nothing was copied: Systole does not log in to other nodes; run the commands above"
@@ -108,7 +108,7 @@ pub(super) fn key_of(file: &Path, config: &Config) -> PathBuf {
     config.totem.keyfile.as_ref().map_or_else(|| file.with_file_name("authkey"), PathBuf::from)
 }
 
-pub(super) fn copy_advice(file: &Path, config: &Config) {
+pub(super) fn print_copy_advice(file: &Path, config: &Config) {
     outln!("Copy the files to every node:");
     copy_commands(file, config).iter().for_each(|command| outln!("  {command}"));
 }
@@ -129,7 +129,7 @@ fn copy_commands(file: &Path, config: &Config) -> Vec<String> {
 }
 
 /// The local node name, determined without the daemon.
-pub(super) fn own_name() -> String {
+pub(super) fn local_node_name() -> String {
     let config = read(Path::new(CONF)).ok().map(|(_, config)| config);
     let host = Host::here();
     host.node_name(config.as_ref()).to_owned()
@@ -189,7 +189,7 @@ pub(super) fn change(
         return Ok(());
     }
     outln!("Changed {}.", file.display());
-    copy_advice(file, &new);
+    print_copy_advice(file, &new);
     outln!(
         "Once all nodes have the file, load it into the running cluster, on one node:\n  systole \
          cluster reload"
@@ -198,7 +198,7 @@ pub(super) fn change(
 }
 
 #[derive(Serialize)]
-struct Shown {
+struct ConfigOutput {
     cluster: String,
     transport: String,
     encrypted: bool,
@@ -206,12 +206,12 @@ struct Shown {
     expected_votes: u32,
     two_node: bool,
     wait_for_all: bool,
-    nodes: Vec<ShownNode>,
+    nodes: Vec<NodeOutput>,
     warnings: Vec<String>,
 }
 
 #[derive(Serialize)]
-struct ShownNode {
+struct NodeOutput {
     id: u32,
     name: Option<String>,
     addresses: Vec<String>,
@@ -220,13 +220,13 @@ struct ShownNode {
 
 fn show(file: &Path, json: bool) -> anyhow::Result<()> {
     let (_, config) = read(file)?;
-    let nodes = config.nodes.iter().map(|node| ShownNode {
+    let nodes = config.nodes.iter().map(|node| NodeOutput {
         id: node.id.0,
         name: node.name.clone(),
         addresses: node.addresses.values().cloned().collect(),
         votes: node.votes,
     });
-    let shown = Shown {
+    let shown = ConfigOutput {
         cluster: config.totem.cluster_name.clone(),
         transport: format!("{:?}", config.totem.transport).to_lowercase(),
         encrypted: config.totem.encrypted,
@@ -288,7 +288,7 @@ pub(super) fn is_unit_stopping() -> bool {
 fn change_service(action: &str, service: &Service, json: bool) -> anyhow::Result<()> {
     refuse_all(service.all)?;
     let (outcome, text) = systemctl(action, json)?;
-    print_done(json, outcome, &[&own_name()], text);
+    print_done(json, outcome, &[&local_node_name()], text);
     Ok(())
 }
 

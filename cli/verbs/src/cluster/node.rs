@@ -12,7 +12,7 @@ use cli_operator::status::view_of;
 use crm_api::Request;
 
 use super::conf::{self, NewNode};
-use super::invitation::{Channel, Guests, Invitation};
+use super::invitation::{Channel, TokenUses, Invitation};
 use super::remote::{AddGuest, AddRemote};
 use super::{ensure_may_leave, join, local, reload, remote};
 use crate::session::Session;
@@ -22,7 +22,7 @@ use crate::{note, print_done};
 pub(super) const PORT: u16 = 5405;
 /// Timeout for a node to stop its resources before removal.
 const STOP_TIME: Duration = Duration::from_secs(20 * 60);
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a node that has left stays in the configuration. A monitor that has just seen it as a member may still
 /// set its promotion score, and PAF retries that until the monitor times out.
 const AGENT_GRACE_PERIOD: Duration = Duration::from_secs(5);
@@ -73,7 +73,7 @@ pub(crate) struct Add {
     #[arg(long)]
     votes_only: bool,
     #[command(flatten)]
-    offer: Offer,
+    offer: InvitationOptions,
     /// Change this file only, not the running cluster
     #[arg(long)]
     config: Option<PathBuf>,
@@ -81,7 +81,7 @@ pub(crate) struct Add {
 
 /// Options for serving the files to a new node.
 #[derive(Args)]
-pub(super) struct Offer {
+pub(super) struct InvitationOptions {
     /// Token lifetime in minutes
     #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u64).range(1..=1440))]
     expires: u64,
@@ -90,11 +90,11 @@ pub(super) struct Offer {
     port: u16,
 }
 
-impl Offer {
+impl InvitationOptions {
     /// Prints a token, and waits until the new node has connected with it.
     pub(super) fn wait(&self, session: &mut Session, name: &str) -> anyhow::Result<Channel> {
-        let at = SocketAddr::new(own_address(session)?, self.port);
-        let invitation = Invitation::open(at, Guests::One)?;
+        let at = SocketAddr::new(local_address(session)?, self.port);
+        let invitation = Invitation::open(at, TokenUses::One)?;
         let minutes = self.expires;
         match session.json {
             true => invitation.print(&[name], minutes),
@@ -124,7 +124,7 @@ impl Add {
 
 impl Verb {
     /// Runs the verb offline if it specifies a file.
-    pub(super) fn run_alone(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
+    pub(super) fn run_offline(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
         match self {
             Verb::Add(add) if add.config.is_some() => Ok(add.node().and_then(|node| {
                 let file = add.config.unwrap_or_default();
@@ -154,7 +154,7 @@ pub(super) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
 }
 
 /// This node's address on the first link, where the new one can reach it.
-pub(super) fn own_address(session: &mut Session) -> anyhow::Result<IpAddr> {
+pub(super) fn local_address(session: &mut Session) -> anyhow::Result<IpAddr> {
     let ring = session.membership()?;
     let link = ring.links.first().context(
         "Corosync manages this node's links, so there is no known address for a token: copy the key to the \
@@ -181,7 +181,7 @@ fn add(session: &mut Session, verb: &Add) -> anyhow::Result<()> {
         }
         join::grant(&node.name, text)
     });
-    join::hand_over(&mut guest, granted)?;
+    join::send_grant(&mut guest, granted)?;
     let text =
         format!("{} received its files. It becomes a member once its daemon is started.", node.name);
     print_done(session.json, "configured", &[&node.name], &text);
@@ -218,7 +218,7 @@ fn remove(session: &mut Session, name: &str) -> anyhow::Result<()> {
                 "{name} did not stop within {} minutes; see 'systole status'",
                 STOP_TIME.as_secs() / 60
             );
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
         if view_of(session.cib()?).resources.iter().any(|rsc| rsc.promotable) {
             std::thread::sleep(AGENT_GRACE_PERIOD);

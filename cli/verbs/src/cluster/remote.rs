@@ -16,7 +16,7 @@ use crm_settings::environment::Environment;
 
 use super::invitation::{Channel, Grant};
 use super::join;
-use super::node::Offer;
+use super::node::InvitationOptions;
 use crate::print_done;
 use crate::session::Session;
 
@@ -26,7 +26,7 @@ const AGENT: &str = "ocf:pacemaker:remote";
 const UNIT: &str = "systole-remote";
 /// The meta-attribute that defines a guest node, and its connection meta-attributes.
 const GUEST: &str = "remote-node";
-const REACHED_BY: [&str; 3] = ["remote-addr", "remote-port", "remote-connect-timeout"];
+const CONNECTION_OPTIONS: [&str; 3] = ["remote-addr", "remote-port", "remote-connect-timeout"];
 /// Timeout for a remote node's resources to move or stop.
 const STOP_TIME: Duration = Duration::from_secs(20 * 60);
 
@@ -38,7 +38,7 @@ pub(crate) struct AddRemote {
     /// number of `op ACTION NAME=VALUE …` and `meta NAME=VALUE …`
     words: Vec<String>,
     #[command(flatten)]
-    offer: Offer,
+    offer: InvitationOptions,
 }
 
 #[derive(Args)]
@@ -51,7 +51,7 @@ pub(crate) struct AddGuest {
     /// remote-connect-timeout=…
     pairs: Vec<String>,
     #[command(flatten)]
-    offer: Offer,
+    offer: InvitationOptions,
 }
 
 /// Sends the key to a host and creates its connection resource.
@@ -76,9 +76,9 @@ pub(super) fn add(session: &mut Session, verb: &AddRemote) -> anyhow::Result<()>
     let before = session.cib()?;
     // Validate now, so that errors are reported here and not on the joining node.
     session.check(&before, change::after(&before, &plan(&before)?).ok().as_ref())?;
-    hand_over_key(session, offer, name)?;
+    serve_key(session, offer, name)?;
     session.change_as(&plan)?;
-    tell_added(session, name);
+    print_added(session, name);
     Ok(())
 }
 
@@ -86,11 +86,11 @@ pub(super) fn add(session: &mut Session, verb: &AddRemote) -> anyhow::Result<()>
 pub(super) fn add_guest(session: &mut Session, verb: &AddGuest) -> anyhow::Result<()> {
     let AddGuest { name, resource, pairs, offer } = verb;
     for pair in pairs {
-        let known = pair.split_once('=').is_some_and(|(option, _)| REACHED_BY.contains(&option));
+        let known = pair.split_once('=').is_some_and(|(option, _)| CONNECTION_OPTIONS.contains(&option));
         ensure!(
             known,
             "'{pair}' is not one of {}",
-            REACHED_BY.map(|o| format!("{o}=…")).join(", ")
+            CONNECTION_OPTIONS.map(|o| format!("{o}=…")).join(", ")
         );
     }
     ensure_free(session, name)?;
@@ -100,15 +100,15 @@ pub(super) fn add_guest(session: &mut Session, verb: &AddGuest) -> anyhow::Resul
     {
         bail!("{resource} already runs the guest node {guest}");
     }
-    hand_over_key(session, offer, name)?;
+    serve_key(session, offer, name)?;
     let all = [&[format!("{GUEST}={name}")], &pairs[..]].concat();
     set_meta(session, resource, &all)?;
-    tell_added(session, name);
+    print_added(session, name);
     Ok(())
 }
 
 /// Prints nothing when editing a CIB file, like other verbs.
-fn tell_added(session: &Session, name: &str) {
+fn print_added(session: &Session, name: &str) {
     if session.is_live() {
         let text = format!("{name} received the key, and the cluster will connect to it.");
         print_done(session.json, "configured", &[name], &text);
@@ -157,7 +157,7 @@ pub(super) fn remove_guest(session: &mut Session, name: &str) -> anyhow::Result<
         let known: Vec<&str> = guests.iter().map(|(guest, _)| guest.as_str()).collect();
         return Err(unknown("guest node", name, &known));
     };
-    let options = [GUEST].into_iter().chain(REACHED_BY);
+    let options = [GUEST].into_iter().chain(CONNECTION_OPTIONS);
     set_meta(session, resource, &options.map(|option| format!("{option}=")).collect::<Vec<_>>())?;
     if session.is_live() {
         // Once the node's history is deleted, resources still running there would also be started elsewhere.
@@ -207,7 +207,7 @@ fn key_file() -> anyhow::Result<PathBuf> {
 }
 
 /// Waits until the new node has fetched the key. Skipped when editing a CIB file.
-fn hand_over_key(session: &mut Session, offer: &Offer, name: &str) -> anyhow::Result<()> {
+fn serve_key(session: &mut Session, offer: &InvitationOptions, name: &str) -> anyhow::Result<()> {
     if !session.is_live() {
         return Ok(());
     }
@@ -221,7 +221,7 @@ fn hand_over_key(session: &mut Session, offer: &Offer, name: &str) -> anyhow::Re
         )
     })?;
     let mut host = offer.wait(session, name)?;
-    join::hand_over(&mut host, Ok(Grant { name: name.to_owned(), conf: None, key: Some(key) }))
+    join::send_grant(&mut host, Ok(Grant { name: name.to_owned(), conf: None, key: Some(key) }))
 }
 
 /// Sets up this host as the remote node that the member named.

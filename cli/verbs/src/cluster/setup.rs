@@ -23,9 +23,9 @@ use membership_conf::{Config, parse_named};
 use super::conf::{self, NewNode};
 use super::fences::{self, Device, Source};
 use super::host::{self, Host};
-use super::invitation::{Guests, Invitation};
+use super::invitation::{TokenUses, Invitation};
 use super::{join, local, node};
-use crate::apply::agrees;
+use crate::apply::prompt_yes_no;
 use crate::session::Session;
 use crate::{drill, note, print_done};
 
@@ -33,7 +33,7 @@ use crate::{drill, note, print_done};
 const START_TIME: Duration = Duration::from_secs(120);
 /// Timeout for the fence device tests.
 const TEST_TIME: Duration = Duration::from_secs(180);
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Key size, the same as in `systole keygen`.
 const KEY_BYTES: usize = 256;
 
@@ -72,7 +72,7 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
         return write_only(verb, file, &text, json);
     }
     let config = parse_named(CONF, &text)?;
-    let own = Host::here().among(&config).map(host::name).with_context(|| {
+    let own = Host::here().find_node(&config).map(host::name).with_context(|| {
         "this host's name and addresses match none of the nodes; run the command on one of the nodes, or \
          use --config FILE to only write the file"
     })?;
@@ -95,9 +95,9 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
     if let Some(defaults) = defaults(&session.cib()?)? {
         session.change_quietly(defaults)?;
     }
-    make_devices(&mut session, &devices, own)?;
+    create_devices(&mut session, &devices, own)?;
     test_devices(&mut session)?;
-    conclude(&mut session, &verb.name, own)?;
+    report_health(&mut session, &verb.name, own)?;
     offer_drills(&mut session, own)
 }
 
@@ -143,7 +143,7 @@ fn write_only(verb: &Setup, file: &Path, text: &str, json: bool) -> anyhow::Resu
     if !key.exists() {
         outln!("Generate the key once, on this node:\n  systole keygen --out {}", key.display());
     }
-    local::copy_advice(file, &config);
+    local::print_copy_advice(file, &config);
     outln!("On every node:\n  systole cluster enable\n  systole cluster start");
     Ok(())
 }
@@ -198,7 +198,7 @@ fn connect(json: bool) -> anyhow::Result<Session> {
             Err(error) if Instant::now() > until => {
                 return Err(error.context("the local daemon does not respond"));
             }
-            Err(_) => std::thread::sleep(LOOK),
+            Err(_) => std::thread::sleep(POLL_INTERVAL),
             Ok(session) => return Ok(session),
         }
     }
@@ -221,8 +221,8 @@ fn gather(session: &mut Session, verb: &Setup, config: &Config) -> anyhow::Resul
     let names = |missing: &BTreeSet<String>| {
         missing.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
     };
-    let at = SocketAddr::new(node::own_address(session)?, verb.port);
-    let invitation = Invitation::open(at, Guests::Many)?;
+    let at = SocketAddr::new(node::local_address(session)?, verb.port);
+    let invitation = Invitation::open(at, TokenUses::Many)?;
     let token = invitation.token.to_string();
     if verb.ssh {
         let hosts = config.nodes.iter().filter(|node| missing.contains(host::name(node)));
@@ -242,9 +242,9 @@ fn gather(session: &mut Session, verb: &Setup, config: &Config) -> anyhow::Resul
     }
     let until = Instant::now() + Duration::from_secs(60 * verb.wait);
     while !missing.is_empty() {
-        if let Some((mut guest, host)) = invitation.wait(Instant::now() + LOOK) {
+        if let Some((mut guest, host)) = invitation.wait(Instant::now() + POLL_INTERVAL) {
             let granted = admit(&host, config, &missing);
-            match join::hand_over(&mut guest, granted) {
+            match join::send_grant(&mut guest, granted) {
                 Ok(()) => tell!(json, "{} received its files.", host.name),
                 Err(error) => {
                     note(json, &format!("{} failed to join: {error:#}", host.name));
@@ -275,7 +275,7 @@ fn admit(
     config: &Config,
     missing: &BTreeSet<String>,
 ) -> anyhow::Result<super::invitation::Grant> {
-    let node = host.among(config).map(host::name).with_context(|| {
+    let node = host.find_node(config).map(host::name).with_context(|| {
         format!("the name and addresses of host {} match none of the nodes", host.name)
     })?;
     ensure!(missing.contains(node), "node {node} is already a member; is this a different host?");
@@ -333,7 +333,7 @@ fn wait_for_work(session: &mut Session) -> anyhow::Result<()> {
             Instant::now() < until,
             "all nodes are online, but the cluster did not become operational; see 'systole status'"
         );
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -352,7 +352,7 @@ fn defaults(cib: &Doc) -> anyhow::Result<Option<Operation>> {
 }
 
 /// Creates the given devices, and prompts for nodes that have none.
-fn make_devices(session: &mut Session, given: &[Device], own: &str) -> anyhow::Result<()> {
+fn create_devices(session: &mut Session, given: &[Device], own: &str) -> anyhow::Result<()> {
     let cib = session.cib()?;
     let mut new = Vec::new();
     for device in given {
@@ -414,12 +414,12 @@ fn test_devices(session: &mut Session) -> anyhow::Result<()> {
         if !all.is_empty() && told.len() == all.len() || Instant::now() > until {
             return Ok(());
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
 /// Reports that the cluster is healthy, or what is missing.
-fn conclude(session: &mut Session, cluster: &str, own: &str) -> anyhow::Result<()> {
+fn report_health(session: &mut Session, cluster: &str, own: &str) -> anyhow::Result<()> {
     let (status, nodes) = (status::of(session)?, session.info()?.nodes);
     let mut missing = status.attention;
     if session.readiness()?.is_empty() && nodes.len() > 1 {
@@ -460,12 +460,12 @@ fn offer_drills(session: &mut Session, own: &str) -> anyhow::Result<()> {
     let due = last.into_iter().filter(|last| last.overdue && last.node != own);
     let due: Vec<String> = due.map(|last| last.node).collect();
     if due.is_empty()
-        || !agrees(&format!("\nRun the drills now? This restarts {}, one at a time.", due.join(", ")))?
+        || !prompt_yes_no(&format!("\nRun the drills now? This restarts {}, one at a time.", due.join(", ")))?
     {
         return Ok(());
     }
     for node in &due {
-        drill::confirmed(session, node, cli_operator::drill::PATIENCE)?;
+        drill::confirmed(session, node, cli_operator::drill::DEFAULT_TIMEOUT)?;
     }
     outln!("To test this node, run on another node:\n  systole stonith drill {own}");
     Ok(())

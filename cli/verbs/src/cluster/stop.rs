@@ -38,7 +38,7 @@ pub(super) fn run(session: &mut Session, args: &Args, socket: &Path) -> anyhow::
     let daemon = Daemon::at(socket);
     // Send this first: a disconnected remote node can answer no other request.
     session.ask(Request::Shutdown)?;
-    let (name, began) = (local::own_name(), Instant::now());
+    let (name, began) = (local::local_node_name(), Instant::now());
     let text = "Stopping: this node will leave once its resources have moved or stopped.";
     if args.no_wait {
         print_done(session.json, "leaving", &[&name], text);

@@ -7,7 +7,7 @@ use crate::session::Session;
 
 pub(super) fn run(session: &mut Session) -> anyhow::Result<()> {
     session.ask(Request::Subscribe)?;
-    while !cli_tools::print::reader_is_gone() {
+    while !cli_tools::print::stdout_is_closed() {
         if let Response::Event(event) = session.receive()? {
             if session.json {
                 outln!("{}", serde_json::to_string(&event)?);
@@ -46,7 +46,7 @@ fn text(event: &EventKind) -> String {
                 None if *code == 0 => "done".to_owned(),
                 None => format!("code {code}"),
             };
-            format!("{action} of {resource} on {node}: {result}{}", because(reason))
+            format!("{action} of {resource} on {node}: {result}{}", reason_suffix(reason))
         }
         EventKind::FencingBegun { target, action } => {
             format!("Fencing of {target} ({action}) started")
@@ -56,7 +56,7 @@ fn text(event: &EventKind) -> String {
             format!("Fencing of {target} ({action}) was confirmed{by}")
         }
         EventKind::FencingEnded { target, action, error: Some(error), .. } => {
-            format!("Fencing of {target} ({action}) FAILED{}", because(error))
+            format!("Fencing of {target} ({action}) FAILED{}", reason_suffix(error))
         }
         EventKind::Log { level, text } => format!("{level}: {text}"),
         EventKind::Readiness(readiness) => readiness.to_string(),
@@ -66,7 +66,7 @@ fn text(event: &EventKind) -> String {
     }
 }
 
-fn because(reason: &str) -> String {
+fn reason_suffix(reason: &str) -> String {
     if reason.is_empty() { String::new() } else { format!(": {reason}") }
 }
 

@@ -8,7 +8,7 @@ use anyhow::Context;
 use cli_operator::epoch_ms;
 
 /// A file older than this is assumed to be completely written.
-const WRITING: Duration = Duration::from_secs(1);
+const WRITE_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 /// A saved input, ordered by save time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,7 +40,7 @@ pub(super) fn after(
         }
         // Pacemaker may have removed it in the meantime.
         let Ok(saved) = fs::metadata(&path).and_then(|file| file.modified()) else { continue };
-        let is_new = now.duration_since(saved).is_ok_and(|age| age < WRITING);
+        let is_new = now.duration_since(saved).is_ok_and(|age| age < WRITE_GRACE_PERIOD);
         let input = Input { saved, path };
         if !is_new && Some(&input) > last {
             found.push(input);

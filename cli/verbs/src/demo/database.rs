@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use nix::unistd::User;
 
-use super::{CLIENT, Demo, NODES, PATIENCE, VIP, say};
+use super::{CLIENT, Demo, NODES, STEP_TIMEOUT, VIP, print_line};
 
 /// Home directory of the `postgres` user; each host needs its own copy.
 pub(super) fn home(is_root: bool) -> anyhow::Result<std::path::PathBuf> {
@@ -19,7 +19,7 @@ pub(super) fn home(is_root: bool) -> anyhow::Result<std::path::PathBuf> {
 
 impl Demo {
     fn run_on(&self, host: &str, command: &[&str]) -> anyhow::Result<String> {
-        let output = self.hosts.exec(host, command, 2 * PATIENCE)?;
+        let output = self.hosts.exec(host, command, 2 * STEP_TIMEOUT)?;
         ensure!(
             output.success(),
             "'{}' failed: {}{}",
@@ -33,11 +33,11 @@ impl Demo {
     /// Shows a command and its output.
     fn show(&self, node: &str, words: &[&str]) -> anyhow::Result<()> {
         let exe = std::env::current_exe()?.to_string_lossy().into_owned();
-        say(&format!(
+        print_line(&format!(
             "\n$ systole {}",
             super::shown(&Vec::from_iter(words.iter().map(|word| (*word).to_owned())))
         ));
-        say(self.run_on(node, &[&[exe.as_str()], words].concat())?.trim_end());
+        print_line(self.run_on(node, &[&[exe.as_str()], words].concat())?.trim_end());
         Ok(())
     }
 
@@ -48,7 +48,7 @@ impl Demo {
         self.run_on(CLIENT, &["psql", "--no-psqlrc", "-Atq", "-d", &server, "-c", statement])
     }
 
-    pub(super) fn play_database(&self) -> anyhow::Result<()> {
+    pub(super) fn run_database_scenario(&self) -> anyhow::Result<()> {
         let [primary, survivor, _] = NODES;
         let home = home(self.is_root)?.to_string_lossy().into_owned();
         for node in NODES {
@@ -98,12 +98,12 @@ impl Demo {
         let rows: BTreeSet<u32> = rows.lines().filter_map(|line| line.parse().ok()).collect();
         let acknowledged = acknowledged.into_inner().unwrap_or_default();
         let lost = acknowledged.iter().filter(|(number, _)| !rows.contains(number)).count();
-        say(&format!(
+        print_line(&format!(
             "{} rows were acknowledged, and {lost} of them are lost.",
             acknowledged.len()
         ));
 
-        say(&format!("\nPowering {primary} on again. It automatically rejoins as a standby."));
+        print_line(&format!("\nPowering {primary} on again. It automatically rejoins as a standby."));
         self.hosts.power_on(primary)?;
         self.wait(&format!("{primary} to stream"), |demo| {
             let Ok(client) = demo.client_of(survivor) else { return false };
@@ -121,11 +121,11 @@ impl Demo {
         self.wait("the client to write", |_| {
             last().is_some_and(|at| at > began + Duration::from_secs(1))
         })?;
-        say(&format!("\nA client is inserting rows. Cutting the power of {primary}, the primary."));
+        print_line(&format!("\nA client is inserting rows. Cutting the power of {primary}, the primary."));
         self.hosts.power_off(primary)?;
         let cut = Instant::now();
         self.wait("the client to write again", |_| last().is_some_and(|at| at > cut))?;
-        say(&format!("The client resumed writing after {:.2} s.", cut.elapsed().as_secs_f64()));
+        print_line(&format!("The client resumed writing after {:.2} s.", cut.elapsed().as_secs_f64()));
         Ok(())
     }
 }

@@ -2,7 +2,7 @@
 
 use crm_api::EventKind;
 
-use super::Seen;
+use super::Observation;
 
 /// Tracks which steps have occurred.
 pub(super) struct Steps {
@@ -30,7 +30,7 @@ impl Steps {
     }
 
     /// Returns the output line for a step on its first occurrence.
-    pub(super) fn note(&mut self, seen: &Seen) -> Option<String> {
+    pub(super) fn note(&mut self, seen: &Observation) -> Option<String> {
         let (at_ms, step, text) = self.step(seen)?;
         if self.seen.contains(&step) {
             return None;
@@ -39,13 +39,13 @@ impl Steps {
         Some(line(at_ms.saturating_sub(self.cut_ms), &text))
     }
 
-    fn step(&self, seen: &Seen) -> Option<(u64, Step, String)> {
+    fn step(&self, seen: &Observation) -> Option<(u64, Step, String)> {
         let event = match seen {
-            Seen::Answer { at_ms, by } if *by != self.lost => {
+            Observation::Answer { at_ms, by } if *by != self.lost => {
                 return Some((*at_ms, Step::Answers, format!("VIP answers again, from {by}")));
             }
-            Seen::Answer { .. } => return None,
-            Seen::Event(event) => event,
+            Observation::Answer { .. } => return None,
+            Observation::Event(event) => event,
         };
         let (step, text) = match &event.kind {
             EventKind::Gathering { .. } => (Step::Detected, "loss detected"),

@@ -15,20 +15,20 @@ use super::NODES;
 const PREFIX: &str = "systole-demo-";
 
 /// Work directory of one run.
-pub(super) struct Work {
+pub(super) struct WorkDir {
     pub(super) path: PathBuf,
     /// Locks the directory during the run; it is removed afterwards. None for a user-specified directory.
     lock: Option<Flock<File>>,
 }
 
-impl Work {
+impl WorkDir {
     /// Uses the user-specified directory, which is kept. Otherwise removes the directories of crashed runs
     /// and creates a temporary one.
-    pub(super) fn new(named: Option<&Path>) -> anyhow::Result<Work> {
+    pub(super) fn new(named: Option<&Path>) -> anyhow::Result<WorkDir> {
         if let Some(path) = named {
             fs::create_dir_all(path).with_context(|| format!("cannot create {}", path.display()))?;
             let path = path.canonicalize().context("cannot resolve the directory's path")?;
-            return Ok(Work { path, lock: None });
+            return Ok(WorkDir { path, lock: None });
         }
         let parent = std::env::temp_dir();
         sweep(&parent);
@@ -36,11 +36,11 @@ impl Work {
         let what = || format!("cannot create {} (set TMPDIR to use another location)", path.display());
         DirBuilder::new().mode(0o700).create(&path).with_context(what)?;
         let lock = lock(&path).context("the demo's directory is in use")?;
-        Ok(Work { path, lock: Some(lock) })
+        Ok(WorkDir { path, lock: Some(lock) })
     }
 }
 
-impl Drop for Work {
+impl Drop for WorkDir {
     fn drop(&mut self) {
         if self.lock.is_some() {
             // The hosts have exited, so their files are no longer needed.

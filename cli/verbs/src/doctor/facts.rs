@@ -27,13 +27,13 @@ const CIB: &str = "/var/lib/pacemaker/cib/cib.xml";
 /// Programs that must not run alongside the daemon.
 const OTHERS: [&str; 4] = ["corosync", "corosync-qdevice", "pacemakerd", "sbd"];
 /// Directories that the daemon writes to.
-const FOLDERS: [&str; 2] = ["/var/lib", "/var/log"];
+const DIRECTORIES: [&str; 2] = ["/var/lib", "/var/log"];
 /// Exists if the unit uses Corosync for membership.
 const ON_COROSYNC: &str = "/usr/lib/systemd/system/systole.service.d/on-corosync.conf";
 /// The sysfs mount point.
 const SYS: &str = "/sys";
 /// Timeout for a fence device test.
-const PATIENCE: Duration = Duration::from_secs(30);
+const DEVICE_TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) fn gather(conf: &Path, cib: Option<&Path>, probes: &Probes) -> Facts {
     let session = Session::connect(false);
@@ -52,11 +52,11 @@ pub(super) fn gather(conf: &Path, cib: Option<&Path>, probes: &Probes) -> Facts 
         running: info.ok().map(|info| info.version),
         others: others(),
         on_corosync: Path::new(ON_COROSYNC).exists(),
-        let_in: let_in(),
+        firewall_allows: firewall_allows(),
         watchdog: watchdog(&environment),
         disks: separate_paths(Path::new(SYS), disks),
-        has_multipathd: says("pidof", &["multipathd"]),
-        space: FOLDERS.into_iter().filter_map(|folder| Some((folder, free(folder)?))).collect(),
+        has_multipathd: succeeds("pidof", &["multipathd"]),
+        space: DIRECTORIES.into_iter().filter_map(|folder| Some((folder, free(folder)?))).collect(),
         ..Facts::default()
     };
     let mut name = None;
@@ -87,7 +87,7 @@ fn configured(config: &Config, probes: &Probes, facts: &mut Facts) -> Option<Str
         facts.refused.extend((probes.key)(Path::new(key)).err());
     }
     if facts.watchdog.is_none() && !facts.on_corosync {
-        facts.watchdog = config.watchdog.device.as_deref().and_then(look_at);
+        facts.watchdog = config.watchdog.device.as_deref().and_then(inspect_watchdog);
     }
     let device = config.quorum.device.as_ref();
     facts.has_external_device = device.is_some_and(|d| d.is_external || facts.on_corosync);
@@ -185,11 +185,11 @@ fn unable(agent: &Agent, resource: &ResourceDef) -> Option<(String, String)> {
 
 /// Returns the device and the reason if it does not respond.
 fn silent(device: &Device) -> Option<(String, String)> {
-    Some((device.id.clone(), cli_tools::answers(device, PATIENCE).err()?))
+    Some((device.id.clone(), cli_tools::answers(device, DEVICE_TEST_TIMEOUT).err()?))
 }
 
 /// Whether a command succeeds. The service that it queries may hang.
-fn says(program: &str, words: &[&str]) -> bool {
+fn succeeds(program: &str, words: &[&str]) -> bool {
     let mut command = Command::new("timeout");
     command.args(["10", program]).args(words).stdin(Stdio::null());
     let status = command.stdout(Stdio::null()).stderr(Stdio::null()).status();
@@ -209,31 +209,31 @@ pub(crate) fn others() -> Vec<String> {
 }
 
 /// Queries firewalld, if it is running.
-fn let_in() -> Option<bool> {
+fn firewall_allows() -> Option<bool> {
     // The second service ships with firewalld and has the same ports.
     let services = ["--query-service=systole", "--query-service=high-availability"];
-    let is_running = says("firewall-cmd", &["--state"]);
-    is_running.then(|| services.iter().any(|service| says("firewall-cmd", &[service])))
+    let is_running = succeeds("firewall-cmd", &["--state"]);
+    is_running.then(|| services.iter().any(|service| succeeds("firewall-cmd", &[service])))
 }
 
 /// The watchdog configured for SBD.
 fn watchdog(environment: &Environment) -> Option<Watchdog> {
-    if !says("systemctl", &["is-enabled", "sbd.service"]) {
+    if !succeeds("systemctl", &["is-enabled", "sbd.service"]) {
         return None;
     }
     let default = environment.get("SBD_DEVICE").map(|_| "/dev/watchdog");
-    look_at(environment.get("SBD_WATCHDOG_DEV").or(default)?)
+    inspect_watchdog(environment.get("SBD_WATCHDOG_DEV").or(default)?)
 }
 
-fn look_at(device: &str) -> Option<Watchdog> {
+fn inspect_watchdog(device: &str) -> Option<Watchdog> {
     let name = Path::new(device).file_name()?.to_str()?;
     // The first watchdog has two device names.
     let number = if name == "watchdog" { "watchdog0" } else { name };
-    let no_way_out = std::fs::read_to_string(format!("/sys/class/watchdog/{number}/nowayout"));
+    let nowayout = std::fs::read_to_string(format!("/sys/class/watchdog/{number}/nowayout"));
     (device != "/dev/null").then(|| Watchdog {
         device: device.to_owned(),
         exists: Path::new(device).exists(),
-        no_way_out: no_way_out.is_ok_and(|text| text.trim() == "1"),
+        nowayout: nowayout.is_ok_and(|text| text.trim() == "1"),
     })
 }
 

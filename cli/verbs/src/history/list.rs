@@ -50,7 +50,7 @@ pub(super) fn run(record: &Record, args: &Args, json: bool) -> anyhow::Result<()
             Entry::Absence(a) => !absences.insert((a.node.clone(), a.since_ms)),
             _ => false,
         };
-        if entry.at_ms() >= since && !told && args.wants(&entry) {
+        if entry.at_ms() >= since && !told && args.matches_filter(&entry) {
             found.push(entry);
         }
         !over && found.len() < limit
@@ -65,7 +65,7 @@ pub(super) fn run(record: &Record, args: &Args, json: bool) -> anyhow::Result<()
 }
 
 impl Args {
-    fn wants(&self, entry: &Entry) -> bool {
+    fn matches_filter(&self, entry: &Entry) -> bool {
         let here = |node: &str| self.node.as_deref().is_none_or(|wanted| wanted == node);
         let with = |id: &str| {
             self.resource.as_deref().is_none_or(|wanted| wanted == cib_model::base_name(id))

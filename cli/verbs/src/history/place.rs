@@ -21,9 +21,9 @@ pub(super) fn configuration(record: &Record, id: &str) -> anyhow::Result<Doc> {
         id => match record.find(id)? {
             Entry::Transition(transition) => match input(record, &transition) {
                 Ok(path) => read_cib(&path)?,
-                Err(_) => back_to(record, &transition.configuration)?,
+                Err(_) => reverted_to(record, &transition.configuration)?,
             },
-            _ => back_to(record, id)?,
+            _ => reverted_to(record, id)?,
         },
     };
     let root = doc.root();
@@ -65,7 +65,7 @@ fn local_name() -> Option<String> {
 }
 
 /// The live CIB with all changes since `id` reverted.
-fn back_to(record: &Record, id: &str) -> anyhow::Result<Doc> {
+fn reverted_to(record: &Record, id: &str) -> anyhow::Result<Doc> {
     let mut doc = Session::connect(false)?.cib()?;
     let part = |name| doc.root().attr(name).unwrap_or("0");
     let now = format!("{}.{}", part("admin_epoch"), part("epoch"));

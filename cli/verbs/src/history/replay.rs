@@ -31,7 +31,7 @@ pub(super) struct Args {
 }
 
 #[derive(Serialize)]
-struct Shown {
+struct ReplayOutput {
     id: String,
     input: String,
     same: bool,
@@ -49,11 +49,11 @@ pub(super) fn run(record: &Record, args: &Args, json: bool) -> anyhow::Result<i3
     let doc = read_cib(&input)?;
     let now = time_of(&doc, &transition);
     let model = Arc::new(Model::from_doc(&Arc::new(doc), now));
-    let flags = PlanFlags::to_carry_out();
+    let flags = PlanFlags::for_live_cluster();
     let number = transition.id.split('-').next().and_then(|n| n.parse().ok()).unwrap_or(0);
     let plan = schedule_model(Arc::clone(&model), now, flags, number);
     let differences = differences(&transition, &plan);
-    let shown = Shown {
+    let shown = ReplayOutput {
         id: transition.id.clone(),
         input: input.display().to_string(),
         same: differences.is_empty(),
@@ -70,7 +70,7 @@ pub(super) fn run(record: &Record, args: &Args, json: bool) -> anyhow::Result<i3
     Ok(if shown.same { 0 } else { DIFFERS })
 }
 
-impl Shown {
+impl ReplayOutput {
     fn print(&self) {
         outln!("Transition {}, recomputed from {}:", self.id, self.input);
         self.effects.iter().for_each(|line| outln!("  {line}"));

@@ -18,8 +18,8 @@ pub(super) fn run(entry: &Entry, json: bool) {
         return print_json(&value);
     }
     match entry {
-        Entry::Change(change) => tell_change(change),
-        Entry::Transition(transition) => tell_transition(transition),
+        Entry::Change(change) => print_change(change),
+        Entry::Transition(transition) => print_transition(transition),
         Entry::Absence(_) | Entry::Gap { .. } => {}
     }
 }
@@ -31,7 +31,7 @@ fn lines(change: &Change) -> Option<Vec<String>> {
     doc(&change.patch).map(|patch| details(&patch, &reverse))
 }
 
-fn tell_change(change: &Change) {
+fn print_change(change: &Change) {
     outln!("Change {} at {}", change.id, time(change.at_ms));
     outln!("  by: {} ({})", who(change), change.operation);
     outln!("  version: {} to {}", change.from, change.to);
@@ -44,7 +44,7 @@ fn tell_change(change: &Change) {
     }
 }
 
-fn tell_transition(transition: &Transition) {
+fn print_transition(transition: &Transition) {
     let t = transition;
     outln!("Transition {} of {} at {}", t.id, t.dc, time(t.at_ms));
     outln!("  reason: {} (configuration {})", t.reason, t.configuration);

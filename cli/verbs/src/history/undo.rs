@@ -5,7 +5,7 @@ use cli_operator::undo::undone;
 use crm_history::Entry;
 
 use crate::agent_state::AgentState;
-use crate::apply::{Asking, restore};
+use crate::apply::{ConfirmOptions, restore};
 use crate::history::record::Record;
 use crate::session::Session;
 
@@ -16,7 +16,7 @@ pub(super) struct Args {
     /// Id of the change
     id: String,
     #[command(flatten)]
-    asking: Asking,
+    asking: ConfirmOptions,
     #[command(flatten)]
     agent_state: AgentState,
 }

@@ -9,7 +9,7 @@ use cli_tools::agents::{self, Agent};
 use super::words::one_of;
 
 /// Agents that Pacemaker ships and `resource-agents` does not. Their provider is known even if they are not installed.
-const OF_PACEMAKER: [&str; 9] = [
+const PACEMAKER_AGENTS: [&str; 9] = [
     "HealthCPU",
     "HealthIOWait",
     "HealthSMART",
@@ -60,7 +60,7 @@ impl Agents {
         let mut others =
             self.ocf.iter().filter(|agent| agent.provider.as_deref() != Some("systole"));
         let known = exact.or_else(|| others.find(|agent| agent.name.eq_ignore_ascii_case(name)));
-        Ok(match (known, one_of(name, &OF_PACEMAKER)) {
+        Ok(match (known, one_of(name, &PACEMAKER_AGENTS)) {
             (Some(agent), _) => agent.clone(),
             (None, Some(name)) => ocf("pacemaker", name),
             (None, None) => ocf("heartbeat", name),

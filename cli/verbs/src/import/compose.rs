@@ -21,8 +21,8 @@ use clap::ValueEnum;
 use cli_operator::edit::xml_id;
 
 use super::file;
-use super::found::{Found, REPLICAS_MAX};
-use super::yaml::{self, Part};
+use super::found::{ImportState, REPLICAS_MAX};
+use super::yaml::{self, YamlNode};
 use service::Service;
 use variables::{Values, Variables};
 
@@ -85,7 +85,7 @@ fn plain(name: &str) -> String {
 }
 
 pub(super) fn read(
-    found: &mut Found,
+    found: &mut ImportState,
     text: &str,
     file: &Path,
     options: &Options,
@@ -125,7 +125,7 @@ fn variables_of(folder: &Path, notes: &mut Vec<String>) -> anyhow::Result<Variab
 }
 
 fn project_name(
-    root: &Part,
+    root: &YamlNode,
     folder: &Path,
     variables: &Variables,
     options: &Options,
@@ -149,7 +149,7 @@ fn project_name(
 }
 
 fn read_with(
-    found: &mut Found,
+    found: &mut ImportState,
     text: &str,
     folder: PathBuf,
     mut variables: Variables,
@@ -163,7 +163,7 @@ fn read_with(
         variables.interpolate(&format!("line {line}"), text, &Values::new(), notes)
     })?;
     let files = ["secrets", "configs"].into_iter().flat_map(|kind| {
-        let all = root.get(kind).into_iter().flat_map(Part::entries);
+        let all = root.get(kind).into_iter().flat_map(YamlNode::entries);
         all.filter_map(move |(name, part)| {
             Some((format!("{kind}.{name}"), part.get("file")?.text()?.to_owned()))
         })
@@ -185,7 +185,7 @@ fn read_with(
     let kept: Vec<Service> = kept.into_iter().map(|(service, _)| service).collect();
     found.whole(services.line, |found| constrain(found, &project, &kept))?;
     prepare(found, &project, &kept, options);
-    found.notes.extend(left_out(&root));
+    found.notes.extend(warn_skipped(&root));
     // Several services can share a YAML node, which duplicates warnings.
     let mut known = BTreeSet::new();
     found.notes.retain(|note| known.insert(note.clone()));
@@ -195,7 +195,7 @@ fn read_with(
 /// The services that can run in a cluster, with their lines.
 fn kept(
     project: &Project,
-    services: &Part,
+    services: &YamlNode,
     notes: &mut Vec<String>,
 ) -> anyhow::Result<Vec<(Service, usize)>> {
     let jobs = jobs(services);
@@ -208,7 +208,7 @@ fn kept(
             name.len() <= NAME_MAX,
             "line {line}: the service name has more than {NAME_MAX} characters"
         );
-        let service = if !is_asked_for(part, &profiles) {
+        let service = if !is_enabled_by(part, &profiles) {
             Err(anyhow!("it only runs if COMPOSE_PROFILES includes one of its profiles"))
         } else if jobs.contains(name.as_str()) {
             Err(anyhow!(
@@ -243,18 +243,18 @@ fn kept(
 }
 
 /// Whether these profiles enable a service.
-fn is_asked_for(service: &Part, profiles: &BTreeSet<&str>) -> bool {
+fn is_enabled_by(service: &YamlNode, profiles: &BTreeSet<&str>) -> bool {
     let own: Vec<&str> =
-        service.get("profiles").into_iter().flat_map(Part::items).filter_map(Part::text).collect();
+        service.get("profiles").into_iter().flat_map(YamlNode::items).filter_map(YamlNode::text).collect();
     own.is_empty() || profiles.contains("*") || own.iter().any(|name| profiles.contains(name))
 }
 
 /// Warnings about unused settings.
-fn left_out(root: &Part) -> Vec<String> {
+fn warn_skipped(root: &YamlNode) -> Vec<String> {
     root.get("version").inspect(|version| version.accept());
     let mut notes = Vec::new();
     for (kind, driver) in [("networks", "bridge"), ("volumes", "local")] {
-        let all = root.get(kind).map(Part::entries).unwrap_or_default();
+        let all = root.get(kind).map(YamlNode::entries).unwrap_or_default();
         for (key, value) in all.iter().flat_map(|(_, part)| part.entries()) {
             value.expect(&[if key == "driver" { driver } else { "false" }]);
         }
@@ -310,10 +310,10 @@ fn with_registry(image: &str) -> String {
 }
 
 /// Services whose completion other services wait for.
-fn jobs(services: &Part) -> BTreeSet<&str> {
+fn jobs(services: &YamlNode) -> BTreeSet<&str> {
     let all = services.entries().iter().filter_map(|(_, part)| part.get("depends_on"));
-    let ended = all.flat_map(Part::entries).filter(|(_, part)| {
-        let condition = part.get("condition").and_then(Part::text);
+    let ended = all.flat_map(YamlNode::entries).filter(|(_, part)| {
+        let condition = part.get("condition").and_then(YamlNode::text);
         condition == Some("service_completed_successfully")
     });
     ended.map(|(name, _)| name.as_str()).collect()
@@ -324,7 +324,7 @@ fn id(project: &Project, service: &str) -> String {
 }
 
 fn add(
-    found: &mut Found,
+    found: &mut ImportState,
     project: &Project,
     service: &Service,
     options: &Options,
@@ -403,7 +403,7 @@ fn add(
 }
 
 /// Carries over settings that Compose cannot express, such as the target role, from the existing bundle.
-fn keep_own_settings(found: &mut Found, old: NodeId, new: NodeId) {
+fn keep_own_settings(found: &mut ImportState, old: NodeId, new: NodeId) {
     let description = found.doc.node(old).attr("description").unwrap_or_default().to_owned();
     found.set(new, &[("description", &description)]);
     let blocks =
@@ -414,7 +414,7 @@ fn keep_own_settings(found: &mut Found, old: NodeId, new: NodeId) {
 }
 
 /// Orders services after their dependencies, and colocates all of them.
-fn constrain(found: &mut Found, project: &Project, services: &[Service]) -> anyhow::Result<()> {
+fn constrain(found: &mut ImportState, project: &Project, services: &[Service]) -> anyhow::Result<()> {
     let names: BTreeSet<&String> = services.iter().map(|service| &service.name).collect();
     let anchor =
         services.iter().find(|service| !service.needs.iter().any(|name| names.contains(name)));
@@ -450,7 +450,7 @@ fn constrain(found: &mut Found, project: &Project, services: &[Service]) -> anyh
 
 /// Adds a constraint unless an earlier import created it: the user may have adjusted it since.
 fn relate(
-    found: &mut Found,
+    found: &mut ImportState,
     kind: &str,
     resources: [(&str, &str); 2],
     score: &str,
@@ -466,7 +466,7 @@ fn relate(
 }
 
 /// Lists the steps required on the nodes before the services can start.
-fn prepare(found: &mut Found, project: &Project, services: &[Service], options: &Options) {
+fn prepare(found: &mut ImportState, project: &Project, services: &[Service], options: &Options) {
     let engine = if options.engine == Engine::Docker { "docker" } else { "podman" };
     let uses_network = services.iter().any(|service| service.network.is_none());
     if services.len() > 1 && uses_network {

@@ -15,7 +15,7 @@ mod tests;
 use anyhow::{anyhow, bail, ensure};
 
 use super::agents::Agents;
-use super::found::Found;
+use super::found::ImportState;
 use super::shell::{self, COMMANDS_MAX, Call, Input};
 use super::words::{Hash, Words, one_of, split};
 
@@ -57,7 +57,7 @@ struct Reader<'a> {
 }
 
 /// `text` has been [repaired](super::pasted::repaired).
-pub(super) fn read(found: &mut Found, text: &str, agents: &Agents) -> anyhow::Result<()> {
+pub(super) fn read(found: &mut ImportState, text: &str, agents: &Agents) -> anyhow::Result<()> {
     let mut reader = Reader { agents, waiting: Vec::new() };
     let are_commands = text.lines().any(|line| {
         let mut words = line.split_whitespace();
@@ -93,7 +93,7 @@ fn is_for_shell(line: &str) -> bool {
 
 /// Splits lines into statements. A trailing backslash joins a line to the next, without a space.
 fn statements<'a>(
-    found: &mut Found,
+    found: &mut ImportState,
     mut lines: impl Iterator<Item = (usize, &'a str)>,
 ) -> anyhow::Result<Vec<Statement>> {
     let (mut all, mut count) = (Vec::new(), 0);
@@ -120,7 +120,7 @@ fn statements<'a>(
             Err(why) => {
                 let begin: Vec<String> =
                     text.split_whitespace().take(2).map(str::to_owned).collect();
-                found.left_out(line, &begin, &why);
+                found.warn_skipped(line, &begin, &why);
             }
         }
     }
@@ -131,7 +131,7 @@ impl Reader<'_> {
     /// Applies commands, or defers definitions to [`Reader::load`]. Returns whether all succeeded.
     fn lines<'a>(
         &mut self,
-        found: &mut Found,
+        found: &mut ImportState,
         lines: impl Iterator<Item = (usize, &'a str)>,
         are_commands: bool,
     ) -> anyhow::Result<bool> {
@@ -145,7 +145,7 @@ impl Reader<'_> {
     }
 
     /// Handles a `crm` invocation in a script.
-    fn call(&mut self, found: &mut Found, call: &Call) -> anyhow::Result<bool> {
+    fn call(&mut self, found: &mut ImportState, call: &Call) -> anyhow::Result<bool> {
         const OPTIONS: [&str; 8] = ["-F", "--force", "-w", "--wait", "-n", "--no", "-d", "--debug"];
         let mut words = Words::new(&call.words[1..]);
         words.take_while(|word| OPTIONS.contains(&word));
@@ -176,17 +176,17 @@ impl Reader<'_> {
                 Err(why) => why,
             },
         };
-        found.left_out(call.line, &call.words[..call.words.len().min(3)], &why);
+        found.warn_skipped(call.line, &call.words[..call.words.len().min(3)], &why);
         Ok(false)
     }
 
-    fn command(&self, found: &mut Found, statement: &Statement) -> bool {
+    fn command(&self, found: &mut ImportState, statement: &Statement) -> bool {
         found.replaces = false;
-        self.apply(found, statement).inspect_err(|why| left_out(found, statement, why)).is_ok()
+        self.apply(found, statement).inspect_err(|why| warn_skipped(found, statement, why)).is_ok()
     }
 
     /// Applies the deferred definitions.
-    fn load(&mut self, found: &mut Found) {
+    fn load(&mut self, found: &mut ImportState) {
         found.replaces = true;
         let mut all = std::mem::take(&mut self.waiting);
         all.sort_by_key(|statement| {
@@ -200,10 +200,10 @@ impl Reader<'_> {
             .filter_map(|statement| Some((statement, self.apply(found, statement).err()?)))
             .collect();
         failed.sort_by_key(|(statement, _)| statement.line);
-        failed.iter().for_each(|(statement, why)| left_out(found, statement, why));
+        failed.iter().for_each(|(statement, why)| warn_skipped(found, statement, why));
     }
 
-    fn apply(&self, found: &mut Found, statement: &Statement) -> anyhow::Result<()> {
+    fn apply(&self, found: &mut ImportState, statement: &Statement) -> anyhow::Result<()> {
         found.statement(statement.line, &statement.words, |found, words| {
             words.accept("configure");
             if words.keyword(&NEUTRAL).is_some() {
@@ -251,8 +251,8 @@ impl Reader<'_> {
     }
 }
 
-fn left_out(found: &mut Found, statement: &Statement, why: &anyhow::Error) {
-    found.left_out(statement.line, &statement.words[..statement.words.len().min(2)], why);
+fn warn_skipped(found: &mut ImportState, statement: &Statement, why: &anyhow::Error) {
+    found.warn_skipped(statement.line, &statement.words[..statement.words.len().min(2)], why);
 }
 
 /// crm joins its arguments and splits them again, quoting only arguments that contain a space.

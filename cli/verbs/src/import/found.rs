@@ -30,7 +30,7 @@ const FOREIGN: [&str; 6] = ["acl_target", "acl_user", "node", "obj_ref", "resour
 pub(super) const REFERENCES: [&str; 4] = ["rsc", "with-rsc", "first", "then"];
 
 /// The cluster's CIB with the imported statements applied.
-pub(super) struct Found {
+pub(super) struct ImportState {
     pub(super) doc: Doc,
     configuration: NodeId,
     /// Elements from this index on come from the file.
@@ -60,25 +60,25 @@ pub(super) struct Found {
     pub(super) steps: Vec<String>,
 }
 
-impl Found {
+impl ImportState {
     /// Starts with an empty configuration. Undefined references are not checked.
-    pub(super) fn without_cluster() -> Found {
-        Found::new(cib_store::empty_cib(), None)
+    pub(super) fn without_cluster() -> ImportState {
+        ImportState::new(cib_store::empty_cib(), None)
     }
 
     /// Starts with the CIB of a cluster.
-    pub(super) fn in_cluster(cib: &Doc, info: Info) -> Found {
-        Found::new(cib.clone(), Some(info))
+    pub(super) fn in_cluster(cib: &Doc, info: Info) -> ImportState {
+        ImportState::new(cib.clone(), Some(info))
     }
 
-    fn new(mut doc: Doc, info: Option<Info>) -> Found {
+    fn new(mut doc: Doc, info: Option<Info>) -> ImportState {
         let known = doc.root().child("configuration").map(Node::id);
         let configuration =
             known.unwrap_or_else(|| doc.append_element(doc.root_id(), "configuration"));
         let constraints = doc.node(configuration).child("constraints");
         let constraints: Vec<NodeId> =
             constraints.into_iter().flat_map(Node::children).map(Node::id).collect();
-        let mut found = Found {
+        let mut found = ImportState {
             first_new: doc.arena_len(),
             doc,
             configuration,
@@ -104,7 +104,7 @@ impl Found {
         &mut self,
         line: usize,
         words: &[String],
-        read: impl FnOnce(&mut Found, &mut Words<'_>) -> anyhow::Result<()>,
+        read: impl FnOnce(&mut ImportState, &mut Words<'_>) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
         ensure!(words.len() <= WORDS_MAX, "the statement has more than {WORDS_MAX} words");
         self.whole(line, |found| {
@@ -115,7 +115,7 @@ impl Found {
     }
 
     /// Warns that the statement starting with these words is skipped.
-    pub(super) fn left_out(&mut self, line: usize, begin: &[String], why: &anyhow::Error) {
+    pub(super) fn warn_skipped(&mut self, line: usize, begin: &[String], why: &anyhow::Error) {
         let begin: Vec<String> = begin.iter().map(|word| shown(word)).collect();
         self.notes.push(format!("line {line}: '{} …' is skipped: {why:#}", begin.join(" ")));
     }
@@ -129,7 +129,7 @@ impl Found {
     pub(super) fn whole(
         &mut self,
         line: usize,
-        change: impl FnOnce(&mut Found) -> anyhow::Result<()>,
+        change: impl FnOnce(&mut ImportState) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
         self.ensure_in_time()?;
         let (notes, properties, nodes) =
@@ -184,7 +184,7 @@ impl Found {
         let Some(section) = successors(Some(element), |node| node.parent()).find(is_section) else {
             return Ok(());
         };
-        let mut alone = Found::without_cluster();
+        let mut alone = ImportState::without_cluster();
         if let Some(schema) = self.doc.root().attr("validate-with").filter(|name| *name != "none") {
             alone.doc.set_attr(alone.doc.root_id(), "validate-with", schema);
         }
@@ -281,7 +281,7 @@ impl Found {
         Ok(())
     }
 
-    /// Adds an element with an id. In a section, if [`Found::replaces`] is set, it replaces the existing
+    /// Adds an element with an id. In a section, if [`ImportState::replaces`] is set, it replaces the existing
     /// element with that id and inherits its child resources.
     pub(super) fn define(
         &mut self,
@@ -313,7 +313,7 @@ impl Found {
         Ok(new)
     }
 
-    /// As [`Found::define`], in the section with this name.
+    /// As [`ImportState::define`], in the section with this name.
     pub(super) fn entry(&mut self, section: &str, name: &str, id: &str) -> anyhow::Result<NodeId> {
         let section = self.section(section);
         self.define(section, name, id)
@@ -386,7 +386,7 @@ impl Found {
         Ok(())
     }
 
-    /// Adds a fencing level. If [`Found::replaces`] is set, it changes the cluster's level with the same target and
+    /// Adds a fencing level. If [`ImportState::replaces`] is set, it changes the cluster's level with the same target and
     /// index instead.
     pub(super) fn level(
         &mut self,

@@ -21,7 +21,7 @@ pub(super) fn is_unusual_space(c: char) -> bool {
 pub(super) fn repaired(text: &str, is_input: fn(&str) -> bool, notes: &mut Vec<String>) -> String {
     let mut plain = String::with_capacity(text.len());
     for (number, line) in (1..).zip(text.lines()) {
-        let changes = straighten(line, &mut plain);
+        let changes = normalize_typography(line, &mut plain);
         plain.push('\n');
         notes.extend(changes.into_iter().map(|change| format!("line {number}: {change}")));
     }
@@ -29,7 +29,7 @@ pub(super) fn repaired(text: &str, is_input: fn(&str) -> bool, notes: &mut Vec<S
 }
 
 /// Appends a line, replacing typographic characters outside quotes. Returns what was found.
-fn straighten(line: &str, out: &mut String) -> Vec<&'static str> {
+fn normalize_typography(line: &str, out: &mut String) -> Vec<&'static str> {
     let (mut found, mut rest) = (Vec::new(), line);
     let mut tell = |text: &'static str| {
         if !found.contains(&text) {

@@ -15,14 +15,14 @@ use anyhow::{Context, bail, ensure};
 use cib_xml::Node;
 
 use super::agents::Agents;
-use super::found::Found;
+use super::found::ImportState;
 use super::shell::{self, Input};
 use super::words::{Words, is_pair, name_of, shown};
 use flags::Flags;
 pub(super) use resources::bundle;
 
 /// `text` has been [repaired](super::pasted::repaired).
-pub(super) fn read(found: &mut Found, text: &str, agents: &mut Agents) -> anyhow::Result<()> {
+pub(super) fn read(found: &mut ImportState, text: &str, agents: &mut Agents) -> anyhow::Result<()> {
     found.replaces = false;
     shell::follow(
         text,
@@ -40,7 +40,7 @@ pub(super) fn read(found: &mut Found, text: &str, agents: &mut Agents) -> anyhow
             if let Err(why) = &done {
                 let begin: Vec<String> =
                     call.words[..1].iter().chain(&words).take(4).cloned().collect();
-                found.left_out(call.line, &begin, why);
+                found.warn_skipped(call.line, &begin, why);
             }
             done.is_ok()
         },
@@ -52,7 +52,7 @@ fn unsupported() -> anyhow::Result<()> {
 }
 
 fn command(
-    found: &mut Found,
+    found: &mut ImportState,
     words: &mut Words<'_>,
     flags: &mut Flags,
     agents: &mut Agents,
@@ -131,7 +131,7 @@ fn required_pairs(words: &mut Words<'_>) -> anyhow::Result<Vec<String>> {
     Ok(pairs)
 }
 
-fn defaults(found: &mut Found, words: &mut Words<'_>, section: &str) -> anyhow::Result<()> {
+fn defaults(found: &mut ImportState, words: &mut Words<'_>, section: &str) -> anyhow::Result<()> {
     let parent = found.section(section);
     if !words.accept("set") {
         words.accept("update");
@@ -178,7 +178,7 @@ fn defaults(found: &mut Found, words: &mut Words<'_>, section: &str) -> anyhow::
 }
 
 /// `pcs stonith level add INDEX TARGET DEVICE...`
-fn level(found: &mut Found, words: &mut Words<'_>) -> anyhow::Result<()> {
+fn level(found: &mut ImportState, words: &mut Words<'_>) -> anyhow::Result<()> {
     let (index, word) = (words.take("the level")?, words.take("the target")?);
     let target = match word.split_once('%').unwrap_or(("", word)) {
         ("" | "node", name) => vec![("target", name)],

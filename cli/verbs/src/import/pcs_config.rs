@@ -16,7 +16,7 @@ use anyhow::{Context, bail};
 use cib_xml::NodeId;
 use cli_operator::text::for_shell;
 
-use super::found::{Found, role};
+use super::found::{ImportState, role};
 use lines::{Line, pairs};
 
 /// Section headers that are always present, and resource lines from 'pcs resource config'.
@@ -42,13 +42,13 @@ pub(super) fn is_mark(line: &str) -> bool {
     name.is_some_and(|name| MARKS.contains(&name) || name.ends_with(" Constraints"))
 }
 
-pub(super) fn read(found: &mut Found, text: &str) -> anyhow::Result<()> {
+pub(super) fn read(found: &mut ImportState, text: &str) -> anyhow::Result<()> {
     let sections = lines::lines(text, &mut found.notes)?;
-    sections.iter().for_each(|section| take_over(found, section));
+    sections.iter().for_each(|section| import_section(found, section));
     Ok(())
 }
 
-fn take_over(found: &mut Found, section: &Line) {
+fn import_section(found: &mut ImportState, section: &Line) {
     let statements = &section.inner;
     match section.split().0 {
         // The cluster keeps its name, and the next section has the same nodes.
@@ -90,24 +90,24 @@ fn take_over(found: &mut Found, section: &Line) {
             found.tag(&line.text, &members.collect::<Vec<_>>())
         }),
         "Quorum" => each(found, statements, quorum),
-        _ => left_out(found, section, "'pcs config' has no such section"),
+        _ => warn_skipped(found, section, "'pcs config' has no such section"),
     }
 }
 
 /// Imports statements, each atomically.
 fn each(
-    found: &mut Found,
+    found: &mut ImportState,
     statements: &[Line],
-    read: impl Fn(&mut Found, &Line) -> anyhow::Result<()>,
+    read: impl Fn(&mut ImportState, &Line) -> anyhow::Result<()>,
 ) {
     for line in statements.iter().filter(|line| !EMPTY.contains(&line.text.as_str())) {
         if let Err(error) = found.whole(line.number, |found| read(found, line)) {
-            left_out(found, line, &format!("{error:#}"));
+            warn_skipped(found, line, &format!("{error:#}"));
         }
     }
 }
 
-fn left_out(found: &mut Found, line: &Line, why: &str) {
+fn warn_skipped(found: &mut ImportState, line: &Line, why: &str) {
     let begun = line.text.split_whitespace().take(4).collect::<Vec<_>>().join(" ");
     found.notes.push(format!("line {}: '{begun} …' is skipped: {why}", line.number));
 }
@@ -160,7 +160,7 @@ fn setting(line: &Line) -> anyhow::Result<String> {
 }
 
 /// The levels of one target.
-fn levels(found: &mut Found, line: &Line) -> anyhow::Result<()> {
+fn levels(found: &mut ImportState, line: &Line) -> anyhow::Result<()> {
     let (kind, target) = line.split();
     // Until pcs 0.10.10, a pattern looks like a name.
     let is_name = |c: char| c.is_alphanumeric() || "-_.".contains(c);
@@ -184,7 +184,7 @@ fn levels(found: &mut Found, line: &Line) -> anyhow::Result<()> {
 }
 
 /// An alert with its recipients.
-fn alert(found: &mut Found, line: &Line) -> anyhow::Result<()> {
+fn alert(found: &mut ImportState, line: &Line) -> anyhow::Result<()> {
     let section = found.section("alerts");
     let alert = agent(found, section, ["alert", "path"], line)?;
     let recipients = line.inner.iter().filter(|part| part.split().0 == "Recipients");
@@ -196,7 +196,7 @@ fn alert(found: &mut Found, line: &Line) -> anyhow::Result<()> {
 
 /// An alert or one of its recipients: `KIND: ID (NAME=VALUE)`, or with `NAME: VALUE` below.
 fn agent(
-    found: &mut Found,
+    found: &mut ImportState,
     parent: NodeId,
     [element, name]: [&str; 2],
     line: &Line,
@@ -227,7 +227,7 @@ fn agent(
 }
 
 /// A block of defaults, or a single default: until 0.10.6, pcs prints no blocks.
-fn defaults(found: &mut Found, section: &str, line: &Line) -> anyhow::Result<()> {
+fn defaults(found: &mut ImportState, section: &str, line: &Line) -> anyhow::Result<()> {
     let parent = found.section(section);
     let (kind, rest) = line.split();
     if !kind.starts_with("Meta Attrs") {
@@ -243,7 +243,7 @@ fn defaults(found: &mut Found, section: &str, line: &Line) -> anyhow::Result<()>
 }
 
 /// Settings that belong in `corosync.conf`.
-fn quorum(_: &mut Found, line: &Line) -> anyhow::Result<()> {
+fn quorum(_: &mut ImportState, line: &Line) -> anyhow::Result<()> {
     let settings = |line: &Line| line.inner.iter().map(setting).collect::<anyhow::Result<Vec<_>>>();
     if line.split().0 != "Device" {
         return match settings(line)? {

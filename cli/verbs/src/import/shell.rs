@@ -8,10 +8,10 @@ mod lexer;
 
 use anyhow::{anyhow, ensure};
 
-use super::found::Found;
+use super::found::ImportState;
 use expand::Variables;
 pub(super) use lexer::{COMMANDS_MAX, leading_name};
-use lexer::{Joint, Piece, Simple, Word, bare};
+use lexer::{ControlOperator, Piece, SimpleCommand, Word, bare};
 
 /// Importer input extracted from a script.
 pub(super) enum Input {
@@ -81,8 +81,8 @@ pub(super) fn follow(
     text: &str,
     program: &str,
     is_verbatim: fn(&str) -> bool,
-    found: &mut Found,
-    mut import: impl FnMut(&mut Found, Input) -> bool,
+    found: &mut ImportState,
+    mut import: impl FnMut(&mut ImportState, Input) -> bool,
 ) -> anyhow::Result<()> {
     let commands = lexer::commands(text, is_verbatim, &mut found.notes)?;
     let (mut shell, mut next, mut count) = (Shell::default(), 0, 0);
@@ -93,10 +93,10 @@ pub(super) fn follow(
             "the script has more than {COMMANDS_MAX} commands with its loops unrolled"
         );
         let is_conditional = match command.joint {
-            Joint::Sequence => false,
-            Joint::And => !shell.succeeded,
-            Joint::Or => true,
-            Joint::Pipe => shell.was_conditional,
+            ControlOperator::Sequence => false,
+            ControlOperator::And => !shell.succeeded,
+            ControlOperator::Or => true,
+            ControlOperator::Pipe => shell.was_conditional,
         };
         shell.was_conditional = is_conditional;
         let words = shell.reserved_words(command, is_conditional, &mut next);
@@ -108,14 +108,14 @@ pub(super) fn follow(
                 Ok(None) => None,
                 Err(why) => {
                     shell.variables.ensure_bounded()?;
-                    found.left_out(command.line, &[first_word(words)], &why);
+                    found.warn_skipped(command.line, &[first_word(words)], &why);
                     Some(false)
                 }
             },
         };
         shell.variables.ensure_bounded()?;
         // After a success, the command after '||' does not run. After a failure, nothing is known.
-        if command.joint != Joint::Or && !words.is_empty() {
+        if command.joint != ControlOperator::Or && !words.is_empty() {
             shell.succeeded = outcome.unwrap_or(obstacle.is_none());
         }
     }
@@ -155,7 +155,7 @@ impl Shell {
     /// Opens and closes blocks, and returns the words after the reserved ones. The end of a loop sets `next`.
     fn reserved_words<'a>(
         &mut self,
-        command: &'a Simple,
+        command: &'a SimpleCommand,
         is_conditional: bool,
         next: &mut usize,
     ) -> &'a [Word] {
@@ -244,11 +244,11 @@ impl Shell {
     /// Interprets a simple command as an invocation of `program`; `None` if it only affects the shell.
     fn simple(
         &mut self,
-        command: &Simple,
+        command: &SimpleCommand,
         words: &[Word],
         obstacle: Option<&'static str>,
         program: &str,
-        found: &mut Found,
+        found: &mut ImportState,
     ) -> anyhow::Result<Option<Call>> {
         let obstacle = obstacle.or(command.problem);
         let (assignments, words) =
@@ -310,7 +310,7 @@ impl Shell {
         for (line, word) in &command.input {
             match self.variables.text(word) {
                 Ok(text) => input.push((*line, text)),
-                Err(why) => found.left_out(*line, &[leading_word(word)], &why),
+                Err(why) => found.warn_skipped(*line, &[leading_word(word)], &why),
             }
         }
         Ok(Some(Call { line: command.line, words, input }))

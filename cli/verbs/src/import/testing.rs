@@ -3,7 +3,7 @@
 use cib_xml::{Doc, Style};
 use crm_api::Info;
 
-use super::found::Found;
+use super::found::ImportState;
 
 /// Two nodes, a group with two members, a standalone resource, a constraint, a fencing level and defaults.
 const CLUSTER: &str = r#"<cib validate-with="pacemaker-3.9" admin_epoch="0" epoch="1" num_updates="0"><configuration>
@@ -17,7 +17,7 @@ const CLUSTER: &str = r#"<cib validate-with="pacemaker-3.9" admin_epoch="0" epoc
 <rsc_defaults><meta_attributes id="own"><nvpair id="own-s" name="resource-stickiness" value="1"/></meta_attributes>
 </rsc_defaults></configuration><status/></cib>"#;
 
-pub(super) type Read = fn(&mut Found, &str) -> anyhow::Result<()>;
+pub(super) type Read = fn(&mut ImportState, &str) -> anyhow::Result<()>;
 
 /// The result of an import, which is a valid CIB if it was made in a cluster.
 pub(super) struct Imported {
@@ -28,7 +28,7 @@ pub(super) struct Imported {
 
 impl Imported {
     pub(super) fn alone(read: Read, text: &str) -> Imported {
-        Imported::new(Found::without_cluster(), None, read, text)
+        Imported::new(ImportState::without_cluster(), None, read, text)
     }
 
     /// Imports into [`CLUSTER`].
@@ -46,12 +46,12 @@ impl Imported {
     #[track_caller]
     fn onto(cib: &Doc, read: Read, text: &str) -> Imported {
         let imported =
-            Imported::new(Found::in_cluster(cib, Info::default()), Some(cib), read, text);
+            Imported::new(ImportState::in_cluster(cib, Info::default()), Some(cib), read, text);
         assert_eq!(cli_operator::change::schema_problems(&imported.doc), [""; 0], "{text}");
         imported
     }
 
-    fn new(mut found: Found, before: Option<&Doc>, read: Read, text: &str) -> Imported {
+    fn new(mut found: ImportState, before: Option<&Doc>, read: Read, text: &str) -> Imported {
         read(&mut found, text).unwrap();
         let doc = found.finish(before).unwrap();
         Imported { xml: doc.root().to_xml(Style::Compact), notes: found.notes, doc }

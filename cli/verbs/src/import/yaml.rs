@@ -1,6 +1,6 @@
 //! A YAML tree with line numbers.
 //!
-//! Reading a node marks it as used, and [`Part::unused`] lists the rest, so an unknown setting cannot be
+//! Reading a node marks it as used, and [`YamlNode::unused`] lists the rest, so an unknown setting cannot be
 //! dropped silently.
 
 use std::cell::Cell;
@@ -16,13 +16,13 @@ const PARTS_MAX: usize = 100_000;
 /// Maximum memory for nodes and anchor copies, in bytes.
 const BYTES_MAX: usize = 32 << 20;
 /// Maximum bytes reparsed after automatic corrections. Remaining problems are errors.
-const AGAIN_MAX: usize = 32 << 20;
+const REPARSE_BYTES_MAX: usize = 32 << 20;
 /// Maximum nesting depth.
 const DEPTH_MAX: usize = 64;
 
 /// A YAML node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Part {
+pub(super) struct YamlNode {
     /// Line of the node, or of its key.
     pub(super) line: usize,
     value: Value,
@@ -35,16 +35,16 @@ enum Value {
     Nothing,
     /// A scalar.
     Text(String),
-    List(Vec<Part>),
-    Map(Vec<(String, Part)>),
+    List(Vec<YamlNode>),
+    Map(Vec<(String, YamlNode)>),
 }
 
-impl Part {
-    fn new(line: usize, value: Value) -> Part {
-        Part { line, value, is_used: Cell::new(false) }
+impl YamlNode {
+    fn new(line: usize, value: Value) -> YamlNode {
+        YamlNode { line, value, is_used: Cell::new(false) }
     }
 
-    pub(super) fn is_nothing(&self) -> bool {
+    pub(super) fn is_null(&self) -> bool {
         self.value == Value::Nothing
     }
 
@@ -52,12 +52,12 @@ impl Part {
         matches!(self.value, Value::Map(_))
     }
 
-    pub(super) fn get(&self, key: &str) -> Option<&Part> {
+    pub(super) fn get(&self, key: &str) -> Option<&YamlNode> {
         self.entries().iter().find(|(name, _)| name == key).map(|(_, part)| part)
     }
 
     /// Map entries; empty for other nodes. An entry counts as used only once it is read itself.
-    pub(super) fn entries(&self) -> &[(String, Part)] {
+    pub(super) fn entries(&self) -> &[(String, YamlNode)] {
         let entries = match &self.value {
             Value::Map(entries) => &entries[..],
             Value::Nothing => &[],
@@ -68,7 +68,7 @@ impl Part {
     }
 
     /// List items, or the node itself as a single item.
-    pub(super) fn items(&self) -> &[Part] {
+    pub(super) fn items(&self) -> &[YamlNode] {
         let items = match &self.value {
             Value::List(items) => &items[..],
             Value::Nothing => &[],
@@ -107,7 +107,7 @@ impl Part {
     /// Marks the node and its descendants as used without reading them.
     pub(super) fn accept(&self) {
         self.is_used.set(true);
-        self.inner().for_each(Part::accept);
+        self.inner().for_each(YamlNode::accept);
     }
 
     /// Marks the node as unused again: it was read, but has no effect.
@@ -115,8 +115,8 @@ impl Part {
         self.is_used.set(false);
     }
 
-    fn inner(&self) -> impl Iterator<Item = &Part> {
-        let (items, entries): (&[Part], &[(String, Part)]) = match &self.value {
+    fn inner(&self) -> impl Iterator<Item = &YamlNode> {
+        let (items, entries): (&[YamlNode], &[(String, YamlNode)]) = match &self.value {
             Value::List(items) => (items, &[]),
             Value::Map(entries) => (&[], entries),
             Value::Nothing | Value::Text(_) => (&[], &[]),
@@ -136,7 +136,7 @@ impl Part {
             _ if !self.is_used.get() => all.push((self.line, keys.clone())),
             Value::Map(entries) => {
                 let is_extension =
-                    |key: &str, part: &Part| key.starts_with("x-") && !part.is_used.get();
+                    |key: &str, part: &YamlNode| key.starts_with("x-") && !part.is_used.get();
                 for (key, part) in entries.iter().filter(|(key, part)| !is_extension(key, part)) {
                     keys.push(key);
                     part.collect_unused(keys, all);
@@ -156,8 +156,8 @@ impl Part {
             }
             Value::Nothing | Value::List(_) => 0,
         };
-        let own = Size { parts: 1, bytes: text + size_of::<Part>(), depth: 1 };
-        self.inner().map(Part::size).fold(own, |sum, inner| Size {
+        let own = Size { parts: 1, bytes: text + size_of::<YamlNode>(), depth: 1 };
+        self.inner().map(YamlNode::size).fold(own, |sum, inner| Size {
             parts: sum.parts + inner.parts,
             bytes: sum.bytes + inner.bytes,
             depth: sum.depth.max(inner.depth + 1),
@@ -200,9 +200,9 @@ impl Size {
 }
 
 /// An open list or map.
-struct Open {
+struct OpenCollection {
     anchor: usize,
-    part: Part,
+    part: YamlNode,
     /// Tagged `!reset`.
     is_reset: bool,
     /// The key whose value comes next, and its line.
@@ -213,10 +213,10 @@ struct Open {
     written: BTreeSet<String>,
 }
 
-impl Open {
+impl OpenCollection {
     fn add(
         &mut self,
-        mut part: Part,
+        mut part: YamlNode,
         is_reset: bool,
         notes: &mut Vec<String>,
     ) -> anyhow::Result<()> {
@@ -235,7 +235,7 @@ impl Open {
             self.key = Some((key, part.line));
             return Ok(());
         };
-        let mut insert = |key: String, part: Part, replaces: bool| match self.positions.get(&key) {
+        let mut insert = |key: String, part: YamlNode, replaces: bool| match self.positions.get(&key) {
             Some(at) if replaces => entries[*at].1 = part,
             Some(_) => {}
             None => {
@@ -250,7 +250,7 @@ impl Open {
                 ));
             }
             part.line = line;
-            insert(key, if is_reset { Part::new(line, Value::Nothing) } else { part }, true);
+            insert(key, if is_reset { YamlNode::new(line, Value::Nothing) } else { part }, true);
             return Ok(());
         }
         let maps = if let Value::List(maps) = part.value { maps } else { vec![part] };
@@ -265,8 +265,8 @@ impl Open {
 }
 
 /// Reads the first document of a file.
-pub(super) fn read(text: &str, notes: &mut Vec<String>) -> anyhow::Result<Part> {
-    let (mut text, mut budget) = (with_ordinary_spaces(text, notes), AGAIN_MAX);
+pub(super) fn read(text: &str, notes: &mut Vec<String>) -> anyhow::Result<YamlNode> {
+    let (mut text, mut budget) = (with_ordinary_spaces(text, notes), REPARSE_BYTES_MAX);
     let known = notes.len();
     loop {
         let error = match parse(&text, notes) {
@@ -354,9 +354,9 @@ fn plain(text: &str, line: usize, notes: &mut Vec<String>) -> Value {
     }
 }
 
-fn parse(text: &str, notes: &mut Vec<String>) -> anyhow::Result<Part> {
-    let (mut open, mut anchors) = (Vec::<Open>::new(), BTreeMap::<usize, (Part, Size)>::new());
-    let (mut total, mut root) = (Size::default(), None::<Part>);
+fn parse(text: &str, notes: &mut Vec<String>) -> anyhow::Result<YamlNode> {
+    let (mut open, mut anchors) = (Vec::<OpenCollection>::new(), BTreeMap::<usize, (YamlNode, Size)>::new());
+    let (mut total, mut root) = (Size::default(), None::<YamlNode>);
     for event in Parser::new_from_str(text) {
         let (event, span) = event.context("the file is not valid YAML")?;
         let line = span.start.line();
@@ -376,12 +376,12 @@ fn parse(text: &str, notes: &mut Vec<String>) -> anyhow::Result<Part> {
             }
             Event::SequenceStart(anchor, tag) | Event::MappingStart(anchor, tag) => {
                 ensure!(open.len() < DEPTH_MAX, too_deep());
-                total.add(line, 1, size_of::<Part>())?;
+                total.add(line, 1, size_of::<YamlNode>())?;
                 let is_list = matches!(event, Event::SequenceStart(..));
                 let value = if is_list { Value::List(Vec::new()) } else { Value::Map(Vec::new()) };
-                open.push(Open {
+                open.push(OpenCollection {
                     anchor: *anchor,
-                    part: Part::new(line, value),
+                    part: YamlNode::new(line, value),
                     is_reset: is_reset(tag.as_deref(), line, notes),
                     key: None,
                     positions: BTreeMap::new(),
@@ -394,13 +394,13 @@ fn parse(text: &str, notes: &mut Vec<String>) -> anyhow::Result<Part> {
                 (done.anchor, done.part, done.is_reset)
             }
             Event::Scalar(text, style, anchor, tag) => {
-                total.add(line, 1, text.len() + size_of::<Part>())?;
+                total.add(line, 1, text.len() + size_of::<YamlNode>())?;
                 let is_string = tag.as_ref().is_some_and(|tag| tag.suffix == "str");
                 let value = match *style == ScalarStyle::Plain && !is_string {
                     true => plain(text, line, notes),
                     false => Value::Text(text.to_string()),
                 };
-                (*anchor, Part::new(line, value), is_reset(tag.as_deref(), line, notes))
+                (*anchor, YamlNode::new(line, value), is_reset(tag.as_deref(), line, notes))
             }
             Event::Alias(anchor) => {
                 let known = anchors.get(anchor);
@@ -429,7 +429,7 @@ fn parse(text: &str, notes: &mut Vec<String>) -> anyhow::Result<Part> {
 mod tests {
     use super::*;
 
-    fn read(text: &str) -> anyhow::Result<Part> {
+    fn read(text: &str) -> anyhow::Result<YamlNode> {
         super::read(text, &mut Vec::new())
     }
 
@@ -452,7 +452,7 @@ mod tests {
         let mut notes = Vec::new();
         let root = super::read(text, &mut notes).unwrap();
         assert_eq!(root.get("a").unwrap().get("b").unwrap().text(), Some("1:2"));
-        assert!(root.get("c").unwrap().is_nothing() && root.get("e").is_none());
+        assert!(root.get("c").unwrap().is_null() && root.get("e").is_none());
         let lines: Vec<&str> = notes.iter().map(|note| &note[5..6]).collect();
         assert_eq!(lines, ["2", "2", "4", "4", "5", "5", "7"], "{notes:?}");
         notes.clear();

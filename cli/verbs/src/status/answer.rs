@@ -1,46 +1,46 @@
 //! Requests from the terminal UI to the cluster.
 
 use cli_operator::Cluster;
-use cli_operator::order::{Order, Prospect};
+use cli_operator::order::{OperatorAction, ActionPreview};
 
 use crate::explain;
 
 /// A query or an operator action.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Question {
+pub(super) enum UiRequest {
     /// Explain this resource's placement.
     Explain(String),
     /// Preview an action.
-    Predict(Order),
+    Predict(OperatorAction),
     /// Execute an action whose preview the user has confirmed.
-    CarryOut(Order, Prospect),
+    Execute(OperatorAction, ActionPreview),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum UiResponse {
     /// Text to display.
     Text(String),
     /// The preview of an action.
-    Effects(Order, Prospect),
+    Effects(OperatorAction, ActionPreview),
     /// The action was executed.
     Done,
 }
 
-impl Question {
+impl UiRequest {
     pub(super) fn title(&self) -> String {
         match self {
-            Question::Explain(resource) => format!("Placement of {resource}"),
-            Question::Predict(order) | Question::CarryOut(order, _) => order.to_string(),
+            UiRequest::Explain(resource) => format!("Placement of {resource}"),
+            UiRequest::Predict(order) | UiRequest::Execute(order, _) => order.to_string(),
         }
     }
 }
 
-pub(super) fn answer(question: &Question, cluster: &mut Cluster) -> anyhow::Result<Answer> {
+pub(super) fn answer(question: &UiRequest, cluster: &mut Cluster) -> anyhow::Result<UiResponse> {
     match question {
-        Question::Explain(resource) => explain::text(cluster, resource).map(Answer::Text),
-        Question::Predict(order) => {
-            order.predict(cluster).map(|prospect| Answer::Effects(order.clone(), prospect))
+        UiRequest::Explain(resource) => explain::text(cluster, resource).map(UiResponse::Text),
+        UiRequest::Predict(order) => {
+            order.predict(cluster).map(|prospect| UiResponse::Effects(order.clone(), prospect))
         }
-        Question::CarryOut(order, seen) => order.carry_out(cluster, seen).map(|()| Answer::Done),
+        UiRequest::Execute(order, seen) => order.execute(cluster, seen).map(|()| UiResponse::Done),
     }
 }

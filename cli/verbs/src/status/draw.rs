@@ -5,20 +5,20 @@ use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::Line;
 use ratatui::widgets::Paragraph;
 
-use super::lines::About;
-use super::screen::{ACTIONS, Over, Screen, keys, wrapped};
+use super::lines::Subject;
+use super::screen::{ACTIONS, Overlay, Screen, keys, wrapped};
 
 type Rows = Vec<Line<'static>>;
 
 pub(super) fn draw(screen: &Screen, frame: &mut Frame<'_>) {
     let (title, body) = match &screen.over {
-        Over::Nothing | Over::Filter => list(screen),
-        Over::Text { title, text, scroll, .. } => {
+        Overlay::Nothing | Overlay::Filter => list(screen),
+        Overlay::Text { title, text, scroll, .. } => {
             let rows = text.lines().flat_map(|line| wrapped(line, screen.width()));
             let rows = rows.skip(*scroll).map(|row| Line::raw(format!(" {row}")));
             (bold(title.clone()), rows.collect())
         }
-        Over::Choice { title, orders, selected } => {
+        Overlay::Choice { title, orders, selected } => {
             let rows = orders.iter().enumerate().map(|(at, order)| {
                 entry(screen, &order.to_string(), at == *selected, Style::new())
             });
@@ -72,7 +72,7 @@ fn list(screen: &Screen) -> (Line<'static>, Rows) {
     let title = if first.is_alarm { title.patch_style(alarm(screen)) } else { title };
     let (mut rows, mut index, mut around) = (Vec::new(), 0, 0);
     for line in lines {
-        let is_title = line.about == About::Nothing;
+        let is_title = line.about == Subject::Nothing;
         let is_selected = !is_title && index == screen.selected;
         index += usize::from(!is_title);
         if is_selected {
@@ -91,14 +91,14 @@ fn list(screen: &Screen) -> (Line<'static>, Rows) {
 
 /// The latest message, or else the key hints.
 fn last_row(screen: &Screen) -> String {
-    match (&screen.over, &screen.asked) {
-        (Over::Filter, _) => format!("/{}_", screen.filter),
+    match (&screen.over, &screen.in_flight) {
+        (Overlay::Filter, _) => format!("/{}_", screen.filter),
         _ if !screen.message.is_empty() => screen.message.clone(),
-        (Over::Text { order: Some(_), .. }, _) => "y apply  Esc cancel".to_owned(),
-        (Over::Text { .. }, _) => "Up, Down scroll  Esc back".to_owned(),
-        (Over::Choice { .. }, _) => "Enter show the effects  Esc back".to_owned(),
-        (Over::Nothing, Some(asked)) => format!("{}: wait", asked.title()),
-        (Over::Nothing, None) => {
+        (Overlay::Text { order: Some(_), .. }, _) => "y apply  Esc cancel".to_owned(),
+        (Overlay::Text { .. }, _) => "Up, Down scroll  Esc back".to_owned(),
+        (Overlay::Choice { .. }, _) => "Enter show the effects  Esc back".to_owned(),
+        (Overlay::Nothing, Some(in_flight)) => format!("{}: wait", in_flight.title()),
+        (Overlay::Nothing, None) => {
             let subject = screen.subject();
             let actions = ACTIONS.iter().filter(|(key, ..)| keys(&subject).contains(key));
             let actions = actions.map(|(key, name, _)| format!("{key} {name}  "));

@@ -1,12 +1,12 @@
 //! The status as lines of text, each tagged with its subject.
 
-use cli_operator::rough;
+use cli_operator::approximate_duration;
 use cli_operator::status::{LOST, Node, Resource, Status, VOTES_ONLY};
 use crm_fencer::Ready;
 
 /// The subject of a line.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum About {
+pub(super) enum Subject {
     /// A title, or a blank line.
     Nothing,
     /// A problem that needs attention.
@@ -22,19 +22,19 @@ pub(super) enum About {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Line {
-    pub(super) about: About,
+    pub(super) about: Subject,
     /// Whether the line reports a problem.
     pub(super) is_alarm: bool,
     pub(super) text: String,
 }
 
 impl Line {
-    fn new(about: About, is_alarm: bool, text: String) -> Line {
+    fn new(about: Subject, is_alarm: bool, text: String) -> Line {
         Line { about, is_alarm, text }
     }
 
     fn title(text: &str) -> [Line; 2] {
-        [String::new(), text.to_owned()].map(|text| Line::new(About::Nothing, false, text))
+        [String::new(), text.to_owned()].map(|text| Line::new(Subject::Nothing, false, text))
     }
 }
 
@@ -43,30 +43,30 @@ pub(super) fn lines(shown: &Status) -> Vec<Line> {
     let quorum = if shown.quorate { "has quorum" } else { "NO QUORUM" };
     let dc = shown.dc.as_deref().unwrap_or("none");
     let cluster = format!("Cluster {}: {quorum}, DC {dc}", shown.cluster);
-    let mut all = vec![Line::new(About::Nothing, !shown.quorate, cluster)];
+    let mut all = vec![Line::new(Subject::Nothing, !shown.quorate, cluster)];
     let attention = shown.attention.iter();
-    all.extend(attention.map(|text| Line::new(About::Attention, true, format!("! {text}"))));
+    all.extend(attention.map(|text| Line::new(Subject::Attention, true, format!("! {text}"))));
     all.extend(Line::title("Nodes"));
     all.extend(shown.nodes.iter().map(node));
     all.extend(Line::title("Resources"));
     if shown.resources.is_empty() {
         let text = "  none; create one with 'systole resource create'";
-        all.push(Line::new(About::Nothing, false, text.to_owned()));
+        all.push(Line::new(Subject::Nothing, false, text.to_owned()));
     }
     shown.resources.iter().for_each(|r| resource(r, 1, shown.at_s, &mut all));
     if !shown.failures.is_empty() {
         all.extend(Line::title("Failures (clear them with 'systole resource cleanup')"));
         for f in &shown.failures {
             let why = if f.reason.is_empty() { "no reason given" } else { &f.reason };
-            let ago = f.at_s.map(|at_s| format!(" {} ago", rough(shown.at_s.saturating_sub(at_s))));
+            let ago = f.at_s.map(|at_s| format!(" {} ago", approximate_duration(shown.at_s.saturating_sub(at_s))));
             let at = format!("{}{}", f.node, ago.unwrap_or_default());
             let text = format!("  {} on {at}: code {}, {why}", f.operation, f.code);
             // RESOURCE_ACTION_INTERVAL
-            let about = f.operation.rsplitn(3, '_').nth(2).map(|resource| About::Failure {
+            let about = f.operation.rsplitn(3, '_').nth(2).map(|resource| Subject::Failure {
                 resource: resource.to_owned(),
                 node: f.node.clone(),
             });
-            all.push(Line::new(about.unwrap_or(About::Attention), true, text));
+            all.push(Line::new(about.unwrap_or(Subject::Attention), true, text));
         }
     }
     if !shown.fencing.is_empty() {
@@ -76,7 +76,7 @@ pub(super) fn lines(shown: &Status) -> Vec<Line> {
             let state = if again { "retrying; the last attempt failed" } else { &f.state };
             let why = f.reason.as_ref().map_or_else(String::new, |r| format!(": {r}"));
             let text = format!("  {} of {}: {state}{why}", f.action, f.target);
-            all.push(Line::new(About::Node(f.target.clone()), f.reason.is_some(), text));
+            all.push(Line::new(Subject::Node(f.target.clone()), f.reason.is_some(), text));
         }
     }
     all
@@ -89,7 +89,7 @@ fn node(node: &Node) -> Line {
     let text = format!("  {:<20} {}{unready}{since}", node.name, node.state);
     let is_up = node.state.starts_with("online") || node.state == VOTES_ONLY;
     let is_alarm = is_unready || !is_up;
-    Line::new(About::Node(node.name.clone()), is_alarm, text)
+    Line::new(Subject::Node(node.name.clone()), is_alarm, text)
 }
 
 fn resource(resource: &Resource, depth: usize, now_s: i64, all: &mut Vec<Line>) {
@@ -99,7 +99,7 @@ fn resource(resource: &Resource, depth: usize, now_s: i64, all: &mut Vec<Line>) 
         text.push_str(&format!(" on {}", resource.nodes.join(", ")));
     }
     if let Some(since_s) = resource.since_s {
-        text.push_str(&format!(" ({})", rough(now_s.saturating_sub(since_s))));
+        text.push_str(&format!(" ({})", approximate_duration(now_s.saturating_sub(since_s))));
     }
     for note in &resource.notes {
         text.push_str(&format!(" [{note}]"));
@@ -107,7 +107,7 @@ fn resource(resource: &Resource, depth: usize, now_s: i64, all: &mut Vec<Line>) 
     let notes = || resource.notes.iter().map(String::as_str);
     let is_idle = resource.state == "Stopped" && !notes().any(|note| note == "disabled");
     let is_wrong = |note: &str| note == LOST || note == "failed" || note.starts_with("blocked");
-    let about = About::Resource(resource.id.clone());
+    let about = Subject::Resource(resource.id.clone());
     all.push(Line::new(about, is_idle || notes().any(is_wrong), text.trim_end().to_owned()));
     resource.members.iter().for_each(|member| self::resource(member, depth + 1, now_s, all));
 }

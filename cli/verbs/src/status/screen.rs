@@ -1,20 +1,20 @@
 //! Screen state and key handling, independent of the terminal, the cluster and the clock.
 
-use cli_operator::order::{Order, Prospect};
+use cli_operator::order::{OperatorAction, ActionPreview};
 use cli_operator::status::{Node, Resource, Status};
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::layout::Size;
 
-use super::answer::{Answer, Question};
-use super::lines::{About, Line, lines};
+use super::answer::{UiResponse, UiRequest};
+use super::lines::{Subject, Line, lines};
 use crate::preview::paragraphs;
 
 /// The effect requested by a key press.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Wish {
+pub(super) enum Effect {
     Quit,
-    /// Send a request to the cluster; the response goes to [`Screen::on_answer`].
-    Ask(Question),
+    /// Send a request to the cluster; the response goes to [`Screen::on_response`].
+    Ask(UiRequest),
 }
 
 /// Keys that act on the selected line, each with its hint label and description.
@@ -40,7 +40,7 @@ const WARNING_ROWS: usize = 4;
 
 /// The overlay on top of the list.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Over {
+pub(super) enum Overlay {
     Nothing,
     /// The filter is being typed.
     Filter,
@@ -49,12 +49,12 @@ pub(super) enum Over {
         title: String,
         text: String,
         scroll: usize,
-        order: Option<(Order, Prospect)>,
+        order: Option<(OperatorAction, ActionPreview)>,
     },
     /// A menu of actions.
     Choice {
         title: String,
-        orders: Vec<Order>,
+        orders: Vec<OperatorAction>,
         selected: usize,
     },
 }
@@ -72,9 +72,9 @@ pub(super) struct Screen {
     /// The selected line, counted without titles.
     pub(super) selected: usize,
     pub(super) filter: String,
-    pub(super) over: Over,
+    pub(super) over: Overlay,
     /// The request in flight; at most one at a time.
-    pub(super) asked: Option<Question>,
+    pub(super) in_flight: Option<UiRequest>,
     /// Result of the last key press.
     pub(super) message: String,
 }
@@ -88,8 +88,8 @@ impl Screen {
             lost: None,
             selected: 0,
             filter: String::new(),
-            over: Over::Nothing,
-            asked: None,
+            over: Overlay::Nothing,
+            in_flight: None,
             message: String::new(),
         }
     }
@@ -101,20 +101,20 @@ impl Screen {
         let first = all.remove(0);
         all.retain(|line| {
             let is_found = line.text.to_lowercase().contains(&filter);
-            filter.is_empty() || is_found && line.about != About::Nothing
+            filter.is_empty() || is_found && line.about != Subject::Nothing
         });
         Some((first, all))
     }
 
     /// Subjects of the selectable lines.
-    fn subjects(&self) -> Vec<About> {
+    fn subjects(&self) -> Vec<Subject> {
         let lines = self.lines().map(|(_, lines)| lines).unwrap_or_default();
-        lines.into_iter().map(|line| line.about).filter(|about| *about != About::Nothing).collect()
+        lines.into_iter().map(|line| line.about).filter(|about| *about != Subject::Nothing).collect()
     }
 
     /// Subject of the selected line.
-    pub(super) fn subject(&self) -> About {
-        self.subjects().into_iter().nth(self.selected).unwrap_or(About::Nothing)
+    pub(super) fn subject(&self) -> Subject {
+        self.subjects().into_iter().nth(self.selected).unwrap_or(Subject::Nothing)
     }
 
     /// Updates the status, preserving the selection.
@@ -135,16 +135,16 @@ impl Screen {
         self.lost = Some((since, reason));
     }
 
-    pub(super) fn on_answer(&mut self, question: &Question, answer: Result<Answer, String>) {
-        self.asked = None;
+    pub(super) fn on_response(&mut self, question: &UiRequest, answer: Result<UiResponse, String>) {
+        self.in_flight = None;
         let title = question.title();
         let (text, order) = match answer {
-            Ok(Answer::Done) => {
+            Ok(UiResponse::Done) => {
                 self.message = format!("Done: {title}");
                 return;
             }
-            Ok(Answer::Text(text)) => (text, None),
-            Ok(Answer::Effects(order, prospect)) => {
+            Ok(UiResponse::Text(text)) => (text, None),
+            Ok(UiResponse::Effects(order, prospect)) => {
                 let shown = &prospect.preview;
                 let text = paragraphs(&shown.changes, &shown.effects, &shown.warnings);
                 (format!("{text}{}", order.note()), Some((order, prospect)))
@@ -153,35 +153,35 @@ impl Screen {
         };
         // A user who is typing must not confirm an action by accident.
         match self.over {
-            Over::Nothing => self.over = Over::Text { title, text, scroll: 0, order },
+            Overlay::Nothing => self.over = Overlay::Text { title, text, scroll: 0, order },
             _ => self.message = format!("{title}: the result is ready; repeat the command to see it"),
         }
     }
 
-    pub(super) fn on_key(&mut self, key: KeyEvent) -> Option<Wish> {
+    pub(super) fn on_key(&mut self, key: KeyEvent) -> Option<Effect> {
         self.message.clear();
         if key.modifiers.contains(KeyModifiers::CONTROL) {
-            return (key.code == KeyCode::Char('c')).then_some(Wish::Quit);
+            return (key.code == KeyCode::Char('c')).then_some(Effect::Quit);
         }
         match &self.over {
-            Over::Nothing => self.on_list_key(key.code),
-            Over::Filter => {
+            Overlay::Nothing => self.on_list_key(key.code),
+            Overlay::Filter => {
                 self.on_typed(key.code);
                 None
             }
-            Over::Text { .. } => self.on_text_key(key.code),
-            Over::Choice { .. } => self.on_choice_key(key.code),
+            Overlay::Text { .. } => self.on_text_key(key.code),
+            Overlay::Choice { .. } => self.on_choice_key(key.code),
         }
     }
 
-    fn on_list_key(&mut self, key: KeyCode) -> Option<Wish> {
+    fn on_list_key(&mut self, key: KeyCode) -> Option<Effect> {
         if let Some(selected) = self.moved(key, self.selected) {
             self.select(selected);
             return None;
         }
         match key {
-            KeyCode::Char('q') => return Some(Wish::Quit),
-            KeyCode::Char('/') => self.over = Over::Filter,
+            KeyCode::Char('q') => return Some(Effect::Quit),
+            KeyCode::Char('/') => self.over = Overlay::Filter,
             KeyCode::Char('?') => self.over = help(),
             KeyCode::Esc => self.keep_subject(String::clear),
             KeyCode::Enter => return self.act('e'),
@@ -197,45 +197,45 @@ impl Screen {
             KeyCode::Backspace => self.keep_subject(|filter| _ = filter.pop()),
             KeyCode::Esc => {
                 self.keep_subject(String::clear);
-                self.over = Over::Nothing;
+                self.over = Overlay::Nothing;
             }
-            KeyCode::Enter => self.over = Over::Nothing,
+            KeyCode::Enter => self.over = Overlay::Nothing,
             _ => {}
         }
     }
 
-    fn on_text_key(&mut self, key: KeyCode) -> Option<Wish> {
-        let Over::Text { text, scroll, order, .. } = &self.over else { return None };
+    fn on_text_key(&mut self, key: KeyCode) -> Option<Effect> {
+        let Overlay::Text { text, scroll, order, .. } = &self.over else { return None };
         if let (KeyCode::Char('y'), Some((order, prospect))) = (key, order) {
-            let question = Question::CarryOut(order.clone(), prospect.clone());
-            self.over = Over::Nothing;
+            let question = UiRequest::Execute(order.clone(), prospect.clone());
+            self.over = Overlay::Nothing;
             return self.ask(question);
         }
         if matches!(key, KeyCode::Esc | KeyCode::Enter | KeyCode::Char('q' | 'n')) {
-            self.over = Over::Nothing;
+            self.over = Overlay::Nothing;
             return None;
         }
         let rows: usize = text.lines().map(|line| wrapped(line, self.width()).len()).sum();
         let last = rows.saturating_sub(self.height());
         let to = self.moved(key, *scroll).map(|to| to.min(last));
-        if let (Over::Text { scroll, .. }, Some(to)) = (&mut self.over, to) {
+        if let (Overlay::Text { scroll, .. }, Some(to)) = (&mut self.over, to) {
             *scroll = to;
         }
         None
     }
 
-    fn on_choice_key(&mut self, key: KeyCode) -> Option<Wish> {
-        let Over::Choice { orders, selected, .. } = &self.over else { return None };
+    fn on_choice_key(&mut self, key: KeyCode) -> Option<Effect> {
+        let Overlay::Choice { orders, selected, .. } = &self.over else { return None };
         let (last, chosen) = (orders.len().saturating_sub(1), orders.get(*selected).cloned());
         let to = self.moved(key, *selected).map(|to| to.min(last));
         match key {
             KeyCode::Enter => {
-                self.over = Over::Nothing;
-                return chosen.and_then(|order| self.ask(Question::Predict(order)));
+                self.over = Overlay::Nothing;
+                return chosen.and_then(|order| self.ask(UiRequest::Predict(order)));
             }
-            KeyCode::Esc | KeyCode::Char('q' | 'n') => self.over = Over::Nothing,
+            KeyCode::Esc | KeyCode::Char('q' | 'n') => self.over = Overlay::Nothing,
             _ => {
-                if let (Over::Choice { selected, .. }, Some(to)) = (&mut self.over, to) {
+                if let (Overlay::Choice { selected, .. }, Some(to)) = (&mut self.over, to) {
                     *selected = to;
                 }
             }
@@ -268,7 +268,7 @@ impl Screen {
         self.selected = found.unwrap_or(0);
     }
 
-    fn act(&mut self, key: char) -> Option<Wish> {
+    fn act(&mut self, key: char) -> Option<Effect> {
         let subject = self.subject();
         if !keys(&subject).contains(&key) {
             self.message = match ACTIONS.iter().find(|action| action.0 == key) {
@@ -282,56 +282,56 @@ impl Screen {
             nodes.filter(|node| node.name == name).any(state)
         };
         let order = match (key, subject) {
-            ('e', About::Resource(resource) | About::Failure { resource, .. }) => {
-                return self.ask(Question::Explain(resource));
+            ('e', Subject::Resource(resource) | Subject::Failure { resource, .. }) => {
+                return self.ask(UiRequest::Explain(resource));
             }
-            ('e', About::Node(node)) => {
+            ('e', Subject::Node(node)) => {
                 let text = self.status.as_ref().map(|status| node_text(status, &node));
                 let (title, text) = (format!("Node {node}"), text.unwrap_or_default());
-                self.over = Over::Text { title, text, scroll: 0, order: None };
+                self.over = Overlay::Text { title, text, scroll: 0, order: None };
                 return None;
             }
-            ('m', About::Resource(resource)) => {
+            ('m', Subject::Resource(resource)) => {
                 self.over = self.places(&resource);
                 return None;
             }
-            ('r', About::Resource(resource)) => Order::Restart { resource },
-            ('c', About::Resource(resource)) => {
-                Order::CleanUp { resource: Some(resource), node: None }
+            ('r', Subject::Resource(resource)) => OperatorAction::Restart { resource },
+            ('c', Subject::Resource(resource)) => {
+                OperatorAction::CleanUp { resource: Some(resource), node: None }
             }
-            ('c', About::Failure { resource, node }) => {
-                Order::CleanUp { resource: Some(resource), node: Some(node) }
+            ('c', Subject::Failure { resource, node }) => {
+                OperatorAction::CleanUp { resource: Some(resource), node: Some(node) }
             }
-            ('c', About::Node(node)) => Order::CleanUp { resource: None, node: Some(node) },
-            ('s', About::Node(node)) => {
-                Order::Standby { on: !node_is(&node, Node::is_standby), node }
+            ('c', Subject::Node(node)) => OperatorAction::CleanUp { resource: None, node: Some(node) },
+            ('s', Subject::Node(node)) => {
+                OperatorAction::Standby { on: !node_is(&node, Node::is_standby), node }
             }
-            ('M', About::Node(node)) => {
-                Order::Maintenance { on: !node_is(&node, Node::is_in_maintenance), node }
+            ('M', Subject::Node(node)) => {
+                OperatorAction::Maintenance { on: !node_is(&node, Node::is_in_maintenance), node }
             }
             _ => return None,
         };
-        self.ask(Question::Predict(order))
+        self.ask(UiRequest::Predict(order))
     }
 
-    fn ask(&mut self, question: Question) -> Option<Wish> {
-        if let Some(asked) = &self.asked {
-            self.message = format!("Another request is in progress: {}", asked.title());
+    fn ask(&mut self, question: UiRequest) -> Option<Effect> {
+        if let Some(in_flight) = &self.in_flight {
+            self.message = format!("Another request is in progress: {}", in_flight.title());
             return None;
         }
-        self.asked = Some(question.clone());
-        Some(Wish::Ask(question))
+        self.in_flight = Some(question.clone());
+        Some(Effect::Ask(question))
     }
 
     /// Menu of destinations for a resource.
-    fn places(&self, resource: &str) -> Over {
+    fn places(&self, resource: &str) -> Overlay {
         let nodes = self.status.iter().flat_map(|status| &status.nodes);
         let nodes = nodes.filter(|node| node.state.starts_with("online"));
         let to =
-            |node: &Node| Order::Move { resource: resource.to_owned(), node: node.name.clone() };
-        let anywhere = Order::Clear { resource: resource.to_owned() };
+            |node: &Node| OperatorAction::Move { resource: resource.to_owned(), node: node.name.clone() };
+        let anywhere = OperatorAction::Clear { resource: resource.to_owned() };
         let orders = nodes.map(to).chain([anywhere]).collect();
-        Over::Choice { title: format!("Choose a node for {resource}"), orders, selected: 0 }
+        Overlay::Choice { title: format!("Choose a node for {resource}"), orders, selected: 0 }
     }
 
     /// The warning shown while disconnected.
@@ -359,23 +359,23 @@ impl Screen {
 }
 
 /// The keys of [`ACTIONS`] that apply to this subject.
-pub(super) fn keys(subject: &About) -> &'static [char] {
+pub(super) fn keys(subject: &Subject) -> &'static [char] {
     match subject {
-        About::Resource(_) => &['e', 'm', 'r', 'c'],
-        About::Node(_) => &['e', 's', 'M', 'c'],
-        About::Failure { .. } => &['e', 'c'],
-        About::Nothing | About::Attention => &[],
+        Subject::Resource(_) => &['e', 'm', 'r', 'c'],
+        Subject::Node(_) => &['e', 's', 'M', 'c'],
+        Subject::Failure { .. } => &['e', 'c'],
+        Subject::Nothing | Subject::Attention => &[],
     }
 }
 
-fn help() -> Over {
+fn help() -> Overlay {
     let actions = ACTIONS.iter().map(|(key, _, about)| (key.to_string(), *about));
     let others = OTHERS.iter().map(|(keys, about)| ((*keys).to_owned(), *about));
     let line = |(keys, about)| format!("{keys:<33} {about}\n");
     let text: String = actions.chain(others).map(line).collect();
     let text =
         format!("{text}\nNothing is changed until you have reviewed the effects and pressed 'y'.");
-    Over::Text { title: "Keys".to_owned(), text, scroll: 0, order: None }
+    Overlay::Text { title: "Keys".to_owned(), text, scroll: 0, order: None }
 }
 
 /// Details of a node.
@@ -388,7 +388,7 @@ fn node_text(status: &Status, name: &str) -> String {
             add(&resource.members, node, found);
         }
     }
-    let own = |line: &Line| line.about == About::Node(name.to_owned());
+    let own = |line: &Line| line.about == Subject::Node(name.to_owned());
     let mut text: String = lines(status)
         .iter()
         .filter(|line| own(line))

@@ -14,9 +14,9 @@ use ratatui::crossterm::event::{self, Event as Input, KeyEvent};
 use ratatui::layout::Size;
 
 use super::SETTLE;
-use super::answer::{Answer, Question, answer};
+use super::answer::{UiResponse, UiRequest, answer};
 use super::draw::draw;
-use super::screen::{Screen, Wish};
+use super::screen::{Screen, Effect};
 
 /// Status refresh and reconnect interval.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -29,16 +29,16 @@ enum Event {
     Status(Box<Status>),
     /// The cluster is unreachable.
     Lost(String),
-    Answer(Box<(Question, Result<Answer, String>)>),
+    UiResponse(Box<(UiRequest, Result<UiResponse, String>)>),
     Signal(Signal),
     /// The terminal is gone, or a fatal error occurred.
     Broken(String),
 }
 
 /// Guard that reports a panic in its thread. The panic has already restored the terminal by then.
-struct Alive(SyncSender<Event>);
+struct PanicGuard(SyncSender<Event>);
 
-impl Drop for Alive {
+impl Drop for PanicGuard {
     fn drop(&mut self) {
         if thread::panicking() {
             let _ = self.0.send(Event::Broken("internal error, see above".to_owned()));
@@ -47,9 +47,9 @@ impl Drop for Alive {
 }
 
 /// Restores the terminal on drop.
-struct Restored;
+struct TerminalGuard;
 
-impl Drop for Restored {
+impl Drop for TerminalGuard {
     fn drop(&mut self) {
         ratatui::restore();
     }
@@ -57,9 +57,9 @@ impl Drop for Restored {
 
 /// Description and thread of the action in flight. Joined on exit, because an interrupted restart would leave
 /// the resource stopped.
-struct UnderWay(Option<(String, JoinHandle<()>)>);
+struct InFlightAction(Option<(String, JoinHandle<()>)>);
 
-impl Drop for UnderWay {
+impl Drop for InFlightAction {
     fn drop(&mut self) {
         let left = self.0.take().filter(|(_, thread)| !thread.is_finished());
         if let Some((title, thread)) = left {
@@ -73,20 +73,20 @@ impl Drop for UnderWay {
 fn start(events: &SyncSender<Event>, work: fn(&SyncSender<Event>)) {
     let events = events.clone();
     thread::spawn(move || {
-        let alive = Alive(events);
+        let alive = PanicGuard(events);
         work(&alive.0);
     });
 }
 
 /// Shows the status until the user quits.
 pub(super) fn run() -> anyhow::Result<()> {
-    let signals = ending_signals();
+    let signals = termination_signals();
     // Block signals before spawning threads, which inherit the mask.
     signals.thread_block().context("cannot wait for signals")?;
-    let mut order = UnderWay(None);
+    let mut order = InFlightAction(None);
     let (sender, events) = sync_channel(EVENTS_MAX);
     let ended = {
-        let _restored = Restored;
+        let _restored = TerminalGuard;
         let mut terminal = ratatui::try_init().context("cannot use this terminal")?;
         let screen = Screen::new(terminal.size()?, cib::env("NO_COLOR").is_none());
         start(&sender, read_keys);
@@ -111,16 +111,16 @@ fn show(
     mut screen: Screen,
     sender: &SyncSender<Event>,
     events: &Receiver<Event>,
-    order: &mut UnderWay,
+    order: &mut InFlightAction,
 ) -> anyhow::Result<Option<Signal>> {
     loop {
         terminal.draw(|frame| draw(&screen, frame)).context("cannot write to the terminal")?;
         match events.recv()? {
             Event::Key(key) => match screen.on_key(key) {
-                Some(Wish::Quit) => return Ok(None),
-                Some(Wish::Ask(question)) => {
+                Some(Effect::Quit) => return Ok(None),
+                Some(Effect::Ask(question)) => {
                     let title = question.title();
-                    let is_order = matches!(question, Question::CarryOut(..));
+                    let is_order = matches!(question, UiRequest::Execute(..));
                     let thread = ask(question, sender.clone());
                     if is_order {
                         order.0 = Some((title, thread));
@@ -133,19 +133,19 @@ fn show(
             Event::Lost(reason) => {
                 screen.on_loss(time(now_ms()), reason);
             }
-            Event::Answer(answered) => screen.on_answer(&answered.0, answered.1),
+            Event::UiResponse(answered) => screen.on_response(&answered.0, answered.1),
             Event::Signal(signal) => return Ok(Some(signal)),
             Event::Broken(reason) => bail!(reason),
         }
     }
 }
 
-fn ending_signals() -> SigSet {
+fn termination_signals() -> SigSet {
     [Signal::SIGHUP, Signal::SIGINT, Signal::SIGQUIT, Signal::SIGTERM].into_iter().collect()
 }
 
 fn read_signals(events: &SyncSender<Event>) {
-    if let Ok(signal) = ending_signals().wait() {
+    if let Ok(signal) = termination_signals().wait() {
         let _ = events.send(Event::Signal(signal));
     }
 }
@@ -166,13 +166,13 @@ fn read_keys(events: &SyncSender<Event>) {
 }
 
 /// Sends a request on a separate connection, because the response may be slow.
-fn ask(question: Question, events: SyncSender<Event>) -> JoinHandle<()> {
+fn ask(question: UiRequest, events: SyncSender<Event>) -> JoinHandle<()> {
     thread::spawn(move || {
-        let alive = Alive(events);
+        let alive = PanicGuard(events);
         let done = client::connect().map_err(anyhow::Error::from);
         let done = done.and_then(|client| answer(&question, &mut Cluster::over(client)));
         let done = done.map_err(|error| crate::text_of(&error));
-        let _ = alive.0.send(Event::Answer(Box::new((question, done))));
+        let _ = alive.0.send(Event::UiResponse(Box::new((question, done))));
     })
 }
 

@@ -19,7 +19,7 @@ use ratatui::style::Color;
 
 use super::answer::answer;
 use super::draw::draw;
-use super::screen::{Screen, Wish, wrapped};
+use super::screen::{Screen, Effect, wrapped};
 
 const SIZE: Size = Size { width: 80, height: 24 };
 
@@ -52,9 +52,9 @@ impl User {
     /// Presses a key and answers any resulting request synchronously.
     fn press(&mut self, key: KeyCode) {
         let wish = self.screen.on_key(KeyEvent::new(key, KeyModifiers::NONE));
-        if let Some(Wish::Ask(question)) = wish {
+        if let Some(Effect::Ask(question)) = wish {
             let answer = answer(&question, &mut self.cluster).map_err(|e| crate::text_of(&e));
-            self.screen.on_answer(&question, answer);
+            self.screen.on_response(&question, answer);
             self.look();
         }
     }
@@ -158,14 +158,14 @@ fn response_does_not_steal_focus_while_typing() {
     user.screen.on_key(KeyCode::Char('/').into());
     "vip".chars().for_each(|letter| user.press(KeyCode::Char(letter)));
     user.press(KeyCode::Enter);
-    let Some(Wish::Ask(question)) = user.screen.on_key(KeyCode::Char('c').into()) else {
+    let Some(Effect::Ask(question)) = user.screen.on_key(KeyCode::Char('c').into()) else {
         panic!("the effects are asked for first");
     };
     // Only one request is in flight at a time.
     assert_eq!(user.screen.on_key(KeyCode::Char('r').into()), None);
     user.screen.on_key(KeyCode::Char('/').into());
     let effects = answer(&question, &mut user.cluster).unwrap();
-    user.screen.on_answer(&question, Ok(effects));
+    user.screen.on_response(&question, Ok(effects));
     assert_eq!(user.screen.on_key(KeyCode::Char('y').into()), None);
     assert_eq!(user.screen.filter, "vipy");
 }
@@ -174,9 +174,9 @@ fn response_does_not_steal_focus_while_typing() {
 fn action_is_rejected_if_configuration_changed_since_preview() {
     let mut user = User::new();
     "/ a l p h a Enter M".split(' ').for_each(|word| user.follow(word));
-    let other = cli_operator::order::Order::Standby { node: "beta".to_owned(), on: true };
+    let other = cli_operator::order::OperatorAction::Standby { node: "beta".to_owned(), on: true };
     let prospect = other.predict(&mut user.cluster).unwrap();
-    other.carry_out(&mut user.cluster, &prospect).unwrap();
+    other.execute(&mut user.cluster, &prospect).unwrap();
     user.press(KeyCode::Char('y'));
     let shown = picture(&user.screen);
     assert!(shown.contains("the configuration has changed in the meantime"), "{shown}");

@@ -7,14 +7,14 @@ use crm_graph::{NODE_UNFENCED, UNFENCING_FAILED};
 use membership_base::Instant;
 
 use super::Dc;
-use crate::brake::Brake;
+use crate::brake::FenceLimiter;
 use crate::cluster::Cluster;
 use crate::fences::Request;
 use crate::{Effect, Fenced, Level, Message, Options, Subject};
 
 impl Dc {
     /// Requests the fencing that is due, subject to the rate limit.
-    pub(super) fn request_fences(&mut self, now: Instant, cluster: &Cluster, brake: &mut Brake) {
+    pub(super) fn request_fences(&mut self, now: Instant, cluster: &Cluster, brake: &mut FenceLimiter) {
         for message in self.fences.brake(now, cluster, brake) {
             if let Message::Hold { to, remote, resource, reason } = &message {
                 let node = remote.as_deref().unwrap_or(cluster.name(*to));
@@ -194,7 +194,7 @@ impl Dc {
         let subject = Subject::fence(target, action);
         self.effects.push_back(Effect::LogAbout(Level::Error, text, subject));
         let Options { fencing_attempts, recheck_ms, .. } = cluster.options;
-        if self.fences.is_given_up(target, action, fencing_attempts) {
+        if self.fences.attempts_exhausted(target, action, fencing_attempts) {
             let recheck = match recheck_ms {
                 0 => String::new(),
                 ms => format!(", or in {} s", ms / 1000),

@@ -9,9 +9,9 @@ use membership_base::Instant;
 use super::{Dc, remote_of};
 use crate::cluster::Cluster;
 use crate::history::History;
-use crate::post_notify::{Owed, PostNotifications, followers, key};
+use crate::post_notify::{PendingNotification, PostNotifications, followers, key};
 use crate::underway::operation;
-use crate::{Effect, Message, Underway};
+use crate::{Effect, Message, InFlightOperation};
 
 impl Dc {
     /// Takes over the notifications of the transition that is about to end.
@@ -20,17 +20,17 @@ impl Dc {
         if execution.aborted.is_none() {
             return self.post_notifications.completed();
         }
-        let owed = |action: &Action, after| Owed {
+        let owed = |action: &Action, after| PendingNotification {
             action: action.clone(),
             tag: self.tag(action),
             after,
             followers: followers(&execution.transition, action),
         };
         let waiting = execution.owed_notifications().into_iter();
-        let waiting: Vec<Owed> = waiting.map(|(action, after)| owed(action, after)).collect();
+        let waiting: Vec<PendingNotification> = waiting.map(|(action, after)| owed(action, after)).collect();
         let sent = execution.running().filter(|action| key(action).is_some());
         let sent = sent.map(|action| owed(action, BTreeMap::new()));
-        let sent: Vec<Owed> = sent.filter(|sent| self.pending.contains(&sent.tag)).collect();
+        let sent: Vec<PendingNotification> = sent.filter(|sent| self.pending.contains(&sent.tag)).collect();
         waiting.into_iter().for_each(|owed| self.post_notifications.keep(owed));
         sent.into_iter().for_each(|sent| self.post_notifications.keep_in_flight(sent));
     }
@@ -77,7 +77,7 @@ impl Dc {
         let to = cluster.carrier(node).filter(|to| cluster.is_member(*to))?;
         let operation = operation(action, tag.to_owned())?;
         let instance = action.resource.as_ref()?.long_id.is_some();
-        let what = Underway::of_operation(&operation, node, instance);
+        let what = InFlightOperation::of_operation(&operation, node, instance);
         let limit_ms = what.timeout_ms.saturating_add(cluster.options.cluster_delay_ms);
         self.pending.learn(now, to, what, now + Duration::from_millis(limit_ms));
         let mut history = History::default();

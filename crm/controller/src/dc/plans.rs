@@ -73,7 +73,7 @@ impl Dc {
         };
         self.failed_plans = 0;
         self.fail_counts = FailCounts::of(&transition);
-        self.tell_detained(cluster, &transition);
+        self.broadcast_blocked_shutdowns(cluster, &transition);
         let mut execution = Execution::new(transition, input);
         self.effects.push_back(Effect::Note(Note::Begun {
             id: TransitionId { number: plan, dc: self.uuid.clone() },
@@ -101,7 +101,7 @@ impl Dc {
     }
 
     /// Broadcasts the nodes whose shutdown is blocked, whenever that set changes.
-    fn tell_detained(&mut self, cluster: &Cluster, transition: &Transition) {
+    fn broadcast_blocked_shutdowns(&mut self, cluster: &Cluster, transition: &Transition) {
         let found = transition.detained.iter();
         let found = found.filter_map(|(name, why)| Some((cluster.node_id(name)?, why.to_string())));
         let found: BTreeMap<NodeId, String> = found.collect();

@@ -189,13 +189,13 @@ impl Controller {
     /// Handles a clone instance found on a remote node, which missed all notifications while disconnected. If
     /// this node maintains the history of a promoted instance, the next plan repeats that promotion's
     /// notification.
-    pub(super) fn tell_again(&mut self, resource: &str) {
+    pub(super) fn renotify(&mut self, resource: &str) {
         let own = (self.cluster.identity(self.local()), &mut self.history);
         let histories = self.histories.iter_mut();
         let remote = histories.map(|(node, history)| (self.cluster.identity_of(node), history));
         let updates: Vec<Update> = std::iter::once(own)
             .chain(remote)
-            .filter_map(|(node, history)| Some(history.tell_again(resource)?.into_update(node)))
+            .filter_map(|(node, history)| Some(history.renotify(resource)?.into_update(node)))
             .collect();
         if !updates.is_empty() {
             self.effects.push_back(Effect::Cib(updates));

@@ -135,7 +135,7 @@ impl Controller {
 
     /// Raises alerts for remote nodes that have come up or gone down.
     pub(super) fn report_remote_nodes(&mut self) {
-        let news = self.cluster.remotes.take_news().into_iter();
+        let news = self.cluster.remotes.take_state_changes().into_iter();
         self.effects.extend(news.map(|(node, up)| Effect::RemoteNode { node, up }));
     }
 

@@ -71,7 +71,7 @@ impl Test {
     }
 
     /// Like `view`, with one member's in-flight operations.
-    fn view_with(&mut self, members: &[(u32, u64)], busy: (u32, &[Underway])) -> Vec<Effect> {
+    fn view_with(&mut self, members: &[(u32, u64)], busy: (u32, &[InFlightOperation])) -> Vec<Effect> {
         self.view += 1;
         let ids: Vec<NodeId> = members.iter().map(|(id, _)| NodeId(*id)).collect();
         let transitional_members = ids.iter().copied().filter(|_| self.nobody_new).collect();
@@ -97,7 +97,7 @@ impl Test {
         effects
     }
 
-    fn greet(&mut self, id: u32, view: u64) {
+    fn send_hello(&mut self, id: u32, view: u64) {
         self.hear(id, Message::Hello(Box::new(hello(id, view))));
     }
 
@@ -156,7 +156,7 @@ impl Test {
     }
 
     /// Like `tells`, with node 1's in-flight operations.
-    fn tells_with(&mut self, members: &[(u32, u64)], busy: &[Underway]) -> bool {
+    fn tells_with(&mut self, members: &[(u32, u64)], busy: &[InFlightOperation]) -> bool {
         let effects = self.view_with(members, (1, busy));
         effects.iter().any(|effect| match effect {
             Effect::Cib(writes) => writes
@@ -257,7 +257,7 @@ fn is_fenced(node: u32, outdated: bool) -> Input {
 #[test]
 fn operation_completed_during_a_partition_is_not_awaited() {
     let all = [(1, 1), (2, 2), (3, 3)];
-    let start = Underway::of_operation(&operation("start"), "n2", false);
+    let start = InFlightOperation::of_operation(&operation("start"), "n2", false);
     let mut test = Test::new(1);
     for (busy, phase) in [(vec![start], Phase::DcTransition), (vec![], Phase::DcIdle)] {
         test.view_with(&all, (2, &busy));
@@ -280,7 +280,7 @@ fn granted_shutdown_survives_a_rewrite_of_node_states() {
     transition.synapses[0].action.operation = "do_shutdown".into();
     test.handle(Input::Planned { plan, result: Ok(transition), input });
     let effects =
-        test.handle(Input::CibChanged(CibChange { kept_changed: true, ..CibChange::default() }));
+        test.handle(Input::CibChanged(CibChange { maintained_changed: true, ..CibChange::default() }));
     for (node, leaving) in [("n3", true), ("n2", false)] {
         assert_eq!(presence(&effects, node), Some(Presence::Member { leaving }), "{effects:?}");
     }
@@ -299,7 +299,7 @@ fn gracefully_stopped_node_stays_down_after_its_state_is_deleted() {
     let down = Update::ExpectedDown("1".into());
     let effects = test.view(&[(2, 2), (3, 3)]);
     assert!(!records(&effects, &down), "somebody may have met it since");
-    let deleted = CibChange { kept_changed: true, ..CibChange::default() };
+    let deleted = CibChange { maintained_changed: true, ..CibChange::default() };
     let effects = test.handle(Input::CibChanged(deleted));
     assert!(records(&effects, &down), "{effects:?}");
 }
@@ -342,7 +342,7 @@ fn only_the_first_of_consecutive_empty_plans_saves_its_input() {
 fn no_plan_is_made_from_a_cib_before_the_members_have_written_their_histories_again() {
     let mut test = Test::new(1);
     test.plan(&[]);
-    let changed = || Input::CibChanged(CibChange { kept_changed: true, ..CibChange::default() });
+    let changed = || Input::CibChanged(CibChange { maintained_changed: true, ..CibChange::default() });
     let mut effects = test.handle(changed());
     for node in [1, 2] {
         effects.extend(test.hear(node, Message::HistoryPublished { view: test.view }));

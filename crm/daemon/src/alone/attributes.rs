@@ -10,16 +10,16 @@ use tracing::{error, info};
 use super::{Machine, refusal, reply};
 use crate::ipc::ClientRequest;
 
-pub(super) struct AloneAttributes {
+pub(super) struct StandaloneAttributes {
     name: String,
     attributes: Attributes,
 }
 
-impl AloneAttributes {
+impl StandaloneAttributes {
     /// An attribute manager whose only member is the host `name`.
-    pub(super) fn new(name: &str, now: Instant) -> AloneAttributes {
+    pub(super) fn new(name: &str, now: Instant) -> StandaloneAttributes {
         let mut alone =
-            AloneAttributes { name: name.to_owned(), attributes: Attributes::new(name) };
+            StandaloneAttributes { name: name.to_owned(), attributes: Attributes::new(name) };
         let members = vec![name.to_owned()];
         let (nodes, speaker) = (members.clone(), Some(name.to_owned()));
         let (apart, was_quorate) = (true, false);
@@ -31,10 +31,10 @@ impl AloneAttributes {
 
     fn handle(&mut self, now: Instant, input: Input) {
         self.attributes.handle(now, input);
-        self.carry_out(now);
+        self.execute_effects(now);
     }
 
-    fn carry_out(&mut self, now: Instant) {
+    fn execute_effects(&mut self, now: Instant) {
         while let Some(effect) = self.attributes.poll_effect() {
             match effect {
                 Effect::Broadcast(message) => {
@@ -61,7 +61,7 @@ impl AloneAttributes {
     }
 }
 
-impl Machine for AloneAttributes {
+impl Machine for StandaloneAttributes {
     fn asked(&mut self, now: Instant, asked: ClientRequest) {
         let ClientRequest { who, request, answer } = asked;
         let response = match request {
@@ -98,7 +98,7 @@ impl Machine for AloneAttributes {
 
     fn handle_timeout(&mut self, now: Instant) {
         self.attributes.handle_timeout(now);
-        self.carry_out(now);
+        self.execute_effects(now);
     }
 
     fn poll_timeout(&self) -> Option<Instant> {

@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::{Machine, refusal, reply};
 use crate::agents::Agents;
-use crate::errands::Errands;
+use crate::errands::FileWorker;
 use crate::ipc::ClientRequest;
 use crate::queue;
 use crate::secrets::Secrets;
@@ -21,30 +21,30 @@ use crate::{Log, Options};
 type Key = (String, String, u64);
 
 /// The recipients of an operation's results, and its latest result.
-struct Audience {
+struct Subscribers {
     only: Option<u32>,
     changes: bool,
     code: i32,
 }
 
-pub(super) struct AloneExecutor {
+pub(super) struct StandaloneExecutor {
     executor: Executor,
     agents: Agents,
     kills: BTreeMap<RunId, oneshot::Sender<()>>,
     resources: BTreeMap<String, Agent>,
-    audiences: BTreeMap<Key, Audience>,
+    audiences: BTreeMap<Key, Subscribers>,
     listeners: Vec<(u32, mpsc::Sender<Response>)>,
     /// Cancellations, by tag.
     cancels: BTreeMap<String, mpsc::Sender<Response>>,
     tags: u64,
 }
 
-impl AloneExecutor {
-    pub(super) fn new(sender: queue::Sender, log: Log) -> anyhow::Result<AloneExecutor> {
+impl StandaloneExecutor {
+    pub(super) fn new(sender: queue::Sender, log: Log) -> anyhow::Result<StandaloneExecutor> {
         let errands =
-            Errands::start(sender.clone()).context("cannot start the file reader thread")?;
+            FileWorker::start(sender.clone()).context("cannot start the file reader thread")?;
         let secrets = Secrets::new(&Options::default().state_dir);
-        Ok(AloneExecutor {
+        Ok(StandaloneExecutor {
             executor: Executor::default(),
             agents: Agents::new(sender, secrets, errands, log),
             kills: BTreeMap::new(),
@@ -58,10 +58,10 @@ impl AloneExecutor {
 
     fn handle(&mut self, now: Instant, input: crm_executor::Input) {
         self.executor.handle(now, input);
-        self.carry_out();
+        self.execute_effects();
     }
 
-    fn carry_out(&mut self) {
+    fn execute_effects(&mut self) {
         while let Some(effect) = self.executor.poll_effect() {
             match effect {
                 Effect::Run { run, operation, .. } => {
@@ -120,11 +120,11 @@ impl AloneExecutor {
         let (resource, action, interval_ms) = key.clone();
         let only = self.audiences.get(key).and_then(|audience| audience.only);
         let kind = EventKind::Executed { action, interval_ms, code, status };
-        self.tell(only, Event { resource, kind });
+        self.send_event(only, Event { resource, kind });
     }
 
     /// Sends an event to all clients, or to only one. Slow clients are disconnected.
-    fn tell(&mut self, only: Option<u32>, event: Event) {
+    fn send_event(&mut self, only: Option<u32>, event: Event) {
         let response = Response::Alone(Answer::Event(event));
         self.listeners.retain(|(client, listener)| match only {
             Some(only) if only != *client => !listener.is_closed(),
@@ -145,14 +145,14 @@ impl AloneExecutor {
             }
             Command::AddResource { id, agent } => {
                 self.resources.insert(id.clone(), agent);
-                self.tell(None, Event { resource: id, kind: EventKind::Added });
+                self.send_event(None, Event { resource: id, kind: EventKind::Added });
                 Response::Done
             }
             Command::RemoveResource { id } => {
                 self.resources.remove(&id);
                 self.audiences.retain(|key, _| key.0 != id);
                 self.handle(now, crm_executor::Input::Forget { resource: id.clone() });
-                self.tell(None, Event { resource: id, kind: EventKind::Removed });
+                self.send_event(None, Event { resource: id, kind: EventKind::Removed });
                 Response::Done
             }
             Command::GetResource { id } => match self.resources.get(&id) {
@@ -164,7 +164,7 @@ impl AloneExecutor {
                     return reply(&answer, unknown(&call.resource));
                 };
                 let Call { resource, action, interval_ms, timeout_ms, start_delay_ms, .. } = *call;
-                let audience = Audience { only: call.only, changes: call.changes, code: code::OK };
+                let audience = Subscribers { only: call.only, changes: call.changes, code: code::OK };
                 self.audiences.insert((resource.clone(), action.clone(), interval_ms), audience);
                 reply(&answer, Response::Done);
                 let operation = Operation {
@@ -192,7 +192,7 @@ impl AloneExecutor {
     }
 }
 
-impl Machine for AloneExecutor {
+impl Machine for StandaloneExecutor {
     fn asked(&mut self, now: Instant, asked: ClientRequest) {
         match asked.request {
             Request::Alone(command) => self.command(now, command, asked.answer),
@@ -214,7 +214,7 @@ impl Machine for AloneExecutor {
 
     fn handle_timeout(&mut self, now: Instant) {
         self.executor.handle_timeout(now);
-        self.carry_out();
+        self.execute_effects();
     }
 
     fn poll_timeout(&self) -> Option<Instant> {

@@ -18,7 +18,7 @@ use crate::ipc::ClientRequest;
 use crate::queue::{self, Incoming};
 use crate::{complaints, fence, tasks};
 
-pub(super) struct AloneFencer {
+pub(super) struct StandaloneFencer {
     name: String,
     fencer: Fencer,
     config: Configuration,
@@ -28,13 +28,13 @@ pub(super) struct AloneFencer {
     tickets: u64,
 }
 
-impl AloneFencer {
+impl StandaloneFencer {
     /// A fencer whose only member is the host `name`.
-    pub(super) fn new(name: &str, clock: &Clock, sender: queue::Sender) -> AloneFencer {
+    pub(super) fn new(name: &str, clock: &Clock, sender: queue::Sender) -> StandaloneFencer {
         let wall_ms = clock.wall_ms();
         let mut fencer = Fencer::new(name, Incarnation(wall_ms), wall_ms);
         fencer.handle(clock.now(), crm_fencer::Input::View(vec![name.to_owned()]));
-        AloneFencer {
+        StandaloneFencer {
             name: name.to_owned(),
             fencer,
             config: Configuration::default(),
@@ -46,10 +46,10 @@ impl AloneFencer {
 
     fn handle(&mut self, now: Instant, input: crm_fencer::Input) {
         self.fencer.handle(now, input);
-        self.carry_out(now);
+        self.execute_effects(now);
     }
 
-    fn carry_out(&mut self, now: Instant) {
+    fn execute_effects(&mut self, now: Instant) {
         while let Some(effect) = self.fencer.poll_effect() {
             match effect {
                 Effect::Broadcast(message) => {
@@ -120,7 +120,7 @@ impl AloneFencer {
             Command::AskDevice { id, timeout_ms } => match self.config.devices.get(&id).cloned() {
                 Some(device) => {
                     tasks::spawn(async move {
-                        reply(&answer, ask_device(&device, timeout_ms).await);
+                        reply(&answer, query_device(&device, timeout_ms).await);
                     });
                     return;
                 }
@@ -132,7 +132,7 @@ impl AloneFencer {
     }
 }
 
-impl Machine for AloneFencer {
+impl Machine for StandaloneFencer {
     fn asked(&mut self, now: Instant, asked: ClientRequest) {
         let ClientRequest { who, request, answer } = asked;
         let response = match request {
@@ -183,7 +183,7 @@ impl Machine for AloneFencer {
 
     fn handle_timeout(&mut self, now: Instant) {
         self.fencer.handle_timeout(now);
-        self.carry_out(now);
+        self.execute_effects(now);
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
@@ -197,7 +197,7 @@ fn no_device(id: &str) -> Response {
 }
 
 /// Checks whether a device responds. An agent without `monitor` may still support `list`.
-async fn ask_device(device: &Device, timeout_ms: u64) -> Response {
+async fn query_device(device: &Device, timeout_ms: u64) -> Response {
     let mut reason = String::new();
     let params: Vec<(String, String)> = device.params.clone().into_iter().collect();
     let hidden = complaints::secrets(&params, &params);

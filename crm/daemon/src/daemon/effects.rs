@@ -1,4 +1,4 @@
-//! Executes a node's effects on this host; [`crm_node::carry_out`] defines their semantics.
+//! Executes a node's effects on this host; [`crm_node::execute`] defines their semantics.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crm_api::{Event, EventKind, NodeLog, Response};
 use crm_controller::{Level, Subject};
 use crm_executor::StartedWith;
 use crm_history::Fact;
-use crm_node::{AlertCall, AlertCallId, Driver, Exit, Input, Question, SecretErrand};
+use crm_node::{AlertCall, AlertCallId, Driver, Exit, Input, Question, SecretJob};
 use membership_base::Guarantee;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -71,12 +71,12 @@ impl Driver for Daemon {
         }
     }
 
-    fn keep_started(&mut self, resource: &str, with: Option<StartedWith>) -> Result<(), String> {
+    fn save_start_params(&mut self, resource: &str, with: Option<StartedWith>) -> Result<(), String> {
         let folder = self.started.folder().display();
         self.started.keep(resource, with).map_err(|error| format!("{folder}: {error}"))
     }
 
-    fn keep_attributes(&mut self, attributes: Vec<crm_attributes::Update>) {
+    fn save_attributes(&mut self, attributes: Vec<crm_attributes::Update>) {
         self.attribute_file.keep(attributes);
     }
 
@@ -154,10 +154,10 @@ impl Driver for Daemon {
         });
     }
 
-    fn secrets(&mut self, errand: SecretErrand) -> Result<(), String> {
+    fn secrets(&mut self, errand: SecretJob) -> Result<(), String> {
         let mut secrets = self.secrets.clone();
         self.errands
-            .send(move || errand.carry_out(&mut secrets).into_iter().map(Incoming::Node).collect())
+            .send(move || errand.execute(&mut secrets).into_iter().map(Incoming::Node).collect())
     }
 
     fn schedule(&mut self, plan: u32, cib: Arc<Doc>, now: Time) {
@@ -170,7 +170,7 @@ impl Driver for Daemon {
         });
     }
 
-    fn keep_input(&mut self) {
+    fn save_input(&mut self) {
         self.archive.keep();
     }
 

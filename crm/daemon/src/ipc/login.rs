@@ -10,13 +10,13 @@ use std::net::IpAddr;
 use std::ptr;
 use std::time::Duration;
 
-use cib_store::Who;
+use cib_store::Requester;
 use crm_api::{Login, Response, exit};
 use tokio::process::Command;
 use tokio::sync::oneshot;
 use tracing::warn;
 
-use super::peer::{Refusal, Register};
+use super::peer::{Refusal, PeerResolver};
 use crate::process;
 
 /// The subcommand that checks a password; its argument is the PAM service name.
@@ -30,11 +30,11 @@ const PAM_TIME: Duration = Duration::from_secs(20);
 /// Authenticates a user and returns the identity and user id. Only members of the cluster group reach PAM,
 /// which prevents password guessing against, and lockout of, other accounts.
 pub(super) async fn check(
-    register: &Register,
+    register: &PeerResolver,
     service: &str,
     login: Login,
     from: IpAddr,
-) -> Result<(Who, u32), Refusal> {
+) -> Result<(Requester, u32), Refusal> {
     let refused = |reason: String| (exit::INSUFFICIENT_PRIVILEGES, reason);
     let Login { user, password } = login;
     if [&user, &password].iter().any(|text| text.contains(['\n', '\0'])) {

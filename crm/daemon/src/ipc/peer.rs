@@ -12,7 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cib_store::Who;
+use cib_store::Requester;
 use crm_api::exit;
 use nix::unistd::{Gid, Group, Uid, User};
 use tokio::net::unix::UCred;
@@ -24,11 +24,11 @@ const GROUP: &str = "haclient";
 /// The cluster user.
 const CLUSTER_USER: &str = "hacluster";
 /// The number of simultaneous user lookups.
-const LOOK_UPS_MAX: usize = 8;
+const LOOKUPS_MAX: usize = 8;
 /// The number of simultaneous reads of command lines.
 const COMMANDS_MAX: usize = 8;
 /// The time limit for a user lookup.
-const LOOK_UP_TIME: Duration = Duration::from_secs(10);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time limit for reading a command line; the request is then served without it.
 const COMMAND_TIME: Duration = Duration::from_secs(1);
 /// How much of a command line is read: a path and two words.
@@ -38,15 +38,15 @@ const COMMAND_BYTES: u64 = 4096 + 64;
 pub(super) type Refusal = (i32, String);
 
 /// Identifies a peer.
-pub(super) struct Register {
-    look_ups: Arc<Semaphore>,
+pub(super) struct PeerResolver {
+    lookups: Arc<Semaphore>,
     commands: Arc<Semaphore>,
 }
 
-impl Register {
-    pub(super) fn new() -> Register {
-        Register {
-            look_ups: Arc::new(Semaphore::new(LOOK_UPS_MAX)),
+impl PeerResolver {
+    pub(super) fn new() -> PeerResolver {
+        PeerResolver {
+            lookups: Arc::new(Semaphore::new(LOOKUPS_MAX)),
             commands: Arc::new(Semaphore::new(COMMANDS_MAX)),
         }
     }
@@ -56,7 +56,7 @@ impl Register {
         &self,
         credentials: UCred,
         cluster: Option<u32>,
-    ) -> Result<Who, Refusal> {
+    ) -> Result<Requester, Refusal> {
         let uid = credentials.uid();
         let (user, groups) = if uid == 0 {
             ("root".to_owned(), Vec::new())
@@ -64,10 +64,10 @@ impl Register {
             (CLUSTER_USER.to_owned(), Vec::new())
         } else {
             let gid = credentials.gid();
-            let names = within(&self.look_ups, LOOK_UP_TIME, move || names(uid, gid)).await;
-            names.ok_or_else(|| look_up_hangs(&format!("user id {uid}"), &uid.to_string()))?
+            let names = within(&self.lookups, LOOKUP_TIMEOUT, move || names(uid, gid)).await;
+            names.ok_or_else(|| lookup_timed_out(&format!("user id {uid}"), &uid.to_string()))?
         };
-        if !may_ask(&user, &groups) {
+        if !may_connect(&user, &groups) {
             let reason = format!(
                 "user {user} is not permitted to connect to the cluster: access is limited to root, \
                  {CLUSTER_USER} and members of the group {GROUP}"
@@ -78,11 +78,11 @@ impl Register {
         let read = move || program(pid);
         let command = within(&self.commands, COMMAND_TIME, read).await;
         let (client, command) = command.unwrap_or_else(|| ("unknown".to_owned(), String::new()));
-        Ok(Who { user, groups, client, command, internal: false })
+        Ok(Requester { user, groups, client, command, internal: false })
     }
 
     /// A member of the cluster's group who logs in from another host, and the user's id.
-    pub(super) async fn member(&self, user: &str, from: IpAddr) -> Result<(Who, u32), Refusal> {
+    pub(super) async fn member(&self, user: &str, from: IpAddr) -> Result<(Requester, u32), Refusal> {
         let name = user.to_owned();
         // ACLs use the database's canonical name, but the database may accept other spellings.
         let look_up = move || {
@@ -90,8 +90,8 @@ impl Register {
             let groups = groups_of(&user.name);
             Some((user, groups))
         };
-        let known = within(&self.look_ups, LOOK_UP_TIME, look_up).await;
-        let known = known.ok_or_else(|| look_up_hangs(&format!("user {user}"), user))?;
+        let known = within(&self.lookups, LOOKUP_TIMEOUT, look_up).await;
+        let known = known.ok_or_else(|| lookup_timed_out(&format!("user {user}"), user))?;
         let member = known.filter(|(_, groups)| groups.iter().any(|group| group == GROUP));
         let (known, groups) = member.ok_or_else(|| {
             (
@@ -101,17 +101,17 @@ impl Register {
         })?;
         let client = format!("a tool on {from}");
         let id = known.uid.as_raw();
-        Ok((Who { user: known.name, groups, client, ..Who::default() }, id))
+        Ok((Requester { user: known.name, groups, client, ..Requester::default() }, id))
     }
 
     /// The identity that applies when the peer `own` impersonates `user`. `groups` are looked up if not
     /// given.
     pub(super) async fn on_behalf_of(
         &self,
-        own: &Who,
+        own: &Requester,
         user: String,
         groups: Option<Vec<String>>,
-    ) -> Result<Who, Refusal> {
+    ) -> Result<Requester, Refusal> {
         if user.is_empty() {
             return Err((exit::USAGE, "the name of the user to impersonate is empty".to_owned()));
         }
@@ -132,20 +132,20 @@ impl Register {
             Some(groups) => groups,
             None => {
                 let name = user.clone();
-                let groups = within(&self.look_ups, LOOK_UP_TIME, move || groups_of(&name)).await;
-                groups.ok_or_else(|| look_up_hangs(&format!("user {user}"), &user))?
+                let groups = within(&self.lookups, LOOKUP_TIMEOUT, move || groups_of(&name)).await;
+                groups.ok_or_else(|| lookup_timed_out(&format!("user {user}"), &user))?
             }
         };
-        Ok(Who { user, groups, ..own.clone() })
+        Ok(Requester { user, groups, ..own.clone() })
     }
 }
 
 /// The rejection after a user or group lookup has timed out; `key` is the user's id or name.
-fn look_up_hangs(who: &str, key: &str) -> Refusal {
+fn lookup_timed_out(who: &str, key: &str) -> Refusal {
     let reason = format!(
         "lookup of {who} timed out after {} s: check that the system's user database responds (getent \
          passwd {key}), then try again",
-        LOOK_UP_TIME.as_secs()
+        LOOKUP_TIMEOUT.as_secs()
     );
     (exit::TIMEOUT, reason)
 }
@@ -171,7 +171,7 @@ async fn within<T: Send + 'static>(
 
 /// Whether a user may connect at all. ACLs restrict members of the group; without ACLs (`enable-acl`) they
 /// may change the CIB as root can.
-fn may_ask(user: &str, groups: &[String]) -> bool {
+fn may_connect(user: &str, groups: &[String]) -> bool {
     is_trusted(user) || groups.iter().any(|group| group == GROUP)
 }
 
@@ -262,15 +262,15 @@ mod tests {
     #[test]
     fn only_root_cluster_user_and_cluster_group_may_connect() {
         let group = |name: &str| vec!["users".to_owned(), name.to_owned()];
-        assert!(may_ask("root", &[]) && may_ask("hacluster", &[]));
-        assert!(may_ask("ann", &group("haclient")));
-        assert!(!may_ask("ann", &group("wheel")) && !may_ask("nobody", &[]));
+        assert!(may_connect("root", &[]) && may_connect("hacluster", &[]));
+        assert!(may_connect("ann", &group("haclient")));
+        assert!(!may_connect("ann", &group("wheel")) && !may_connect("nobody", &[]));
     }
 
     #[tokio::test]
     async fn impersonation_is_restricted_and_grants_no_privileges() {
-        let register = Register::new();
-        let own = |user: &str| Who { user: user.into(), client: "tool".into(), ..Who::default() };
+        let register = PeerResolver::new();
+        let own = |user: &str| Requester { user: user.into(), client: "tool".into(), ..Requester::default() };
         let act = async |user: &str, other: &str, groups: Option<&str>| {
             let groups = groups.map(|name| vec![name.to_owned()]);
             let who = register.on_behalf_of(&own(user), other.to_owned(), groups).await;

@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use cib_store::Who;
+use cib_store::Requester;
 use crm_api::{Login, Request, Response};
 use crm_ipc::remote::{Certificates, LOGIN_MAX};
 use crm_settings::environment::Environment;
@@ -20,15 +20,15 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tracing::{debug, info, warn};
 
-use super::{Desk, Limits, login, send};
+use super::{IpcContext, Limits, login, send};
 use crate::tasks;
 
 /// Maximum number of connections from other hosts.
 const CONNECTIONS_MAX: usize = 64;
 /// Maximum number of unauthenticated connections.
-const STRANGERS_MAX: usize = 16;
+const UNAUTHENTICATED_MAX: usize = 16;
 /// Maximum number of unauthenticated connections per address, so that one host cannot lock out all others.
-const STRANGERS_FROM_ONE_MAX: usize = 4;
+const UNAUTHENTICATED_PER_ADDRESS_MAX: usize = 4;
 /// Timeout for a connection to send its login.
 const LOGIN_TIME: Duration = Duration::from_secs(15);
 /// Backoff after a system error, such as too many open files.
@@ -51,7 +51,7 @@ pub(super) fn serves(request: &Request) -> bool {
 
 /// The listener for other hosts.
 pub(crate) struct Remote {
-    desk: Arc<Desk>,
+    ipc_context: Arc<IpcContext>,
     /// 0 if not listening.
     port: u16,
     /// The accept task. Aborting it closes all its connections.
@@ -59,13 +59,13 @@ pub(crate) struct Remote {
 }
 
 impl Remote {
-    pub(super) fn new(desk: Arc<Desk>) -> Remote {
-        Remote { desk, port: 0, door: None }
+    pub(super) fn new(ipc_context: Arc<IpcContext>) -> Remote {
+        Remote { ipc_context, port: 0, door: None }
     }
 
     /// The shared state that serves requests from other hosts.
-    pub(crate) fn desk(&self) -> Arc<Desk> {
-        Arc::clone(&self.desk)
+    pub(crate) fn ipc_context(&self) -> Arc<IpcContext> {
+        Arc::clone(&self.ipc_context)
     }
 
     /// Switches to listening on this port; 0 closes all connections.
@@ -88,7 +88,7 @@ impl Remote {
             );
             return;
         };
-        let door = Door { desk: Arc::clone(&self.desk), certificates };
+        let door = Acceptor { ipc_context: Arc::clone(&self.ipc_context), certificates };
         self.door = Some(tasks::spawn(Arc::new(door).open(port)));
     }
 }
@@ -103,13 +103,13 @@ fn certificates(environment: &Environment) -> Option<Certificates> {
     })
 }
 
-struct Door {
-    desk: Arc<Desk>,
+struct Acceptor {
+    ipc_context: Arc<IpcContext>,
     certificates: Certificates,
 }
 
-impl Door {
-    async fn open(self: Arc<Door>, port: u16) {
+impl Acceptor {
+    async fn open(self: Arc<Acceptor>, port: u16) {
         if let Err(reason) = self.tls().await {
             warn!("remote-tls-port: clients cannot connect until this is corrected: {reason}");
         }
@@ -123,7 +123,7 @@ impl Door {
             }
         };
         info!("tools on other hosts can connect to port {port} (remote-tls-port)");
-        let strangers = Strangers::default();
+        let unauthenticated = UnauthenticatedPeers::default();
         let mut connections = JoinSet::new();
         loop {
             tokio::select! {
@@ -133,16 +133,16 @@ impl Door {
                         continue;
                     };
                     let full = connections.len() >= CONNECTIONS_MAX;
-                    let place = strangers.take_in(from.ip());
+                    let place = unauthenticated.try_admit(from.ip());
                     // Over the limit: drop the connection. The client may retry.
                     let Some(place) = place.filter(|_| !full) else { continue };
                     let door = Arc::clone(&self);
                     connections.spawn(async move {
                         let known = door.admit(stream, from).await;
                         drop(place);
-                        if let Some(Known { stream, who, uid }) = known {
+                        if let Some(Authenticated { stream, who, uid }) = known {
                             // A disconnect or malformed request affects only that client.
-                            let _ = door.desk.serve_remote(stream, who, uid).await;
+                            let _ = door.ipc_context.serve_remote(stream, who, uid).await;
                         }
                     });
                 }
@@ -159,7 +159,7 @@ impl Door {
     }
 
     /// Authenticates a connection; `None` if it was rejected.
-    async fn admit(&self, stream: TcpStream, from: SocketAddr) -> Option<Known> {
+    async fn admit(&self, stream: TcpStream, from: SocketAddr) -> Option<Authenticated> {
         // Keepalive releases the slot of a client whose host is gone.
         let _ = socket2::SockRef::from(&stream).set_keepalive(true);
         let begun = timeout(LOGIN_TIME, self.begin(stream)).await;
@@ -172,7 +172,7 @@ impl Door {
         };
         let user = login.user.clone();
         let known =
-            login::check(&self.desk.register, &self.desk.pam_service, login, from.ip()).await;
+            login::check(&self.ipc_context.register, &self.ipc_context.pam_service, login, from.ip()).await;
         let (response, known) = match known {
             Ok(known) => {
                 info!("user {user} logged in from {}", from.ip());
@@ -183,7 +183,7 @@ impl Door {
         let frame = crm_ipc::encode(&response).ok()?;
         timeout(LOGIN_TIME, send(&mut stream, &frame)).await.ok()?.ok()?;
         let (who, uid) = known?;
-        Some(Known { stream, who, uid })
+        Some(Authenticated { stream, who, uid })
     }
 
     async fn begin(&self, stream: TcpStream) -> Result<(TlsStream<TcpStream>, Login), String> {
@@ -195,29 +195,29 @@ impl Door {
 
 /// The addresses of unauthenticated connections.
 #[derive(Clone, Default)]
-struct Strangers(Arc<Mutex<Vec<IpAddr>>>);
+struct UnauthenticatedPeers(Arc<Mutex<Vec<IpAddr>>>);
 
-impl Strangers {
+impl UnauthenticatedPeers {
     /// Reserves a slot for a connection, if one is free. Dropping the result releases it.
-    fn take_in(&self, from: IpAddr) -> Option<Place> {
+    fn try_admit(&self, from: IpAddr) -> Option<HandshakeSlot> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let of_host = known.iter().filter(|other| **other == from).count();
-        if known.len() >= STRANGERS_MAX || of_host >= STRANGERS_FROM_ONE_MAX {
+        if known.len() >= UNAUTHENTICATED_MAX || of_host >= UNAUTHENTICATED_PER_ADDRESS_MAX {
             return None;
         }
         known.push(from);
-        Some(Place { strangers: self.clone(), from })
+        Some(HandshakeSlot { unauthenticated: self.clone(), from })
     }
 }
 
-struct Place {
-    strangers: Strangers,
+struct HandshakeSlot {
+    unauthenticated: UnauthenticatedPeers,
     from: IpAddr,
 }
 
-impl Drop for Place {
+impl Drop for HandshakeSlot {
     fn drop(&mut self) {
-        let mut known = self.strangers.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.unauthenticated.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(at) = known.iter().position(|other| *other == self.from) {
             known.swap_remove(at);
         }
@@ -225,9 +225,9 @@ impl Drop for Place {
 }
 
 /// An authenticated connection.
-struct Known {
+struct Authenticated {
     stream: TlsStream<TcpStream>,
-    who: Who,
+    who: Requester,
     uid: u32,
 }
 

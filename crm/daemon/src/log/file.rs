@@ -10,7 +10,7 @@ use crm_settings::environment::LOG_MODE_MAX;
 use tracing::{info, warn};
 
 use super::output::Output;
-use crate::folder::Folder;
+use crate::folder::Directory;
 
 /// Interval for checking whether the file was rotated.
 const CHECKED_EVERY: Duration = Duration::from_secs(1);
@@ -104,7 +104,7 @@ fn open(path: &Path, mode: u32) -> io::Result<File> {
             return Err(refused("another user could replace its directory"));
         }
     }
-    let file = Folder::open(&parent)?.append(name, mode)?;
+    let file = Directory::open(&parent)?.append(name, mode)?;
     let metadata = file.metadata()?;
     if !metadata.is_file() || metadata.nlink() != 1 {
         return Err(refused("not a regular file, or has multiple hard links"));

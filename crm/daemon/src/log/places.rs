@@ -30,7 +30,7 @@ fn module(subsystem: Subsystem) -> &'static str {
 }
 
 /// The filter of each destination.
-pub(super) struct Places {
+pub(super) struct LogFilters {
     pub(super) timestamp: Timestamp,
     stderr: Targets,
     files: Vec<(Targets, Arc<LogFile>)>,
@@ -43,11 +43,11 @@ pub(super) struct Places {
     pub(super) for_agents: Vec<(&'static str, String)>,
 }
 
-impl Places {
+impl LogFilters {
     /// The destinations before the configuration has been read.
-    pub(super) fn stderr_only() -> Places {
+    pub(super) fn stderr_only() -> LogFilters {
         let info = Targets::new().with_default(LevelFilter::INFO);
-        Places {
+        LogFilters {
             timestamp: Timestamp::Milliseconds,
             stderr: filter_of_user().unwrap_or(info),
             files: Vec::new(),
@@ -59,10 +59,10 @@ impl Places {
     }
 
     /// Logs to standard error and to this file.
-    pub(super) fn with_file(path: &str) -> Places {
+    pub(super) fn with_file(path: &str) -> LogFilters {
         let info = Targets::new().with_default(LevelFilter::INFO);
         let file = Arc::new(LogFile::start(path, 0o640));
-        Places { files: vec![(info, file)], ..Places::stderr_only() }
+        LogFilters { files: vec![(info, file)], ..LogFilters::stderr_only() }
     }
 
     /// Returns the destinations for these settings, and any configuration errors. `journal` is as in
@@ -71,8 +71,8 @@ impl Places {
         logging: &Logging,
         environment: &Environment,
         journal: bool,
-        before: &Places,
-    ) -> (Places, Vec<String>) {
+        before: &LogFilters,
+    ) -> (LogFilters, Vec<String>) {
         let mut problems = Vec::new();
         if std::env::var_os(FILTER).is_some() && filter_of_user().is_none() {
             problems
@@ -116,7 +116,7 @@ impl Places {
         let files = files(logging, environment, detail, before);
         let timestamp = logging.timestamp;
         let for_agents = for_agents(environment, debugs);
-        (Places { timestamp, stderr, files, syslog, journal, facilities, for_agents }, problems)
+        (LogFilters { timestamp, stderr, files, syslog, journal, facilities, for_agents }, problems)
     }
 
     pub(super) fn stderr(&self, message: &Metadata<'_>) -> bool {
@@ -184,7 +184,7 @@ fn files(
     logging: &Logging,
     environment: &Environment,
     detail: LevelFilter,
-    before: &Places,
+    before: &LogFilters,
 ) -> Vec<(Targets, Arc<LogFile>)> {
     let mode = environment.get("PCMK_logfile_mode").and_then(mode_of).unwrap_or(0o640);
     let own = environment.get("PCMK_logfile").unwrap_or(LOGFILE);
@@ -267,11 +267,11 @@ mod tests {
 
     use super::*;
 
-    fn places(conf: &str, environment: &str) -> (Places, Vec<String>) {
+    fn places(conf: &str, environment: &str) -> (LogFilters, Vec<String>) {
         places_in(false, conf, environment)
     }
 
-    fn places_in(journal: bool, conf: &str, environment: &str) -> (Places, Vec<String>) {
+    fn places_in(journal: bool, conf: &str, environment: &str) -> (LogFilters, Vec<String>) {
         let text = format!(
             "totem {{\nversion: 2\n}}\nnodelist {{\nnode {{\nring0_addr: a\nnodeid: 1\n}}\n}}\n\
              logging {{\n{conf}\n}}\n"
@@ -279,7 +279,7 @@ mod tests {
         let mut variables = Environment::default();
         variables.read(environment);
         let logging = membership_conf::parse(&text).unwrap().logging;
-        Places::new(&logging, &variables, journal, &Places::stderr_only())
+        LogFilters::new(&logging, &variables, journal, &LogFilters::stderr_only())
     }
 
     const RING_PART: &str = "membership_transport::driver";

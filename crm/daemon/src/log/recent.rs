@@ -9,21 +9,21 @@ use nix::syslog::Severity;
 use super::output::{Line, Output};
 
 /// Buffer size in bytes; usually several thousand messages.
-const KEPT_MAX: usize = 1 << 20;
+const BUFFER_BYTES_MAX: usize = 1 << 20;
 /// Maximum size of one message in bytes.
 const TEXT_MAX: usize = 1000;
 /// Maximum size of a reply in bytes; replies go over the ring.
-const TOLD_MAX: usize = 32 << 10;
+const REPLY_BYTES_MAX: usize = 32 << 10;
 
 /// The recent messages, with their own thread like every other log output.
 pub(super) struct Recent {
-    kept: Arc<Mutex<Kept>>,
+    kept: Arc<Mutex<LogBuffer>>,
     pub(super) output: Output,
 }
 
 impl Recent {
     pub(super) fn start(now_ms: u64) -> Recent {
-        let kept = Arc::new(Mutex::new(Kept::since(now_ms)));
+        let kept = Arc::new(Mutex::new(LogBuffer::since(now_ms)));
         let of_thread = Arc::clone(&kept);
         let output = Output::start(move |line| {
             of_thread.lock().unwrap_or_else(|e| e.into_inner()).add(line);
@@ -38,7 +38,7 @@ impl Recent {
     }
 }
 
-struct Kept {
+struct LogBuffer {
     lines: VecDeque<LogLine>,
     /// Total size of the messages.
     size: usize,
@@ -46,9 +46,9 @@ struct Kept {
     since_ms: u64,
 }
 
-impl Kept {
-    fn since(since_ms: u64) -> Kept {
-        Kept { lines: VecDeque::new(), size: 0, since_ms }
+impl LogBuffer {
+    fn since(since_ms: u64) -> LogBuffer {
+        LogBuffer { lines: VecDeque::new(), size: 0, since_ms }
     }
 
     fn add(&mut self, line: &Line) {
@@ -66,7 +66,7 @@ impl Kept {
         let at_ms = line.at_ms;
         self.size += size(&line);
         self.lines.push_back(line);
-        while self.size > KEPT_MAX
+        while self.size > BUFFER_BYTES_MAX
             && let Some(oldest) = self.lines.pop_front()
         {
             self.size -= size(&oldest);
@@ -85,7 +85,7 @@ impl Kept {
         let mut told = 0;
         for line in self.lines.iter().filter(|line| (from_ms..=to_ms).contains(&line.at_ms)) {
             told += size(line);
-            if told > TOLD_MAX {
+            if told > REPLY_BYTES_MAX {
                 log.lacks = Some("its log output was truncated".to_owned());
                 break;
             }
@@ -110,8 +110,8 @@ mod tests {
 
     #[test]
     fn keeps_recent_messages_and_reports_gaps() {
-        let mut kept = Kept::since(5);
-        let texts = |kept: &Kept, span| -> (Vec<String>, bool) {
+        let mut kept = LogBuffer::since(5);
+        let texts = |kept: &LogBuffer, span| -> (Vec<String>, bool) {
             let log = kept.between(span);
             (log.lines.into_iter().map(|line| line.text).collect(), log.lacks.is_some())
         };
@@ -124,7 +124,7 @@ mod tests {
             kept.add(&line(9, "b"));
         }
         assert_eq!(kept.size, kept.lines.iter().map(size).sum::<usize>());
-        assert!((KEPT_MAX - 100..=KEPT_MAX).contains(&kept.size), "{}", kept.size);
+        assert!((BUFFER_BYTES_MAX - 100..=BUFFER_BYTES_MAX).contains(&kept.size), "{}", kept.size);
         assert_eq!(texts(&kept, (7, 7)), (vec![], true), "the oldest one has made room");
         assert!(!texts(&kept, (8, 8)).1);
         kept.add(&line(3, "c"));
@@ -133,10 +133,10 @@ mod tests {
 
     #[test]
     fn reply_size_is_bounded() {
-        let mut kept = Kept::since(0);
+        let mut kept = LogBuffer::since(0);
         (0..100).for_each(|at_ms| kept.add(&line(at_ms, &"x".repeat(TEXT_MAX))));
         let log = kept.between((0, 99));
         assert!(log.lacks.is_some());
-        assert!((20..TOLD_MAX / TEXT_MAX).contains(&log.lines.len()), "{}", log.lines.len());
+        assert!((20..REPLY_BYTES_MAX / TEXT_MAX).contains(&log.lines.len()), "{}", log.lines.len());
     }
 }

@@ -21,7 +21,7 @@ use tracing::{debug, warn};
 use super::State;
 use super::tools::Tools;
 use crate::complaints;
-use crate::ipc::Desk;
+use crate::ipc::IpcContext;
 use crate::process::OUTPUT_MAX;
 use crate::queue::{self, Incoming};
 
@@ -153,10 +153,10 @@ impl Link {
         mut orders: mpsc::Receiver<Order>,
         state: watch::Sender<State>,
         sender: queue::Sender,
-        desk: Arc<Desk>,
+        ipc_context: Arc<IpcContext>,
     ) {
         let (outbound, mut messages) = mpsc::channel(WAITING_MAX);
-        let mut tools = Tools::new(&self.node, desk, outbound);
+        let mut tools = Tools::new(&self.node, ipc_context, outbound);
         let failure = loop {
             // Backpressure: hold back responses to tools, so that liveness checks still get through.
             let is_congested = self.connection.is_congested();
@@ -174,7 +174,7 @@ impl Link {
                         let _ = closed.send(());
                         return;
                     }
-                    Some(order) => self.carry_out(order),
+                    Some(order) => self.execute_order(order),
                     // A newer connection has replaced this one.
                     None => return,
                 },
@@ -212,7 +212,7 @@ impl Link {
         Ok(())
     }
 
-    fn carry_out(&mut self, order: Order) -> Result<(), Failure> {
+    fn execute_order(&mut self, order: Order) -> Result<(), Failure> {
         match order {
             Order::Run { run, operation, hidden } => self.run(run, *operation, hidden),
             Order::Check(answer) => self.request(Command::Poke, Awaited::Check(answer)),

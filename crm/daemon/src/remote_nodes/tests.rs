@@ -26,11 +26,11 @@ fn access(folder: &tempfile::TempDir, key: &str) -> Access {
 
 fn cluster(folder: &tempfile::TempDir) -> (RemoteNodes, queue::Receiver) {
     let (sender, receiver) = queue::channel();
-    let errands = Errands::start(sender.clone()).unwrap();
+    let errands = FileWorker::start(sender.clone()).unwrap();
     let (_requests, remote) = ipc::listen(&folder.path().join("socket"), "login").unwrap();
     let secrets = Secrets::new(Path::new("/nowhere"));
     (
-        RemoteNodes::new(sender, &environment(folder, "ours"), secrets, errands, remote.desk()),
+        RemoteNodes::new(sender, &environment(folder, "ours"), secrets, errands, remote.ipc_context()),
         receiver,
     )
 }

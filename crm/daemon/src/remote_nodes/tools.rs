@@ -20,18 +20,18 @@ use tokio::task::JoinSet;
 use tracing::{info, warn};
 
 use crate::clock::wall;
-use crate::ipc::Desk;
+use crate::ipc::IpcContext;
 
 /// Limits on concurrent sessions per remote node, and on outstanding requests per session.
 const SESSIONS_MAX: usize = 256;
 const REQUESTS_MAX: usize = 16;
 /// Maximum number of concurrent requests per remote node. The daemon treats all its tools as one user, and
 /// this matches the per-user queue limit.
-const TURNS: usize = 16;
+const CONCURRENT_REQUESTS_MAX: usize = 16;
 
 pub(super) struct Tools {
     node: String,
-    desk: Arc<Desk>,
+    ipc_context: Arc<IpcContext>,
     outbound: mpsc::Sender<Proxied>,
     turns: Arc<Semaphore>,
     sessions: BTreeMap<String, Session>,
@@ -46,10 +46,10 @@ struct Session {
 }
 
 impl Tools {
-    pub(super) fn new(node: &str, desk: Arc<Desk>, outbound: mpsc::Sender<Proxied>) -> Tools {
+    pub(super) fn new(node: &str, ipc_context: Arc<IpcContext>, outbound: mpsc::Sender<Proxied>) -> Tools {
         let (sessions, errands) = Default::default();
-        let turns = Arc::new(Semaphore::new(TURNS));
-        Tools { node: node.to_owned(), desk, outbound, turns, sessions, errands }
+        let turns = Arc::new(Semaphore::new(CONCURRENT_REQUESTS_MAX));
+        Tools { node: node.to_owned(), ipc_context, outbound, turns, sessions, errands }
     }
 
     /// Handles a message from the remote node. Replies are sent to the connection task.
@@ -89,7 +89,7 @@ impl Tools {
                 }
                 let caller = Caller {
                     node: self.node.clone(),
-                    desk: Arc::clone(&self.desk),
+                    ipc_context: Arc::clone(&self.ipc_context),
                     outbound: self.outbound.clone(),
                     turns: Arc::clone(&self.turns),
                     session,
@@ -122,12 +122,12 @@ impl Tools {
     /// Requests that the node's resources be stopped, and then its connection.
     fn shut_down(&mut self) {
         info!("remote node {} is shutting down: stopping its resources", self.node);
-        let (desk, outbound, node) =
-            (Arc::clone(&self.desk), self.outbound.clone(), self.node.clone());
+        let (ipc_context, outbound, node) =
+            (Arc::clone(&self.ipc_context), self.outbound.clone(), self.node.clone());
         self.errands.spawn(async move {
             let now = wall().as_secs().to_string();
             let request = Request::UpdateAttributes(vec![Update::set(&node, "shutdown", &now)]);
-            let response = first(&desk, "root", format!("the remote node {node}"), request).await;
+            let response = first(&ipc_context, "root", format!("the remote node {node}"), request).await;
             let answer = match response {
                 Response::Done => Proxied::ShutdownAck,
                 response => {
@@ -147,7 +147,7 @@ impl Tools {
 /// The sender of an outstanding request.
 struct Caller {
     node: String,
-    desk: Arc<Desk>,
+    ipc_context: Arc<IpcContext>,
     outbound: mpsc::Sender<Proxied>,
     turns: Arc<Semaphore>,
     session: String,
@@ -188,7 +188,7 @@ impl Caller {
     }
 
     async fn ask(&self, request: Request) -> Response {
-        first(&self.desk, self.user(&request), self.client.clone(), request).await
+        first(&self.ipc_context, self.user(&request), self.client.clone(), request).await
     }
 
     /// The user whose permissions apply. Agents need access to the attributes of their own node.
@@ -412,7 +412,7 @@ impl Caller {
         let mut answers = match request {
             Ok(request) => {
                 let user = self.user(&request);
-                match self.desk.ask(user, self.client.clone(), request).await {
+                match self.ipc_context.ask(user, self.client.clone(), request).await {
                     Ok(answers) => answers,
                     Err(refusal) => return self.respond(frame_of(refusal)).await,
                 }
@@ -441,12 +441,12 @@ fn frame_of(response: Response) -> Doc {
 }
 
 /// Submits a request and waits for the first response.
-async fn first(desk: &Desk, user: &str, client: String, request: Request) -> Response {
+async fn first(ipc_context: &IpcContext, user: &str, client: String, request: Request) -> Response {
     let gone = || Response::Failed {
         code: exit::DISCONNECT,
         reason: "the cluster node does not respond".to_owned(),
     };
-    match desk.ask(user, client, request).await {
+    match ipc_context.ask(user, client, request).await {
         Ok(mut answers) => answers.recv().await.unwrap_or_else(gone),
         Err(refusal) => refusal,
     }

@@ -24,7 +24,7 @@ const MESSAGE_MAX: u32 = 256 << 20;
 /// Timeout of the TLS handshake; the same as in Pacemaker.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
 /// Maximum number of concurrent handshakes.
-const STRANGERS_MAX: usize = 16;
+const UNAUTHENTICATED_MAX: usize = 16;
 /// Backoff after a system error, such as too many open files.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Timeout for flushing a connection on close.
@@ -41,24 +41,24 @@ pub(super) enum FromCluster {
 }
 
 /// The listener. Dropping it closes the port; established connections stay open.
-pub(super) struct Door(JoinHandle<()>);
+pub(super) struct Acceptor(JoinHandle<()>);
 
-impl Drop for Door {
+impl Drop for Acceptor {
     fn drop(&mut self) {
         self.0.abort();
     }
 }
 
-impl Door {
+impl Acceptor {
     /// Listens on this port, on the given address or name, or else on all addresses.
     pub(super) async fn open(
         address: Option<&str>,
         port: u16,
         access: Access,
         events: mpsc::Sender<FromCluster>,
-    ) -> anyhow::Result<Door> {
+    ) -> anyhow::Result<Acceptor> {
         let listener = listen(address, port).await?;
-        Ok(Door(tasks::spawn(receive(listener, access, events))))
+        Ok(Acceptor(tasks::spawn(receive(listener, access, events))))
     }
 }
 
@@ -94,24 +94,24 @@ async fn listen(address: Option<&str>, port: u16) -> anyhow::Result<TcpListener>
 }
 
 async fn receive(listener: TcpListener, access: Access, events: mpsc::Sender<FromCluster>) {
-    let mut strangers: VecDeque<(IpAddr, AbortHandle)> = VecDeque::new();
+    let mut unauthenticated: VecDeque<(IpAddr, AbortHandle)> = VecDeque::new();
     let mut count = 0;
     loop {
         let Ok((stream, from)) = listener.accept().await else {
             tokio::time::sleep(PAUSE).await;
             continue;
         };
-        strangers.retain(|(_, stranger)| !stranger.is_finished());
+        unauthenticated.retain(|(_, stranger)| !stranger.is_finished());
         // A host evicts its own pending connections first, so that it cannot lock the cluster out.
-        if strangers.len() >= STRANGERS_MAX {
-            let own = strangers.iter().position(|(ip, _)| *ip == from.ip());
-            if let Some((_, oldest)) = strangers.remove(own.unwrap_or(0)) {
+        if unauthenticated.len() >= UNAUTHENTICATED_MAX {
+            let own = unauthenticated.iter().position(|(ip, _)| *ip == from.ip());
+            if let Some((_, oldest)) = unauthenticated.remove(own.unwrap_or(0)) {
                 oldest.abort();
             }
         }
         count += 1;
         let admitted = tokio::spawn(admit(stream, from, access.clone()));
-        strangers.push_back((from.ip(), admitted.abort_handle()));
+        unauthenticated.push_back((from.ip(), admitted.abort_handle()));
         let events = events.clone();
         tasks::spawn(async move {
             if let Ok(Some(connection)) = admitted.await {

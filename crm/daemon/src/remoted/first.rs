@@ -27,14 +27,14 @@ pub fn leave_first_place() -> anyhow::Result<()> {
     // SAFETY: this process has a single thread, so the child may do anything that it could do.
     match unsafe { fork() }.context("cannot start a process")? {
         ForkResult::Child => signals.thread_unblock().context("cannot receive signals"),
-        ForkResult::Parent { child } => match look_after(child, &signals) {
+        ForkResult::Parent { child } => match supervise(child, &signals) {
             Ok(never) => match never {},
             Err(error) => Err(error).context("cannot wait for signals"),
         },
     }
 }
 
-fn look_after(daemon: Pid, signals: &SigSet) -> nix::Result<Infallible> {
+fn supervise(daemon: Pid, signals: &SigSet) -> nix::Result<Infallible> {
     loop {
         match signals.wait()? {
             Signal::SIGCHLD => reap(daemon),

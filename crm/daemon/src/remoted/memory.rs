@@ -4,7 +4,7 @@ use std::fs;
 
 /// Releases pages of the program and its libraries that were needed only briefly, such as during startup.
 /// They are paged in again on demand.
-pub(super) fn give_back() {
+pub(super) fn release_startup_pages() {
     let Ok(maps) = fs::read_to_string("/proc/self/maps") else { return };
     for (start, end) in unwritten(&maps) {
         // SAFETY: these pages belong to a private file mapping and were never written, so the next access
@@ -70,7 +70,7 @@ mod tests {
     fn program_keeps_running_after_releasing_pages() {
         let maps = fs::read_to_string("/proc/self/maps").unwrap();
         assert!(!unwritten(&maps).is_empty());
-        give_back();
+        release_startup_pages();
         assert_eq!(fs::read_to_string("/proc/self/comm").unwrap().lines().count(), 1);
     }
 }

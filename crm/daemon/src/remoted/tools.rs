@@ -207,7 +207,7 @@ impl Tools {
 
 #[cfg(test)]
 mod tests {
-    use cib_store::Who;
+    use cib_store::Requester;
     use crm_api::Request;
     use crm_remote::service::Connection;
 
@@ -218,7 +218,7 @@ mod tests {
     fn ask(tools: &mut Tools, is_systole: bool) -> (Vec<Proxied>, mpsc::Receiver<Response>) {
         let (answer, answers) = mpsc::channel(1);
         let server = Some(Server { connection: Connection(1), is_systole });
-        let who = Who { user: "root".to_owned(), ..Who::default() };
+        let who = Requester { user: "root".to_owned(), ..Requester::default() };
         let asked = ClientRequest { who, request: Request::RefreshAttributes, answer };
         (tools.ask(NOW, server, None, asked), answers)
     }

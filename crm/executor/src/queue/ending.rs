@@ -16,7 +16,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Progress of the emergency stop.
 #[derive(Clone, Debug)]
-pub(crate) struct Ending {
+pub(crate) struct EmergencyStop {
     /// The current round of stops; `None` once the remaining resources were reported.
     round: Option<u32>,
     /// Added to the parameters of each stop.
@@ -30,20 +30,20 @@ impl Executor {
             return;
         }
         self.recurring.clear();
-        for lane in self.lanes.values_mut() {
-            lane.waiting.clear();
-            if let Some(run) = lane.current.as_mut().and_then(|run| run.give_up(now)) {
+        for resource_queue in self.resource_queues.values_mut() {
+            resource_queue.waiting.clear();
+            if let Some(run) = resource_queue.current.as_mut().and_then(|run| run.request_kill(now)) {
                 self.effects.push_back(Effect::Kill { run });
             }
         }
-        self.ending = Some(Ending { round: None, added });
+        self.ending = Some(EmergencyStop { round: None, added });
         self.begin_round(now, 1);
     }
 
     /// At the end of a round, begins the next one or reports the remaining resources.
     pub(crate) fn go_on_ending(&mut self, now: Instant) {
         let Some(round) = self.ending.as_ref().and_then(|ending| ending.round) else { return };
-        if !self.lanes.is_empty() {
+        if !self.resource_queues.is_empty() {
             return;
         }
         if round < ROUNDS && self.started.here().next().is_some() {

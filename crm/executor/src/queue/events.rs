@@ -68,7 +68,7 @@ impl Recurring {
 
     /// Call after each run. If the run may have been too early to observe an event and found no change,
     /// schedules another one.
-    pub(super) fn look_again(&mut self, now: Instant, has_changed: bool) {
+    pub(super) fn schedule_recheck(&mut self, now: Instant, has_changed: bool) {
         if std::mem::take(&mut self.again) && !has_changed {
             self.hurry(now + SETTLE);
         }

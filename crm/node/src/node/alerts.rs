@@ -37,11 +37,11 @@ impl Node {
 
     /// On the DC, if an alert agent is configured for problems that the cluster cannot repair, returns the
     /// CIB and the time for checking them. Pass the result as [`Input::Troubles`](crate::Input).
-    pub fn wants_troubles(&mut self, now: Instant) -> Option<(Arc<Doc>, Time)> {
+    pub fn problem_check_input(&mut self, now: Instant) -> Option<(Arc<Doc>, Time)> {
         let dc = self.controller.dc();
-        if dc.is_some_and(|dc| dc != self.setup.local) || !self.alerts.want_troubles() {
+        if dc.is_some_and(|dc| dc != self.setup.local) || !self.alerts.reports_problems() {
             // Otherwise a recurrence of an already reported problem would be missed.
-            self.alerts.forget_troubles();
+            self.alerts.clear_problems();
             return None;
         }
         let time = self.local_time(now);

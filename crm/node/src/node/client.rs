@@ -1,6 +1,6 @@
 //! Handles client requests.
 
-use cib_store::{Who, acl};
+use cib_store::{Requester, acl};
 use crm_api::{EventKind, Info, Request, Response, exit};
 use crm_attributes::Update;
 use membership_base::{Instant, NodeId};
@@ -10,7 +10,7 @@ use crate::question::{Answer, Asked, Outcome, Question};
 use crate::{Effect, Message, REQUEST_MAX};
 
 impl Node {
-    pub(super) fn client(&mut self, now: Instant, id: u64, who: Who, request: Request) {
+    pub(super) fn client(&mut self, now: Instant, id: u64, who: Requester, request: Request) {
         // Reject a request that is too large for the ring before anything waits for its delivery.
         let size = postcard::to_extend(&request, Vec::new()).map_or(usize::MAX, |b| b.len());
         if size > REQUEST_MAX {
@@ -37,7 +37,7 @@ impl Node {
             return;
         }
         if let Request::KeepSecret(change) = request {
-            self.keep_secret(now, id, &who.user, change);
+            self.store_secret(now, id, &who.user, change);
             return;
         }
         if let Some(who_may) = reserved_for(&who, &request) {
@@ -54,12 +54,12 @@ impl Node {
     }
 
     /// Whether ACLs apply to a user, so that responses may need filtering.
-    pub fn restricts(&self, who: &Who) -> bool {
+    pub fn restricts(&self, who: &Requester) -> bool {
         acl::required(who) && acl::enabled(self.cib())
     }
 
     /// Filters an event for a subscriber; `None` if it is hidden entirely.
-    pub fn visible_event(&self, who: &Who, event: &EventKind) -> Option<EventKind> {
+    pub fn visible_event(&self, who: &Requester, event: &EventKind) -> Option<EventKind> {
         match event {
             _ if !self.restricts(who) => Some(event.clone()),
             // For details, the subscriber reads the CIB, subject to its ACLs.
@@ -80,7 +80,7 @@ impl Node {
     }
 
     /// Sends the part of `response` that the user may see.
-    pub(super) fn show(&mut self, id: u64, who: Who, response: Response) {
+    pub(super) fn show(&mut self, id: u64, who: Requester, response: Response) {
         if self.restricts(&who) {
             let question = Question { who, asked: Asked::PartOf(response) };
             self.effects.push_back(Effect::Ask { id, question });
@@ -89,7 +89,7 @@ impl Node {
         }
     }
 
-    fn permitted(&mut self, now: Instant, id: u64, who: Who, request: Request) {
+    fn permitted(&mut self, now: Instant, id: u64, who: Requester, request: Request) {
         if !reads(&request) && self.is_behind() {
             let reason = "too many requests are queued for the ring; try again in a moment";
             return self.fail(id, exit::BUSY, reason);
@@ -167,7 +167,7 @@ impl Node {
             Request::Absences => {
                 self.reply(id, Response::Absences(self.controller.absences().to_vec()));
             }
-            Request::Log { from_ms, to_ms } => self.ask_for_log(now, id, (from_ms, to_ms)),
+            Request::Log { from_ms, to_ms } => self.query_logs(now, id, (from_ms, to_ms)),
             Request::AwaitIdle { timeout_ms } => self.await_idle(now, id, timeout_ms),
             Request::Ping { node, timeout_ms } => self.ping(now, id, who, node, timeout_ms),
             Request::Shutdown => {
@@ -378,7 +378,7 @@ impl Node {
                 .collect(),
             awaited: self.controller.awaited(now),
             fenced: self.controller.fenced_nodes(),
-            detained: self.controller.detained_nodes(),
+            detained: self.controller.blocked_shutdown_nodes(),
             waits_for: self.controller.waits_for(),
             version: self.setup.version.clone(),
         }
@@ -410,7 +410,7 @@ fn reads(request: &Request) -> bool {
 
 /// If `who` lacks the privilege for this request, returns who may make it. Applies to requests about the
 /// daemon or the ring, which ACLs cannot permit.
-fn reserved_for(who: &Who, request: &Request) -> Option<&'static str> {
+fn reserved_for(who: &Requester, request: &Request) -> Option<&'static str> {
     match request {
         Request::ExpectVotes(_) | Request::CancelWaitForAll | Request::Reload { .. } => {
             (who.user != "root").then_some("root")

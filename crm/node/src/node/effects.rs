@@ -9,7 +9,7 @@ use crm_fencer::{Ready, State};
 use crm_history::Fact;
 use membership_base::Instant;
 
-use super::{Asker, Node};
+use super::{Originator, Node};
 use crate::question::refusal;
 use crate::{Effect, Exit, Message, cib, history};
 
@@ -29,10 +29,10 @@ impl Node {
                 self.effects.push_back(Effect::Persist { save, version });
             }
             cib_store::Effect::Reply { id, result } => match self.cib_requests.remove(&id) {
-                Some(Asker::Client(client)) => {
+                Some(Originator::Client(client)) => {
                     self.reply(client, result.map_or_else(refusal, |()| Response::Cib(None)));
                 }
-                Some(Asker::Machine { name, .. }) => {
+                Some(Originator::Machine { name, .. }) => {
                     // Anything still valid is written again in the new view.
                     let refused = |e: &StoreError| e.kind != ErrorKind::Overtaken;
                     if let Some(error) = result.err().filter(refused) {
@@ -40,8 +40,8 @@ impl Node {
                         self.effects.push_back(Effect::Log(Level::Error, text));
                     }
                 }
-                Some(Asker::TakeBack) => self.tried_to_take_back(result),
-                Some(Asker::Controller(_)) | None => {}
+                Some(Originator::TakeBack) => self.rollback_finished(result),
+                Some(Originator::Controller(_)) | None => {}
             },
             cib_store::Effect::Changed { old, new, patch, config_changed, origin, asked } => {
                 self.forget_removed(now);
@@ -55,16 +55,16 @@ impl Node {
                 let internal = asked.as_ref().is_none_or(|asked| asked.who.internal);
                 let (cib, nodes) = (self.store.doc().root(), &self.setup.nodes);
                 let mut change = cib::classify(patch.root(), cib, nodes, config_changed, internal);
-                change.kept_changed |= config_changed && !internal && self.lists_voters();
+                change.maintained_changed |= config_changed && !internal && self.lists_voters();
                 // The DC re-reads the devices with each plan, but other members do not plan.
                 if change.attributes && self.devices_have_rules {
                     self.configure(now);
                 }
                 let changes = cib::changes(new, &patch);
-                if change.kept_changed || change.history_removed {
+                if change.maintained_changed || change.history_removed {
                     self.adopt_history_edits(now);
                 }
-                if change.kept_changed
+                if change.maintained_changed
                     && !self.adopt_attribute_edits(&patch, origin, asked.as_ref())
                 {
                     let by = asked.as_ref().map_or("", |asked| &asked.who.client);
@@ -114,8 +114,8 @@ impl Node {
                 let updates = cib::attribute_updates(written, &self.setup.nodes);
                 let operation = Operation::record(&updates);
                 let who = cib::internal(cib::ATTRIBUTES);
-                let asker = Asker::Machine { name: "attribute manager", before_plan: true };
-                self.ask_store(now, asker, who, operation, true);
+                let asker = Originator::Machine { name: "attribute manager", before_plan: true };
+                self.submit_to_store(now, asker, who, operation, true);
             }
             crm_attributes::Effect::Log(text) => {
                 self.effects.push_back(Effect::Log(Level::Info, text));
@@ -187,14 +187,14 @@ impl Node {
                 let mut own = Vec::new();
                 for ticket in tickets {
                     match self.fence_tickets.remove(&ticket) {
-                        Some(Asker::Client(client)) => match &error {
+                        Some(Originator::Client(client)) => match &error {
                             None => self.reply(client, Response::Done),
                             Some(reason) => {
                                 self.fail(client, crm_api::exit::of_fencing(record.cause), reason)
                             }
                         },
-                        Some(Asker::Controller(ticket)) => own.push(ticket),
-                        Some(Asker::Machine { .. } | Asker::TakeBack) | None => {}
+                        Some(Originator::Controller(ticket)) => own.push(ticket),
+                        Some(Originator::Machine { .. } | Originator::TakeBack) | None => {}
                     }
                 }
                 let fence = history::fence(self.wall_ms(now), &record, error.as_deref());
@@ -263,8 +263,8 @@ impl Node {
                 let before_plan = updates.iter().all(Update::is_status);
                 let operation = Operation::record(&updates);
                 let who = cib::internal(cib::CONTROLLER);
-                let asker = Asker::Machine { name: "controller", before_plan };
-                self.ask_store(now, asker, who, operation, true);
+                let asker = Originator::Machine { name: "controller", before_plan };
+                self.submit_to_store(now, asker, who, operation, true);
             }
             E::Attributes(updates) => {
                 self.send(Message::Attributes(crm_attributes::Message::Update(updates)));
@@ -285,7 +285,7 @@ impl Node {
                 let delay_ms = if yields { delay_ms.max(YIELD_MS) } else { delay_ms };
                 self.requests += 1;
                 let ticket = self.requests;
-                self.fence_tickets.insert(ticket, Asker::Controller(own));
+                self.fence_tickets.insert(ticket, Originator::Controller(own));
                 let client = cib::CONTROLLER.to_owned();
                 let input = crm_fencer::Input::Request {
                     ticket,
@@ -303,7 +303,7 @@ impl Node {
                 self.fencer.handle(now, crm_fencer::Input::CheckPower { target, timeout_ms });
             }
             E::WithdrawFence { ticket: own } => {
-                let asked = |asker: &Asker| matches!(asker, Asker::Controller(t) if *t == own);
+                let asked = |asker: &Originator| matches!(asker, Originator::Controller(t) if *t == own);
                 // An earlier term of this node as DC may have used the same number.
                 let found = self.fence_tickets.iter().rev().find(|(_, asker)| asked(asker));
                 if let Some(ticket) = found.map(|(ticket, _)| *ticket) {

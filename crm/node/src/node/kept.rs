@@ -27,7 +27,7 @@ impl Node {
         }
     }
 
-    pub(super) fn keep_attributes(&mut self) {
+    pub(super) fn save_attributes(&mut self) {
         self.effects.push_back(Effect::KeepAttributes(self.attributes.own()));
     }
 }

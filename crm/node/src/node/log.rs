@@ -16,10 +16,10 @@ use super::Node;
 use crate::{Effect, Message};
 
 /// Timeout for the members' replies. Replies are cached until then for identical requests.
-const ANSWER_TIME: Duration = Duration::from_secs(3);
-/// Rate limit: maximum number of queries per `ANSWER_TIME`. Replies are large and must not delay the
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Rate limit: maximum number of queries per `RESPONSE_TIMEOUT`. Replies are large and must not delay the
 /// cluster's own ring traffic.
-const ASKED_MAX: usize = 8;
+const QUERIES_MAX: usize = 8;
 
 /// Time range in milliseconds since the epoch.
 pub(super) type Span = (u64, u64);
@@ -34,7 +34,7 @@ pub(crate) enum LogMessage {
 }
 
 /// A query and the replies received so far.
-pub(super) struct Asked {
+pub(super) struct LogQuery {
     /// The waiting clients.
     clients: Vec<u64>,
     until: Instant,
@@ -42,18 +42,18 @@ pub(super) struct Asked {
 }
 
 impl Node {
-    pub(super) fn ask_for_log(&mut self, now: Instant, client: u64, span: Span) {
-        if let Some(asked) = self.asked_logs.get_mut(&span) {
+    pub(super) fn query_logs(&mut self, now: Instant, client: u64, span: Span) {
+        if let Some(asked) = self.log_queries.get_mut(&span) {
             asked.clients.push(client);
             return self.show_if_complete(span);
         }
-        if self.asked_logs.len() >= ASKED_MAX {
+        if self.log_queries.len() >= QUERIES_MAX {
             let reason =
                 "rate limit for log queries exceeded; try again in a few seconds";
             return self.fail(client, exit::BUSY, reason);
         }
-        let until = now + ANSWER_TIME;
-        self.asked_logs.insert(span, Asked { clients: vec![client], until, told: BTreeMap::new() });
+        let until = now + RESPONSE_TIMEOUT;
+        self.log_queries.insert(span, LogQuery { clients: vec![client], until, told: BTreeMap::new() });
         // The local log is available even without a ring.
         self.effects.push_back(Effect::ReadLog { asker: self.setup.local, span });
         self.send(Message::Log(LogMessage::Ask(span)));
@@ -65,7 +65,7 @@ impl Node {
             LogMessage::Ask(span) => {
                 self.effects.push_back(Effect::ReadLog { asker: sender, span });
             }
-            LogMessage::Tell(span, log) => self.log_told(sender, span, log),
+            LogMessage::Tell(span, log) => self.log_received(sender, span, log),
         }
     }
 
@@ -73,13 +73,13 @@ impl Node {
     pub(super) fn log_read(&mut self, asker: NodeId, span: Span, log: NodeLog) {
         let log = NodeLog { node: self.name().to_owned(), ..log };
         match asker == self.setup.local {
-            true => self.log_told(asker, span, log),
+            true => self.log_received(asker, span, log),
             false => self.send(Message::Log(LogMessage::Tell(span, log))),
         }
     }
 
-    fn log_told(&mut self, member: NodeId, span: Span, log: NodeLog) {
-        if let Some(asked) = self.asked_logs.get_mut(&span) {
+    fn log_received(&mut self, member: NodeId, span: Span, log: NodeLog) {
+        if let Some(asked) = self.log_queries.get_mut(&span) {
             asked.told.insert(member, log);
             self.show_if_complete(span);
         }
@@ -87,20 +87,20 @@ impl Node {
 
     /// When [`Node::logs_timeout`] has to be called.
     pub(super) fn logs_deadline(&self) -> Option<Instant> {
-        self.asked_logs.values().map(|asked| asked.until).min()
+        self.log_queries.values().map(|asked| asked.until).min()
     }
 
     pub(super) fn logs_timeout(&mut self, now: Instant) {
-        let late = self.asked_logs.iter().filter(|(_, asked)| asked.until <= now);
+        let late = self.log_queries.iter().filter(|(_, asked)| asked.until <= now);
         let late: Vec<Span> = late.map(|(span, _)| *span).collect();
         for span in late {
             self.show_logs(span);
-            self.asked_logs.remove(&span);
+            self.log_queries.remove(&span);
         }
     }
 
     fn show_if_complete(&mut self, span: Span) {
-        let Some(asked) = self.asked_logs.get(&span) else { return };
+        let Some(asked) = self.log_queries.get(&span) else { return };
         let is_complete = self.view.members.iter().all(|member| asked.told.contains_key(member));
         if is_complete || mutant(Mutant::EarlyLogs) {
             self.show_logs(span);
@@ -109,7 +109,7 @@ impl Node {
 
     /// Replies to the waiting clients.
     fn show_logs(&mut self, span: Span) {
-        let Some(asked) = self.asked_logs.get_mut(&span) else { return };
+        let Some(asked) = self.log_queries.get_mut(&span) else { return };
         let clients = std::mem::take(&mut asked.clients);
         if clients.is_empty() {
             return;

@@ -22,7 +22,7 @@ pub(super) struct Names {
     /// The nodes without a configured name, with their addresses.
     unnamed: BTreeMap<NodeId, String>,
     /// Names announced by this node and the members of the view.
-    told: BTreeMap<NodeId, String>,
+    announced: BTreeMap<NodeId, String>,
     /// Members that have not announced their names yet.
     awaited: BTreeSet<NodeId>,
     /// The view and subsequent deliveries, held until all names are known.
@@ -40,8 +40,8 @@ impl Names {
         cib: Element<'_>,
     ) -> Names {
         let own = nodes.get(&local).filter(|_| unnamed.contains_key(&local));
-        let told = own.map(|name| (local, name.clone())).into_iter().collect();
-        let names = Names { unnamed: unnamed.clone(), told, ..Names::default() };
+        let announced = own.map(|name| (local, name.clone())).into_iter().collect();
+        let names = Names { unnamed: unnamed.clone(), announced, ..Names::default() };
         *nodes = names.of(nodes, cib);
         names
     }
@@ -56,9 +56,9 @@ impl Names {
         }
         let recorded = cib_model::node_names(cib);
         let recorded = recorded.filter_map(|(id, name)| Some((NodeId(id.parse().ok()?), name)));
-        let told = self.told.iter().map(|(id, name)| (*id, name.as_str()));
+        let announced = self.announced.iter().map(|(id, name)| (*id, name.as_str()));
         let addresses = self.unnamed.iter().map(|(id, address)| (*id, address.as_str()));
-        for (id, name) in told.chain(recorded).chain(addresses) {
+        for (id, name) in announced.chain(recorded).chain(addresses) {
             let lacks_name = nodes.contains_key(&id) && !names.contains_key(&id);
             let Some(address) = self.unnamed.get(&id).filter(|_| lacks_name) else { continue };
             let is_free = !name.is_empty() && names.values().all(|known| known != name);
@@ -87,14 +87,14 @@ impl Node {
                 self.release(now);
                 let names = &mut self.names;
                 names.view = (view.id, view.members.clone());
-                names.told.retain(|id, _| *id == local);
+                names.announced.retain(|id, _| *id == local);
                 let members = view.members.iter().filter(|id| !self.voters.contains(**id));
                 names.awaited =
                     members.filter(|id| names.unnamed.contains_key(id)).copied().collect();
                 if names.awaited.is_empty() {
                     return Some(Input::View(view));
                 }
-                if let Some(name) = names.told.get(&local).cloned() {
+                if let Some(name) = names.announced.get(&local).cloned() {
                     self.send(Message::Name(name));
                 }
                 self.names.held.push_back(Input::View(view));
@@ -107,7 +107,7 @@ impl Node {
                     && let (_, Ok(Message::Name(name))) = Message::decode(bytes)
                 {
                     self.names.awaited.remove(sender);
-                    self.names.told.insert(*sender, name);
+                    self.names.announced.insert(*sender, name);
                 }
                 self.names.held.push_back(input);
                 if self.names.awaited.is_empty() || self.names.held.len() > HELD_MAX {
@@ -135,7 +135,7 @@ impl Node {
 
     /// Records a member's announced name.
     pub(super) fn named(&mut self, now: Instant, member: NodeId, name: String) {
-        self.names.told.insert(member, name);
+        self.names.announced.insert(member, name);
         self.rename(now);
     }
 

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cib_store::Who;
+use cib_store::Requester;
 use crm_api::{Pong, Response, exit};
 use crm_controller::Phase;
 use membership_base::{Instant, NodeId};
@@ -60,7 +60,7 @@ pub(super) struct Pings {
 
 struct Waiter {
     client: u64,
-    who: Who,
+    who: Requester,
     node: NodeId,
     name: String,
     until: Instant,
@@ -76,7 +76,7 @@ impl Pings {
 }
 
 impl Node {
-    pub(super) fn ping(&mut self, now: Instant, client: u64, who: Who, name: String, ms: u64) {
+    pub(super) fn ping(&mut self, now: Instant, client: u64, who: Requester, name: String, ms: u64) {
         let Some((&node, _)) = self.setup.nodes.iter().find(|(_, known)| **known == name) else {
             return self.fail(client, exit::NOSUCH, &format!("node {name} is not known"));
         };
@@ -93,7 +93,7 @@ impl Node {
         }
         let until = now + Duration::from_millis(ms.min(Pong::WAIT_MAX_MS));
         self.pings.waiters.push(Waiter { client, who, node, name, until, asked: false });
-        self.ask_if_due(node);
+        self.ping_if_due(node);
     }
 
     /// A DC with outstanding writes or results is about to plan again.
@@ -105,7 +105,7 @@ impl Node {
         phase.name().to_owned()
     }
 
-    fn ask_if_due(&mut self, to: NodeId) {
+    fn ping_if_due(&mut self, to: NodeId) {
         let pings = &mut self.pings;
         if pings.open.contains_key(&to) || pings.waiters.iter().all(|waiter| waiter.node != to) {
             return;
@@ -152,7 +152,7 @@ impl Node {
         for Waiter { client, who, name, .. } in answered.collect::<Vec<_>>() {
             self.show(client, who, Response::Pong(Pong { node: name, state: state.clone() }));
         }
-        self.ask_if_due(node);
+        self.ping_if_due(node);
     }
 
     pub(super) fn pings_view_changed(&mut self) {

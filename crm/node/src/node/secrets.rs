@@ -20,7 +20,7 @@ use membership_base::{Instant, NodeId, Rng};
 use serde::{Deserialize, Serialize};
 
 use super::Node;
-use crate::{Effect, Message, SecretErrand};
+use crate::{Effect, Message, SecretJob};
 
 /// Timeout for listing the secrets on the local disk, and for receiving missing values from other members.
 const FILL_TIME: Duration = Duration::from_secs(10);
@@ -53,7 +53,7 @@ pub(crate) enum SecretMessage {
 /// Secret changes that local tools are waiting for.
 #[derive(Default)]
 pub(super) struct Secrets {
-    asked: BTreeMap<u64, Asked>,
+    asked: BTreeMap<u64, PendingChange>,
     count: u64,
     /// Previously seen nodes, held until this node has checked its secrets; only then is the controller
     /// notified that the CIB is in sync.
@@ -67,10 +67,10 @@ pub(super) struct Secrets {
     /// Secrets of which this node has no value, or an older one than another member.
     lacking: BTreeSet<Place>,
     /// Deadline for the missing values or, before that, for the local disk.
-    give_up_at: Option<Instant>,
+    sync_deadline: Option<Instant>,
 }
 
-struct Asked {
+struct PendingChange {
     client: u64,
     /// Members that have not replied; empty until the ring has delivered the change.
     waiting: BTreeSet<NodeId>,
@@ -86,7 +86,7 @@ impl Secrets {
 
 impl Node {
     /// Handles a request to change a secret. Requires root and an encrypted ring.
-    pub(super) fn keep_secret(&mut self, now: Instant, client: u64, user: &str, change: Change) {
+    pub(super) fn store_secret(&mut self, now: Instant, client: u64, user: &str, change: Change) {
         if user != "root" {
             let reason = format!("user {user} is not permitted to change secrets: root is required");
             return self.fail(client, exit::INSUFFICIENT_PRIVILEGES, &reason);
@@ -106,7 +106,7 @@ impl Node {
         // A random base keeps replies to an earlier incarnation from matching these numbers.
         let first = Rng::new(self.setup.incarnation.0).next_u64();
         let number = first.wrapping_add(self.secrets.count);
-        let asked = Asked { client, waiting: BTreeSet::new(), errors: Vec::new() };
+        let asked = PendingChange { client, waiting: BTreeSet::new(), errors: Vec::new() };
         self.secrets.asked.insert(number, asked);
         let at_ms = self.wall_ms(now);
         self.send(Message::Secret(SecretMessage::Keep { number, at_ms, change }));
@@ -152,10 +152,10 @@ impl Node {
                         let newest = self.secrets.newest.entry(change.place.clone()).or_default();
                         let at_ms = at_ms.max(newest.saturating_add(1));
                         *newest = at_ms;
-                        let errand = SecretErrand::Keep { asker: sender, number, at_ms, change };
+                        let errand = SecretJob::Keep { asker: sender, number, at_ms, change };
                         self.effects.push_back(Effect::Secrets(errand));
                     }
-                    Err(error) => self.secret_kept(sender, number, Some(error)),
+                    Err(error) => self.secret_stored(sender, number, Some(error)),
                 }
             }
             SecretMessage::Kept { asker, number, error } if asker == self.setup.local => {
@@ -180,8 +180,8 @@ impl Node {
                 if sender != self.setup.local && change.check().is_ok() && change.value.is_some() {
                     self.secrets.know(&change.place, at_ms);
                     self.secrets.lacking.remove(&change.place);
-                    self.effects.push_back(Effect::Secrets(SecretErrand::Fill { at_ms, change }));
-                    self.greet_with_secrets(now);
+                    self.effects.push_back(Effect::Secrets(SecretJob::Fill { at_ms, change }));
+                    self.report_secrets_synced(now);
                 }
             }
         }
@@ -197,48 +197,48 @@ impl Node {
         if places.is_empty() {
             self.secrets_found(self.view.id, Vec::new());
         } else {
-            let errand = SecretErrand::Look { view: self.view.id, places };
+            let errand = SecretJob::Look { view: self.view.id, places };
             self.effects.push_back(Effect::Secrets(errand));
-            self.secrets.give_up_at = Some(now + FILL_TIME);
+            self.secrets.sync_deadline = Some(now + FILL_TIME);
         }
     }
 
-    /// Handles the result of [`SecretErrand::Look`].
+    /// Handles the result of [`SecretJob::Look`].
     pub(super) fn secrets_found(&mut self, view: u64, secrets: Vec<(Place, u64)>) {
         if view == self.view.id {
             if !self.secrets.compared {
-                self.secrets.give_up_at = None;
+                self.secrets.sync_deadline = None;
             }
             self.send(Message::Secret(SecretMessage::Have { view, secrets }));
         }
     }
 
     /// Notifies the controller that this node's secrets are in sync, unless some are still missing.
-    fn greet_with_secrets(&mut self, now: Instant) {
+    fn report_secrets_synced(&mut self, now: Instant) {
         if !self.secrets.compared || !self.secrets.lacking.is_empty() {
             return;
         }
-        self.secrets.give_up_at = None;
+        self.secrets.sync_deadline = None;
         if let Some(seen) = self.secrets.synced.take() {
             self.synced(now, seen);
         }
     }
 
     fn synced(&mut self, now: Instant, seen: Vec<Seen>) {
-        self.sync_untold = true;
-        self.tell_synced(now);
+        self.sync_unreported = true;
+        self.report_synced(now);
         self.controller.handle(now, crm_controller::Input::Synced { seen });
     }
 
     /// When [`Node::secrets_timeout`] has to be called.
     pub(super) fn secrets_deadline(&self) -> Option<Instant> {
-        self.secrets.give_up_at
+        self.secrets.sync_deadline
     }
 
     /// Continues without the secrets that were not received; agents that need them are not started here. All
     /// members wait for every list, so a node with an unresponsive disk reports an empty one.
     pub(super) fn secrets_timeout(&mut self, now: Instant) {
-        if self.secrets.give_up_at.is_none_or(|at| at > now) {
+        if self.secrets.sync_deadline.is_none_or(|at| at > now) {
             return;
         }
         if !self.secrets.compared {
@@ -257,7 +257,7 @@ impl Node {
             missing.join(", ")
         );
         self.effects.push_back(Effect::Log(Level::Warning, text));
-        self.greet_with_secrets(now);
+        self.report_secrets_synced(now);
     }
 
     /// Once all members have reported, determines which secrets this node lacks and which it must broadcast.
@@ -281,20 +281,20 @@ impl Node {
             }
         }
         self.secrets.compared = true;
-        self.secrets.give_up_at = (!lacking.is_empty()).then(|| now + FILL_TIME);
+        self.secrets.sync_deadline = (!lacking.is_empty()).then(|| now + FILL_TIME);
         self.secrets.lacking = lacking;
         if !wanted.is_empty() {
-            self.effects.push_back(Effect::Secrets(SecretErrand::Read { places: wanted }));
+            self.effects.push_back(Effect::Secrets(SecretJob::Read { places: wanted }));
         }
-        self.greet_with_secrets(now);
+        self.report_secrets_synced(now);
     }
 
-    /// Handles one result of [`SecretErrand::Read`].
+    /// Handles one result of [`SecretJob::Read`].
     pub(super) fn fill_secret(&mut self, at_ms: u64, change: Change) {
         self.send(Message::Secret(SecretMessage::Fill { at_ms, change }));
     }
 
-    /// Handles the result of [`SecretErrand::Fill`].
+    /// Handles the result of [`SecretJob::Fill`].
     pub(super) fn secret_filled(&mut self, place: &Place, error: Option<String>) {
         let (level, text) = match error {
             None => (
@@ -313,7 +313,7 @@ impl Node {
     }
 
     /// Reports the local result of a change.
-    pub(super) fn secret_kept(&mut self, asker: NodeId, number: u64, error: Option<String>) {
+    pub(super) fn secret_stored(&mut self, asker: NodeId, number: u64, error: Option<String>) {
         self.send(Message::Secret(SecretMessage::Kept { asker, number, error }));
     }
 
@@ -323,7 +323,7 @@ impl Node {
         self.secrets.synced = None;
         self.secrets.had.clear();
         self.secrets.lacking.clear();
-        self.secrets.give_up_at = None;
+        self.secrets.sync_deadline = None;
         let ours = &self.view.transitional_members;
         self.secrets.compared &= self.view.members.iter().all(|id| ours.contains(id));
         let stayed: BTreeSet<NodeId> =
@@ -347,7 +347,7 @@ impl Node {
         if !self.secrets.asked.get(&number).is_some_and(|asked| asked.waiting.is_empty()) {
             return;
         }
-        let Some(Asked { client, errors, .. }) = self.secrets.asked.remove(&number) else { return };
+        let Some(PendingChange { client, errors, .. }) = self.secrets.asked.remove(&number) else { return };
         if errors.is_empty() {
             self.reply(client, Response::Done);
         } else {

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use cib_store::{ErrorKind, StoreError, Who, unconfirmed};
+use cib_store::{ErrorKind, StoreError, Requester, unconfirmed};
 use crm_controller::Level;
 use membership_base::Instant;
 
-use super::{Asker, Node};
+use super::{Originator, Node};
 use crate::{Effect, cib};
 
 /// State of the change that awaits confirmation.
@@ -17,7 +17,7 @@ pub(super) struct Waiting {
     /// The view and configuration version of the last rollback attempt.
     tried: Option<(u64, (u64, u64))>,
     /// The last logged rollback error.
-    told: String,
+    logged_error: String,
 }
 
 impl Node {
@@ -30,7 +30,7 @@ impl Node {
         }
     }
 
-    /// The deadline for [`Node::take_back`]. A rollback is retried only after the view or the configuration
+    /// The deadline for [`Node::roll_back`]. A rollback is retried only after the view or the configuration
     /// has changed.
     pub(super) fn unconfirmed_deadline(&self) -> Option<Instant> {
         let until = Duration::from_secs(self.unconfirmed.until_s?);
@@ -47,31 +47,31 @@ impl Node {
     }
 
     /// Rolls the change back if its deadline has passed.
-    pub(super) fn take_back(&mut self, now: Instant) {
+    pub(super) fn roll_back(&mut self, now: Instant) {
         if self.unconfirmed_deadline().is_none_or(|at| at > now) {
             return;
         }
         self.unconfirmed.tried = Some(self.state_of_configuration());
-        match unconfirmed::taken_back(self.store.doc()) {
+        match unconfirmed::rollback_operation(self.store.doc()) {
             Ok(operation) => {
                 let command = "undo of an unconfirmed change".to_owned();
-                let who = Who { command, ..cib::internal(cib::CONTROLLER) };
-                self.ask_store(now, Asker::TakeBack, who, operation, true);
+                let who = Requester { command, ..cib::internal(cib::CONTROLLER) };
+                self.submit_to_store(now, Originator::TakeBack, who, operation, true);
             }
-            Err(why) if why != self.unconfirmed.told => {
+            Err(why) if why != self.unconfirmed.logged_error => {
                 let text = format!(
                     "the configuration change was not confirmed in time and cannot be rolled back: {why}; \
                      undo that change as well, or run 'systole confirm' to keep both"
                 );
                 self.effects.push_back(Effect::Log(Level::Warning, text));
-                self.unconfirmed.told = why;
+                self.unconfirmed.logged_error = why;
             }
             Err(_) => {}
         }
     }
 
     /// Handles the result of a rollback attempt.
-    pub(super) fn tried_to_take_back(&mut self, result: Result<(), StoreError>) {
+    pub(super) fn rollback_finished(&mut self, result: Result<(), StoreError>) {
         const WHAT: &str = "the configuration change was not confirmed in time";
         let (level, text) = match result {
             Ok(()) => (Level::Notice, format!("{WHAT}: it was rolled back")),

@@ -121,7 +121,7 @@ impl Node {
                 self.effects.push_back(Effect::Log(Level::Notice, text));
             }
             Input::Delivered(delivered) if delivered.sender == self.setup.local => {
-                _ = self.hear(&delivered);
+                _ = self.decode_delivered(&delivered);
             }
             // A write may have begun before the node learned that it is vote-only.
             Input::Persisted { .. }
@@ -167,7 +167,7 @@ impl Node {
     }
 
     /// Handles a member's announcement of vote-only nodes: itself, or others that may not know it yet.
-    pub(super) fn told_who_votes(
+    pub(super) fn vote_only_announced(
         &mut self,
         now: Instant,
         sender: NodeId,

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crm_controller::{Fate, Level, WatchdogOf};
+use crm_controller::{IncarnationState, Level, WatchdogOf};
 use crm_fencer::RunId;
 use membership_base::{Incarnation, Instant, NodeId};
 
@@ -159,11 +159,11 @@ impl Node {
                      add a fence device, more nodes, or a witness to which Systole connects instead of \
                      corosync-qdevice"
                 ))
-            } else if fate == Some(Fate::Over) {
+            } else if fate == Some(IncarnationState::Over) {
                 Ok(String::new())
-            } else if fate == Some(Fate::Succeeded) {
+            } else if fate == Some(IncarnationState::Succeeded) {
                 Err(format!("node {name} has rejoined, and its resources may still be running"))
-            } else if fate == Some(Fate::Alive) && wait.since.is_some() {
+            } else if fate == Some(IncarnationState::Alive) && wait.since.is_some() {
                 Err(format!("node {name} has rejoined without a restart"))
             } else if now >= wait.until {
                 Err(format!("node {name} did not restart in time"))
@@ -174,7 +174,7 @@ impl Node {
             };
             // Peers recover the target's resources as soon as this result is known.
             assert!(
-                result.is_err() || view.quorate && (!is_member || fate == Some(Fate::Over)),
+                result.is_err() || view.quorate && (!is_member || fate == Some(IncarnationState::Over)),
                 "node {name} counts as fenced by its watchdog without quorum or while it is a member"
             );
             ended.push((*run, result));

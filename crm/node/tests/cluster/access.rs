@@ -27,7 +27,7 @@ fn modify(section: &str, xml: &str) -> cib_store::Operation {
 
 impl Cluster {
     fn ask(&mut self, n: u32, user: &str, operation: cib_store::Operation) {
-        let who = cib_store::Who { user: user.into(), ..cib_store::Who::default() };
+        let who = cib_store::Requester { user: user.into(), ..cib_store::Requester::default() };
         let request = Request::Cib { operation, force: false };
         self.input(NodeId(n), Input::Client { id: 9, who, request });
     }
@@ -94,7 +94,7 @@ fn query_sees_the_users_acknowledged_writes() {
 #[test]
 fn without_acls_operators_can_do_everything_except_shutdown() {
     let ask = |cluster: &mut Cluster, request: Request| {
-        let who = cib_store::Who { user: "ann".into(), ..cib_store::Who::default() };
+        let who = cib_store::Requester { user: "ann".into(), ..cib_store::Requester::default() };
         cluster.input(NodeId(1), Input::Client { id: 9, who, request });
         cluster.run(400);
         cluster.replies.pop().map(|(_, reply)| reply)
@@ -116,7 +116,7 @@ fn without_acls_operators_can_do_everything_except_shutdown() {
 fn acl_restricted_users_get_cib_events_without_details() {
     let cluster = with_reader();
     let visible = |user: &str, event: &EventKind| {
-        let who = cib_store::Who { user: user.into(), ..cib_store::Who::default() };
+        let who = cib_store::Requester { user: user.into(), ..cib_store::Requester::default() };
         cluster.nodes[&NodeId(1)].visible_event(&who, event)
     };
     let changes = crm_api::CibChanges { version: "0.1.0".into(), elements: Vec::new(), more: 7 };

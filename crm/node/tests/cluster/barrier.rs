@@ -7,7 +7,7 @@ use super::*;
 
 impl Cluster {
     fn request(&mut self, n: u32, request: Request) {
-        let who = cib_store::Who { user: "root".into(), ..cib_store::Who::default() };
+        let who = cib_store::Requester { user: "root".into(), ..cib_store::Requester::default() };
         self.input(NodeId(n), Input::Client { id: 7, who, request });
     }
 

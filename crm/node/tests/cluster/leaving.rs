@@ -23,7 +23,7 @@ fn every_member_reports_a_blocked_shutdown() {
     cluster.input(NodeId(3), Input::Shutdown);
     cluster.run(1000);
     for n in 1..=3 {
-        let who = cib_store::Who { user: "root".into(), ..Default::default() };
+        let who = cib_store::Requester { user: "root".into(), ..Default::default() };
         cluster.input(NodeId(n), Input::Client { id: 7, who, request: Request::Info });
         let Some((_, Response::Info(info))) = cluster.replies.pop() else { panic!("no answer") };
         assert_eq!(info.detained, [("n3".to_owned(), "db is blocked".to_owned())]);

@@ -12,7 +12,7 @@ pub(super) fn of(node: NodeId) -> NodeLog {
 
 /// A user of node 2 asks for everything from this time on.
 pub(super) fn ask(cluster: &mut Cluster, user: &str, from_ms: u64) {
-    let who = cib_store::Who { user: user.into(), ..cib_store::Who::default() };
+    let who = cib_store::Requester { user: user.into(), ..cib_store::Requester::default() };
     let request = Request::Log { from_ms, to_ms: 9 };
     cluster.input(NodeId(2), Input::Client { id: 7, who, request });
 }

@@ -6,7 +6,7 @@ use super::*;
 
 impl Cluster {
     fn submit(&mut self, request: Request) {
-        let who = cib_store::Who { user: "root".into(), ..cib_store::Who::default() };
+        let who = cib_store::Requester { user: "root".into(), ..cib_store::Requester::default() };
         self.input(NodeId(2), Input::Client { id: 7, who, request });
     }
 

@@ -13,7 +13,7 @@ fn are_called(at: u64) -> [bool; 2] {
     let mut cluster = started();
     let target = cib_store::Target::Section("configuration".into());
     let operation = cib_store::Operation::Create { target, xml: ALERTS.into() };
-    let who = cib_store::Who { user: "root".into(), ..Default::default() };
+    let who = cib_store::Requester { user: "root".into(), ..Default::default() };
     let request = Request::Cib { operation, force: false };
     cluster.input(NodeId(1), Input::Client { id: 1, who, request });
     cluster.run(at);
@@ -33,7 +33,7 @@ fn a_rule_ceases_to_hold_on_all_nodes_without_a_change_of_the_configuration() {
 fn a_transient_attribute_counts_for_fence_devices_on_a_node_that_is_not_the_dc() {
     let mut cluster = started();
     let mut ask = |request: Request, until: u64| {
-        let who = cib_store::Who { user: "root".into(), ..Default::default() };
+        let who = cib_store::Requester { user: "root".into(), ..Default::default() };
         cluster.input(NodeId(2), Input::Client { id: until, who, request });
         cluster.run(until);
     };

@@ -90,7 +90,7 @@ fn rejoining_node_gets_the_newest_secret_before_any_start() {
     let place = Place::new("r", "password").expect("plain names");
     let value = Secret::new("open sesame").expect("a line");
     let change = Change { place: place.clone(), value: Some(value.clone()) };
-    let who = cib_store::Who { user: "root".into(), ..cib_store::Who::default() };
+    let who = cib_store::Requester { user: "root".into(), ..cib_store::Requester::default() };
     let request = Request::KeepSecret(change);
     cluster.input(NodeId(3), Input::Client { id: 7, who, request });
     cluster.run(500);

@@ -12,7 +12,7 @@ fn set_option(cluster: &mut Cluster, name: &str, value: &str) {
         allow_create: true,
         score: false,
     };
-    let who = cib_store::Who { user: "root".into(), ..Default::default() };
+    let who = cib_store::Requester { user: "root".into(), ..Default::default() };
     let request = Request::Cib { operation, force: false };
     cluster.input(NodeId(2), Input::Client { id: 1, who, request });
     cluster.run(300);
@@ -72,7 +72,7 @@ fn watchdog_fencing_fails_for_a_node_never_seen_with_a_watchdog() {
         delay_ms: Some(0),
         tag: None,
     };
-    let who = cib_store::Who { user: "root".into(), ..Default::default() };
+    let who = cib_store::Requester { user: "root".into(), ..Default::default() };
     cluster.input(NodeId(2), Input::Client { id: 1, who, request });
     cluster.run(60_000);
     let replies = format!("{:?}", cluster.replies);
@@ -163,7 +163,7 @@ fn vouched_during_fence(cluster: &mut Cluster) -> Vec<(bool, bool)> {
         delay_ms: Some(0),
         tag: None,
     };
-    let who = cib_store::Who { user: "root".into(), ..Default::default() };
+    let who = cib_store::Requester { user: "root".into(), ..Default::default() };
     cluster.input(NodeId(2), Input::Client { id: 1, who, request });
     let mut seen = Vec::new();
     while let Some((id, delivered)) =

@@ -143,10 +143,10 @@ impl Service {
 
     pub(super) fn execute(&mut self, now: Instant, input: crm_executor::Input) {
         self.executor.handle(now, input);
-        self.carry_out();
+        self.execute_effects();
     }
 
-    pub(super) fn carry_out(&mut self) {
+    pub(super) fn execute_effects(&mut self) {
         while let Some(effect) = self.executor.poll_effect() {
             match effect {
                 Done::Run { run, operation, keep } => {
@@ -223,7 +223,7 @@ impl Service {
                 self.effects.push_back(Effect::Send(call.from, Answer::Notice(notice)));
             }
             true => {}
-            false => self.tell_all(&notice),
+            false => self.notify_all(&notice),
         }
     }
 }

@@ -216,7 +216,7 @@ impl Scheduled {
         for action in &r.actions {
             let a = &self[*action];
             let begins = !a.is(ActionFlags::OPTIONAL);
-            let counts = begins || self.is_untold(*action);
+            let counts = begins || self.is_notify_pending(*action);
             let Some(node) = a.node.filter(|_| counts) else { continue };
             let lost = a.task == task::STOP && self[node].unclean;
             if !lost && !a.is(ActionFlags::RUNNABLE) {
@@ -237,7 +237,7 @@ impl Scheduled {
 
     /// Whether an earlier plan began this action and was aborted before its post-notifications, which this
     /// plan must send.
-    fn is_untold(&self, action: ActionIx) -> bool {
+    fn is_notify_pending(&self, action: ActionIx) -> bool {
         let a = &self[action];
         let (Some(rsc), Some(node)) = (a.rsc, a.node) else { return false };
         self.config.under_way
@@ -246,7 +246,7 @@ impl Scheduled {
     }
 
     /// The names of the resources and of their nodes, each resource once.
-    fn entry_words(&self, entries: &mut Entries, with_node: bool) -> (Str, Str) {
+    fn entry_names(&self, entries: &mut Entries, with_node: bool) -> (Str, Str) {
         let node_id = |n: Option<NodeIx>| n.map(|n| self[n].id.clone());
         entries.sort_by(|a, b| {
             let ids = self[a.0].id.cmp(&self[b.0].id);
@@ -286,13 +286,13 @@ impl Scheduled {
             (&["promoted", "master"], &mut n.promoted),
         ];
         for (names, entries) in lists {
-            let (ids, nodes) = self.entry_words(entries, true);
+            let (ids, nodes) = self.entry_names(entries, true);
             for name in names {
                 keys.push((format!("notify_{name}_resource").into(), ids.clone()));
                 keys.push((format!("notify_{name}_uname").into(), nodes.clone()));
             }
         }
-        let (ids, _) = self.entry_words(&mut n.inactive, false);
+        let (ids, _) = self.entry_names(&mut n.inactive, false);
         keys.push(("notify_inactive_resource".into(), ids));
         let allowed = n.allowed.unwrap_or(rsc);
         let mut available: Vec<NodeIx> = self[allowed].allowed.nodes().collect();

@@ -78,7 +78,7 @@ impl Scheduled {
         }
     }
 
-    fn goes_on(&self, rsc: RscIx, node: NodeIx, op: &Recurring, start: ActionIx) -> bool {
+    fn keeps_running(&self, rsc: RscIx, node: NodeIx, op: &Recurring, start: ActionIx) -> bool {
         if !self[start].is(ActionFlags::OPTIONAL) {
             return false;
         }
@@ -90,7 +90,7 @@ impl Scheduled {
         if op.role == Role::Stopped {
             return;
         }
-        let optional = self.goes_on(rsc, node, op, start);
+        let optional = self.keeps_running(rsc, node, op, start);
         let next = self[rsc].next_role;
         let fits = match op.role {
             Role::Unknown => next != Role::Promoted,

@@ -72,7 +72,7 @@ impl Causes<'_> {
             self.add(text, None);
             // Omit the remedies: lifting a ban on promotion may promote stale data.
             for fact in of_promotion(plan, coloc.primary).into_iter().skip(1) {
-                self.add(format!("{primary}, {}", fact.told(plan)), None);
+                self.add(format!("{primary}, {}", fact.to_sentence(plan)), None);
             }
         }
     }
@@ -200,7 +200,7 @@ impl Causes<'_> {
         for node in plan.node_order.iter().rev() {
             for fact in facts::of_node(plan, rsc, *node) {
                 if fact.score.is_none_or(|s| s <= -INFINITY) && fact.change.is_some() {
-                    let text = format!("{}, {}", facts::configured(plan, rsc), fact.told(plan));
+                    let text = format!("{}, {}", facts::configured(plan, rsc), fact.to_sentence(plan));
                     self.add(text, fact.change);
                 }
             }

@@ -31,7 +31,7 @@ impl Fact {
     }
 
     /// Formats the fact as a complete sentence.
-    pub(super) fn told(&self, plan: &Ordered) -> String {
+    pub(super) fn to_sentence(&self, plan: &Ordered) -> String {
         let line = self.line();
         match (self.node, line.score) {
             (Some(node), Some(score)) => format!("{}: {score}, {}", plan[node].name, line.text),

@@ -15,7 +15,7 @@ impl Graph<'_> {
         let leaving = all.filter(|action| self[*action].task == task::DO_SHUTDOWN);
         let reason = |action| {
             let reasons: Vec<String> =
-                self.obstacles(action).into_iter().map(|rsc| self.why_not_stopped(rsc)).collect();
+                self.obstacles(action).into_iter().map(|rsc| self.stop_blocked_reason(rsc)).collect();
             let node = self[action].node.filter(|_| !reasons.is_empty())?;
             Some((self[node].name.clone(), reasons.join("; ").into()))
         };
@@ -47,7 +47,7 @@ impl Graph<'_> {
         found
     }
 
-    fn why_not_stopped(&self, rsc: RscIx) -> String {
+    fn stop_blocked_reason(&self, rsc: RscIx) -> String {
         let id = self.printable_id(rsc);
         match self[rsc].is(RscFlags::BLOCKED) {
             true => format!(

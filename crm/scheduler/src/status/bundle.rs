@@ -368,7 +368,7 @@ fn address_def(prefix: &str, bundle: &BundleDef, _offset: i32, address: &str) ->
     params.extend(bundle.host_interface.as_deref().map(|nic| ("nic", nic)));
     params.push(("cidr_netmask", bundle.host_netmask.as_deref().unwrap_or("32")));
     def.params = Blocks::of(&params);
-    def.ops.push(OpDef::made_up(&id, "monitor", "60s", None));
+    def.ops.push(OpDef::implicit_op(&id, "monitor", "60s", None));
     def
 }
 
@@ -437,6 +437,6 @@ fn container_def(
     params.set("monitor_cmd", "/bin/true");
     let pairs: Vec<(&str, &str)> = params.iter().map(|(n, v)| (&**n, &**v)).collect();
     def.params = Blocks::of(&pairs);
-    def.ops.push(OpDef::made_up(&id, "monitor", "60s", None));
+    def.ops.push(OpDef::implicit_op(&id, "monitor", "60s", None));
     def
 }

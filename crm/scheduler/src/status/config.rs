@@ -25,7 +25,7 @@ pub struct PlanFlags {
 
 impl PlanFlags {
     /// Flags for plans that a running cluster executes.
-    pub fn to_carry_out() -> PlanFlags {
+    pub fn for_live_cluster() -> PlanFlags {
         PlanFlags { under_way: true, ..PlanFlags::default() }
     }
 }

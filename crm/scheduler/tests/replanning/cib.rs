@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cib_model::write::{NodeIdentity, Update};
 use cib_model::{Model, Role, Time};
-use cib_store::{Context, Operation, Who};
+use cib_store::{Context, Operation, Requester};
 use cib_xml::{Doc, Node};
 use crm_scheduler::overview::{NodeSort, Overview, overview};
 
@@ -84,7 +84,7 @@ pub(crate) fn active(doc: &Doc) -> Active {
 }
 
 pub(crate) fn apply(doc: &mut Doc, operation: &Operation) {
-    let who = Who { internal: true, ..Who::default() };
+    let who = Requester { internal: true, ..Requester::default() };
     cib_store::apply(doc, operation, &Context::of(&who)).unwrap();
 }
 

@@ -222,7 +222,7 @@ impl Cluster {
         }
         if let Some(number) = self.wanted.take_if(|_| !self.is_joining) {
             self.plans += 1;
-            let plan = self.plan(PlanFlags::to_carry_out(), number);
+            let plan = self.plan(PlanFlags::for_live_cluster(), number);
             self.in_flight.push(InFlight::Plan(number, plan));
         }
     }

@@ -1,6 +1,6 @@
 //! Options from the command line or standard input, with the names of `fence_ipmilan`.
 
-use fence_agents_options::{Given, Kind, Spec, join, spec};
+use fence_agents_options::{RawOptions, Kind, Spec, join, spec};
 
 use crate::crypto::CipherSuite;
 use crate::rakp::Privilege;
@@ -9,7 +9,7 @@ use crate::secret::Secret;
 use Kind::{Choice, Integer, Seconds, Switch, Text};
 
 /// The options that only this agent has.
-const OWN: [Spec; 14] = [
+const AGENT_OPTIONS: [Spec; 14] = [
     spec(
         "auth",
         Some('A'),
@@ -101,7 +101,7 @@ const OWN: [Spec; 14] = [
 ];
 
 /// All options, in the order of the metadata.
-pub(super) const SPECS: &[Spec] = &join::<34>(&fence_agents_power::SPECS, &OWN);
+pub(super) const SPECS: &[Spec] = &join::<34>(&fence_agents_power::SPECS, &AGENT_OPTIONS);
 
 /// Connection settings for a BMC.
 #[derive(Debug)]
@@ -115,7 +115,7 @@ pub(super) struct Options {
 }
 
 impl Options {
-    pub(super) fn read(given: &Given) -> Result<Self, String> {
+    pub(super) fn read(given: &RawOptions) -> Result<Self, String> {
         let text = |name| given.text(name);
         let ip = if given.is_on("port_as_ip") { text("plug") } else { text("ip") };
         let ip = ip.filter(|ip| !ip.is_empty()).ok_or("the BMC's address is missing: set ip")?;

@@ -92,7 +92,7 @@ impl Attempts {
     }
 
     /// Records a response to this or an earlier attempt.
-    pub(super) fn heard(&mut self, now: Duration, tag: u8) {
+    pub(super) fn record_response(&mut self, now: Duration, tag: u8) {
         let Some(sent) = self.sent.remove(&tag) else { return };
         self.latency = self.latency.max(now.saturating_sub(sent));
         if self.latency * 2 > self.wait {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::Key;
 use super::options::Options;
-use crate::device::{self, Opened};
+use crate::device::{self, OpenPath};
 use crate::reserve::multipath::{self, Admission};
 use crate::reserve::{self, Access, Disk, Error};
 
@@ -90,15 +90,15 @@ impl SharedDisk {
         &self.name
     }
 
-    fn open(&self, path: &Path) -> Result<Opened, Error> {
-        Opened::new(path, self.timeout).map_err(Error::Path)
+    fn open(&self, path: &Path) -> Result<OpenPath, Error> {
+        OpenPath::new(path, self.timeout).map_err(Error::Path)
     }
 
-    fn over_any<T>(&self, act: impl Fn(&mut Opened) -> Result<T, Error>) -> Result<T, String> {
+    fn over_any<T>(&self, act: impl Fn(&mut OpenPath) -> Result<T, Error>) -> Result<T, String> {
         over_any(&self.paths, |path| self.open(path), act)
     }
 
-    pub(super) fn answers(&self) -> Result<(), String> {
+    pub(super) fn check_responding(&self) -> Result<(), String> {
         self.over_any(|path| reserve::access(path, Key(0))).map(|_| ())
     }
 
@@ -113,7 +113,7 @@ impl SharedDisk {
         former: Option<Key>,
         persistent: bool,
     ) -> Result<Admission, String> {
-        let admit = |path: &mut Opened| {
+        let admit = |path: &mut OpenPath| {
             unless_mistaken(MISTAKEN_FILE.as_ref(), || {
                 reserve::admit(path, key, former, persistent)
             })

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fence_agents_options::Kind::{Choice, Integer, Seconds, Switch, Text};
-use fence_agents_options::{Agent, Given, Spec, spec};
+use fence_agents_options::{Agent, RawOptions, Spec, spec};
 
 use super::Key;
 
@@ -178,7 +178,7 @@ pub(super) struct Options {
 }
 
 impl Options {
-    pub(super) fn read(given: &Given) -> Result<Options, String> {
+    pub(super) fn read(given: &RawOptions) -> Result<Options, String> {
         let text = |name| given.text(name).unwrap_or_default();
         let action = match given.action().as_str() {
             _ if given.is_on("help") => Action::Help,

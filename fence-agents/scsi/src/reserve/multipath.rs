@@ -41,7 +41,7 @@ pub(crate) fn admit_all<D: Disk>(
                 admission.was_registered |= after <= before;
                 admission.stale_over = (is_by_path && after > count).then_some(at);
             }
-            Err(error @ (Error::Path(_) | Error::Refused(_) | Error::Restless)) => {
+            Err(error @ (Error::Path(_) | Error::Refused(_) | Error::Contended)) => {
                 if admission.skipped.len() + 1 == count {
                     return Err(error);
                 }

@@ -237,6 +237,6 @@ fn fails_if_disk_never_settles() {
         }
     }
     let mut busy = Busy(0);
-    assert_eq!(admit(&mut busy, key(1), None, false), Err(Error::Restless));
+    assert_eq!(admit(&mut busy, key(1), None, false), Err(Error::Contended));
     assert_eq!(busy.0, TRIES_MAX);
 }

@@ -12,7 +12,7 @@ use tracing::{info, warn};
 use super::{Server, notices};
 use crate::Order;
 use crate::keys;
-use crate::shutdown::{IMMEDIATE, Question};
+use crate::shutdown::{IMMEDIATE, ShutdownRequest};
 use crate::state::state_of;
 
 /// The only writable daemon-owned key.
@@ -85,9 +85,9 @@ impl Server {
                 let is_second = changes && client.tracks;
                 client.tracks |= changes;
                 if current {
-                    self.tell_all(id);
+                    self.send_current_state(id);
                 }
-                self.look_soon();
+                self.schedule_poll();
                 response(if is_second { Err(CS::Exist) } else { Ok(()) })
             }
             Request::TrackStop => {
@@ -112,8 +112,8 @@ impl Server {
                 Response::Done
             }
             Request::AnswerShutdown(may) => {
-                let question = self.question.as_mut();
-                response(question.map(|question| question.answered(id, may)).ok_or(CS::Access))
+                let shutdown_request = self.shutdown_request.as_mut();
+                response(shutdown_request.map(|shutdown_request| shutdown_request.answered(id, may)).ok_or(CS::Access))
             }
             Request::Shutdown { flags } => return self.shutdown(id, flags),
             Request::Reload => {
@@ -133,13 +133,13 @@ impl Server {
                 client.waits = Some(request);
                 // Use the cache, because clients read many keys one request at a time.
                 match self.recent.as_ref().filter(|(at, _)| at.elapsed() < RECENT) {
-                    Some((_, status)) => self.inform(id, &Arc::clone(status)),
-                    None => self.ask(Some(id)),
+                    Some((_, status)) => self.respond_with_status(id, &Arc::clone(status)),
+                    None => self.request_status(Some(id)),
                 }
                 return;
             }
         };
-        self.carry_out();
+        self.execute_effects();
         self.answer(id, &answer);
     }
 
@@ -150,7 +150,7 @@ impl Server {
     }
 
     /// Sends the response to a deferred request, which may unblock the next one.
-    pub(super) fn answer_late(&mut self, id: ClientId, answer: &Response) {
+    pub(super) fn respond_deferred(&mut self, id: ClientId, answer: &Response) {
         if let Some(client) = self.clients.get_mut(&id) {
             client.waits = None;
             client.answer(answer);
@@ -159,7 +159,7 @@ impl Server {
     }
 
     /// Answers a request that needed the ring status.
-    pub(super) fn inform(&mut self, id: ClientId, status: &Status) {
+    pub(super) fn respond_with_status(&mut self, id: ClientId, status: &Status) {
         let waits = self.clients.get_mut(&id).and_then(|client| client.waits.take());
         let Some(request) = waits else { return };
         let before = self.all_keys(status);
@@ -170,13 +170,13 @@ impl Server {
                 Response::Keys(found.map(|(key, value)| (key.clone(), value.clone())).collect())
             }
             Request::TrackKeys(_) => {
-                if self.those(|client| client.tracks_keys).is_empty() {
+                if self.matching_clients(|client| client.tracks_keys).is_empty() {
                     self.keys.changes(before);
                 }
                 if let Some(client) = self.clients.get_mut(&id) {
                     client.tracks_keys = true;
                 }
-                self.look_soon();
+                self.schedule_poll();
                 Response::Done
             }
             Request::SetKey(key, value) if key == WAIT_FOR_ALL => {
@@ -190,7 +190,7 @@ impl Server {
             Request::ExpectVotes(votes) => response(self.expect_votes(status, votes)),
             _ => Response::State(Box::new(state_of(status))),
         };
-        self.answer_late(id, &answer);
+        self.respond_deferred(id, &answer);
     }
 
     fn changed_keys(
@@ -200,7 +200,7 @@ impl Server {
     ) -> Response {
         let done = change(&mut self.keys);
         if done.is_ok() {
-            self.look(status);
+            self.report_changes(status);
         }
         response(done)
     }
@@ -216,35 +216,35 @@ impl Server {
 
     pub(super) fn reloaded(&mut self, id: ClientId, is_done: bool) {
         // The cause is logged.
-        self.answer_late(id, &response(if is_done { Ok(()) } else { Err(CS::InvalidParam) }));
+        self.respond_deferred(id, &response(if is_done { Ok(()) } else { Err(CS::InvalidParam) }));
     }
 
     fn shutdown(&mut self, id: ClientId, flags: u32) {
-        if self.question.is_some() {
+        if self.shutdown_request.is_some() {
             return self.answer(id, &response(Err(CS::Exist)));
         }
         let trackers = match flags {
             IMMEDIATE => Vec::new(),
-            _ => self.those(|client| client.tracks_shutdown),
+            _ => self.matching_clients(|client| client.tracks_shutdown),
         };
-        let question = Question::new(Instant::now(), id, flags, trackers.into_iter());
-        let asked: Vec<ClientId> = question.asked().copied().collect();
-        self.tell(&asked, &Event::Shutdown { flags });
-        self.question = Some(question);
+        let shutdown_request = ShutdownRequest::new(Instant::now(), id, flags, trackers.into_iter());
+        let asked: Vec<ClientId> = shutdown_request.asked().copied().collect();
+        self.notify_clients(&asked, &Event::Shutdown { flags });
+        self.shutdown_request = Some(shutdown_request);
         if let Some(client) = self.clients.get_mut(&id) {
             client.waits = Some(Request::Shutdown { flags });
         }
     }
 
     /// Shuts down the daemon if all consulted clients agree.
-    pub(super) fn conclude(&mut self) {
-        let verdict = self.question.as_ref().and_then(|question| question.verdict(Instant::now()));
-        let (Some(may), Some(question)) = (verdict, self.question.take_if(|_| verdict.is_some()))
+    pub(super) fn finish_shutdown(&mut self) {
+        let verdict = self.shutdown_request.as_ref().and_then(|shutdown_request| shutdown_request.verdict(Instant::now()));
+        let (Some(may), Some(shutdown_request)) = (verdict, self.shutdown_request.take_if(|_| verdict.is_some()))
         else {
             return;
         };
-        self.answer_late(question.asker, &response(if may { Ok(()) } else { Err(CS::Busy) }));
-        if self.clients.get(&question.asker).is_none_or(|client| client.has_ended) {
+        self.respond_deferred(shutdown_request.requester, &response(if may { Ok(()) } else { Err(CS::Busy) }));
+        if self.clients.get(&shutdown_request.requester).is_none_or(|client| client.has_ended) {
             return info!("shutdown cancelled: the requesting client disconnected");
         }
         match may {

@@ -44,7 +44,7 @@ impl Server {
         });
         if let Some(connection) = self.device.configure(settings) {
             let why = "the client is the quorum device, and its settings have changed: restart it";
-            self.give_up(ClientId(connection), why);
+            self.drop_client(ClientId(connection), why);
         }
     }
 
@@ -75,7 +75,7 @@ impl Server {
     }
 
     /// Notifies all members when this node gains or loses the device's votes.
-    pub(super) fn pass_votes(&mut self) {
+    pub(super) fn broadcast_votes(&mut self) {
         while let Some((ring, vote)) = self.device.poll_vote() {
             info!("{}", Notice::Vote(vote));
             self.ring.wait().device_vote(ring, vote);

@@ -34,7 +34,7 @@ impl Server {
     /// Holds back quorum events after a node loss, once the group events are queued.
     pub(super) fn hold_quorum(&mut self, now: Instant) {
         for (id, tracker) in self.clients.iter().filter(|(_, client)| client.tracks) {
-            let mut unread = self.those(|client| client.peer.pid == tracker.peer.pid);
+            let mut unread = self.matching_clients(|client| client.peer.pid == tracker.peer.pid);
             unread.retain(|id| self.groups.is_joined(*id));
             if !unread.is_empty() {
                 let new = Hold { until: now + HOLD_MAX, unread: Vec::new(), events: Vec::new() };

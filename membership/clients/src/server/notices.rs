@@ -13,7 +13,7 @@ use crate::inbox::Incoming;
 use crate::keys::Map;
 
 /// Polling interval for keys and expected votes while any client is subscribed.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) fn ring(ring: RingId) -> Ring {
     Ring { node: ring.node.0, seq: ring.seq }
@@ -49,7 +49,7 @@ fn ids(nodes: &[NodeId]) -> Vec<u32> {
 
 impl Server {
     /// The clients that match the predicate.
-    pub(super) fn those(&self, is_one: impl Fn(&crate::client::Client) -> bool) -> Vec<ClientId> {
+    pub(super) fn matching_clients(&self, is_one: impl Fn(&crate::client::Client) -> bool) -> Vec<ClientId> {
         let all = self.clients.iter().filter(|(_, client)| is_one(client));
         all.map(|(id, _)| *id).collect()
     }
@@ -57,7 +57,7 @@ impl Server {
     pub(crate) fn configured(&mut self, config: &Config) {
         self.door.configured(config);
         self.view.nodes = config.nodes.iter().map(|node| node.id).collect();
-        self.look_soon();
+        self.schedule_poll();
     }
 
     pub(super) fn members_changed(
@@ -83,8 +83,8 @@ impl Server {
             self.hold_quorum(Instant::now());
         }
         let event = self.nodes_event(&joined, &left);
-        self.tell(&self.those(|client| client.tracks), &event);
-        self.look_soon();
+        self.notify_clients(&self.matching_clients(|client| client.tracks), &event);
+        self.schedule_poll();
     }
 
     fn nodes_event(&self, joined: &[NodeId], left: &[NodeId]) -> Event {
@@ -111,35 +111,35 @@ impl Server {
         }
         self.view.left.clear();
         let event = self.quorum_event();
-        self.tell(&self.those(|client| client.tracks), &event);
-        self.look_soon();
+        self.notify_clients(&self.matching_clients(|client| client.tracks), &event);
+        self.schedule_poll();
     }
 
     /// Sends the current state to a client.
-    pub(super) fn tell_all(&mut self, id: ClientId) {
+    pub(super) fn send_current_state(&mut self, id: ClientId) {
         for event in [self.nodes_event(&[], &[]), self.quorum_event()] {
-            self.tell(&[id], &event);
+            self.notify_clients(&[id], &event);
         }
     }
 
     /// Schedules a poll because keys or expected votes may have changed.
-    pub(super) fn look_soon(&mut self) {
-        self.look_after(Duration::ZERO);
+    pub(super) fn schedule_poll(&mut self) {
+        self.poll_after(Duration::ZERO);
     }
 
     /// Polls for changes and schedules the next poll, since the ring reports only some changes.
-    pub(super) fn look_now(&mut self) {
-        self.ask(None);
-        self.look_after(LOOK);
+    pub(super) fn poll_now(&mut self) {
+        self.request_status(None);
+        self.poll_after(POLL_INTERVAL);
     }
 
-    fn look_after(&mut self, pause: Duration) {
+    fn poll_after(&mut self, pause: Duration) {
         let is_wanted = self.clients.values().any(|client| client.tracks || client.tracks_keys);
-        self.look_at = is_wanted.then(|| Instant::now() + pause);
+        self.next_poll = is_wanted.then(|| Instant::now() + pause);
     }
 
     /// Requests the ring status, for a client or for change detection.
-    pub(super) fn ask(&self, client: Option<ClientId>) {
+    pub(super) fn request_status(&self, client: Option<ClientId>) {
         let sender = self.sender.clone();
         let answer = move |status| sender.send(Incoming::Status(client, Box::new(status)));
         // If the ring is overloaded, the client retries.
@@ -166,20 +166,20 @@ impl Server {
     }
 
     /// Notifies clients of changes in the ring status.
-    pub(super) fn look(&mut self, status: &Status) {
+    pub(super) fn report_changes(&mut self, status: &Status) {
         let expected = status.quorum.expected_votes;
         let before = self.view.expected_votes.replace(expected);
         if before.is_some_and(|before| before != expected) {
-            self.tell(&self.those(|client| client.tracks), &Event::ExpectedVotes(expected));
+            self.notify_clients(&self.matching_clients(|client| client.tracks), &Event::ExpectedVotes(expected));
         }
-        let trackers = self.those(|client| client.tracks_keys);
+        let trackers = self.matching_clients(|client| client.tracks_keys);
         if trackers.is_empty() {
             return;
         }
         let now = self.all_keys(status);
         let changes = self.keys.changes(now);
         if !changes.is_empty() {
-            self.tell(&trackers, &Event::Keys(changes));
+            self.notify_clients(&trackers, &Event::Keys(changes));
         }
     }
 }

@@ -21,14 +21,14 @@ impl Fixture {
     fn new(count: i32) -> Fixture {
         let folder = tempfile::tempdir().unwrap();
         let (sender, inbox) = crate::inbox::channel().unwrap();
-        let door = Door::open(&folder.path().join("socket"), "".into(), sender.clone()).unwrap();
+        let door = ClientListener::open(&folder.path().join("socket"), "".into(), sender.clone()).unwrap();
         let server = Server::new(ME, Arc::default(), door, (sender, inbox), Box::new(drop));
         let mut fixture = Fixture { server: server.unwrap(), programs: Vec::new() };
         fixture.server.groups.view(RingId::default(), &[ME], &[ME]);
         for pid in 1..=count {
             fixture.join(pid, Name::default());
         }
-        fixture.server.carry_out();
+        fixture.server.execute_effects();
         fixture.server.flush();
         fixture.read();
         assert!(fixture.server.inbox.sleeps());
@@ -58,7 +58,7 @@ impl Fixture {
 
     /// Drains all clients, then removes the other node from the ring.
     fn lose_a_node(&mut self) {
-        self.server.carry_out();
+        self.server.execute_effects();
         self.server.flush();
         self.read();
         self.server.view.members = vec![ME, OTHER];
@@ -66,7 +66,7 @@ impl Fixture {
         let together = members.clone();
         self.server.sender.send(Incoming::Members { ring, members: members.clone(), together });
         self.server.sender.send(Incoming::Quorum { quorate: true, members });
-        self.server.take_events();
+        self.server.handle_events();
         self.server.flush();
     }
 
@@ -174,7 +174,7 @@ fn group_events_precede_quorum_event_on_node_loss() {
     fixture.lose_a_node();
     for group in [0, 1] {
         assert!(fixture.events(2, now).is_empty());
-        fixture.server.look_at = None;
+        fixture.server.next_poll = None;
         assert_ne!(fixture.server.timeout(), PollTimeout::NONE, "the server checks again");
         assert!(matches!(fixture.events(group, now)[..], [Event::Ring { .. }]));
     }

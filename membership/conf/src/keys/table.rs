@@ -13,12 +13,12 @@ const PRIORITIES: Kind =
 const IP_VERSIONS: Kind = Kind::Word(&["ipv4", "ipv6", "ipv4-6", "ipv6-4"]);
 
 /// Reasons why keys are ignored.
-const OWN_WATCH: &str = "nodes are monitored with heartbeats that adapt to the network";
-const OWN_PACE: &str = "the ring's timing adapts to its members";
-const OWN_LINKS: &str = "links are monitored with heartbeats that adapt to the network";
+const ADAPTIVE_HEARTBEATS: &str = "nodes are monitored with heartbeats that adapt to the network";
+const ADAPTIVE_TIMING: &str = "the ring's timing adapts to its members";
+const ADAPTIVE_LINKS: &str = "links are monitored with heartbeats that adapt to the network";
 const FIXED_CRYPTO: &str = "the daemon uses its built-in encryption";
 const ONE_THREAD: &str = "the ring is single-threaded";
-const OWN_PMTUD: &str = "the path MTU of each link is measured continuously, up to `netmtu`";
+const CONTINUOUS_PMTUD: &str = "the path MTU of each link is measured continuously, up to `netmtu`";
 const NO_COMPRESSION: &str = "messages are not compressed";
 const NO_MULTICAST: &str = "messages are sent by unicast";
 const NO_PLACES: &str = "log messages do not include source locations";
@@ -64,40 +64,40 @@ pub const KEYS: &[Key] = &[
         .about("Token retransmission timeout; doubled with 16 members, tripled with 24, and so on"),
     key("totem", "token_retransmits_before_loss_const", SOME, "4")
         .about("Number of token retransmissions")
-        .idle(OWN_WATCH),
+        .idle(ADAPTIVE_HEARTBEATS),
     key("totem", "token_warning", Kind::Number(0, 100), "75")
         .about("Warning threshold, as a percentage of `token`")
-        .idle(OWN_WATCH),
+        .idle(ADAPTIVE_HEARTBEATS),
     key("totem", "hold", Kind::Millis, "")
         .about("Token hold time while the ring is idle"),
     key("totem", "join", Kind::Millis, "")
         .about("Timeout for responses from other nodes during ring formation"),
     key("totem", "send_join", ANY, "0")
         .about("Random delay before ring formation")
-        .idle(OWN_PACE),
+        .idle(ADAPTIVE_TIMING),
     key("totem", "consensus", Kind::Millis, "")
         .about("Timeout for reaching consensus on a new ring"),
     key("totem", "merge", Kind::Millis, "200")
         .about("Interval between checks for other partitions")
-        .idle(OWN_PACE),
+        .idle(ADAPTIVE_TIMING),
     key("totem", "downcheck", Kind::Millis, "1000")
         .about("Interval between network interface checks")
-        .idle(OWN_WATCH),
+        .idle(ADAPTIVE_HEARTBEATS),
     key("totem", "fail_recv_const", SOME, "2500")
         .about("Number of token rotations without a received message before a new ring is formed")
-        .idle(OWN_WATCH),
+        .idle(ADAPTIVE_HEARTBEATS),
     key("totem", "seqno_unchanged_const", SOME, "30")
         .about("Number of token rotations without a sent message before a new ring is formed")
-        .idle(OWN_WATCH),
+        .idle(ADAPTIVE_HEARTBEATS),
     key("totem", "miss_count_const", SOME, "5")
         .about("Miss count for the retransmission of a lost message")
-        .idle(OWN_PACE),
+        .idle(ADAPTIVE_TIMING),
     key("totem", "heartbeat_failures_allowed", ANY, "0")
         .about("Number of missed heartbeats to tolerate")
-        .idle(OWN_WATCH),
+        .idle(ADAPTIVE_HEARTBEATS),
     key("totem", "max_network_delay", ANY, "50")
         .about("Network delay that heartbeats allow for")
-        .idle(OWN_WATCH),
+        .idle(ADAPTIVE_HEARTBEATS),
     key("totem", "window_size", SOME, "256")
         .about("Maximum number of messages per token rotation"),
     key("totem", "max_messages", SOME, "").about(
@@ -135,14 +135,14 @@ pub const KEYS: &[Key] = &[
         .idle("packets are authenticated by key, not by source address"),
     key("totem", "cancel_token_hold_on_retransmit", Kind::Switch, "no")
         .about("Whether retransmissions cancel the token hold")
-        .idle(OWN_PACE),
+        .idle(ADAPTIVE_TIMING),
     key("totem", "ip_dscp", Kind::Number(0, 63), "0")
         .about("DSCP value of the cluster's packets")
         .idle("packets are not marked"),
     key("totem", "knet_pmtud_interval", ANY, "30")
         .about("Interval between path MTU discoveries")
-        .idle(OWN_PMTUD),
-    key("totem", "knet_mtu", ANY, "0").about("MTU of a link").idle(OWN_PMTUD),
+        .idle(CONTINUOUS_PMTUD),
+    key("totem", "knet_mtu", ANY, "0").about("MTU of a link").idle(CONTINUOUS_PMTUD),
     key("totem", "knet_compression_model", Kind::Text, "none")
         .about("Compression algorithm")
         .idle(NO_COMPRESSION),
@@ -173,16 +173,16 @@ pub const KEYS: &[Key] = &[
             used"),
     key("totem.interface", "knet_ping_interval", ANY, "")
         .about("Interval between link checks")
-        .idle(OWN_LINKS),
+        .idle(ADAPTIVE_LINKS),
     key("totem.interface", "knet_ping_timeout", ANY, "")
         .about("Timeout for link checks")
-        .idle(OWN_LINKS),
+        .idle(ADAPTIVE_LINKS),
     key("totem.interface", "knet_ping_precision", ANY, "2048")
         .about("Number of samples in the average link latency")
-        .idle(OWN_LINKS),
+        .idle(ADAPTIVE_LINKS),
     key("totem.interface", "knet_pong_count", ANY, "2")
         .about("Number of replies required before a link is used again")
-        .idle(OWN_LINKS),
+        .idle(ADAPTIVE_LINKS),
     key("totem.interface", "knet_transport", Kind::Text, "udp")
         .about("Transport protocol of a link")
         .idle("all links use UDP"),

@@ -48,11 +48,11 @@ impl Totem {
             }
         });
         let commit = Commit { ring: id, token_seq: 0, members: infos.collect() };
-        self.take_commit(commit);
+        self.fill_commit(commit);
     }
 
     /// First visit of the commit token: fill in our part and pass it on.
-    fn take_commit(&mut self, mut commit: Commit) {
+    fn fill_commit(&mut self, mut commit: Commit) {
         let ring = &self.ring;
         let digest = ring.digest_at(ring.aru).unwrap_or(0);
         let old =
@@ -127,7 +127,7 @@ impl Totem {
             .members
             .iter()
             .all(|m| m.node == self.me || self.peers.get(&m.node).is_some_and(|p| p.verified));
-        let fits = !self.is_kept_out(members.len());
+        let fits = !self.is_version_blocked(members.len());
         // In a large cluster new nodes keep appearing; those discovered after the agreement join the next
         // ring.
         let candidates = self.gather.candidates();
@@ -135,7 +135,7 @@ impl Totem {
             && (members.len() == candidates.len() || !self.all_are_neighbours());
         if agreed && newer && known && fits {
             self.note_ring_seq(commit.ring.seq);
-            self.take_commit(commit);
+            self.fill_commit(commit);
         }
     }
 
@@ -254,14 +254,14 @@ impl Totem {
         self.watch_members();
         let from = self.now + self.merge_pause(self.ring.members.len()) / 2;
         self.peers.values_mut().for_each(|p| p.excuse_until(from));
-        self.tell.extend(neighbours(&self.ring.members, self.me));
+        self.heartbeats_due.extend(neighbours(&self.ring.members, self.me));
         if self.all_are_neighbours() {
-            self.tell.extend(self.peers.keys());
+            self.heartbeats_due.extend(self.peers.keys());
         }
         self.deliver_ready();
         if self.ring.members.len() == 1 {
             self.timers.token_loss = None;
-            self.pump_alone();
+            self.pump_single_node();
         }
     }
 

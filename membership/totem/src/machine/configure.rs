@@ -49,7 +49,7 @@ impl Totem {
         (self.settings.link_mode, self.settings.link_priority) = (link_mode, link_priority);
         (self.settings.window, self.settings.visit) = (window, visit);
         (self.settings.nodes, self.settings.timing) = (nodes, timing);
-        self.tell.extend(self.peers.keys());
+        self.heartbeats_due.extend(self.peers.keys());
         let unknown = |members: &[NodeId]| members.iter().any(|m| !configured.contains(m));
         let forming = self.forming.as_ref().is_some_and(|f| unknown(&f.ring.members));
         let active = !matches!(self.phase, Phase::Idle | Phase::Left);

@@ -115,7 +115,7 @@ impl Totem {
         }
         // Accept only liveness frames until the peer has echoed our incarnation.
         if !self.peers.get(&from).is_some_and(|p| p.verified) {
-            self.tell_soon(from);
+            self.schedule_heartbeat(from);
             return;
         }
         match frame {
@@ -124,7 +124,7 @@ impl Totem {
                 self.transmit(link, &[from], &[&Frame::Pong(number).encode()])
             }
             Frame::Pong(number) => self.on_pong(from, link, number),
-            Frame::Answer(_) => self.on_needless_answer(from),
+            Frame::Answer(_) => self.on_redundant_response(from),
             Frame::Join(join) => self.on_join(from, join),
             Frame::Commit(commit) => self.on_commit(from, commit),
             Frame::Token(token) => self.on_token(from, token),
@@ -144,7 +144,7 @@ impl Totem {
 
     /// Handles a challenge answer from the known incarnation, which is still alive regardless of what
     /// triggered the challenge.
-    fn on_needless_answer(&mut self, from: NodeId) {
+    fn on_redundant_response(&mut self, from: NodeId) {
         if let Some(peer) = self.peers.get_mut(&from) {
             peer.challenge = None;
         }

@@ -66,7 +66,7 @@ impl Gather {
         self.members.contains(&node)
     }
 
-    pub(crate) fn has_given_up(&self, node: NodeId) -> bool {
+    pub(crate) fn has_declared_failed(&self, node: NodeId) -> bool {
         self.failed.contains_key(&node)
     }
 
@@ -207,7 +207,7 @@ impl Totem {
             members: self.gather.members.iter().copied().collect(),
             failed: self.gather.failed.iter().map(|(n, i)| (*n, *i)).collect(),
         });
-        let (to_all, representative) = (self.is_told_by_all(), self.gather.representative());
+        let (to_all, representative) = (self.has_joins_from_all(), self.gather.representative());
         let first = self.first_of_ring();
         let tells_ring = |m: &NodeId| first == Some(*m) || first == Some(self.me);
         let is_told = |m: &NodeId| {
@@ -227,7 +227,7 @@ impl Totem {
     }
 
     /// Whether this node exchanges joins with all members, and so knows which of them agree.
-    fn is_told_by_all(&self) -> bool {
+    fn has_joins_from_all(&self) -> bool {
         self.all_are_neighbours()
             || self.gather.to_all
             || self.gather.representative() == Some(self.me)
@@ -238,11 +238,11 @@ impl Totem {
     fn is_representative_late(&self) -> bool {
         let pause = self.merge_pause(self.peers.len() + 1);
         let time = self.join_interval() * JOINS_IN_VAIN + pause * 2;
-        !self.is_told_by_all() && self.gather.asked.is_some_and(|at| self.now.since(at) >= time)
+        !self.has_joins_from_all() && self.gather.asked.is_some_and(|at| self.now.since(at) >= time)
     }
 
     /// Falls back to all-to-all joins. Members that still send none are declared failed.
-    fn tell_all(&mut self) {
+    fn broadcast_joins(&mut self) {
         self.gather.to_all = true;
         self.timers.consensus = Some(self.now + self.consensus_time());
     }
@@ -413,10 +413,10 @@ impl Totem {
 
     /// Adds a peer seen during gather to the members if all of them can reach it.
     pub(crate) fn consider_member(&mut self, from: NodeId) {
-        if self.went_on_without_us(from) {
+        if self.formed_ring_without_us(from) {
             return self.start_gather(Reason::Merge(from));
         }
-        let gone = self.gone_to_another_ring(from);
+        let gone = self.nodes_in_other_ring(from);
         if !gone.is_empty() {
             return self.fail(&gone);
         }
@@ -432,7 +432,7 @@ impl Totem {
 
     /// Whether a node that we declared failed, perhaps because it did the same to us, has since formed a
     /// ring. If so, it is time to request a new one.
-    fn went_on_without_us(&self, node: NodeId) -> bool {
+    fn formed_ring_without_us(&self, node: NodeId) -> bool {
         let formed = |p: &Peer| p.phase == Phase::Operational && p.ring.seq > self.gather.ring_seq;
         !self.all_are_neighbours()
             && self.gather.failed.contains_key(&node)
@@ -441,7 +441,7 @@ impl Totem {
 
     /// Candidates that, according to a heartbeat, have formed a ring without us and have not admitted us in
     /// time. They no longer answer our joins.
-    fn gone_to_another_ring(&self, from: NodeId) -> Vec<NodeId> {
+    fn nodes_in_other_ring(&self, from: NodeId) -> Vec<NodeId> {
         let time = self.meeting_time() + self.merge_pause(self.gather.members.len());
         let in_vain = self.gather.asked.is_some_and(|at| self.now.since(at) >= time);
         // A newly started node keeps waiting for them.
@@ -464,7 +464,7 @@ impl Totem {
     }
 
     /// Handles a peer that died, left or restarted.
-    pub(crate) fn on_peer_gone(&mut self, id: NodeId, reason: Reason) {
+    pub(crate) fn on_peer_lost(&mut self, id: NodeId, reason: Reason) {
         if matches!(reason, Reason::Restarted(_)) {
             self.ring.generations.remove(&id);
             if let Some(forming) = &mut self.forming {
@@ -513,7 +513,7 @@ impl Totem {
         }
         if self.timers.join.is_some_and(|at| at <= now) {
             if self.is_representative_late() {
-                self.tell_all();
+                self.broadcast_joins();
             }
             self.timers.join = Some(now + self.join_interval());
             self.send_join();
@@ -543,12 +543,12 @@ impl Totem {
             self.timers.consensus = Some(start + self.consensus_time());
             return;
         }
-        if self.is_kept_out(self.gather.candidates().len()) {
+        if self.is_version_blocked(self.gather.candidates().len()) {
             self.timers.consensus = Some(self.now + self.consensus_time());
             return;
         }
-        if !self.is_told_by_all() {
-            self.tell_all();
+        if !self.has_joins_from_all() {
+            self.broadcast_joins();
             return self.send_join();
         }
         let others = self.gather.candidates().into_iter().filter(|n| *n != self.me);
@@ -572,7 +572,7 @@ impl Totem {
         }
         let candidates = self.gather.candidates();
         if candidates.iter().all(|n| *n == self.me || self.gather.agreed_by(*n))
-            && !self.is_kept_out(candidates.len())
+            && !self.is_version_blocked(candidates.len())
         {
             self.begin_commit(&candidates);
         }

@@ -21,7 +21,7 @@ use crate::settings::MANY;
 use crate::wire::{Frame, Heard, Heartbeat, Phase};
 
 /// Number of non-neighbours that get a heartbeat per interval.
-pub(crate) const TURNS: u32 = 4;
+pub(crate) const ROUND_ROBIN_PEERS: u32 = 4;
 /// Probes before a suspect is declared lost, when non-neighbours also probe.
 const PROBES: u32 = 4;
 /// Extra time for suspects, per node beyond [`MANY`].
@@ -35,7 +35,7 @@ impl Totem {
 
     /// How long a suspect may stay silent before it is declared lost.
     pub(crate) fn confirm(&self) -> Duration {
-        self.answer_time().max(self.tolerated().saturating_sub(self.settings.timing.suspect))
+        self.probe_timeout().max(self.tolerated().saturating_sub(self.settings.timing.suspect))
     }
 
     /// Maximum tolerated pause; zero unless pauses are tolerated.
@@ -45,7 +45,7 @@ impl Totem {
 
     /// How long a healthy node may take to answer a probe. A membership change in a large cluster loads all
     /// nodes, and evicting those that answer late would trigger the next change.
-    fn answer_time(&self) -> Duration {
+    fn probe_timeout(&self) -> Duration {
         let count = u32::try_from(self.peers.len() + 1).unwrap_or(u32::MAX);
         self.settings.timing.confirm + MORE_TIME * count.saturating_sub(MANY)
     }
@@ -53,7 +53,7 @@ impl Totem {
     /// Duration of one round-robin cycle of heartbeats.
     pub(crate) fn round(&self) -> Duration {
         let others = u32::try_from(self.peers.len()).unwrap_or(u32::MAX);
-        self.settings.timing.heartbeat * others.div_ceil(TURNS)
+        self.settings.timing.heartbeat * others.div_ceil(ROUND_ROBIN_PEERS)
     }
 
     pub(crate) fn due_heartbeats(&mut self) {
@@ -70,13 +70,13 @@ impl Totem {
         let others: Vec<NodeId> =
             self.peers.keys().filter(|id| !targets.contains(id)).copied().collect();
         let first = self.turn;
-        self.turn = self.turn.wrapping_add(TURNS as usize);
+        self.turn = self.turn.wrapping_add(ROUND_ROBIN_PEERS as usize);
         targets.extend(
             others
                 .iter()
                 .cycle()
                 .skip(first % others.len().max(1))
-                .take(others.len().min(TURNS as usize)),
+                .take(others.len().min(ROUND_ROBIN_PEERS as usize)),
         );
         self.beat(&targets, false);
         self.measure_links();
@@ -123,12 +123,12 @@ impl Totem {
         let interval = if self.all_are_neighbours() {
             timing.probe
         } else {
-            timing.probe.max(self.answer_time() / PROBES)
+            timing.probe.max(self.probe_timeout() / PROBES)
         };
         let suspects = self.suspects();
         self.timers.probe = (!suspects.is_empty()).then(|| now + interval);
         self.beat(&suspects, true);
-        self.tell_suspicion();
+        self.announce_suspects();
     }
 
     fn suspects(&self) -> Vec<NodeId> {
@@ -137,7 +137,7 @@ impl Totem {
     }
 
     /// Notifies the other members of suspects that have not answered our first probes.
-    fn tell_suspicion(&mut self) {
+    fn announce_suspects(&mut self) {
         if self.all_are_neighbours() || self.phase != Phase::Operational {
             return;
         }
@@ -162,7 +162,7 @@ impl Totem {
         }
         for id in suspects.iter().copied() {
             if id == self.me {
-                self.tell_soon(from);
+                self.schedule_heartbeat(from);
             }
             let (now, recent) = (self.now, self.settings.timing.heartbeat);
             let confirm = self.confirm();
@@ -182,11 +182,11 @@ impl Totem {
 
     /// Schedules an extra heartbeat to a peer. In a small cluster all peers get one, so they learn of
     /// connectivity changes early.
-    pub(crate) fn tell_soon(&mut self, node: NodeId) {
+    pub(crate) fn schedule_heartbeat(&mut self, node: NodeId) {
         if self.all_are_neighbours() {
-            self.tell.extend(self.peers.keys());
+            self.heartbeats_due.extend(self.peers.keys());
         } else {
-            self.tell.insert(node);
+            self.heartbeats_due.insert(node);
         }
     }
 

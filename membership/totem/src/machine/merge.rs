@@ -60,7 +60,7 @@ impl Totem {
     pub(crate) fn is_reachable_for_ring(&self, node: NodeId) -> bool {
         let Some(peer) = self.peers.get(&node).filter(|p| p.is_connected()) else { return false };
         let there = peer.ring_members.iter().filter(|m| **m != node);
-        there.chain([&node]).all(|b| self.ring.members.iter().all(|a| self.hear_each_other(*a, *b)))
+        there.chain([&node]).all(|b| self.ring.members.iter().all(|a| self.are_connected(*a, *b)))
     }
 
     /// Whether `a` has reported that it receives from `b` on any link.
@@ -76,7 +76,7 @@ impl Totem {
         links.is_some_and(|links| links != 0)
     }
 
-    fn hear_each_other(&self, a: NodeId, b: NodeId) -> bool {
+    fn are_connected(&self, a: NodeId, b: NodeId) -> bool {
         if a == b {
             return true;
         }

@@ -26,11 +26,11 @@ pub(crate) struct PathSize {
     fits: usize,
     /// The smallest failed size, and when it failed.
     fails: Option<(usize, Instant)>,
-    asked: Option<Question>,
+    pending_probe: Option<MtuProbe>,
     count: u64,
 }
 
-struct Question {
+struct MtuProbe {
     number: u64,
     size: usize,
     sent: Instant,
@@ -50,8 +50,8 @@ impl PathSize {
 
     /// Records that a ping of the usable size was not answered.
     pub(crate) fn doubt(&mut self, now: Instant, most: usize) {
-        if self.asked.is_none() {
-            self.ask(now, self.usable(most));
+        if self.pending_probe.is_none() {
+            self.start_probe(now, self.usable(most));
         }
     }
 
@@ -62,16 +62,16 @@ impl PathSize {
         most: usize,
         wait: Duration,
     ) -> Option<(u64, usize)> {
-        if let Some(asked) = &mut self.asked {
-            if now.since(asked.sent) < wait {
+        if let Some(pending_probe) = &mut self.pending_probe {
+            if now.since(pending_probe.sent) < wait {
                 return None;
             }
-            if asked.tries < TRIES {
-                (asked.sent, asked.tries) = (now, asked.tries + 1);
-                return Some((asked.number, asked.size));
+            if pending_probe.tries < TRIES {
+                (pending_probe.sent, pending_probe.tries) = (now, pending_probe.tries + 1);
+                return Some((pending_probe.number, pending_probe.size));
             }
-            let size = asked.size;
-            self.asked = None;
+            let size = pending_probe.size;
+            self.pending_probe = None;
             self.fails = Some((size, now));
             if size <= self.fits {
                 // The route has changed.
@@ -80,21 +80,21 @@ impl PathSize {
         }
         self.fails.take_if(|(_, since)| now.since(*since) >= TRY_LARGER);
         let size = self.next(most)?;
-        Some(self.ask(now, size))
+        Some(self.start_probe(now, size))
     }
 
     /// Records a ping reply.
     pub(crate) fn answered(&mut self, number: u64) {
-        if let Some(asked) = self.asked.take_if(|asked| asked.number == number) {
-            self.fits = asked.size;
-            self.fails.take_if(|(size, _)| *size <= asked.size);
+        if let Some(pending_probe) = self.pending_probe.take_if(|pending_probe| pending_probe.number == number) {
+            self.fits = pending_probe.size;
+            self.fails.take_if(|(size, _)| *size <= pending_probe.size);
         }
     }
 
-    fn ask(&mut self, now: Instant, size: usize) -> (u64, usize) {
+    fn start_probe(&mut self, now: Instant, size: usize) -> (u64, usize) {
         self.count += 1;
         let number = SIZED | self.count;
-        self.asked = Some(Question { number, size, sent: now, tries: 1 });
+        self.pending_probe = Some(MtuProbe { number, size, sent: now, tries: 1 });
         (number, size)
     }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use membership_base::{Incarnation, Instant, NodeId, PROTOCOL, Versions};
 use smallvec::{SmallVec, smallvec};
 
-use super::heartbeats::TURNS;
+use super::heartbeats::ROUND_ROBIN_PEERS;
 use super::links::Quality;
 use super::merge::MERGE_BACKOFF_FIRST;
 use super::path::PathSize;
@@ -218,7 +218,7 @@ impl Peer {
     /// The links to use for a datagram.
     pub(crate) fn next_links(&mut self, mode: LinkMode) -> Links {
         let used = self.used_links(mode);
-        if mode != LinkMode::RoundRobin || self.is_in_doubt() {
+        if mode != LinkMode::RoundRobin || self.has_no_working_link() {
             return used;
         }
         self.turn = self.turn.wrapping_add(1);
@@ -228,7 +228,7 @@ impl Peer {
     /// Applies `mode` to the links that work both ways, or else to those that work towards us; uses all links
     /// if none is known to work. The result is in order of preference.
     fn used_links(&self, mode: LinkMode) -> Links {
-        if self.is_in_doubt() {
+        if self.has_no_working_link() {
             return self.links().collect();
         }
         let both_ways = self.links.iter().any(|l| l.up && self.hears_on(l.number));
@@ -241,7 +241,7 @@ impl Peer {
     }
 
     /// Whether none of the links is known to work.
-    fn is_in_doubt(&self) -> bool {
+    fn has_no_working_link(&self) -> bool {
         self.liveness != Liveness::Alive || self.links.iter().all(|l| !l.up)
     }
 
@@ -332,7 +332,7 @@ impl Peer {
     /// its gaps are scaled to be comparable with a neighbour's.
     fn measure(&mut self, now: Instant, interval: Duration, others: u32) {
         let Some(last) = self.last_beat.replace(now) else { return };
-        let gap = now.since(last) * TURNS / others.max(TURNS);
+        let gap = now.since(last) * ROUND_ROBIN_PEERS / others.max(ROUND_ROBIN_PEERS);
         // Extra heartbeats would make the spacing look shorter than it is.
         if gap < interval / 2 {
             return;
@@ -404,7 +404,7 @@ impl Totem {
         let liveness = peer.liveness;
         self.effects.push_back(Effect::Peer { node: id, liveness });
         if liveness == Liveness::Dead {
-            self.on_peer_gone(id, Reason::Silent(id));
+            self.on_peer_lost(id, Reason::Silent(id));
         }
     }
 
@@ -429,7 +429,7 @@ impl Totem {
     pub(crate) fn forgive_peers(&mut self, resumes: bool) {
         for peer in self.peers.values_mut() {
             (peer.closed_since, peer.last_beat) = (None, None);
-            let is_lost = resumes && self.gather.has_given_up(peer.id);
+            let is_lost = resumes && self.gather.has_declared_failed(peer.id);
             if !is_lost && matches!(peer.liveness, Liveness::Alive | Liveness::Suspect) {
                 peer.liveness = Liveness::Alive;
                 peer.last_heard = self.now;
@@ -449,9 +449,9 @@ impl Totem {
         peer.heard.clear();
         peer.last_beat = None;
         peer.phase = Phase::Idle;
-        self.tell_soon(from);
+        self.schedule_heartbeat(from);
         if known {
-            self.on_peer_gone(from, Reason::Restarted(from));
+            self.on_peer_lost(from, Reason::Restarted(from));
         } else if !self.all_are_neighbours() {
             self.await_more_nodes();
         }
@@ -481,7 +481,7 @@ impl Totem {
             self.effects.push_back(Effect::Peer { node: from, liveness: Liveness::Alive });
         }
         if news {
-            self.tell_soon(from);
+            self.schedule_heartbeat(from);
         }
     }
 
@@ -497,7 +497,7 @@ impl Totem {
         if ours.is_some() {
             peer.verified = true;
         } else {
-            self.tell_soon(from);
+            self.schedule_heartbeat(from);
         }
     }
 
@@ -552,6 +552,6 @@ impl Totem {
         peer.since = self.now;
         peer.hears_us = false;
         self.effects.push_back(Effect::Peer { node: from, liveness: Liveness::Dead });
-        self.on_peer_gone(from, Reason::Left(from));
+        self.on_peer_lost(from, Reason::Left(from));
     }
 }

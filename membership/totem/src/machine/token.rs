@@ -38,7 +38,7 @@ const USUAL_MEMBERS: usize = 8;
 const LARGE_REST: u32 = 2;
 /// Messages may be numbered this many windows ahead of what every member has received.
 const OUTSTANDING_WINDOWS: u64 = 4;
-const NOBODY: NodeId = NodeId(0);
+const NO_NODE: NodeId = NodeId(0);
 
 impl Totem {
     /// The ring whose token we currently accept.
@@ -129,7 +129,7 @@ impl Totem {
         self.ring.complete |= self.phase == Phase::Operational;
         let limit = match self.phase {
             Phase::Recovery => self.settings.timing.commit,
-            _ if self.doubt > 0 => self.doubt_time(),
+            _ if self.doubt > 0 => self.verification_timeout(),
             _ => self.settings.timing.token,
         };
         self.timers.token_loss = Some(self.now + limit);
@@ -167,8 +167,8 @@ impl Totem {
 
     /// Processes one token visit.
     pub(crate) fn use_token(&mut self, mut token: Token) {
-        let answered = self.answer_requests(&mut token);
-        self.ask_for_missing(&mut token);
+        let answered = self.retransmit_requested(&mut token);
+        self.request_missing(&mut token);
         let mut batch = self.number_messages(&mut token, answered);
         let Some(ring) = self.active() else { return };
         let sent = answered + u32::try_from(batch.len()).unwrap_or(u32::MAX);
@@ -212,7 +212,7 @@ impl Totem {
         self.send_reliably(to, token.ring, token.token_seq, Frame::Token(token.clone()));
     }
 
-    fn answer_requests(&mut self, token: &mut Token) -> u32 {
+    fn retransmit_requested(&mut self, token: &mut Token) -> u32 {
         let me = self.me;
         let mut answers: Vec<(NodeId, Data)> = Vec::new();
         let Some(ring) = self.active() else { return 0 };
@@ -230,7 +230,7 @@ impl Totem {
         count
     }
 
-    fn ask_for_missing(&mut self, token: &mut Token) {
+    fn request_missing(&mut self, token: &mut Token) {
         let me = self.me;
         let Some(ring) = self.active() else { return };
         let until = ring.passed_seq.min(token.seq);
@@ -291,9 +291,9 @@ impl Totem {
         let me = self.me;
         let Some(ring) = self.active() else { return };
         let ours = ring.aru.min(token.seq);
-        if ours < token.aru || token.aru_setter == me || token.aru_setter == NOBODY {
+        if ours < token.aru || token.aru_setter == me || token.aru_setter == NO_NODE {
             token.aru = ours;
-            token.aru_setter = if ours == token.seq { NOBODY } else { me };
+            token.aru_setter = if ours == token.seq { NO_NODE } else { me };
         }
         // A value seen on two consecutive visits was not lowered by any member in between.
         if let Some(before) = ring.passed_aru {
@@ -319,7 +319,7 @@ impl Totem {
     /// Detects a member that receives no data: its `aru` does not advance despite retransmissions.
     fn watch_aru(&mut self, token: &Token) {
         let setter = token.aru_setter;
-        if token.aru == token.seq || setter == NOBODY || setter == self.me {
+        if token.aru == token.seq || setter == NO_NODE || setter == self.me {
             self.stalled = None;
             return;
         }
@@ -394,7 +394,7 @@ impl Totem {
     }
 
     /// In a single-node ring, every message is ordered and safe immediately.
-    pub(crate) fn pump_alone(&mut self) {
+    pub(crate) fn pump_single_node(&mut self) {
         let room = self.body_max();
         while let Some((body, safe)) = self.outbox.next_body(room) {
             let seq = self.ring.high + 1;
@@ -411,7 +411,7 @@ impl Totem {
             return;
         }
         if self.ring.members.len() == 1 {
-            self.pump_alone();
+            self.pump_single_node();
         } else if self.held.is_some() {
             self.idle_visits = 0;
             if self.outbox.len_bytes() < self.body_max() {
@@ -422,11 +422,11 @@ impl Totem {
             }
         } else if self.timers.wake.is_none() {
             self.timers.wake = Some(self.now + WAKE_AGAIN * self.scale());
-            self.ask_for_token();
+            self.request_token();
         }
     }
 
-    pub(crate) fn ask_for_token(&mut self) {
+    pub(crate) fn request_token(&mut self) {
         let RingId { rep, .. } = self.ring.id;
         if rep != self.me {
             self.send(&[rep], &Frame::Wake(self.ring.id));
@@ -459,7 +459,7 @@ impl Totem {
             self.timers.wake = None;
             if self.phase == Phase::Operational && !self.outbox.is_empty() {
                 self.timers.wake = Some(now + WAKE_AGAIN * self.scale());
-                self.ask_for_token();
+                self.request_token();
             }
         }
         self.retransmit();

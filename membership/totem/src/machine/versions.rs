@@ -27,7 +27,7 @@ impl Totem {
             }
             peer.hears_us = false;
             self.effects.push_back(Effect::Incompatible { node: from, theirs, ours });
-            self.on_peer_gone(from, Reason::Silent(from));
+            self.on_peer_lost(from, Reason::Silent(from));
         }
     }
 
@@ -52,7 +52,7 @@ impl Totem {
     /// Whether this node must wait because it started with an incompatible release: it sees at least as many
     /// incompatible nodes as the `members` of the ring it could form. Otherwise it might become quorate, e.g.
     /// with `two_node`, and fence them.
-    pub(super) fn is_kept_out(&self, members: usize) -> bool {
+    pub(super) fn is_version_blocked(&self, members: usize) -> bool {
         let recent = self.settings.timing.suspect_max + self.round() * 4;
         let others = self.peers.values().filter_map(|peer| peer.incompatible);
         let count = others.filter(|heard| self.now.since(*heard) < recent).count();

@@ -25,7 +25,7 @@ impl Driver {
                 Effect::Probe { to, link, bytes } => {
                     let socket = self.sockets.iter().find(|socket| socket.link == link);
                     if let (Some(socket), Some(target)) = (socket, self.targets.get(&(to, link))) {
-                        socket.send_whole(target, &bytes);
+                        socket.send_unfragmented(target, &bytes);
                     }
                 }
                 Effect::Deliver(delivered) => self.deliver(delivered),
@@ -153,7 +153,7 @@ impl Driver {
     fn new_view(&mut self, mut view: RingView) {
         self.agreement.view(view.id, &view.members);
         self.agree();
-        let aligns = self.take_standings(view.id, &mut view.attachments);
+        let aligns = self.extract_summaries(view.id, &mut view.attachments);
         let RingView { id, ring, members, transitional_members, met, attachments, .. } = view;
         let RingView { version, transitional, .. } = view;
         if !transitional {
@@ -198,7 +198,7 @@ impl Driver {
             return;
         }
         self.generation = self.generation.max(self.ring.seq);
-        if self.saved.confirm(self.generation, self.in_force) != self.saved {
+        if self.saved.confirm(self.generation, self.is_effective) != self.saved {
             self.confirm_configuration(self.generation);
         }
     }

@@ -15,20 +15,20 @@ use std::thread;
 use std::time::Duration;
 
 use membership_base::NodeId;
-use membership_conf::agreement::{self, BUSY, Effect, Problem, Proposal, Secret, Standing};
+use membership_conf::agreement::{self, BUSY, Effect, Problem, Proposal, Secret, ConfigSummary};
 use membership_conf::{Change, Config, changes, differences, parse_named};
 use membership_quorum::Votequorum;
 use membership_totem::{Configuration, Input, KeyChange, Settings};
 
 use super::settings::{rules, settings};
-use super::{Driver, FOR_CONFIGURATION, Mail};
-use crate::address::{self, Places, Unresolved};
+use super::{Driver, FOR_CONFIGURATION, DriverRequest};
+use crate::address::{self, PeerAddresses, Unresolved};
 use crate::keyfile::{self, Key};
 use crate::shared::{Event, Reload};
 use crate::socket::LinkSocket;
 
 /// Polling interval while files are being installed.
-const LOOK: Duration = Duration::from_millis(5);
+const INSTALL_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Maximum size of a configuration file distributed to the members.
 const TEXT_MAX: usize = 1 << 20;
 
@@ -48,7 +48,7 @@ pub(crate) struct Read {
 /// A fully prepared configuration that this node can adopt immediately.
 pub(crate) struct Candidate {
     read: Read,
-    places: Places,
+    places: PeerAddresses,
     unresolved: Vec<Unresolved>,
     /// Sockets for new links and addresses.
     sockets: Vec<LinkSocket>,
@@ -115,7 +115,7 @@ impl Reader {
     /// Reads the files, unless their contents are supplied.
     fn read(&self, text: Option<&str>, key: Option<Key>) -> Result<Read, String> {
         while self.replacing.load(Ordering::Acquire) {
-            thread::sleep(LOOK);
+            thread::sleep(INSTALL_POLL_INTERVAL);
         }
         let name = self.file.display().to_string();
         let found = match text {
@@ -201,7 +201,7 @@ pub(super) fn number_of(config: &Config) -> u64 {
 }
 
 /// Runs blocking disk I/O on a separate thread.
-fn apart(work: impl FnOnce() + Send + 'static) {
+fn spawn_io(work: impl FnOnce() + Send + 'static) {
     if let Err(error) = thread::Builder::new().name("ring-reload".to_owned()).spawn(work) {
         tracing::error!(%error, "cannot start a thread to change the configuration");
     }
@@ -218,16 +218,16 @@ impl Driver {
     }
 
     /// Runs `work` on a separate thread and posts the result to the mailbox.
-    fn read_apart(&self, work: impl FnOnce() -> Mail + Send + 'static) {
+    fn spawn_read(&self, work: impl FnOnce() -> DriverRequest + Send + 'static) {
         let (mail, shared) = (self.mail.clone(), self.shared.clone());
-        apart(move || mail.insist(work(), || shared.ring_bell()));
+        spawn_io(move || mail.post_blocking(work(), || shared.ring_bell()));
     }
 
     /// Installs or removes a candidate's files. No other files are read or written until this finishes.
     fn settle_files(&self, work: impl FnOnce() + Send + 'static) {
         let replacing = self.replacing.clone();
         replacing.store(true, Ordering::Release);
-        apart(move || {
+        spawn_io(move || {
             work();
             replacing.store(false, Ordering::Release);
         });
@@ -244,7 +244,7 @@ impl Driver {
             Err(reason) => return answer(Err(reason)),
         };
         self.reading = true;
-        self.read_apart(move || {
+        self.spawn_read(move || {
             let read = || {
                 let no_key = "encryption is disabled, so there is no key to replace";
                 let key = match request.new_key {
@@ -255,7 +255,7 @@ impl Driver {
                 let read = reader.read(request.text.as_deref(), key)?;
                 Ok((read, request))
             };
-            Mail::Read(Box::new(read()), answer)
+            DriverRequest::Read(Box::new(read()), answer)
         });
     }
 
@@ -263,7 +263,7 @@ impl Driver {
     pub(super) fn propose(&mut self, read: Result<(Read, Reload), String>, answer: Answer) {
         self.reading = false;
         let checked = read.and_then(|(read, request)| {
-            self.expect_safe(&read, &request.lost)?;
+            self.check_safe(&read, &request.lost)?;
             let key = read.key.filter(|_| request.new_key).map(|key| Secret(key.into_bytes()));
             let (settings, text) = (read.settings, request.text);
             Ok(Proposal { settings, text, key, aligns: false, generation: 0 })
@@ -290,8 +290,8 @@ impl Driver {
         [&self.views.quorum().attachment()[..], &self.standing().encode()].concat()
     }
 
-    fn standing(&self) -> Standing {
-        Standing {
+    fn standing(&self) -> ConfigSummary {
+        ConfigSummary {
             identity: self.saved.configuration.to_le_bytes(),
             votes: agreement::identity_of_votes(&self.config.shared_settings()),
             generation: self.saved.generation,
@@ -300,23 +300,23 @@ impl Driver {
 
     /// Strips the configuration standings from the attachments. Returns whether this node must propose its
     /// configuration to the others.
-    pub(super) fn take_standings(
+    pub(super) fn extract_summaries(
         &mut self,
         view: u64,
         attachments: &mut BTreeMap<NodeId, Vec<u8>>,
     ) -> bool {
-        let mut standings = BTreeMap::new();
+        let mut summaries = BTreeMap::new();
         for (node, bytes) in attachments.iter_mut() {
             let Some((_, standing)) = bytes.split_last_chunk() else { continue };
-            standings.insert(*node, Standing::decode(*standing));
-            bytes.truncate(bytes.len() - Standing::LEN);
+            summaries.insert(*node, ConfigSummary::decode(*standing));
+            bytes.truncate(bytes.len() - ConfigSummary::LEN);
         }
         let was_quorate = |node| attachments.get(&node).is_some_and(|a| Votequorum::was_quorate(a));
         let mine = self.standing();
-        let Some(verdict) = agreement::compare(view, self.me, mine, &standings, was_quorate) else {
+        let Some(verdict) = agreement::compare(view, self.me, mine, &summaries, was_quorate) else {
             return false;
         };
-        (self.generation, self.in_force) = (verdict.generation, verdict.in_force);
+        (self.generation, self.is_effective) = (verdict.generation, verdict.is_effective);
         self.views.set_outdated(verdict.outdated);
         self.views.set_newer(verdict.newer);
         if verdict.outdated {
@@ -331,17 +331,17 @@ impl Driver {
             self.confirm_configuration(verdict.generation);
             *attachments = [(self.me, self.views.quorum().attachment())].into();
         } else {
-            let alike = |node: &NodeId| standings.get(node).is_some_and(|s| s.votes == valid.votes);
+            let alike = |node: &NodeId| summaries.get(node).is_some_and(|s| s.votes == valid.votes);
             attachments.retain(|node, _| alike(node));
         }
-        let differs = |other: &Standing| other.identity != valid.identity;
-        verdict.reference == self.me && standings.values().any(differs)
+        let differs = |other: &ConfigSummary| other.identity != valid.identity;
+        verdict.reference == self.me && summaries.values().any(differs)
     }
 
     /// Sets the generation of the effective configuration.
     pub(super) fn confirm_configuration(&mut self, generation: u64) {
         self.generation = generation;
-        self.saved = self.saved.confirm(generation, self.in_force);
+        self.saved = self.saved.confirm(generation, self.is_effective);
         self.saver.save(self.saved);
     }
 
@@ -349,7 +349,7 @@ impl Driver {
     /// one; otherwise all members may already have the new file.
     pub(super) fn align(&mut self) {
         let Ok(reader) = self.reader() else { return };
-        self.read_apart(move || {
+        self.spawn_read(move || {
             let read = || {
                 let text = text_files::read(&reader.file).map_err(|e| e.to_string())?;
                 let read = reader.read(Some(&text), None)?;
@@ -358,7 +358,7 @@ impl Driver {
                 let settings = read.settings;
                 Ok(Proposal { settings, text, key: None, aligns, generation: 0 })
             };
-            Mail::Align(read())
+            DriverRequest::Align(read())
         });
     }
 
@@ -374,7 +374,7 @@ impl Driver {
     }
 
     /// Rejects a change that could cause a split brain or drop a lost node from the cluster's records.
-    fn expect_safe(&self, read: &Read, lost: &BTreeSet<NodeId>) -> Result<(), String> {
+    fn check_safe(&self, read: &Read, lost: &BTreeSet<NodeId>) -> Result<(), String> {
         // The resource managers of the others are about to forget these nodes.
         let removed = read.changes.iter().filter_map(|change| match change {
             Change::Removed { node, .. } => Some((*node, "remove it")),
@@ -419,8 +419,8 @@ impl Driver {
                 Effect::Check(number, proposal) => {
                     self.checking = true;
                     let reader = self.reader();
-                    self.read_apart(move || {
-                        Mail::Checked(number, Box::new(reader.and_then(|r| r.prepare(*proposal))))
+                    self.spawn_read(move || {
+                        DriverRequest::Checked(number, Box::new(reader.and_then(|r| r.prepare(*proposal))))
                     });
                 }
                 Effect::Adopt => self.adopt(),
@@ -439,13 +439,13 @@ impl Driver {
                 Effect::Answer(result) => {
                     let Some(answer) = self.asker.take() else { continue };
                     let changes = std::mem::take(&mut self.adopted);
-                    answer(result.map(|()| changes).map_err(|all| self.in_words(&all)));
+                    answer(result.map(|()| changes).map_err(|all| self.format_problems(&all)));
                 }
             }
         }
     }
 
-    fn in_words(&self, problems: &[Problem]) -> String {
+    fn format_problems(&self, problems: &[Problem]) -> String {
         let mut by_text: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for Problem { node, text } in problems {
             let name = node.and_then(|id| self.config.node_name(id));
@@ -463,7 +463,7 @@ impl Driver {
         self.checking = false;
         let problem = match &result {
             Ok(candidate) if candidate.aligns => None,
-            Ok(candidate) => self.expect_safe(&candidate.read, &BTreeSet::new()).err(),
+            Ok(candidate) => self.check_safe(&candidate.read, &BTreeSet::new()).err(),
             Err(problem) => Some(problem.clone()),
         };
         let is_ready = problem.is_none();
@@ -510,19 +510,19 @@ impl Driver {
             (self.sink)(Event::Ring { ring: self.ring, members });
         }
         // The members must still reach each other if DNS is down.
-        address::keep_known(&mut places, &unresolved, &self.config, &self.places);
+        address::reuse_resolved(&mut places, &unresolved, &self.config, &self.places);
         self.places.clear();
         self.targets.clear();
         self.known_sources.clear();
         places.into_iter().for_each(|((node, link), place)| self.place(node, link, place));
         self.saved.configuration = number_of(&config);
-        self.in_force = true;
+        self.is_effective = true;
         self.align_at = None;
         self.confirm_configuration(generation);
         self.config = config;
         self.adopted = changes;
         self.unresolved = unresolved;
-        self.resolve_rest();
+        self.retry_resolution();
         self.new_sockets = Some(sockets);
         self.pass();
     }

@@ -4,20 +4,20 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use super::{Runtime, State, says_absent};
+use super::{Runtime, State, is_not_found};
 use crate::ocf::Failure;
 
 /// Longer responses are truncated.
-const ANSWER_BYTES_MAX: u64 = 4 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// Response timeout, in addition to the duration of the request itself.
-const ANSWER_WAIT: Duration = Duration::from_secs(20);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The runtime's socket.
 pub(super) struct Socket {
     path: String,
 }
 
-struct Answer {
+struct HttpResponse {
     status: u16,
     body: Vec<u8>,
 }
@@ -27,23 +27,23 @@ impl Socket {
         Self { path: path.to_owned() }
     }
 
-    fn call(&self, method: &str, target: &str, wait: Duration) -> Result<Answer, Failure> {
+    fn call(&self, method: &str, target: &str, wait: Duration) -> Result<HttpResponse, Failure> {
         self.exchange(method, target, wait).map_err(|error| {
             Failure::generic(format!("{method} {target} through {} failed: {error}", self.path))
         })
     }
 
-    fn exchange(&self, method: &str, target: &str, wait: Duration) -> std::io::Result<Answer> {
+    fn exchange(&self, method: &str, target: &str, wait: Duration) -> std::io::Result<HttpResponse> {
         let mut stream = UnixStream::connect(&self.path)?;
-        stream.set_read_timeout(Some(wait + ANSWER_WAIT))?;
-        stream.set_write_timeout(Some(ANSWER_WAIT))?;
+        stream.set_read_timeout(Some(wait + RESPONSE_TIMEOUT))?;
+        stream.set_write_timeout(Some(RESPONSE_TIMEOUT))?;
         // HTTP/1.0: the response ends with the connection and is never chunked.
         write!(
             stream,
             "{method} {target} HTTP/1.0\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n"
         )?;
         let mut bytes = Vec::new();
-        stream.take(ANSWER_BYTES_MAX).read_to_end(&mut bytes)?;
+        stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut bytes)?;
         parse(&bytes).ok_or_else(|| std::io::Error::other("the response is not HTTP"))
     }
 
@@ -70,11 +70,11 @@ impl Socket {
     }
 }
 
-fn parse(bytes: &[u8]) -> Option<Answer> {
+fn parse(bytes: &[u8]) -> Option<HttpResponse> {
     let end = bytes.windows(4).position(|window| window == b"\r\n\r\n")?;
     let head = std::str::from_utf8(&bytes[..end]).ok()?;
     let status = head.strip_prefix("HTTP/1.")?.split(' ').nth(1)?.parse().ok()?;
-    Some(Answer { status, body: bytes[end + 4..].to_vec() })
+    Some(HttpResponse { status, body: bytes[end + 4..].to_vec() })
 }
 
 impl Runtime for Socket {
@@ -83,7 +83,7 @@ impl Runtime for Socket {
         let json: serde_json::Value = serde_json::from_slice(&answer.body).unwrap_or_default();
         // A proxy, or another server at this socket, answers 404 as well.
         let message = json["message"].as_str().unwrap_or_default();
-        if answer.status == 404 && says_absent(message, name) {
+        if answer.status == 404 && is_not_found(message, name) {
             return Ok(State::Absent);
         }
         let state = &json["State"];

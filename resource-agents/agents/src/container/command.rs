@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command as Process, Output, Stdio};
 use std::time::Duration;
 
-use super::{Config, Runtime, State, says_absent};
+use super::{Config, Runtime, State, is_not_found};
 use crate::ocf::{ExitCode, Failure};
 
 /// The runtime's command, known to exist.
@@ -165,7 +165,7 @@ impl Runtime for Command {
         let output = self.call(&["container", "inspect", "--format", FORMAT, name])?;
         if !output.status.success() {
             let error = error_line(&output);
-            if says_absent(&error, name) {
+            if is_not_found(&error, name) {
                 return Ok(State::Absent);
             }
             let reason = format!("{} inspect failed: {error}", self.name());

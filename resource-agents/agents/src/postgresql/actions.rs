@@ -13,7 +13,7 @@ use super::control::{self, Order, Status};
 use super::directory::Marker;
 use super::installation::Installation;
 use super::{cluster, processes};
-use crate::family::{self, Family, Process};
+use crate::family::{self, ProcessTree, Process};
 use crate::ocf::{self, Context, ExitCode, Failure};
 use crate::statefile::StateFile;
 
@@ -26,8 +26,8 @@ fn state_file(context: &Context) -> StateFile {
     StateFile::named(context, &format!("postgresql-{}", config::id(context)))
 }
 
-fn supervisor(context: &Context) -> Result<Option<Family>, Failure> {
-    Ok(state_file(context).read()?.and_then(|text| Family::from_record(&text, &family::boot_id())))
+fn supervisor(context: &Context) -> Result<Option<ProcessTree>, Failure> {
+    Ok(state_file(context).read()?.and_then(|text| ProcessTree::from_record(&text, &family::boot_id())))
 }
 
 fn ask(context: &Context, order: &Order) -> Result<Status, Failure> {

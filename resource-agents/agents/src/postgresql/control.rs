@@ -45,7 +45,7 @@ pub(super) enum Status {
 /// A hash keeps the path within the limit for sockets.
 pub(super) fn path(context: &Context) -> PathBuf {
     let hash = cib_xml::digest::md5_hex(config::id(context).as_bytes());
-    context.state_folder().join(format!("postgresql-{}.sock", &hash[..16]))
+    context.state_dir().join(format!("postgresql-{}.sock", &hash[..16]))
 }
 
 pub(super) fn send(mut to: impl Write, message: &impl Serialize) -> io::Result<()> {

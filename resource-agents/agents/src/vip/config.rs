@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use super::place::{self, Wanted};
+use super::place::{self, AddressSpec};
 use crate::ocf::{Context, ExitCode, Failure};
 
 /// Upper bounds for the agent's delay parameters.
@@ -13,7 +13,7 @@ const ANNOUNCEMENTS_MAX: u32 = 100;
 /// The validated parameters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Config {
-    pub(super) wanted: Wanted,
+    pub(super) wanted: AddressSpec,
     pub(super) label: Option<String>,
     pub(super) broadcast: Broadcast,
     pub(super) nodad: bool,
@@ -49,14 +49,14 @@ fn configured(reason: String) -> Failure {
 }
 
 /// The address, and the interface if one is given: enough to find it.
-pub(super) fn address(context: &Context) -> Result<Wanted, Failure> {
+pub(super) fn address(context: &Context) -> Result<AddressSpec, Failure> {
     let text = context.required("ip")?;
     let ip = text
         .trim()
         .parse()
         .map_err(|_| configured(format!("ip={text} is not an IPv4 or IPv6 address")))?;
     let nic = nic_and_label(context).0;
-    Ok(Wanted { ip, prefix_len: None, nic })
+    Ok(AddressSpec { ip, prefix_len: None, nic })
 }
 
 /// The interface and, in the old notation INTERFACE:LABEL, the label.
@@ -83,7 +83,7 @@ impl Config {
         let nic_label = nic_and_label(context).1;
         let label = context.parameter("iflabel").map(str::to_owned).or(nic_label);
         Ok(Self {
-            wanted: Wanted { prefix_len, ..wanted },
+            wanted: AddressSpec { prefix_len, ..wanted },
             label: label.filter(|_| ip.is_ipv4()),
             broadcast: broadcast(context)?,
             nodad: context.flag("nodad")?,

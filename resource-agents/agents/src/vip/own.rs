@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use resource_agents_netlink::{Address, Link, LinkKind, Route};
 
-use super::place::{Wanted, bits_max, same_network};
+use super::place::{AddressSpec, bits_max, same_network};
 use super::{METADATA, Network};
 use crate::ocf::Context;
 
@@ -27,7 +27,7 @@ pub(super) struct Record(PathBuf);
 
 impl Record {
     pub(super) fn of(context: &Context, ip: IpAddr) -> Record {
-        Record(context.state_folder().join(format!("vip-{ip}.managed")))
+        Record(context.state_dir().join(format!("vip-{ip}.managed")))
     }
 
     fn exists(&self) -> bool {
@@ -63,13 +63,13 @@ pub fn adopt_address(ip: IpAddr) {
 /// Why `ip` cannot be a virtual address, if it is known here to be a node's own. `nic` is the
 /// configured interface.
 pub fn node_address(ip: IpAddr, nic: Option<&str>) -> Option<String> {
-    let wanted = Wanted { ip, prefix_len: None, nic: nic.map(str::to_owned) };
+    let wanted = AddressSpec { ip, prefix_len: None, nic: nic.map(str::to_owned) };
     in_corosync_conf(ip, true)
         .or_else(|| on_this_host(&default_context(), &wanted, &mut Network::read().ok()?))
 }
 
 /// Like [`node_address`], for an agent action.
-pub(super) fn reason(context: &Context, wanted: &Wanted, network: &mut Network) -> Option<String> {
+pub(super) fn reason(context: &Context, wanted: &AddressSpec, network: &mut Network) -> Option<String> {
     // A failover must not wait for DNS. The node that owns the address rejects it in its probe.
     let is_here = network.addresses.iter().any(|address| address.ip == wanted.ip);
     let resolve = is_here && !Record::of(context, wanted.ip).exists();
@@ -125,7 +125,7 @@ fn resolved(name: &str, deadline: Instant) -> Option<Vec<IpAddr>> {
     Some(found)
 }
 
-fn on_this_host(context: &Context, wanted: &Wanted, network: &mut Network) -> Option<String> {
+fn on_this_host(context: &Context, wanted: &AddressSpec, network: &mut Network) -> Option<String> {
     let address = network.addresses.iter().find(|address| address.ip == wanted.ip)?;
     let link = network.links.iter().find(|link| link.index == address.link)?;
     let is_managed = |address: &Address| Record::of(context, address.ip).exists();
@@ -146,7 +146,7 @@ fn on_this_host(context: &Context, wanted: &Wanted, network: &mut Network) -> Op
 /// Evidence that `address` was not added as a virtual one. `others` are the interface's other addresses that
 /// are not known to be virtual.
 fn evidence(
-    wanted: &Wanted,
+    wanted: &AddressSpec,
     address: &Address,
     link: &Link,
     others: &[&Address],
@@ -204,7 +204,7 @@ mod tests {
     }
 
     fn is_own(found: &Address, nic: bool, others: &[&Address], routes: &[Route]) -> bool {
-        let wanted = Wanted { ip: found.ip, prefix_len: None, nic: nic.then(|| "eth0".into()) };
+        let wanted = AddressSpec { ip: found.ip, prefix_len: None, nic: nic.then(|| "eth0".into()) };
         evidence(&wanted, found, &link(2, "eth0", true), others, || routes.to_vec()).is_some()
     }
 

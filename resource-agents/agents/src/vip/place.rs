@@ -6,7 +6,7 @@ use resource_agents_netlink::{Address, Link, LinkKind, Route};
 
 /// The configured address, and where to put it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Wanted {
+pub(super) struct AddressSpec {
     pub(super) ip: IpAddr,
     pub(super) prefix_len: Option<u8>,
     pub(super) nic: Option<String>,
@@ -14,7 +14,7 @@ pub(super) struct Wanted {
 
 /// The interface for the address.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct Placement {
     pub(super) link: Link,
     pub(super) prefix_len: u8,
 }
@@ -53,11 +53,11 @@ pub(super) fn same_network(a: IpAddr, b: IpAddr, prefix_len: u8) -> bool {
 /// wins), else the one with the most specific direct route. Default and gateway routes do not count, because
 /// the address would be unreachable there.
 pub(super) fn find(
-    wanted: &Wanted,
+    wanted: &AddressSpec,
     links: &[Link],
     addresses: &[Address],
     routes: &[Route],
-) -> Result<Place, String> {
+) -> Result<Placement, String> {
     let usable = |index: u32| links.iter().find(|link| link.index == index);
     let candidate = |link: &&Link| match &wanted.nic {
         Some(nic) => link.name == *nic,
@@ -80,7 +80,7 @@ pub(super) fn find(
         .or_else(|| by_route.max_by_key(|(prefix_len, _)| *prefix_len));
     if let Some((prefix_len, link)) = narrowest {
         let prefix_len = wanted.prefix_len.unwrap_or(prefix_len);
-        return Ok(Place { link: link.clone(), prefix_len });
+        return Ok(Placement { link: link.clone(), prefix_len });
     }
     let Some(nic) = &wanted.nic else {
         let ip = wanted.ip;
@@ -90,7 +90,7 @@ pub(super) fn find(
     };
     let link = links.iter().find(|link| link.name == *nic);
     let link = link.ok_or_else(|| format!("Interface {nic} does not exist"))?;
-    Ok(Place {
+    Ok(Placement {
         link: link.clone(),
         prefix_len: wanted.prefix_len.unwrap_or_else(|| bits_max(wanted.ip)),
     })

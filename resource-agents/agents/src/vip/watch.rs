@@ -83,7 +83,7 @@ impl Watcher {
                 if let Err(error) = changes.wait() {
                     return warn(&format!("detection of interface changes will be delayed: {error}"));
                 }
-                if !events.tell(|inbox| inbox.network_changed = true) {
+                if !events.update_inbox(|inbox| inbox.network_changed = true) {
                     return;
                 }
             }
@@ -93,7 +93,7 @@ impl Watcher {
     }
 
     /// Updates the inbox and returns whether the thread is still running.
-    fn tell(&self, change: impl FnOnce(&mut Inbox)) -> bool {
+    fn update_inbox(&self, change: impl FnOnce(&mut Inbox)) -> bool {
         change(&mut lock(&self.inbox));
         self.wake.try_send(()) != Err(TrySendError::Disconnected(()))
     }
@@ -106,7 +106,7 @@ impl Watcher {
             Some((id, Config::of(&Context::new(variables.collect(), "monitor", &METADATA)).ok()?))
         };
         let configs: BTreeMap<String, Config> = resources.into_iter().filter_map(config).collect();
-        self.tell(|inbox| {
+        self.update_inbox(|inbox| {
             let tickled = configs.iter().filter(|(_, config)| config.tickle);
             let mut before = std::mem::take(&mut inbox.connections);
             let with_list =
@@ -118,7 +118,7 @@ impl Watcher {
 
     /// Announces the local addresses, since neighbours may have learned them from another node.
     pub fn members_changed(&self) {
-        self.tell(|inbox| inbox.members_changed = true);
+        self.update_inbox(|inbox| inbox.members_changed = true);
     }
 
     /// Stores each resource's [`Findings::connections`] from another node, as returned by `of_other_node`.
@@ -183,7 +183,7 @@ impl Worker {
         let (mut reported, mut wait) = (None, Duration::MAX);
         while woken.recv_timeout(wait) != Err(RecvTimeoutError::Disconnected) {
             let now = self.began.elapsed();
-            self.take_inbox(now);
+            self.drain_inbox(now);
             let Some(mut watched) = self.watched.take() else { continue };
             let findings = self.round(now, &mut watched);
             if reported.as_ref() != Some(&findings) {
@@ -195,7 +195,7 @@ impl Worker {
         }
     }
 
-    fn take_inbox(&mut self, now: Duration) {
+    fn drain_inbox(&mut self, now: Duration) {
         let mut inbox = lock(&self.inbox);
         if std::mem::take(&mut inbox.is_reconfigured) {
             let mut before = self.watched.take().unwrap_or_default();
@@ -238,7 +238,7 @@ impl Worker {
         for (id, watched) in watched.iter_mut() {
             let missed = |target: &Target| self.pings.get(target).map_or(0, |ping| ping.missed);
             for action in watched.step(now, &self.snapshot, missed) {
-                self.carry_out(id, action);
+                self.execute_action(id, action);
             }
             faults.extend(watched.fault().map(|fault| (id.clone(), fault)));
         }
@@ -277,7 +277,7 @@ impl Worker {
         refused.into_iter().for_each(|text| self.warn_once(text));
     }
 
-    fn carry_out(&mut self, id: &str, action: Action) {
+    fn execute_action(&mut self, id: &str, action: Action) {
         let (what, result) = match action {
             Action::Announce(link, ip) => ("announce", announce::once(&link, ip)),
             Action::Tickle { ip, is_last } => {

@@ -64,7 +64,7 @@ impl World {
         let Some(daemon) = &mut self.host(id).daemon else { return false };
         let incarnation = daemon.incarnation;
         if let Some(effect) = daemon.node.poll_effect() {
-            let input = crm_node::carry_out(effect, &mut Surroundings::of(self, id));
+            let input = crm_node::execute(effect, &mut Surroundings::of(self, id));
             let input = input.and_then(|input| self.unless_slow(id, incarnation, input));
             if let Some(daemon) = &mut self.host(id).daemon {
                 daemon.own.extend(input);

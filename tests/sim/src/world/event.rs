@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use cib_store::Version;
 use crm_graph::Transition;
-use crm_node::{AlertCallId, Exit, Input, Question, SecretErrand};
+use crm_node::{AlertCallId, Exit, Input, Question, SecretJob};
 use membership_base::{Instant, NodeId};
 
 use super::fault::Fault;
@@ -31,7 +31,7 @@ pub(super) enum What {
     Secrets {
         host: NodeId,
         incarnation: u64,
-        errand: SecretErrand,
+        errand: SecretJob,
     },
     /// A client's query is due to be answered.
     Asked {

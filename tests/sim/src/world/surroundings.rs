@@ -12,7 +12,7 @@ use crm_controller::Level;
 use crm_executor::StartedWith;
 use crm_graph::Transition;
 use crm_history::Fact;
-use crm_node::{AlertCall, AlertCallId, Driver, Exit, Question, SecretErrand};
+use crm_node::{AlertCall, AlertCallId, Driver, Exit, Question, SecretJob};
 use crm_scheduler::PlanFlags;
 use membership_base::{Guarantee, NodeId};
 use membership_synchrony as synchrony;
@@ -127,7 +127,7 @@ impl Driver for Surroundings<'_> {
         self.world.trace(|| format!("{id} sets aside: {reason}"));
     }
 
-    fn keep_started(&mut self, resource: &str, with: Option<StartedWith>) -> Result<(), String> {
+    fn save_start_params(&mut self, resource: &str, with: Option<StartedWith>) -> Result<(), String> {
         let host = self.world.host(self.id);
         match with {
             Some(_) if host.disk.full => return Err("no space left on device".to_owned()),
@@ -137,7 +137,7 @@ impl Driver for Surroundings<'_> {
         Ok(())
     }
 
-    fn keep_attributes(&mut self, attributes: Vec<crm_attributes::Update>) {
+    fn save_attributes(&mut self, attributes: Vec<crm_attributes::Update>) {
         self.world.host(self.id).attributes = attributes;
     }
 
@@ -196,7 +196,7 @@ impl Driver for Surroundings<'_> {
         self.world.call_alert_agent(self.id, self.incarnation, id, &call);
     }
 
-    fn secrets(&mut self, errand: SecretErrand) -> Result<(), String> {
+    fn secrets(&mut self, errand: SecretJob) -> Result<(), String> {
         let (at, host, incarnation) = (self.disk_is_done(), self.id, self.incarnation);
         self.world.schedule(at, What::Secrets { host, incarnation, errand });
         Ok(())
@@ -207,7 +207,7 @@ impl Driver for Surroundings<'_> {
         let Some(daemon) = &mut self.world.host(host).daemon else { return };
         daemon.missed = None;
         let model = Arc::new(daemon.cache.read(&cib, now));
-        let flags = PlanFlags::to_carry_out();
+        let flags = PlanFlags::for_live_cluster();
         let transition = crm_scheduler::schedule_model(model, now, flags, plan).transition;
         // Replan without the cache. This doubles the cost, so only some plans are checked.
         if plan.is_multiple_of(8) {
@@ -227,7 +227,7 @@ impl Driver for Surroundings<'_> {
     }
 
     /// Checks a plan that is about to be executed.
-    fn keep_input(&mut self) {
+    fn save_input(&mut self) {
         let Some(daemon) = &self.world.hosts[&self.id].daemon else { return };
         let missed = daemon.missed.clone();
         self.world.checker.carries_out(self.id, missed.as_deref());

@@ -19,16 +19,16 @@ const NAME_CHARS_MAX: usize = 64;
 
 /// Failed attempts.
 #[derive(Default)]
-pub(super) struct Throttle(BTreeMap<Who, Failures>);
+pub(super) struct Throttle(BTreeMap<ThrottleKey, Failures>);
 
 /// The throttling key: client address and user name. An attacker thus cannot lock out other users behind the
 /// same address, or reset the delay by logging in to their own account.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Who(IpAddr, String);
+pub(super) struct ThrottleKey(IpAddr, String);
 
-impl Who {
-    pub(super) fn new(from: IpAddr, user: &str) -> Who {
-        Who(place(from), user.chars().take(NAME_CHARS_MAX).collect())
+impl ThrottleKey {
+    pub(super) fn new(from: IpAddr, user: &str) -> ThrottleKey {
+        ThrottleKey(place(from), user.chars().take(NAME_CHARS_MAX).collect())
     }
 }
 
@@ -43,7 +43,7 @@ impl Throttle {
     ///
     /// # Errors
     /// The remaining delay, if the attempt is not allowed yet.
-    pub(super) fn attempt(&mut self, who: &Who, now: Instant) -> Result<(), Duration> {
+    pub(super) fn attempt(&mut self, who: &ThrottleKey, now: Instant) -> Result<(), Duration> {
         self.0.retain(|_, failures| now < failures.next + MEMORY);
         if !self.0.contains_key(who) && self.0.len() >= KNOWN_MAX {
             let first = self.0.iter().min_by_key(|(_, known)| known.next);
@@ -62,7 +62,7 @@ impl Throttle {
     }
 
     /// Called when the last attempt did not fail on the password.
-    pub(super) fn forget(&mut self, who: &Who) {
+    pub(super) fn forget(&mut self, who: &ThrottleKey) {
         self.0.remove(who);
     }
 }
@@ -75,7 +75,7 @@ mod tests {
     fn delay_grows_with_each_failure() {
         let (mut throttle, mut now) = (Throttle::default(), Instant::now());
         let from = IpAddr::from([10, 0, 0, 1]);
-        let ann = Who::new(from, "ann");
+        let ann = ThrottleKey::new(from, "ann");
         let mut waits = Vec::new();
         for _ in 0..16 {
             while let Err(wait) = throttle.attempt(&ann, now) {
@@ -84,7 +84,7 @@ mod tests {
             }
         }
         assert_eq!(waits, [1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300, 300]);
-        for other in [Who::new(IpAddr::from([10, 0, 0, 2]), "ann"), Who::new(from, "bob")] {
+        for other in [ThrottleKey::new(IpAddr::from([10, 0, 0, 2]), "ann"), ThrottleKey::new(from, "bob")] {
             assert_eq!(throttle.attempt(&other, now), Ok(()), "others go on");
             throttle.forget(&other);
         }
@@ -97,7 +97,7 @@ mod tests {
     fn network_counts_as_one_client_and_table_is_bounded() {
         let (mut throttle, now) = (Throttle::default(), Instant::now());
         let of = |net: u16, host: u16| {
-            Who::new(IpAddr::from([0x2001, 0xdb8, 0, net, 0, 0, 0, host]), "ann")
+            ThrottleKey::new(IpAddr::from([0x2001, 0xdb8, 0, net, 0, 0, 0, host]), "ann")
         };
         let allowed = (0..100).filter(|host| throttle.attempt(&of(0, *host), now).is_ok()).count();
         assert_eq!(allowed, FREE as usize);

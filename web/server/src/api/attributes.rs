@@ -7,8 +7,8 @@ use axum::extract::{Path, State};
 use cli_operator::node;
 use crm_api::Request;
 
-use super::change::{self, Answer, Outcome};
-use super::input::{Body, IfMatch, Manner};
+use super::change::{self, ChangeResponse, Outcome};
+use super::input::{Body, IfMatch, WriteOptions};
 use super::resources::changes;
 use crate::access::User;
 use crate::app::App;
@@ -38,15 +38,15 @@ pub(crate) async fn list(
 /// of `value++` or `value+=N` increments a number.
 #[utoipa::path(patch, path = "/api/v1/nodes/{name}/transient-attributes", operation_id = "set_transient_attributes", tag = "nodes",
     request_body = BTreeMap<String, Option<String>>,
-    params(("name" = String, Path, description = "The node name"), Manner, IfMatch), responses(Outcome))]
+    params(("name" = String, Path, description = "The node name"), WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn set(
     State(app): State<App>,
     user: User,
     Path(name): Path<String>,
-    manner: Manner,
+    write_options: WriteOptions,
     Body(attributes): Body<BTreeMap<String, Option<String>>>,
-) -> Answer {
-    change::request(&app, &user, manner, move |cluster, cib| {
+) -> ChangeResponse {
+    change::request(&app, &user, write_options, move |cluster, cib| {
         let info = cluster.info()?;
         let pairs = changes(attributes.iter().map(|(name, value)| (name, value.as_ref())))?;
         let updates = node::transient(&name, &pairs)?;

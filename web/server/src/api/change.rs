@@ -14,7 +14,7 @@ use crm_api::Request;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoResponses, ToSchema};
 
-use super::input::{Manner, Restoring};
+use super::input::{WriteOptions, RestoreOptions};
 use crate::access::User;
 use crate::app::App;
 use crate::problem::Problem;
@@ -74,7 +74,7 @@ pub(crate) enum Outcome {
 }
 
 /// The response to a change, with the version as `ETag`.
-pub(crate) type Answer = Result<([(HeaderName, HeaderValue); 1], Json<Changed>), Problem>;
+pub(crate) type ChangeResponse = Result<([(HeaderName, HeaderValue); 1], Json<Changed>), Problem>;
 
 /// The version of a configuration.
 pub(super) fn version(cib: &Doc) -> String {
@@ -87,7 +87,7 @@ pub(super) fn etag(version: &str) -> [(HeaderName, HeaderValue); 1] {
     [(header::ETAG, value.unwrap_or(HeaderValue::from_static("")))]
 }
 
-pub(super) fn answer(changed: Changed) -> Answer {
+pub(super) fn answer(changed: Changed) -> ChangeResponse {
     Ok((etag(&changed.version), Json(changed)))
 }
 
@@ -123,9 +123,9 @@ pub(super) fn read(cluster: &mut Cluster) -> anyhow::Result<Doc> {
 }
 
 /// Rejects a change that expects another version.
-pub(super) fn check_version(manner: &Manner, cib: &Doc) -> anyhow::Result<()> {
+pub(super) fn check_version(write_options: &WriteOptions, cib: &Doc) -> anyhow::Result<()> {
     let present = version(cib);
-    match &manner.version {
+    match &write_options.version {
         Some(wanted) if *wanted != present => {
             let text = format!(
                 "the configuration has changed: its version is {present}, but this request expected \
@@ -145,62 +145,62 @@ type Plan = Box<dyn Fn(&mut Cluster, &Doc) -> anyhow::Result<(Operation, Vec<Str
 pub(crate) fn make(
     app: &App,
     user: &User,
-    manner: Manner,
+    write_options: WriteOptions,
     plan: impl Fn(&mut Cluster, &Doc) -> anyhow::Result<Operation> + Send + 'static,
-) -> impl Future<Output = Answer> {
+) -> impl Future<Output = ChangeResponse> {
     let plan: Plan = Box::new(move |cluster, cib| Ok((plan(cluster, cib)?, Vec::new())));
-    make_planned(app, user, manner, plan)
+    apply_plan(app, user, write_options, plan)
 }
 
 /// Restores the configuration that `plan` returns, which may predate the agents' state.
 pub(super) fn restore(
     app: &App,
     user: &User,
-    Restoring { manner, resets_agent_state }: Restoring,
+    RestoreOptions { write_options, resets_agent_state }: RestoreOptions,
     plan: impl Fn(&mut Cluster, &Doc) -> anyhow::Result<Doc> + Send + 'static,
-) -> impl Future<Output = Answer> {
+) -> impl Future<Output = ChangeResponse> {
     let plan: Plan = Box::new(move |cluster, cib| {
         let mut after = plan(cluster, cib)?;
         let left_alone =
             if resets_agent_state { Vec::new() } else { agent_state::keep(cib, &mut after) };
         Ok((difference(cib, &after), left_alone))
     });
-    make_planned(app, user, manner, plan)
+    apply_plan(app, user, write_options, plan)
 }
 
 /// Non-generic, so that it is compiled only once.
-async fn make_planned(app: &App, user: &User, manner: Manner, plan: Plan) -> Answer {
-    let sees_all = app.daemon.sees_all(&user.name).await?;
+async fn apply_plan(app: &App, user: &User, write_options: WriteOptions, plan: Plan) -> ChangeResponse {
+    let has_full_access = app.daemon.has_full_access(&user.name).await?;
     let make = move |cluster: &mut Cluster, stops: &mut deletion::Stops| {
         for _ in 0..TRIES_MAX {
             let before = read(cluster)?;
-            check_version(&manner, &before)?;
+            check_version(&write_options, &before)?;
             let (operation, left_alone) = plan(cluster, &before)?;
-            let (after, preview) = expected(&before, &operation, sees_all)?;
+            let (after, preview) = expected(&before, &operation, has_full_access)?;
             let is_configuration = version(&after) != version(&before);
             // Status changes, such as a revoked ticket, record facts and are never blocked.
-            if sees_all && is_configuration {
+            if has_full_access && is_configuration {
                 disruption::ensure_none(&before, &after)?;
             }
-            let applied = !manner.dry_run && !preview.changes.is_empty();
+            let applied = !write_options.dry_run && !preview.changes.is_empty();
             if applied {
-                if sees_all {
+                if has_full_access {
                     stops.prepare(cluster, &before, &after)?;
                 }
-                let operation = match manner.version {
+                let operation = match write_options.version {
                     // The status has no client-visible version.
                     Some(_) if is_configuration => change::only_after(&before, operation),
                     _ => operation,
                 };
                 match cluster.ask(Request::Cib { operation, force: false }) {
-                    Err(error) if manner.version.is_some() && is_outdated(&error) => continue,
+                    Err(error) if write_options.version.is_some() && is_outdated(&error) => continue,
                     result => result?,
                 };
             }
             return Ok(Changed {
                 applied,
                 changes: preview.changes,
-                effects: Some(preview.effects).filter(|_| sees_all),
+                effects: Some(preview.effects).filter(|_| has_full_access),
                 warnings: preview.warnings,
                 left_alone,
                 version: version(if applied { &after } else { &before }),
@@ -219,22 +219,22 @@ async fn make_planned(app: &App, user: &User, manner: Manner, plan: Plan) -> Ans
 pub(super) async fn request(
     app: &App,
     user: &User,
-    manner: Manner,
+    write_options: WriteOptions,
     plan: impl FnOnce(&mut Cluster, &Doc) -> anyhow::Result<(Operation, Request)> + Send + 'static,
-) -> Answer {
-    let sees_all = app.daemon.sees_all(&user.name).await?;
+) -> ChangeResponse {
+    let has_full_access = app.daemon.has_full_access(&user.name).await?;
     let changed = app.daemon.run(&user.name, move |cluster| {
         let before = read(cluster)?;
-        check_version(&manner, &before)?;
+        check_version(&write_options, &before)?;
         let (recorded, request) = plan(cluster, &before)?;
-        let (_, preview) = expected(&before, &recorded, sees_all)?;
-        if !manner.dry_run {
+        let (_, preview) = expected(&before, &recorded, has_full_access)?;
+        if !write_options.dry_run {
             cluster.ask(request)?;
         }
         Ok(Changed {
-            applied: !manner.dry_run,
+            applied: !write_options.dry_run,
             changes: preview.changes,
-            effects: Some(preview.effects).filter(|_| sees_all),
+            effects: Some(preview.effects).filter(|_| has_full_access),
             warnings: preview.warnings,
             left_alone: Vec::new(),
             version: version(&before),
@@ -244,8 +244,8 @@ pub(super) async fn request(
 }
 
 /// The CIB after an operation, and the effects visible to the user.
-fn expected(before: &Doc, operation: &Operation, sees_all: bool) -> anyhow::Result<(Doc, Preview)> {
-    match sees_all {
+fn expected(before: &Doc, operation: &Operation, has_full_access: bool) -> anyhow::Result<(Doc, Preview)> {
+    match has_full_access {
         true => predicted(before, operation),
         false => seen(before, operation),
     }

@@ -14,8 +14,8 @@ use crm_history::{Change, Entry};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::change::{self, Answer, Outcome};
-use super::input::{Body, IfMatch, Manner, Params, Restoring, RestoringQuery};
+use super::change::{self, ChangeResponse, Outcome};
+use super::input::{Body, IfMatch, WriteOptions, Params, RestoreOptions, RestoringQuery};
 use crate::access::User;
 use crate::app::App;
 use crate::problem::Problem;
@@ -43,9 +43,9 @@ pub(crate) async fn show(State(app): State<App>, user: User) -> Result<Xml, Prob
 pub(crate) async fn replace(
     State(app): State<App>,
     user: User,
-    restoring: Restoring,
+    restoring: RestoreOptions,
     body: Bytes,
-) -> Answer {
+) -> ChangeResponse {
     change::restore(&app, &user, restoring, move |_, cib| {
         preview::with_file(cib, &Doc::parse(&text_base::decode(body.to_vec())?)?)
     })
@@ -69,13 +69,13 @@ pub(crate) async fn properties(
 /// Set cluster options. `null` resets an option to its default.
 #[utoipa::path(patch, path = "/api/v1/properties", operation_id = "set_properties", tag = "configuration",
     request_body = BTreeMap<String, Option<String>>,
-    params(Manner, IfMatch), responses(Outcome))]
+    params(WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn set_properties(
     State(app): State<App>,
     user: User,
-    manner: Manner,
+    write_options: WriteOptions,
     Body(options): Body<BTreeMap<String, Option<String>>>,
-) -> Answer {
+) -> ChangeResponse {
     let pair =
         |(name, value): (String, Option<String>)| format!("{name}={}", value.unwrap_or_default());
     let pairs: Vec<String> = options.into_iter().map(pair).collect();
@@ -83,7 +83,7 @@ pub(crate) async fn set_properties(
         property::check(&pairs)?;
         property::set(cib, &pairs)
     };
-    change::make(&app, &user, manner, plan).await
+    change::make(&app, &user, write_options, plan).await
 }
 
 /// A change of the configuration.
@@ -107,12 +107,12 @@ pub(crate) struct Past {
 /// Limits the history search.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub(crate) struct Extent {
+pub(crate) struct HistoryLimit {
     /// The number of most recent entries to search in this node's history; the default and maximum is 1000.
     limit: Option<u32>,
 }
 
-impl Extent {
+impl HistoryLimit {
     /// The effective limit.
     pub(super) fn limit(&self) -> u32 {
         self.limit.unwrap_or(u32::MAX)
@@ -129,7 +129,7 @@ fn past(cluster: &mut Cluster, id: Option<String>, limit: u32) -> anyhow::Result
 }
 
 /// Converts a change, describing its differences as text.
-pub(crate) fn told(change: Change) -> Past {
+pub(crate) fn from_record(change: Change) -> Past {
     let doc = |xml: &Option<String>| xml.as_deref().and_then(|xml| Doc::parse(xml).ok());
     let reverse = doc(&change.reverse).unwrap_or_else(|| Doc::new("diff"));
     Past {
@@ -143,7 +143,7 @@ pub(crate) fn told(change: Change) -> Past {
 }
 
 /// Recent configuration changes, oldest first.
-#[utoipa::path(get, path = "/api/v1/configuration/history", operation_id = "list_changes", tag = "configuration", params(Extent),
+#[utoipa::path(get, path = "/api/v1/configuration/history", operation_id = "list_changes", tag = "configuration", params(HistoryLimit),
     responses(
         (status = 200, description = "The changes that this node has recorded", body = Vec<Past>),
         (status = 403, description = "The user is restricted by ACLs", body = Problem),
@@ -152,11 +152,11 @@ pub(crate) fn told(change: Change) -> Past {
 pub(crate) async fn history(
     State(app): State<App>,
     user: User,
-    Params(extent): Params<Extent>,
+    Params(extent): Params<HistoryLimit>,
 ) -> Result<Json<Vec<Past>>, Problem> {
     let all = app.daemon.run(&user.name, move |cluster| {
         let changes = past(cluster, None, extent.limit())?;
-        Ok(changes.into_iter().map(told).collect())
+        Ok(changes.into_iter().map(from_record).collect())
     });
     all.await.map(Json)
 }
@@ -165,12 +165,12 @@ pub(crate) async fn history(
 /// set.
 #[utoipa::path(post, path = "/api/v1/configuration/history/{id}/undo", operation_id = "undo_change", tag = "configuration",
     params(("id" = String, Path, description = "The change id"), RestoringQuery, IfMatch), responses(Outcome))]
-pub(crate) async fn take_back(
+pub(crate) async fn undo_change(
     State(app): State<App>,
     user: User,
     Path(id): Path<String>,
-    restoring: Restoring,
-) -> Answer {
+    restoring: RestoreOptions,
+) -> ChangeResponse {
     change::restore(&app, &user, restoring, move |cluster, cib| {
         let Some(change) = past(cluster, Some(id.clone()), 1)?.pop() else {
             return Err(no_such(format!("this node has no record of a change '{id}'")));

@@ -10,8 +10,8 @@ use cli_operator::{constraint, edit};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::change::{self, Answer, Outcome};
-use super::input::{Body, IfMatch, Manner};
+use super::change::{self, ChangeResponse, Outcome};
+use super::input::{Body, IfMatch, WriteOptions};
 use crate::access::User;
 use crate::app::App;
 use crate::problem::Problem;
@@ -146,27 +146,27 @@ pub(crate) async fn list(
 
 /// Create a constraint. Its id is derived from the resource names.
 #[utoipa::path(post, path = "/api/v1/constraints", operation_id = "create_constraint", tag = "constraints", request_body = New,
-    params(Manner, IfMatch), responses(Outcome))]
+    params(WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn create(
     State(app): State<App>,
     user: User,
-    manner: Manner,
+    write_options: WriteOptions,
     Body(new): Body<New>,
-) -> Answer {
+) -> ChangeResponse {
     let plan = move |_: &mut _, cib: &Doc| Ok(edit::create("constraints", &new.element(cib)?));
-    change::make(&app, &user, manner, plan).await
+    change::make(&app, &user, write_options, plan).await
 }
 
 /// Create or replace the constraint with this id.
 #[utoipa::path(put, path = "/api/v1/constraints/{id}", operation_id = "replace_constraint", tag = "constraints", request_body = New,
-    params(("id" = String, Path, description = "The constraint id"), Manner, IfMatch), responses(Outcome))]
+    params(("id" = String, Path, description = "The constraint id"), WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn replace(
     State(app): State<App>,
     user: User,
     Path(id): Path<String>,
-    manner: Manner,
+    write_options: WriteOptions,
     Body(new): Body<New>,
-) -> Answer {
+) -> ChangeResponse {
     let plan = move |_: &mut _, cib: &Doc| {
         let mut element = new.element(cib)?;
         let root = element.root_id();
@@ -175,17 +175,17 @@ pub(crate) async fn replace(
         let steps = former.into_iter().chain([edit::create("constraints", &element)]);
         Ok(Operation::Transaction(steps.collect()))
     };
-    change::make(&app, &user, manner, plan).await
+    change::make(&app, &user, write_options, plan).await
 }
 
 /// Delete a constraint.
 #[utoipa::path(delete, path = "/api/v1/constraints/{id}", operation_id = "delete_constraint", tag = "constraints",
-    params(("id" = String, Path, description = "The constraint id"), Manner, IfMatch), responses(Outcome))]
+    params(("id" = String, Path, description = "The constraint id"), WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn delete(
     State(app): State<App>,
     user: User,
     Path(id): Path<String>,
-    manner: Manner,
-) -> Answer {
-    change::make(&app, &user, manner, move |_, cib| constraint::delete(cib, &id)).await
+    write_options: WriteOptions,
+) -> ChangeResponse {
+    change::make(&app, &user, write_options, move |_, cib| constraint::delete(cib, &id)).await
 }

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use axum::Json;
 use axum::extract::{Path, State};
-use cli_operator::disruption::Consent;
+use cli_operator::disruption::DisruptionPolicy;
 use cli_operator::edit::refusal;
 use cli_operator::{Cluster, database};
 use cli_tools::exit;
@@ -17,7 +17,7 @@ use utoipa::ToSchema;
 
 use super::change::Unprivileged;
 use super::input::{Body, Params};
-use super::{ensure_sees_all, shape};
+use super::{ensure_full_access, shape};
 use crate::access::User;
 use crate::app::App;
 use crate::problem::Problem;
@@ -155,7 +155,7 @@ pub(crate) async fn list(
     State(app): State<App>,
     user: User,
 ) -> Result<Json<Vec<Database>>, Problem> {
-    ensure_sees_all(&app, &user).await?;
+    ensure_full_access(&app, &user).await?;
     let read = |cluster: &mut Cluster| {
         let cib = cluster.cib()?;
         database::all(&cib).into_iter().map(|id| shape(&database::status(cluster, id)?)).collect()
@@ -174,7 +174,7 @@ pub(crate) async fn show(
     user: User,
     Path(id): Path<String>,
 ) -> Result<Json<Database>, Problem> {
-    ensure_sees_all(&app, &user).await?;
+    ensure_full_access(&app, &user).await?;
     app.daemon
         .run(&user.name, move |cluster| shape(&database::status(cluster, &id)?))
         .await
@@ -265,7 +265,7 @@ pub(crate) async fn delete(
     _: Params<NoParams>,
 ) -> Result<Json<Changed>, Problem> {
     change(&app, &user, id, |cluster, id, tell| {
-        database::delete(cluster, id, Consent::NOW).map(|text| tell(&text))
+        database::delete(cluster, id, DisruptionPolicy::NOW).map(|text| tell(&text))
     })
     .await
 }
@@ -274,9 +274,9 @@ async fn change(
     app: &App,
     user: &User,
     id: String,
-    work: impl FnOnce(&mut Cluster, &str, database::Tell<'_>) -> anyhow::Result<()> + Send + 'static,
+    work: impl FnOnce(&mut Cluster, &str, database::ProgressFn<'_>) -> anyhow::Result<()> + Send + 'static,
 ) -> Result<Json<Changed>, Problem> {
-    ensure_sees_all(app, user).await?;
+    ensure_full_access(app, user).await?;
     let run = move |cluster: &mut Cluster| {
         let mut messages = Vec::new();
         work(cluster, &id, &mut |text| messages.push(text.to_owned()))?;

@@ -11,8 +11,8 @@ use cli_operator::{addition, edit, object, text};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::change::{self, Answer, Outcome};
-use super::input::{Body, IfMatch, Manner, Params, refuse_hidden};
+use super::change::{self, ChangeResponse, Outcome};
+use super::input::{Body, IfMatch, WriteOptions, Params, reject_masked_secrets};
 use super::shape;
 use crate::access::User;
 use crate::app::App;
@@ -42,7 +42,7 @@ fn without_secrets(mut cib: Doc) -> Doc {
 /// Tokenizes text from a client.
 fn words_of(text: &str) -> anyhow::Result<Vec<String>> {
     let words = text::words_of(text)?;
-    refuse_hidden(words.iter().filter_map(|word| word.split_once('=')))?;
+    reject_masked_secrets(words.iter().filter_map(|word| word.split_once('=')))?;
     Ok(words)
 }
 
@@ -96,19 +96,19 @@ impl Update {
 /// Filter for the entry list.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub(crate) struct Which {
+pub(crate) struct EntryFilter {
     /// List only entries of this kind, such as `tag`.
     kind: Option<String>,
 }
 
 /// The configuration entries.
-#[utoipa::path(get, path = "/api/v1/entries", operation_id = "list_entries", tag = "configuration", params(Which), responses(
+#[utoipa::path(get, path = "/api/v1/entries", operation_id = "list_entries", tag = "configuration", params(EntryFilter), responses(
     (status = 200, description = "The entries, in the order of `systole config show`", body = Vec<Entry>),
 ))]
 pub(crate) async fn list(
     State(app): State<App>,
     user: User,
-    Params(Which { kind }): Params<Which>,
+    Params(EntryFilter { kind }): Params<EntryFilter>,
 ) -> Result<Json<Vec<Entry>>, Problem> {
     let all = app.daemon.run(&user.name, move |cluster| {
         let kinds: Vec<&str> = kind.iter().map(String::as_str).collect();
@@ -119,43 +119,43 @@ pub(crate) async fn list(
 
 /// Add a configuration entry. Cluster options, defaults and node attributes are set in place.
 #[utoipa::path(post, path = "/api/v1/entries", operation_id = "create_entry", tag = "configuration", request_body = New,
-    params(Manner, IfMatch), responses(Outcome))]
+    params(WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn create(
     State(app): State<App>,
     user: User,
-    manner: Manner,
+    write_options: WriteOptions,
     Body(new): Body<New>,
-) -> Answer {
-    change::make(&app, &user, manner, move |_, cib| new.creation(cib)).await
+) -> ChangeResponse {
+    change::make(&app, &user, write_options, move |_, cib| new.creation(cib)).await
 }
 
 /// Change a configuration entry.
 #[utoipa::path(patch, path = "/api/v1/entries/{kind}/{id}", operation_id = "update_entry", tag = "configuration", request_body = Update,
     params(("kind" = String, Path, description = "The entry kind"), ("id" = String, Path, description = "The \
-        entry id"), Manner, IfMatch),
+        entry id"), WriteOptions, IfMatch),
     responses(Outcome))]
 pub(crate) async fn update(
     State(app): State<App>,
     user: User,
     Path((kind, id)): Path<(String, String)>,
-    manner: Manner,
+    write_options: WriteOptions,
     Body(update): Body<Update>,
-) -> Answer {
-    change::make(&app, &user, manner, move |_, cib| update.operation(cib, &kind, &id)).await
+) -> ChangeResponse {
+    change::make(&app, &user, write_options, move |_, cib| update.operation(cib, &kind, &id)).await
 }
 
 /// Delete a configuration entry and all references to it.
 #[utoipa::path(delete, path = "/api/v1/entries/{kind}/{id}", operation_id = "delete_entry", tag = "configuration",
     params(("kind" = String, Path, description = "The entry kind"), ("id" = String, Path, description = "The \
-        entry id"), Manner, IfMatch),
+        entry id"), WriteOptions, IfMatch),
     responses(Outcome))]
 pub(crate) async fn delete(
     State(app): State<App>,
     user: User,
     Path((kind, id)): Path<(String, String)>,
-    manner: Manner,
-) -> Answer {
-    change::make(&app, &user, manner, move |_, cib| object::delete(cib, &kind, &id)).await
+    write_options: WriteOptions,
+) -> ChangeResponse {
+    change::make(&app, &user, write_options, move |_, cib| object::delete(cib, &kind, &id)).await
 }
 
 #[cfg(test)]

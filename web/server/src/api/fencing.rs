@@ -11,9 +11,9 @@ use cli_operator::{Cluster, audit, drill, node};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::change::{self, Answer, Changed, Outcome};
-use super::input::{Body, IfMatch, Manner, Params};
-use super::{ensure_sees_all, shape};
+use super::change::{self, ChangeResponse, Changed, Outcome};
+use super::input::{Body, IfMatch, WriteOptions, Params};
+use super::{ensure_full_access, shape};
 use crate::access::User;
 use crate::app::App;
 use crate::drills::Progress;
@@ -42,7 +42,7 @@ pub(crate) async fn audit(
     State(app): State<App>,
     user: User,
 ) -> Result<Json<Vec<Finding>>, Problem> {
-    ensure_sees_all(&app, &user).await?;
+    ensure_full_access(&app, &user).await?;
     let found = app.daemon.run(&user.name, |cluster| {
         let conf = audit::read_conf(Path::new(CONF))?;
         shape(&audit::audit(cluster, Some(&conf))?)
@@ -91,7 +91,7 @@ pub(crate) async fn drills(
     user: User,
     Params(schedule): Params<Schedule>,
 ) -> Result<Json<Drills>, Problem> {
-    let latest = app.daemon.sees_all(&user.name).await?.then(|| app.drills.progress()).flatten();
+    let latest = app.daemon.has_full_access(&user.name).await?.then(|| app.drills.progress()).flatten();
     let every = schedule.every.unwrap_or(drill::EVERY_DAYS);
     let nodes =
         app.daemon.run(&user.name, move |cluster| shape(&drill::last(&cluster.cib()?, every)));
@@ -112,26 +112,26 @@ pub(crate) struct New {
 /// This takes minutes; `GET` on the same path reports the progress. If the server exits meanwhile, the node
 /// stays in standby.
 #[utoipa::path(post, path = "/api/v1/fencing/drills", operation_id = "begin_drill", tag = "fencing", request_body = New,
-    params(Manner, IfMatch), responses(Outcome))]
+    params(WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn begin(
     State(app): State<App>,
     user: User,
-    manner: Manner,
+    write_options: WriteOptions,
     Body(New { node: name }): Body<New>,
-) -> Answer {
-    let trial = Manner { dry_run: true, ..manner.clone() };
+) -> ChangeResponse {
+    let trial = WriteOptions { dry_run: true, ..write_options.clone() };
     let target = name.clone();
     let (etag, Json(expected)) =
-        change::make(&app, &user, trial, move |cluster, cib| handed_over(cluster, cib, &target))
+        change::make(&app, &user, trial, move |cluster, cib| evacuation(cluster, cib, &target))
             .await?;
-    if !manner.dry_run {
+    if !write_options.dry_run {
         app.drills.begin(&user.name, &name)?;
     }
-    Ok((etag, Json(Changed { applied: !manner.dry_run, ..expected })))
+    Ok((etag, Json(Changed { applied: !write_options.dry_run, ..expected })))
 }
 
 /// The first step of a drill, if the drill can succeed.
-fn handed_over(cluster: &mut Cluster, cib: &Doc, name: &str) -> anyhow::Result<Operation> {
+fn evacuation(cluster: &mut Cluster, cib: &Doc, name: &str) -> anyhow::Result<Operation> {
     drill::check(cluster, name)?;
     node::set(cib, &cluster.info()?, name, "standby", "on")
 }

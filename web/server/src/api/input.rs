@@ -41,7 +41,7 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for Params<T> {
 }
 
 /// Rejects options set to the secret placeholder, which would overwrite the secret.
-pub(super) fn refuse_hidden<'a>(
+pub(super) fn reject_masked_secrets<'a>(
     mut options: impl Iterator<Item = (&'a str, &'a str)>,
 ) -> anyhow::Result<()> {
     ensure!(
@@ -56,7 +56,7 @@ pub(super) fn refuse_hidden<'a>(
 #[into_params(parameter_in = Query)]
 // Reject unknown parameters, so that a misspelt `dry_run` does not apply the change.
 #[serde(deny_unknown_fields)]
-pub(crate) struct Manner {
+pub(crate) struct WriteOptions {
     /// Report the effects without applying the change.
     #[serde(default)]
     pub(crate) dry_run: bool,
@@ -66,12 +66,12 @@ pub(crate) struct Manner {
     pub(crate) version: Option<String>,
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for Manner {
+impl<S: Send + Sync> FromRequestParts<S> for WriteOptions {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Manner, Problem> {
-        let Params(manner) = Params::<Manner>::from_request_parts(parts, state).await?;
-        Ok(Manner { version: expected_version(parts), ..manner })
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<WriteOptions, Problem> {
+        let Params(write_options) = Params::<WriteOptions>::from_request_parts(parts, state).await?;
+        Ok(WriteOptions { version: expected_version(parts), ..write_options })
     }
 }
 
@@ -82,8 +82,8 @@ fn expected_version(parts: &Parts) -> Option<String> {
 }
 
 /// Options for applying a configuration or reverting a change.
-pub(crate) struct Restoring {
-    pub(crate) manner: Manner,
+pub(crate) struct RestoreOptions {
+    pub(crate) write_options: WriteOptions,
     pub(crate) resets_agent_state: bool,
 }
 
@@ -101,13 +101,13 @@ pub(crate) struct RestoringQuery {
     reset_agent_state: bool,
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for Restoring {
+impl<S: Send + Sync> FromRequestParts<S> for RestoreOptions {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Restoring, Problem> {
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<RestoreOptions, Problem> {
         let Params(query) = Params::<RestoringQuery>::from_request_parts(parts, state).await?;
-        let manner = Manner { dry_run: query.dry_run, version: expected_version(parts) };
-        Ok(Restoring { manner, resets_agent_state: query.reset_agent_state })
+        let write_options = WriteOptions { dry_run: query.dry_run, version: expected_version(parts) };
+        Ok(RestoreOptions { write_options, resets_agent_state: query.reset_agent_state })
     }
 }
 

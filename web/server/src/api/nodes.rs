@@ -12,8 +12,8 @@ use crm_api::{Request, Response};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::change::{self, Answer, Changed, Outcome};
-use super::input::{Body, IfMatch, Manner};
+use super::change::{self, ChangeResponse, Changed, Outcome};
+use super::input::{Body, IfMatch, WriteOptions};
 use super::shape;
 use super::status::Absence;
 use crate::access::User;
@@ -91,15 +91,15 @@ pub(crate) struct Update {
 
 /// Change the permanent attributes of a node.
 #[utoipa::path(patch, path = "/api/v1/nodes/{name}", operation_id = "update_node", tag = "nodes", request_body = Update,
-    params(("name" = String, Path, description = "The node name"), Manner, IfMatch), responses(Outcome))]
+    params(("name" = String, Path, description = "The node name"), WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn update(
     State(app): State<App>,
     user: User,
     Path(name): Path<String>,
-    manner: Manner,
+    write_options: WriteOptions,
     Body(update): Body<Update>,
-) -> Answer {
-    change::make(&app, &user, manner, move |cluster, cib| {
+) -> ChangeResponse {
+    change::make(&app, &user, write_options, move |cluster, cib| {
         let info = cluster.info()?;
         node::id(cib, &info, &name)?;
         let steps = update.attributes.iter().filter_map(|(attribute, value)| {
@@ -140,14 +140,14 @@ pub(crate) enum Order {
 
 /// Put a node into standby or maintenance and back, fence it, or confirm that it is down.
 #[utoipa::path(post, path = "/api/v1/nodes/{name}/actions", operation_id = "act_on_node", tag = "nodes", request_body = Order,
-    params(("name" = String, Path, description = "The node name"), Manner, IfMatch), responses(Outcome))]
+    params(("name" = String, Path, description = "The node name"), WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn act(
     State(app): State<App>,
     user: User,
     Path(name): Path<String>,
-    manner: Manner,
+    write_options: WriteOptions,
     Body(order): Body<Order>,
-) -> Answer {
+) -> ChangeResponse {
     let (attribute, value) = match order {
         Order::Standby => ("standby", "on"),
         Order::Unstandby => ("standby", ""),
@@ -158,7 +158,7 @@ pub(crate) async fn act(
                 let (action, timeout_ms) = ("reboot".to_owned(), FENCE_MS);
                 Ok(Request::Fence { target, action, timeout_ms, delay_ms: Some(0), tag: None })
             };
-            return take_down(&app, &user, name, manner, fence).await;
+            return fence_or_confirm(&app, &user, name, write_options, fence).await;
         }
         Order::ConfirmFenced { i_have_checked } => {
             let confirm = move |target: String| {
@@ -169,10 +169,10 @@ pub(crate) async fn act(
                 );
                 Ok(Request::ConfirmFenced { target })
             };
-            return take_down(&app, &user, name, manner, confirm).await;
+            return fence_or_confirm(&app, &user, name, write_options, confirm).await;
         }
     };
-    change::make(&app, &user, manner, move |cluster, cib| {
+    change::make(&app, &user, write_options, move |cluster, cib| {
         let info = cluster.info()?;
         node::id(cib, &info, &name)?;
         match node::set(cib, &info, &name, attribute, value) {
@@ -193,25 +193,25 @@ fn is_standby(cib: &Doc, name: &str) -> bool {
 }
 
 /// Sends the request that fences a node or confirms it as down.
-async fn take_down(
+async fn fence_or_confirm(
     app: &App,
     user: &User,
     name: String,
-    manner: Manner,
+    write_options: WriteOptions,
     request: impl FnOnce(String) -> anyhow::Result<Request> + Send + 'static,
-) -> Answer {
-    let sees_all = app.daemon.sees_all(&user.name).await?;
+) -> ChangeResponse {
+    let has_full_access = app.daemon.has_full_access(&user.name).await?;
     let done = app.daemon.run(&user.name, move |cluster| {
         let cib: Doc = change::read(cluster)?;
         node::id(&cib, &cluster.info()?, &name)?;
-        change::check_version(&manner, &cib)?;
+        change::check_version(&write_options, &cib)?;
         let effects = fencing::effects_of_loss(&cib, &name);
-        if !manner.dry_run {
+        if !write_options.dry_run {
             cluster.ask(request(name)?)?;
         }
         Ok(Changed {
-            applied: !manner.dry_run,
-            effects: Some(effects).filter(|_| sees_all),
+            applied: !write_options.dry_run,
+            effects: Some(effects).filter(|_| has_full_access),
             version: change::version(&cib),
             ..Changed::default()
         })

@@ -7,15 +7,15 @@ use axum::Json;
 use axum::extract::{Path, State};
 use cib_store::Operation;
 use cib_xml::{Doc, Node};
-use cli_operator::disruption::Consent;
+use cli_operator::disruption::DisruptionPolicy;
 use cli_operator::edit::{pairs_of, shown_pairs_of};
 use cli_operator::entry;
-use cli_operator::resource::{self, KINDS, Place, Wish, find};
+use cli_operator::resource::{self, KINDS, Place, PlacementKind, find};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::change::{self, Answer, Changed, Outcome};
-use super::input::{Body, IfMatch, Manner, refuse_hidden};
+use super::change::{self, ChangeResponse, Changed, Outcome};
+use super::input::{Body, IfMatch, WriteOptions, reject_masked_secrets};
 use super::shape;
 use crate::access::User;
 use crate::app::App;
@@ -207,14 +207,14 @@ pub(crate) async fn show(
 
 /// Create a resource.
 #[utoipa::path(post, path = "/api/v1/resources", operation_id = "create_resource", tag = "resources", request_body = New,
-    params(Manner, IfMatch), responses(Outcome))]
+    params(WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn create(
     State(app): State<App>,
     user: User,
-    manner: Manner,
+    write_options: WriteOptions,
     Body(new): Body<New>,
-) -> Answer {
-    change::make(&app, &user, manner, move |_, cib| {
+) -> ChangeResponse {
+    change::make(&app, &user, write_options, move |_, cib| {
         let mut all = words(&new.parameters)?;
         for action in &new.operations {
             all.extend(["op".to_owned(), action.name.clone()]);
@@ -239,17 +239,17 @@ pub(crate) async fn create(
 
 /// Change parameters and meta-attributes of a resource.
 #[utoipa::path(patch, path = "/api/v1/resources/{id}", operation_id = "update_resource", tag = "resources", request_body = Update,
-    params(("id" = String, Path, description = "The resource id"), Manner, IfMatch), responses(Outcome))]
+    params(("id" = String, Path, description = "The resource id"), WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn update(
     State(app): State<App>,
     user: User,
     Path(id): Path<String>,
-    manner: Manner,
+    write_options: WriteOptions,
     Body(update): Body<Update>,
-) -> Answer {
-    change::make(&app, &user, manner, move |_, cib| {
+) -> ChangeResponse {
+    change::make(&app, &user, write_options, move |_, cib| {
         let parameters = update.parameters.iter();
-        refuse_hidden(parameters.filter_map(|(name, value)| Some((&**name, value.as_deref()?))))?;
+        reject_masked_secrets(parameters.filter_map(|(name, value)| Some((&**name, value.as_deref()?))))?;
         let mut steps = Vec::new();
         for (block, pairs) in
             [("instance_attributes", &update.parameters), ("meta_attributes", &update.meta)]
@@ -266,52 +266,52 @@ pub(crate) async fn update(
 
 /// Delete a resource and all constraints on it.
 #[utoipa::path(delete, path = "/api/v1/resources/{id}", operation_id = "delete_resource", tag = "resources",
-    params(("id" = String, Path, description = "The resource id"), Manner, IfMatch), responses(Outcome))]
+    params(("id" = String, Path, description = "The resource id"), WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn delete(
     State(app): State<App>,
     user: User,
     Path(id): Path<String>,
-    manner: Manner,
-) -> Answer {
-    change::make(&app, &user, manner, move |_, cib| resource::delete(cib, &id)).await
+    write_options: WriteOptions,
+) -> ChangeResponse {
+    change::make(&app, &user, write_options, move |_, cib| resource::delete(cib, &id)).await
 }
 
 /// Start, stop, move or restart a resource, or clear its failures.
 #[utoipa::path(post, path = "/api/v1/resources/{id}/actions", operation_id = "act_on_resource", tag = "resources", request_body = Order,
-    params(("id" = String, Path, description = "The resource id"), Manner, IfMatch), responses(Outcome))]
+    params(("id" = String, Path, description = "The resource id"), WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn act(
     State(app): State<App>,
     user: User,
     Path(id): Path<String>,
-    manner: Manner,
+    write_options: WriteOptions,
     Body(order): Body<Order>,
-) -> Answer {
+) -> ChangeResponse {
     let meta = match order {
         Order::Enable => "target-role=",
         Order::Disable => "target-role=Stopped",
         Order::Manage => "is-managed=",
         Order::Unmanage => "is-managed=false",
-        Order::Restart if manner.dry_run => {
+        Order::Restart if write_options.dry_run => {
             // A restart affects the same resources as disabling would.
             "target-role=Stopped"
         }
-        Order::Restart => return restart(&app, &user, id, manner).await,
-        Order::CleanUp { node } => return clean_up(&app, &user, id, node, manner).await,
-        Order::Move { node } => return place(&app, &user, id, node, Wish::Prefer, manner).await,
-        Order::Ban { node } => return place(&app, &user, id, node, Wish::Ban, manner).await,
+        Order::Restart => return restart(&app, &user, id, write_options).await,
+        Order::CleanUp { node } => return clean_up(&app, &user, id, node, write_options).await,
+        Order::Move { node } => return place(&app, &user, id, node, PlacementKind::Prefer, write_options).await,
+        Order::Ban { node } => return place(&app, &user, id, node, PlacementKind::Ban, write_options).await,
         Order::Clear => {
             let plan = move |_: &mut _, cib: &Doc| {
                 find(cib, &id)?;
                 resource::clear(cib, &id)
             };
-            return change::make(&app, &user, manner, plan).await;
+            return change::make(&app, &user, write_options, plan).await;
         }
     };
     let plan = move |_: &mut _, cib: &Doc| {
         let operation = resource::set(cib, &id, "meta_attributes", &[meta.to_owned()])?;
         Ok(operation.unwrap_or(Operation::Transaction(Vec::new())))
     };
-    change::make(&app, &user, manner, plan).await
+    change::make(&app, &user, write_options, plan).await
 }
 
 async fn place(
@@ -319,21 +319,21 @@ async fn place(
     user: &User,
     id: String,
     node: String,
-    wish: Wish,
-    manner: Manner,
-) -> Answer {
-    change::make(app, user, manner, move |cluster, cib| {
-        resource::place(cib, &cluster.info()?, &id, &node, wish)
+    placement_kind: PlacementKind,
+    write_options: WriteOptions,
+) -> ChangeResponse {
+    change::make(app, user, write_options, move |cluster, cib| {
+        resource::place(cib, &cluster.info()?, &id, &node, placement_kind)
     })
     .await
 }
 
-async fn restart(app: &App, user: &User, id: String, manner: Manner) -> Answer {
+async fn restart(app: &App, user: &User, id: String, write_options: WriteOptions) -> ChangeResponse {
     let done = app.daemon.run(&user.name, move |cluster| {
         let cib = change::read(cluster)?;
         find(&cib, &id)?;
-        change::check_version(&manner, &cib)?;
-        resource::restart(cluster, &id, STOP_TIME, Consent::NOW)?;
+        change::check_version(&write_options, &cib)?;
+        resource::restart(cluster, &id, STOP_TIME, DisruptionPolicy::NOW)?;
         let version = change::version(&change::read(cluster)?);
         Ok(Changed { applied: true, version, ..Changed::default() })
     });
@@ -345,19 +345,19 @@ async fn clean_up(
     user: &User,
     id: String,
     node: Option<String>,
-    manner: Manner,
-) -> Answer {
+    write_options: WriteOptions,
+) -> ChangeResponse {
     let done = app.daemon.run(&user.name, move |cluster| {
         let cib = change::read(cluster)?;
         find(&cib, &id)?;
-        change::check_version(&manner, &cib)?;
+        change::check_version(&write_options, &cib)?;
         let mut warnings = Vec::new();
-        match manner.dry_run {
+        match write_options.dry_run {
             true => warnings.push("subsequent actions depend on the probe results".to_owned()),
             false => resource::clean_up(cluster, Some(&id), node)?,
         }
         let version = change::version(&cib);
-        Ok(Changed { applied: !manner.dry_run, warnings, version, ..Changed::default() })
+        Ok(Changed { applied: !write_options.dry_run, warnings, version, ..Changed::default() })
     });
     change::answer(done.await?)
 }
@@ -443,14 +443,14 @@ pub(crate) struct Planned {
 /// The explanation's query parameters.
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
-pub(crate) struct Question {
+pub(crate) struct ExplainQuery {
     /// Explain the placement with respect to this node.
     node: Option<String>,
 }
 
 /// Explain a resource's placement.
 #[utoipa::path(get, path = "/api/v1/resources/{id}/explanation", operation_id = "explain_resource", tag = "resources",
-    params(("id" = String, Path, description = "The resource id"), Question),
+    params(("id" = String, Path, description = "The resource id"), ExplainQuery),
     responses(
         (status = 200, description = "The explanation", body = Explanation),
         (status = 404, description = "The resource or node does not exist", body = Problem),
@@ -460,7 +460,7 @@ pub(crate) async fn explain(
     State(app): State<App>,
     user: User,
     Path(id): Path<String>,
-    super::input::Params(question): super::input::Params<Question>,
+    super::input::Params(question): super::input::Params<ExplainQuery>,
 ) -> Result<Json<Explanation>, Problem> {
     let explained = app.daemon.run(&user.name, move |cluster| {
         shape(&cli_operator::explain::of(cluster.cib()?, &id, question.node.as_deref())?)

@@ -58,7 +58,7 @@ pub(crate) async fn begin(
     headers: HeaderMap,
     Body(Credentials { user, password }): Body<Credentials>,
 ) -> Result<WithCookie<Json<Session>>, Problem> {
-    access::refuse_forged(&method, &headers)?;
+    access::check_csrf(&method, &headers)?;
     let login = Login { user, password };
     let (user, cookie) = access::log_in(&app.access, &app.daemon, peer, login).await?;
     Ok(([(header::SET_COOKIE, cookie)], Json(Session { user: user.name })))

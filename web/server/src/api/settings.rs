@@ -38,18 +38,18 @@ pub(crate) struct Setting {
 /// Filter for the settings list.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub(crate) struct Named {
+pub(crate) struct SettingFilter {
     /// List only settings with this name.
     name: Option<String>,
 }
 
 /// All settings for the cluster, resources, operations, alerts, fence devices and each node's files.
-#[utoipa::path(get, path = "/api/v1/settings", operation_id = "list_settings", tag = "configuration", params(Named), responses(
+#[utoipa::path(get, path = "/api/v1/settings", operation_id = "list_settings", tag = "configuration", params(SettingFilter), responses(
     (status = 200, description = "The settings, with their defaults", body = Vec<Setting>),
 ))]
 pub(crate) async fn list(
     _user: User,
-    Params(Named { name }): Params<Named>,
+    Params(SettingFilter { name }): Params<SettingFilter>,
 ) -> Result<Json<Vec<Setting>>, Problem> {
     let settings = name.map_or_else(crm_settings::all, |name| crm_settings::find(&name));
     Ok(Json(shape(&settings)?))

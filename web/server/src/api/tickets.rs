@@ -12,8 +12,8 @@ use cli_tools::tickets;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::change::{self, Answer, Outcome};
-use super::input::{Body, IfMatch, Manner};
+use super::change::{self, ChangeResponse, Outcome};
+use super::input::{Body, IfMatch, WriteOptions};
 use crate::access::User;
 use crate::app::App;
 use crate::problem::Problem;
@@ -89,27 +89,27 @@ pub(crate) async fn list(State(app): State<App>, user: User) -> Result<Json<Vec<
 
 /// Grant a ticket to this cluster, revoke it, or put it into standby and back.
 #[utoipa::path(post, path = "/api/v1/tickets/{id}/actions", operation_id = "act_on_ticket", tag = "tickets", request_body = Order,
-    params(("id" = String, Path, description = "The ticket id"), Manner, IfMatch), responses(Outcome))]
+    params(("id" = String, Path, description = "The ticket id"), WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn act(
     State(app): State<App>,
     user: User,
     Path(id): Path<String>,
-    manner: Manner,
+    write_options: WriteOptions,
     Body(order): Body<Order>,
-) -> Answer {
-    change::make(&app, &user, manner, move |_, cib| plan(cib, &id, &order)).await
+) -> ChangeResponse {
+    change::make(&app, &user, write_options, move |_, cib| plan(cib, &id, &order)).await
 }
 
 /// Delete the state of a ticket that is not granted to this cluster.
 #[utoipa::path(delete, path = "/api/v1/tickets/{id}", operation_id = "delete_ticket", tag = "tickets",
-    params(("id" = String, Path, description = "The ticket id"), Manner, IfMatch), responses(Outcome))]
+    params(("id" = String, Path, description = "The ticket id"), WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn delete(
     State(app): State<App>,
     user: User,
     Path(id): Path<String>,
-    manner: Manner,
-) -> Answer {
-    change::make(&app, &user, manner, move |_, cib| {
+    write_options: WriteOptions,
+) -> ChangeResponse {
+    change::make(&app, &user, write_options, move |_, cib| {
         let known = all(cib).into_iter().find(|ticket| ticket.id == id);
         let known = known.ok_or_else(|| no_such(format!("ticket '{id}' does not exist")))?;
         ensure!(!known.granted, "ticket {id} is granted to this cluster: revoke it first");

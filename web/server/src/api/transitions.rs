@@ -7,7 +7,7 @@ use crm_history::Entry;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::configuration::Extent;
+use super::configuration::HistoryLimit;
 use super::input::Params;
 use super::shape;
 use crate::access::User;
@@ -76,7 +76,7 @@ pub(crate) struct Done {
 }
 
 /// Recent transitions, oldest first.
-#[utoipa::path(get, path = "/api/v1/transitions", operation_id = "list_transitions", tag = "transitions", params(Extent),
+#[utoipa::path(get, path = "/api/v1/transitions", operation_id = "list_transitions", tag = "transitions", params(HistoryLimit),
     responses(
         (status = 200, description = "The transitions that this node has recorded", body = Vec<Transition>),
         (status = 403, description = "The user is restricted by ACLs", body = Problem),
@@ -85,11 +85,11 @@ pub(crate) struct Done {
 pub(crate) async fn list(
     State(app): State<App>,
     user: User,
-    Params(extent): Params<Extent>,
+    Params(extent): Params<HistoryLimit>,
 ) -> Result<Json<Vec<Transition>>, Problem> {
     let all = app.daemon.run(&user.name, move |cluster| {
         let entries = record::entries(cluster, None, extent.limit())?;
-        entries.iter().filter_map(told).collect()
+        entries.iter().filter_map(from_record).collect()
     });
     all.await.map(Json)
 }
@@ -110,14 +110,14 @@ pub(crate) async fn show(
 ) -> Result<Json<Transition>, Problem> {
     let found = app.daemon.run(&user.name, move |cluster| {
         let entries = record::entries(cluster, Some(id.clone()), 1)?;
-        entries.iter().find_map(told).unwrap_or_else(|| {
+        entries.iter().find_map(from_record).unwrap_or_else(|| {
             Err(no_such(format!("this node has no record of a transition '{id}'")))
         })
     });
     found.await.map(Json)
 }
 
-fn told(entry: &Entry) -> Option<anyhow::Result<Transition>> {
+fn from_record(entry: &Entry) -> Option<anyhow::Result<Transition>> {
     match entry {
         Entry::Transition(transition) => Some(shape(transition)),
         _ => None,
@@ -139,7 +139,7 @@ mod tests {
             }]
         });
         let entry: Entry = serde_json::from_value(entry).unwrap();
-        let transition = told(&entry).unwrap().unwrap();
+        let transition = from_record(&entry).unwrap().unwrap();
         assert_eq!((&*transition.outcome, transition.further), ("complete", 0));
         assert_eq!(
             (&*transition.actions[0].resource, transition.actions[0].earlier),

@@ -9,13 +9,13 @@ use tokio::sync::Semaphore;
 use utoipa::{IntoParams, ToSchema};
 
 use super::input::Params;
-use super::{ensure_sees_all, shape};
+use super::{ensure_full_access, shape};
 use crate::access::User;
 use crate::app::App;
 use crate::problem::Problem;
 
 /// Only one request simulates failures at a time, because that takes up to several thousand plans.
-static TURN: Semaphore = Semaphore::const_new(1);
+static SIMULATION_SLOT: Semaphore = Semaphore::const_new(1);
 
 /// Problems in the configuration.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -67,7 +67,7 @@ pub(crate) struct Consequence {
 /// Simulation options.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub(crate) struct Extent {
+pub(crate) struct SimulationOptions {
     /// With 1, also simulate each node or resource failure and report what stays down; with 2, also the loss
     /// of two nodes at once. The cluster is not affected.
     faults: Option<u8>,
@@ -75,7 +75,7 @@ pub(crate) struct Extent {
 
 /// Check the configuration, and report what would stay down after a failure.
 #[utoipa::path(get, path = "/api/v1/configuration/verification", operation_id = "verify_configuration", tag = "configuration",
-    params(Extent),
+    params(SimulationOptions),
     responses(
         (status = 200, description = "The findings", body = Findings),
         (status = 403, description = "The user is restricted by ACLs", body = Problem),
@@ -85,17 +85,17 @@ pub(crate) struct Extent {
 pub(crate) async fn verify(
     State(app): State<App>,
     user: User,
-    Params(Extent { faults }): Params<Extent>,
+    Params(SimulationOptions { faults }): Params<SimulationOptions>,
 ) -> Result<Json<Findings>, Problem> {
     let faults = faults.unwrap_or(0);
     if faults > 2 {
         let text = format!("faults={faults}: at most two simultaneous node failures can be simulated");
         return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, text));
     }
-    ensure_sees_all(&app, &user).await?;
+    ensure_full_access(&app, &user).await?;
     let turn = match faults {
         0 => None,
-        _ => Some(TURN.try_acquire().map_err(|_| {
+        _ => Some(SIMULATION_SLOT.try_acquire().map_err(|_| {
             let text = "another failure simulation is in progress";
             Problem::new(StatusCode::SERVICE_UNAVAILABLE, text).remedy("try again later")
         })?),

@@ -9,9 +9,9 @@ use crate::problem::Problem;
 use crate::requests;
 
 /// Maximum status response size; enough for several thousand resources.
-const ANSWER_BYTES_MAX: u64 = 2 << 20;
+const RESPONSE_BYTES_MAX: u64 = 2 << 20;
 /// Maximum characters of a server's message to include in an error.
-const WORDS_MAX: usize = 300;
+const MESSAGE_CHARS_MAX: usize = 300;
 
 /// An HTTP client with a cluster's credentials.
 pub(super) struct Client {
@@ -36,7 +36,7 @@ impl Client {
         let answer = request.header("Authorization", &self.login).call();
         let reason = |error: Error| requests::reason(&error, "ca_file");
         let (head, mut body) = answer.map_err(reason)?.into_parts();
-        let body = body.with_config().limit(ANSWER_BYTES_MAX).read_to_vec();
+        let body = body.with_config().limit(RESPONSE_BYTES_MAX).read_to_vec();
         read(head.status.as_u16(), &body.map_err(reason)?)
     }
 }
@@ -52,7 +52,7 @@ fn read(status: u16, body: &[u8]) -> Result<Status, String> {
         Err(_) => format!("HTTP status {status}"),
     };
     let plain = words.chars().map(|c| if c.is_control() { ' ' } else { c });
-    let words: String = plain.take(WORDS_MAX).collect();
+    let words: String = plain.take(MESSAGE_CHARS_MAX).collect();
     Err(format!("the server responded with \"{words}\""))
 }
 

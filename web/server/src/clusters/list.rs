@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use anyhow::{Context, bail, ensure};
 use axum::http::Uri;
 
-use crate::requests::is_here;
+use crate::requests::is_loopback_uri;
 
 /// Maximum number of clusters; each uses a thread.
 const CLUSTERS_MAX: usize = 32;
@@ -108,7 +108,7 @@ fn server(text: &str) -> anyhow::Result<String> {
     let authority = uri.authority().map(|authority| authority.as_str()).unwrap_or_default();
     let scheme = uri.scheme_str().unwrap_or_default();
     ensure!(
-        scheme != "http" || is_here(&uri),
+        scheme != "http" || is_loopback_uri(&uri),
         "{text} would send the token in plain text over the network: use https"
     );
     ensure!(

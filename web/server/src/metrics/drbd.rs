@@ -18,7 +18,7 @@ const PROGRAM: &str = "/usr/sbin/drbdsetup";
 const SPLIT_BRAINS: &str = "/run/drbd/splitbrain";
 /// Timeout for `drbdsetup` in seconds, and how long to wait for it; it cannot be killed while blocked in the
 /// kernel.
-const PATIENCE: &str = "5";
+const TIMEOUT_S: &str = "5";
 const WAIT: Duration = Duration::from_secs(6);
 
 /// A replicated device with its volumes.
@@ -83,38 +83,38 @@ struct PeerDevice {
 
 /// This node's resources; empty if DRBD is absent or does not respond.
 pub(super) fn resources() -> Vec<Resource> {
-    static IS_ASKED: AtomicBool = AtomicBool::new(false);
+    static QUERY_RUNNING: AtomicBool = AtomicBool::new(false);
     match Path::new(PROGRAM).exists() {
-        true => once_at_a_time(&IS_ASKED, WAIT, status),
+        true => run_exclusively(&QUERY_RUNNING, WAIT, status),
         false => Vec::new(),
     }
 }
 
 /// Runs `ask` with a timeout. Returns nothing if it times out or the previous call is still running.
-fn once_at_a_time<T: Send + 'static>(
-    is_asked: &'static AtomicBool,
+fn run_exclusively<T: Send + 'static>(
+    query_running: &'static AtomicBool,
     wait: Duration,
     ask: impl FnOnce() -> Vec<T> + Send + 'static,
 ) -> Vec<T> {
-    if is_asked.swap(true, Ordering::AcqRel) {
+    if query_running.swap(true, Ordering::AcqRel) {
         return Vec::new();
     }
     let (sender, receiver) = sync_channel(1);
     let asking = thread::Builder::new().name("drbd".to_owned()).spawn(move || {
         let found = ask();
-        is_asked.store(false, Ordering::Release);
+        query_running.store(false, Ordering::Release);
         // The receiver is gone after a timeout.
         let _ = sender.send(found);
     });
     if asking.is_err() {
-        is_asked.store(false, Ordering::Release);
+        query_running.store(false, Ordering::Release);
     }
     receiver.recv_timeout(wait).unwrap_or_default()
 }
 
 fn status() -> Vec<Resource> {
     let mut command = Command::new("timeout");
-    command.args([PATIENCE, PROGRAM, "status", "--json"]).stdin(Stdio::null());
+    command.args([TIMEOUT_S, PROGRAM, "status", "--json"]).stdin(Stdio::null());
     match command.output() {
         Ok(done) if done.status.success() => {
             let known = serde_json::from_slice::<Vec<Resource>>(&done.stdout);
@@ -258,17 +258,17 @@ mod tests {
 
     #[test]
     fn a_program_that_hangs_is_not_started_again() {
-        static IS_ASKED: AtomicBool = AtomicBool::new(false);
+        static QUERY_RUNNING: AtomicBool = AtomicBool::new(false);
         let (end, hang) = sync_channel::<()>(0);
         let hangs = move || hang.recv().map_or_else(|_| vec![1], |()| vec![2]);
-        assert!(once_at_a_time(&IS_ASKED, Duration::ZERO, hangs).is_empty());
+        assert!(run_exclusively(&QUERY_RUNNING, Duration::ZERO, hangs).is_empty());
         let again = || -> Vec<u8> { panic!("it is still running") };
-        assert!(once_at_a_time(&IS_ASKED, Duration::MAX, again).is_empty());
+        assert!(run_exclusively(&QUERY_RUNNING, Duration::MAX, again).is_empty());
         drop(end);
-        while IS_ASKED.load(Ordering::Acquire) {
+        while QUERY_RUNNING.load(Ordering::Acquire) {
             thread::yield_now();
         }
-        assert_eq!(once_at_a_time(&IS_ASKED, Duration::from_secs(60), || vec![3]), [3]);
+        assert_eq!(run_exclusively(&QUERY_RUNNING, Duration::from_secs(60), || vec![3]), [3]);
     }
 
     #[test]

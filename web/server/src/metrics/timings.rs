@@ -19,18 +19,18 @@ pub(crate) struct Timings {
     fence: Histogram,
     recovery: Histogram,
     transition: Histogram,
-    counted: Mutex<Counted>,
+    counted: Mutex<TimingState>,
 }
 
 #[derive(Debug)]
-struct Counted {
+struct TimingState {
     /// Events that began earlier are ignored.
     since_ms: u64,
     /// Counted events: start time, kind and name.
     events: BTreeSet<(u64, &'static str, String)>,
 }
 
-impl Counted {
+impl TimingState {
     fn is_new(&mut self, at_ms: u64, kind: &'static str, name: &str) -> bool {
         let new = at_ms > self.since_ms && self.events.insert((at_ms, kind, name.to_owned()));
         if self.events.len() > COUNTED_MAX
@@ -54,7 +54,7 @@ impl Timings {
             fence: histogram(),
             recovery: histogram(),
             transition: histogram(),
-            counted: Mutex::new(Counted { since_ms, events: BTreeSet::new() }),
+            counted: Mutex::new(TimingState { since_ms, events: BTreeSet::new() }),
         }
     }
 

@@ -10,9 +10,9 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use serde::Deserialize;
 
-use super::frame::{Fault, Frame, Visitor, render};
-use crate::api::change::{Answer, Changed};
-use crate::api::input::{Body, Manner, Params, Restoring};
+use super::frame::{PageError, Frame, ConsoleUser, render};
+use crate::api::change::{ChangeResponse, Changed};
+use crate::api::input::{Body, WriteOptions, Params, RestoreOptions};
 use crate::api::{configuration, nodes, resources};
 use crate::app::App;
 use crate::problem::Problem;
@@ -46,38 +46,38 @@ struct Plan {
 }
 
 /// Whether the request is a preview or a confirmation.
-pub(super) struct Step {
+pub(super) struct ActionRequest {
     path: String,
     /// The configuration version whose preview the user confirmed.
     agreed: Option<String>,
 }
 
 #[derive(Deserialize)]
-struct Agreed {
+struct Confirmation {
     version: String,
 }
 
-impl FromRequest<App> for Step {
-    type Rejection = Fault;
+impl FromRequest<App> for ActionRequest {
+    type Rejection = PageError;
 
-    async fn from_request(request: Request, app: &App) -> Result<Step, Fault> {
+    async fn from_request(request: Request, app: &App) -> Result<ActionRequest, PageError> {
         let path = request.uri().path_and_query().map_or("/", |path| path.as_str()).to_owned();
         if request.method().is_safe() {
-            return Ok(Step { path, agreed: None });
+            return Ok(ActionRequest { path, agreed: None });
         }
-        match Form::<Agreed>::from_request(request, app).await {
-            Ok(Form(Agreed { version })) => Ok(Step { path, agreed: Some(version) }),
+        match Form::<Confirmation>::from_request(request, app).await {
+            Ok(Form(Confirmation { version })) => Ok(ActionRequest { path, agreed: Some(version) }),
             Err(refused) => Err(Problem::new(refused.status(), refused.body_text()).into()),
         }
     }
 }
 
-impl Step {
-    fn manner(&self) -> Manner {
-        Manner { dry_run: self.agreed.is_none(), version: self.agreed.clone() }
+impl ActionRequest {
+    fn write_options(&self) -> WriteOptions {
+        WriteOptions { dry_run: self.agreed.is_none(), version: self.agreed.clone() }
     }
 
-    fn respond(self, frame: Frame, plan: Plan, answer: Answer) -> Result<Response, Fault> {
+    fn respond(self, frame: Frame, plan: Plan, answer: ChangeResponse) -> Result<Response, PageError> {
         let change = match answer {
             Ok((_, Json(change))) => change,
             Err(problem) if problem.code() == StatusCode::PRECONDITION_FAILED => {
@@ -110,11 +110,11 @@ impl Step {
 /// Handles an action on a resource.
 pub(super) async fn resource(
     Shared(app): Shared<App>,
-    Visitor(user): Visitor,
+    ConsoleUser(user): ConsoleUser,
     Path(id): Path<String>,
     Params(order): Params<resources::Order>,
-    step: Step,
-) -> Result<Response, Fault> {
+    step: ActionRequest,
+) -> Result<Response, PageError> {
     use resources::Order;
     let title = match &order {
         Order::Enable => format!("Start {id}"),
@@ -140,19 +140,19 @@ pub(super) async fn resource(
     };
     let acts = matches!(order, Order::CleanUp { .. });
     let plan = Plan { title, note, back: format!("/resources/{id}"), acts };
-    let (frame, id, manner) = (Frame::new(&app, &user, "overview"), Path(id), step.manner());
-    let answer = resources::act(Shared(app), user, id, manner, Body(order)).await;
+    let (frame, id, write_options) = (Frame::new(&app, &user, "overview"), Path(id), step.write_options());
+    let answer = resources::act(Shared(app), user, id, write_options, Body(order)).await;
     step.respond(frame, plan, answer)
 }
 
 /// Handles an action on a node.
 pub(super) async fn node(
     Shared(app): Shared<App>,
-    Visitor(user): Visitor,
+    ConsoleUser(user): ConsoleUser,
     Path(name): Path<String>,
     Params(order): Params<nodes::Order>,
-    step: Step,
-) -> Result<Response, Fault> {
+    step: ActionRequest,
+) -> Result<Response, PageError> {
     use nodes::Order;
     let (title, note) = match &order {
         Order::Standby => (
@@ -177,23 +177,23 @@ pub(super) async fn node(
         }
     };
     let plan = Plan { title, note, back: format!("/nodes/{name}"), acts: false };
-    let (frame, name, manner) = (Frame::new(&app, &user, "overview"), Path(name), step.manner());
-    let answer = nodes::act(Shared(app), user, name, manner, Body(order)).await;
+    let (frame, name, write_options) = (Frame::new(&app, &user, "overview"), Path(name), step.write_options());
+    let answer = nodes::act(Shared(app), user, name, write_options, Body(order)).await;
     step.respond(frame, plan, answer)
 }
 
 /// Handles undoing a configuration change.
 pub(super) async fn undo(
     Shared(app): Shared<App>,
-    Visitor(user): Visitor,
+    ConsoleUser(user): ConsoleUser,
     Path(id): Path<String>,
-    step: Step,
-) -> Result<Response, Fault> {
+    step: ActionRequest,
+) -> Result<Response, PageError> {
     let title = format!("Undo the change {id}");
     let plan = Plan { title, note: "", back: "/history".to_owned(), acts: false };
     let frame = Frame::new(&app, &user, "history");
-    let restoring = Restoring { manner: step.manner(), resets_agent_state: false };
-    let answer = configuration::take_back(Shared(app), user, Path(id), restoring).await;
+    let restoring = RestoreOptions { write_options: step.write_options(), resets_agent_state: false };
+    let answer = configuration::undo_change(Shared(app), user, Path(id), restoring).await;
     step.respond(frame, plan, answer)
 }
 

@@ -5,21 +5,21 @@ use axum::extract::State as Shared;
 use cli_operator::status::{self, Status, VOTES_ONLY};
 use cli_tools::dates::Date;
 
-use super::frame::{Frame, Shown, Visitor, render};
-use super::moment::Moment;
+use super::frame::{Frame, PageResult, ConsoleUser, render};
+use super::moment::Timestamp;
 use super::overview::{active, list, matters, verdict};
-use super::tone::Tone;
+use super::tone::Severity;
 use crate::app::App;
-use crate::clusters::{Known, Other};
+use crate::clusters::{LastKnownState, RemoteCluster};
 
 /// Maximum alerts shown per cluster. Its own console shows all of them.
-const MATTERS_MAX: usize = 5;
+const ISSUES_MAX: usize = 5;
 
 #[derive(Template)]
 #[template(path = "clusters.html")]
 struct Page {
     frame: Frame,
-    tone: Tone,
+    tone: Severity,
     verdict: String,
     rows: Vec<Row>,
     at: String,
@@ -29,31 +29,31 @@ struct Page {
 struct Row {
     name: String,
     url: String,
-    tone: Tone,
+    tone: Severity,
     verdict: String,
     matters: Vec<String>,
     /// Number of alerts not shown.
     further: usize,
     nodes: String,
     running: String,
-    heard: Option<Moment>,
+    heard: Option<Timestamp>,
 }
 
-pub(super) async fn show(Shared(app): Shared<App>, Visitor(user): Visitor) -> Shown {
+pub(super) async fn show(Shared(app): Shared<App>, ConsoleUser(user): ConsoleUser) -> PageResult {
     let own = match app.daemon.run(&user.name, status::of).await {
         Ok(status) => Row::of(status.cluster.clone(), "/", &status, Date::now().epoch()),
         Err(problem) => Row {
             matters: vec![problem.to_string()],
-            ..Row::unknown("This cluster", "/", Tone::Bad, "The cluster is not responding on this node.")
+            ..Row::unknown("This cluster", "/", Severity::Bad, "The cluster is not responding on this node.")
         },
     };
-    let others = app.clusters.iter().map(|other: &Other| {
+    let others = app.clusters.iter().map(|other: &RemoteCluster| {
         Row::of_other(other.name().to_owned(), other.console(), other.known())
     });
     let rows: Vec<Row> = std::iter::once(own).chain(others).collect();
-    let (tone, verdict) = together(&rows);
+    let (tone, verdict) = summarize(&rows);
     let frame = Frame::new(&app, &user, "clusters");
-    render(&Page { frame, tone, verdict, rows, at: Moment::now() })
+    render(&Page { frame, tone, verdict, rows, at: Timestamp::now() })
 }
 
 impl Row {
@@ -68,29 +68,29 @@ impl Row {
             url: url.to_owned(),
             tone,
             verdict,
-            further: all.len().saturating_sub(MATTERS_MAX),
-            matters: all.into_iter().take(MATTERS_MAX).map(|matter| matter.text).collect(),
+            further: all.len().saturating_sub(ISSUES_MAX),
+            matters: all.into_iter().take(ISSUES_MAX).map(|matter| matter.text).collect(),
             nodes: format!("{online} of {}", nodes.count()),
             running: running.to_string(),
-            heard: Some(Moment::of(heard_s)),
+            heard: Some(Timestamp::of(heard_s)),
         }
     }
 
     /// Does not show a stale status, which may be wrong by now.
-    fn of_other(name: String, url: &str, known: Known) -> Row {
+    fn of_other(name: String, url: &str, known: LastKnownState) -> Row {
         match (known.silent, known.heard) {
             (Some((since_s, reason)), heard) => {
-                let text = format!("No response since {}.", Moment::of(since_s).exact);
-                let heard = heard.map(|heard| Moment::of(heard.at_s));
-                Row { matters: vec![reason], heard, ..Row::unknown(&name, url, Tone::Bad, &text) }
+                let text = format!("No response since {}.", Timestamp::of(since_s).exact);
+                let heard = heard.map(|heard| Timestamp::of(heard.at_s));
+                Row { matters: vec![reason], heard, ..Row::unknown(&name, url, Severity::Bad, &text) }
             }
             (None, Some(heard)) => Row::of(name, url, &heard.status, heard.at_s),
-            (None, None) => Row::unknown(&name, url, Tone::Busy, "Waiting for the first response."),
+            (None, None) => Row::unknown(&name, url, Severity::Busy, "Waiting for the first response."),
         }
     }
 
     /// A row for a cluster whose state is unknown, with the reason.
-    fn unknown(name: &str, url: &str, tone: Tone, why: &str) -> Row {
+    fn unknown(name: &str, url: &str, tone: Severity, why: &str) -> Row {
         let (name, url, verdict) = (name.to_owned(), url.to_owned(), why.to_owned());
         let (nodes, running) = (String::new(), String::new());
         Row {
@@ -108,12 +108,12 @@ impl Row {
 }
 
 /// Summarizes all clusters in one sentence.
-fn together(rows: &[Row]) -> (Tone, String) {
-    let tone = rows.iter().map(|row| row.tone).max().unwrap_or(Tone::Good);
-    let wrong = rows.iter().filter(|row| row.tone >= Tone::Warning);
+fn summarize(rows: &[Row]) -> (Severity, String) {
+    let tone = rows.iter().map(|row| row.tone).max().unwrap_or(Severity::Good);
+    let wrong = rows.iter().filter(|row| row.tone >= Severity::Warning);
     let wrong: Vec<&str> = wrong.map(|row| row.name.as_str()).collect();
     let text = match (wrong.len(), tone) {
-        (0, Tone::Busy) => "Some clusters are busy or have not responded yet.".to_owned(),
+        (0, Severity::Busy) => "Some clusters are busy or have not responded yet.".to_owned(),
         (0, _) => "All clusters are healthy.".to_owned(),
         (1, _) => format!("{} needs attention.", wrong[0]),
         _ => format!("{} need attention.", list(&wrong)),
@@ -128,20 +128,20 @@ mod tests {
     #[test]
     fn summary_names_clusters_that_need_attention() {
         let row = |name: &str, tone| Row::unknown(name, "/", tone, "");
-        let (good, busy) = (|| row("a", Tone::Good), || row("b", Tone::Busy));
-        let told = |rows: &[Row]| together(rows);
-        assert_eq!(told(&[good()]), (Tone::Good, "All clusters are well.".to_owned()));
-        assert_eq!(told(&[good(), busy()]).0, Tone::Busy);
-        let wrong = [good(), row("c", Tone::Warning), busy(), row("d", Tone::Bad)];
-        assert_eq!(told(&wrong), (Tone::Bad, "c and d need attention.".to_owned()));
-        assert_eq!(told(&wrong[..2]), (Tone::Warning, "c needs attention.".to_owned()));
+        let (good, busy) = (|| row("a", Severity::Good), || row("b", Severity::Busy));
+        let told = |rows: &[Row]| summarize(rows);
+        assert_eq!(told(&[good()]), (Severity::Good, "All clusters are well.".to_owned()));
+        assert_eq!(told(&[good(), busy()]).0, Severity::Busy);
+        let wrong = [good(), row("c", Severity::Warning), busy(), row("d", Severity::Bad)];
+        assert_eq!(told(&wrong), (Severity::Bad, "c and d need attention.".to_owned()));
+        assert_eq!(told(&wrong[..2]), (Severity::Warning, "c needs attention.".to_owned()));
     }
 
     #[test]
     fn unreachable_cluster_shows_reason_and_time() {
-        let known = Known { heard: None, silent: Some((86_400, "it is off".to_owned())) };
+        let known = LastKnownState { heard: None, silent: Some((86_400, "it is off".to_owned())) };
         let row = Row::of_other("berlin".to_owned(), "https://a", known);
         assert!(row.verdict.contains("no answer since 1970-01-0"), "{row:?}");
-        assert_eq!((row.tone, &*row.matters), (Tone::Bad, &["it is off".to_owned()][..]));
+        assert_eq!((row.tone, &*row.matters), (Severity::Bad, &["it is off".to_owned()][..]));
     }
 }

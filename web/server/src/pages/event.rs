@@ -7,9 +7,9 @@ use cli_operator::time;
 use crm_api::{LogLine, NodeLog};
 use crm_history::{Action, Entry, Outcome, Transition};
 
-use super::frame::{Frame, Shown, Visitor, render};
+use super::frame::{Frame, PageResult, ConsoleUser, render};
 use super::moment::duration;
-use super::tone::Tone;
+use super::tone::Severity;
 use crate::app::App;
 use crate::problem::Problem;
 use crate::record;
@@ -35,7 +35,7 @@ struct Page {
 struct Step {
     text: String,
     node: String,
-    tone: Tone,
+    tone: Severity,
     begin: u64,
     width: u64,
     after: String,
@@ -46,15 +46,15 @@ struct Step {
 struct Line {
     after: String,
     node: String,
-    tone: Tone,
+    tone: Severity,
     text: String,
 }
 
 pub(super) async fn show(
     Shared(app): Shared<App>,
-    Visitor(user): Visitor,
+    ConsoleUser(user): ConsoleUser,
     Path(id): Path<String>,
-) -> Shown {
+) -> PageResult {
     let asked = id.clone();
     let read = app.daemon.run(&user.name, move |cluster| {
         let Some(Entry::Transition(transition)) = record::one(cluster, asked)? else {
@@ -102,9 +102,9 @@ fn merged(logs: Vec<NodeLog>, begun_ms: u64) -> (Vec<Line>, Vec<String>) {
         after: offset(line.at_ms, begun_ms),
         node,
         tone: match line.level.as_str() {
-            "error" => Tone::Bad,
-            "warning" => Tone::Warning,
-            _ => Tone::Off,
+            "error" => Severity::Bad,
+            "warning" => Severity::Warning,
+            _ => Severity::Off,
         },
         text: line.text,
     };
@@ -132,7 +132,7 @@ fn steps(transition: &Transition) -> Vec<Step> {
         Step {
             text: format!("{} {}", action.action, action.resource).trim().to_owned(),
             node: action.node.clone(),
-            tone: if action.has_failed() { Tone::Bad } else { Tone::Good },
+            tone: if action.has_failed() { Severity::Bad } else { Severity::Good },
             begin: from.min(990),
             // A minimum width keeps short actions visible.
             width: (to - from).max(10),

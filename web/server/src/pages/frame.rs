@@ -30,42 +30,42 @@ impl Frame {
 }
 
 /// A logged-in user. Other visitors are redirected to the login form and back.
-pub(super) struct Visitor(pub(super) User);
+pub(super) struct ConsoleUser(pub(super) User);
 
-impl FromRequestParts<App> for Visitor {
+impl FromRequestParts<App> for ConsoleUser {
     type Rejection = Response;
 
-    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Visitor, Response> {
+    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<ConsoleUser, Response> {
         match User::from_request_parts(parts, app).await {
-            Ok(user) => Ok(Visitor(user)),
+            Ok(user) => Ok(ConsoleUser(user)),
             Err(problem) if problem.code() == StatusCode::UNAUTHORIZED => {
                 // A confirmed action returns to its preview, which has the same URL.
                 let back = parts.uri.path_and_query().map_or("/", |back| back.as_str());
                 let back = back.replace('%', "%25").replace('&', "%26").replace('+', "%2B");
                 Err(Redirect::to(&format!("/login?next={back}")).into_response())
             }
-            Err(problem) => Err(Fault(problem).into_response()),
+            Err(problem) => Err(PageError(problem).into_response()),
         }
     }
 }
 
 /// A rendered page or an error.
-pub(super) type Shown = Result<Html<String>, Fault>;
+pub(super) type PageResult = Result<Html<String>, PageError>;
 
 /// Renders a page's template.
-pub(super) fn render(page: &impl Template) -> Shown {
+pub(super) fn render(page: &impl Template) -> PageResult {
     page.render().map(Html).map_err(|error| {
         let text = format!("cannot render this page: {error}");
-        Fault(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, text))
+        PageError(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, text))
     })
 }
 
 /// An error page.
-pub(super) struct Fault(pub(super) Problem);
+pub(super) struct PageError(pub(super) Problem);
 
-impl From<Problem> for Fault {
-    fn from(problem: Problem) -> Fault {
-        Fault(problem)
+impl From<Problem> for PageError {
+    fn from(problem: Problem) -> PageError {
+        PageError(problem)
     }
 }
 
@@ -78,9 +78,9 @@ struct ProblemPage {
     problem: Problem,
 }
 
-impl IntoResponse for Fault {
+impl IntoResponse for PageError {
     fn into_response(self) -> Response {
-        let Fault(problem) = self;
+        let PageError(problem) = self;
         let status = problem.code();
         let (title, advice) = match status {
             StatusCode::SERVICE_UNAVAILABLE
@@ -107,7 +107,7 @@ impl IntoResponse for Fault {
         let frame = Frame { user: "you".to_owned(), ..Frame::default() };
         match render(&ProblemPage { frame, title, advice, problem }) {
             Ok(page) => (status, page).into_response(),
-            Err(Fault(problem)) => problem.into_response(),
+            Err(PageError(problem)) => problem.into_response(),
         }
     }
 }

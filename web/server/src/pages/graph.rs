@@ -9,13 +9,13 @@ use axum::extract::State as Shared;
 use cib_xml::{Doc, Node};
 
 use super::constraint;
-use super::frame::{Frame, Shown, Visitor, render};
-use super::moment::Moment;
+use super::frame::{Frame, PageResult, ConsoleUser, render};
+use super::moment::Timestamp;
 use super::overview::tone;
 use super::state::State;
-use super::tone::Tone;
+use super::tone::Severity;
 use crate::app::App;
-use layout::{Box, HEIGHT, Kind, Line, Picture, WIDTH, place};
+use layout::{Box, HEIGHT, Kind, Line, Diagram, WIDTH, place};
 
 /// Maximum resources in the diagram.
 const DRAWN_MAX: usize = 200;
@@ -43,7 +43,7 @@ struct Shape {
     id: String,
     label: String,
     nodes: String,
-    tone: Tone,
+    tone: Severity,
 }
 
 /// Which resources are drawn, and where.
@@ -52,7 +52,7 @@ struct Plan {
     /// Resources without constraints.
     free: Vec<String>,
     is_too_large: bool,
-    picture: Picture,
+    picture: Diagram,
 }
 
 impl Plan {
@@ -74,7 +74,7 @@ impl Plan {
     }
 }
 
-pub(super) async fn show(Shared(app): Shared<App>, Visitor(user): Visitor) -> Shown {
+pub(super) async fn show(Shared(app): Shared<App>, ConsoleUser(user): ConsoleUser) -> PageResult {
     // Lay out in the blocking task, because many constraints take a while.
     let read = app.daemon.run(&user.name, |cluster| {
         let state = State::read(cluster)?;
@@ -109,7 +109,7 @@ pub(super) async fn show(Shared(app): Shared<App>, Visitor(user): Visitor) -> Sh
         words: constraint::all(&state.cib),
         free,
         is_too_large,
-        at: Moment::now(),
+        at: Timestamp::now(),
     })
 }
 

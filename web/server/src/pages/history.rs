@@ -7,9 +7,9 @@ use cli_operator::{fencing, time};
 use crm_history::{Action, Entry, Outcome, Transition};
 
 use super::action::After;
-use super::frame::{Frame, Shown, Visitor, render};
-use super::moment::{Moment, duration};
-use super::tone::Tone;
+use super::frame::{Frame, PageResult, ConsoleUser, render};
+use super::moment::{Timestamp, duration};
+use super::tone::Severity;
 use crate::api::configuration;
 use crate::app::App;
 use crate::problem::Problem;
@@ -30,7 +30,7 @@ struct Page {
 struct Event {
     at_ms: u64,
     at: String,
-    tone: Tone,
+    tone: Severity,
     title: String,
     lines: Vec<String>,
     /// The id of a change that can be undone.
@@ -40,16 +40,16 @@ struct Event {
 }
 
 impl Event {
-    fn new(at_ms: u64, tone: Tone, title: String, lines: Vec<String>) -> Event {
+    fn new(at_ms: u64, tone: Severity, title: String, lines: Vec<String>) -> Event {
         Event { at_ms, at: time(at_ms), tone, title, lines, undo: None, page: None }
     }
 }
 
 pub(super) async fn show(
     Shared(app): Shared<App>,
-    Visitor(user): Visitor,
+    ConsoleUser(user): ConsoleUser,
     Query(after): Query<After>,
-) -> Shown {
+) -> PageResult {
     let read = app.daemon.run(&user.name, |cluster| {
         Ok((record::newest(cluster, SHOWN)?, fencing::history(cluster)?))
     });
@@ -57,37 +57,37 @@ pub(super) async fn show(
         let text = "the history cannot be filtered by ACLs, so only unrestricted users can view it";
         return Err(Problem::new(StatusCode::FORBIDDEN, text).into());
     };
-    let mut events: Vec<Event> = entries.into_iter().filter_map(told).collect();
+    let mut events: Vec<Event> = entries.into_iter().filter_map(from_record).collect();
     events.extend(fences.into_iter().map(fence));
     events.sort_by_key(|event| std::cmp::Reverse(event.at_ms));
     let frame = Frame::new(&app, &user, "history");
-    render(&Page { frame, done: after.done, events, at: Moment::now() })
+    render(&Page { frame, done: after.done, events, at: Timestamp::now() })
 }
 
-fn told(entry: Entry) -> Option<Event> {
+fn from_record(entry: Entry) -> Option<Event> {
     Some(match entry {
         Entry::Change(change) => {
-            let past = configuration::told(change);
+            let past = configuration::from_record(change);
             let who = if past.user.is_empty() { "The cluster" } else { &past.user };
             let title = format!("{who} changed the configuration ({}, {})", past.client, past.id);
             let too_large = || vec!["The change was too large to be recorded.".to_owned()];
             let undo = past.changes.is_some().then_some(past.id);
             let lines = past.changes.unwrap_or_else(too_large);
-            Event { undo, ..Event::new(past.at_ms, Tone::Off, title, lines) }
+            Event { undo, ..Event::new(past.at_ms, Severity::Off, title, lines) }
         }
         Entry::Transition(transition) if transition.actions.is_empty() => return None,
-        Entry::Transition(transition) => reaction(&transition),
+        Entry::Transition(transition) => transition_event(&transition),
         Entry::Absence(absence) => {
-            Event::new(absence.since_ms, Tone::Warning, absence.to_string(), Vec::new())
+            Event::new(absence.since_ms, Severity::Warning, absence.to_string(), Vec::new())
         }
         Entry::Gap { at_ms, lost } => {
             let title = format!("{lost} entries were dropped here: too many events occurred at once");
-            Event::new(at_ms, Tone::Warning, title, Vec::new())
+            Event::new(at_ms, Severity::Warning, title, Vec::new())
         }
     })
 }
 
-fn reaction(transition: &Transition) -> Event {
+fn transition_event(transition: &Transition) -> Event {
     let lines = transition.actions.iter().map(|action| {
         let took = action.ran_ms.map_or(String::new(), |ms| format!(" in {}", duration(ms)));
         let what = format!("{} {} on {}", action.action, action.resource, action.node);
@@ -104,16 +104,16 @@ fn reaction(transition: &Transition) -> Event {
         outcome => format!(" ({})", outcome.to_string().to_lowercase()),
     };
     let title = format!("Transition: {}{end}", transition.reason);
-    let tone = if failed { Tone::Bad } else { Tone::Good };
+    let tone = if failed { Severity::Bad } else { Severity::Good };
     let page = Some(transition.id.clone());
     Event { page, ..Event::new(transition.at_ms, tone, title, lines.collect()) }
 }
 
 fn fence(entry: fencing::Entry) -> Event {
     let (tone, end) = match entry.state.as_str() {
-        "done" => (Tone::Warning, "was fenced"),
-        "failed" => (Tone::Bad, "could not be fenced"),
-        _ => (Tone::Busy, "is being fenced"),
+        "done" => (Severity::Warning, "was fenced"),
+        "failed" => (Severity::Bad, "could not be fenced"),
+        _ => (Severity::Busy, "is being fenced"),
     };
     let by = entry.device.map(|device| format!("Fence device: {device}")).into_iter();
     let title = format!("Node {} {end} ({})", entry.target, entry.action);

@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use crm_api::Login;
 use serde::Deserialize;
 
-use super::frame::{Fault, Frame, Shown, Visitor, render};
+use super::frame::{PageError, Frame, PageResult, ConsoleUser, render};
 use crate::access;
 use crate::app::App;
 use crate::connections::Peer;
@@ -25,14 +25,14 @@ struct Page {
 
 /// The redirect target after login.
 #[derive(Deserialize)]
-pub(super) struct Way {
+pub(super) struct RedirectTarget {
     #[serde(default)]
     next: String,
 }
 
 /// The submitted form.
 #[derive(Deserialize)]
-pub(super) struct Entered {
+pub(super) struct LoginForm {
     user: String,
     password: String,
     #[serde(default)]
@@ -40,20 +40,20 @@ pub(super) struct Entered {
 }
 
 /// The path, if it leads to a page of this server.
-fn own_path(next: String) -> String {
+fn local_path(next: String) -> String {
     let foreign = !next.starts_with('/')
         || next.starts_with("//")
         || next.contains(|c: char| c == '\\' || c.is_control());
     if foreign { "/".to_owned() } else { next }
 }
 
-fn form(user: String, next: String, refused: Option<String>) -> Shown {
+fn form(user: String, next: String, refused: Option<String>) -> PageResult {
     render(&Page { frame: Frame::default(), user, next, refused })
 }
 
 /// The empty form.
-pub(super) async fn show(Query(way): Query<Way>) -> Shown {
-    form(String::new(), own_path(way.next), None)
+pub(super) async fn show(Query(way): Query<RedirectTarget>) -> PageResult {
+    form(String::new(), local_path(way.next), None)
 }
 
 /// Starts a session, or shows the form again with the error.
@@ -62,10 +62,10 @@ pub(super) async fn log_in(
     Extension(peer): Extension<Peer>,
     method: Method,
     headers: HeaderMap,
-    Form(Entered { user, password, next }): Form<Entered>,
-) -> Result<Response, Fault> {
-    access::refuse_forged(&method, &headers)?;
-    let next = own_path(next);
+    Form(LoginForm { user, password, next }): Form<LoginForm>,
+) -> Result<Response, PageError> {
+    access::check_csrf(&method, &headers)?;
+    let next = local_path(next);
     let login = Login { user: user.clone(), password };
     match access::log_in(&app.access, &app.daemon, peer, login).await {
         Ok((_, cookie)) => {
@@ -81,7 +81,7 @@ pub(super) async fn log_in(
 /// Ends the session.
 pub(super) async fn log_out(
     State(app): State<App>,
-    _visitor: Visitor,
+    _visitor: ConsoleUser,
     headers: HeaderMap,
 ) -> Response {
     let cookie = access::log_out(&app.access, &headers);
@@ -90,11 +90,11 @@ pub(super) async fn log_out(
 
 #[cfg(test)]
 mod tests {
-    use super::own_path;
+    use super::local_path;
 
     #[test]
     fn a_login_never_leads_to_another_site() {
-        let path = |next: &str| own_path(next.to_owned());
+        let path = |next: &str| local_path(next.to_owned());
         assert_eq!(path("/resources/vip"), "/resources/vip");
         for foreign in
             ["", "https://example.com", "//example.com", "/\\example.com", "/\t/example.com"]

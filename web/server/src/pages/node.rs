@@ -8,11 +8,11 @@ use cli_operator::status::role;
 use crm_api::LinkHealth;
 
 use super::action::After;
-use super::frame::{Frame, Shown, Visitor, render};
-use super::moment::Moment;
+use super::frame::{Frame, PageResult, ConsoleUser, render};
+use super::moment::Timestamp;
 use super::rights::Rights;
 use super::state::State;
-use super::tone::Tone;
+use super::tone::Severity;
 use crate::app::App;
 use crate::problem::Problem;
 
@@ -21,7 +21,7 @@ use crate::problem::Problem;
 struct Page {
     frame: Frame,
     name: String,
-    tone: Tone,
+    tone: Severity,
     state: String,
     is_dc: bool,
     done: Option<String>,
@@ -41,15 +41,15 @@ struct Page {
 struct Running {
     id: String,
     role: String,
-    since: Option<Moment>,
+    since: Option<Timestamp>,
 }
 
 pub(super) async fn show(
     Shared(app): Shared<App>,
-    Visitor(user): Visitor,
+    ConsoleUser(user): ConsoleUser,
     Path(name): Path<String>,
     Query(after): Query<After>,
-) -> Shown {
+) -> PageResult {
     let rights = Rights::of(&app, &user).await?;
     let read =
         app.daemon.run(&user.name, |cluster| Ok((State::read(cluster)?, cluster.readiness()?)));
@@ -76,7 +76,7 @@ pub(super) async fn show(
     });
     render(&Page {
         frame: Frame::new(&app, &user, "overview"),
-        tone: Tone::of_node(&node.state),
+        tone: Severity::of_node(&node.state),
         state: node.state.clone(),
         is_dc: node.dc,
         done: after.done,
@@ -91,7 +91,7 @@ pub(super) async fn show(
         running: running.collect(),
         links: peers.filter(|peer| peer.name == name).flat_map(|peer| peer.links.clone()).collect(),
         attributes: attributes.collect(),
-        at: Moment::now(),
+        at: Timestamp::now(),
         name,
     })
 }

@@ -5,10 +5,10 @@ use axum::extract::State as Shared;
 use cli_operator::status::{self, Resource, Status};
 use crm_fencer::Ready;
 
-use super::frame::{Frame, Shown, Visitor, render};
-use super::moment::Moment;
+use super::frame::{Frame, PageResult, ConsoleUser, render};
+use super::moment::Timestamp;
 use super::state::State;
-use super::tone::Tone;
+use super::tone::Severity;
 use crate::app::App;
 
 /// Maximum names listed in a sentence; the rest are counted.
@@ -19,9 +19,9 @@ const NAMES_MAX: usize = 3;
 struct Page {
     frame: Frame,
     cluster: String,
-    tone: Tone,
+    tone: Severity,
     verdict: String,
-    matters: Vec<Matter>,
+    matters: Vec<Issue>,
     quorum: String,
     nodes: Vec<Node>,
     resources: Vec<Row>,
@@ -30,7 +30,7 @@ struct Page {
 
 /// An alert.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Matter {
+pub(super) struct Issue {
     pub(super) text: String,
     /// The resource whose page has details.
     resource: Option<String>,
@@ -38,13 +38,13 @@ pub(super) struct Matter {
 
 struct Node {
     name: String,
-    tone: Tone,
+    tone: Severity,
     state: String,
     is_dc: bool,
     links: String,
-    links_tone: Tone,
+    links_tone: Severity,
     fencing: &'static str,
-    fencing_tone: Tone,
+    fencing_tone: Severity,
     running: usize,
 }
 
@@ -53,14 +53,14 @@ struct Row {
     depth: usize,
     id: String,
     agent: String,
-    tone: Tone,
+    tone: Severity,
     state: String,
     nodes: Vec<String>,
-    since: Option<Moment>,
+    since: Option<Timestamp>,
     failure: Option<String>,
 }
 
-pub(super) async fn show(Shared(app): Shared<App>, Visitor(user): Visitor) -> Shown {
+pub(super) async fn show(Shared(app): Shared<App>, ConsoleUser(user): ConsoleUser) -> PageResult {
     let state = app.daemon.run(&user.name, State::read).await?;
     let matters = matters(&state.status);
     let (tone, verdict) = verdict(&state.status, matters.len());
@@ -91,30 +91,30 @@ pub(super) async fn show(Shared(app): Shared<App>, Visitor(user): Visitor) -> Sh
         quorum,
         nodes: nodes(&state),
         resources,
-        at: Moment::now(),
+        at: Timestamp::now(),
     })
 }
 
 fn nodes(state: &State) -> Vec<Node> {
     let node = |node: &cli_operator::status::Node| {
         let (links, links_tone) = match state.links(&node.name) {
-            Some((up, all)) if up == all => (format!("{up} of {all} up"), Tone::Good),
-            Some((0, all)) => (format!("0 of {all} up"), Tone::Bad),
-            Some((up, all)) => (format!("{up} of {all} up"), Tone::Warning),
-            None if state.ring.is_some() => ("this node".to_owned(), Tone::Good),
-            None => ("not shown".to_owned(), Tone::Off),
+            Some((up, all)) if up == all => (format!("{up} of {all} up"), Severity::Good),
+            Some((0, all)) => (format!("0 of {all} up"), Severity::Bad),
+            Some((up, all)) => (format!("{up} of {all} up"), Severity::Warning),
+            None if state.ring.is_some() => ("this node".to_owned(), Severity::Good),
+            None => ("not shown".to_owned(), Severity::Off),
         };
         let (fencing, fencing_tone) = match node.fence_ready {
-            Some(Ready::Yes) => ("ready", Tone::Good),
-            Some(Ready::Reduced) => ("partly ready", Tone::Warning),
-            Some(Ready::No) => ("cannot be fenced", Tone::Bad),
-            Some(Ready::Unknown) => ("being checked", Tone::Busy),
-            None => ("not checked", Tone::Off),
+            Some(Ready::Yes) => ("ready", Severity::Good),
+            Some(Ready::Reduced) => ("partly ready", Severity::Warning),
+            Some(Ready::No) => ("cannot be fenced", Severity::Bad),
+            Some(Ready::Unknown) => ("being checked", Severity::Busy),
+            None => ("not checked", Severity::Off),
         };
         let known = state.view.nodes.iter().find(|known| *known.name == *node.name);
         Node {
             name: node.name.clone(),
-            tone: Tone::of_node(&node.state),
+            tone: Severity::of_node(&node.state),
             state: node.state.clone(),
             is_dc: node.dc,
             links,
@@ -167,21 +167,21 @@ fn down(resource: &Resource) -> Vec<&str> {
 }
 
 /// The severity of a resource's state, including its members.
-pub(super) fn tone(resource: &Resource) -> Tone {
+pub(super) fn tone(resource: &Resource) -> Severity {
     let noted = |what: &str| resource.notes.iter().any(|note| note.starts_with(what));
     let (active, all) = active(resource);
     if noted("blocked") {
-        Tone::Bad
+        Severity::Bad
     } else if resource.state.ends_with("ing") {
-        Tone::Busy
+        Severity::Busy
     } else if !down(resource).is_empty() {
-        Tone::Bad
+        Severity::Bad
     } else if noted("failed") {
-        Tone::Warning
+        Severity::Warning
     } else if active == 0 && all > 0 {
-        Tone::Off
+        Severity::Off
     } else {
-        Tone::Good
+        Severity::Good
     }
 }
 
@@ -215,17 +215,17 @@ fn add_rows(state: &State, resource: &Resource, depth: usize, rows: &mut Vec<Row
 }
 
 /// The alerts, each with a remedy or a link to one.
-pub(super) fn matters(status: &Status) -> Vec<Matter> {
-    let plain = |text: &String| Matter { text: text.clone(), resource: None };
-    let mut all: Vec<Matter> = status.attention.iter().map(plain).collect();
+pub(super) fn matters(status: &Status) -> Vec<Issue> {
+    let plain = |text: &String| Issue { text: text.clone(), resource: None };
+    let mut all: Vec<Issue> = status.attention.iter().map(plain).collect();
     for node in &status.nodes {
         let told =
             status.attention.iter().any(|text| text.contains(&format!("Node {} ", node.name)));
-        if Tone::of_node(&node.state) >= Tone::Warning && !told {
+        if Severity::of_node(&node.state) >= Severity::Warning && !told {
             let since =
                 node.absence.as_ref().map_or(String::new(), |away| format!(" {}", away.since()));
             let text = format!("Node {} is {}{since}.", node.name, node.state);
-            all.push(Matter { text, resource: None });
+            all.push(Issue { text, resource: None });
         }
     }
     let mut failed = Vec::new();
@@ -237,10 +237,10 @@ pub(super) fn matters(status: &Status) -> Vec<Matter> {
         };
         let text = format!("{id}: {action} failed on {}: {why}.", failure.node);
         failed.push(id);
-        all.push(Matter { text, resource: Some(id.to_owned()) });
+        all.push(Issue { text, resource: Some(id.to_owned()) });
     }
     for id in status.resources.iter().flat_map(down).filter(|id| !failed.contains(id)) {
-        all.push(Matter { text: format!("{id} is not running."), resource: Some(id.to_owned()) });
+        all.push(Issue { text: format!("{id} is not running."), resource: Some(id.to_owned()) });
     }
     all
 }
@@ -258,31 +258,31 @@ pub(super) fn list(names: &[&str]) -> String {
 }
 
 /// Summarizes the cluster state in one sentence.
-pub(super) fn verdict(status: &Status, matters: usize) -> (Tone, String) {
+pub(super) fn verdict(status: &Status, matters: usize) -> (Severity, String) {
     let down: Vec<&str> = status.resources.iter().flat_map(down).collect();
     let (running, _) =
         status.resources.iter().map(active).fold((0, 0), |sum, part| (sum.0 + part.0, 0));
-    let busy = status.resources.iter().any(in_motion);
+    let busy = status.resources.iter().any(is_transitioning);
     let things = if matters == 1 { "1 issue needs" } else { &format!("{matters} issues need") };
     let online = status.nodes.iter().filter(|node| node.state.starts_with("online")).count();
     if !status.quorate {
-        (Tone::Bad, "This partition has no quorum, so it cannot start resources.".to_owned())
+        (Severity::Bad, "This partition has no quorum, so it cannot start resources.".to_owned())
     } else if status.dc.is_none() {
-        (Tone::Busy, "The cluster is forming.".to_owned())
+        (Severity::Busy, "The cluster is forming.".to_owned())
     } else if !down.is_empty() && busy {
-        (Tone::Busy, format!("Transition in progress: {} not running yet.", are(&down)))
+        (Severity::Busy, format!("Transition in progress: {} not running yet.", are(&down)))
     } else if !down.is_empty() {
-        (Tone::Bad, format!("{} not running.", are(&down)))
+        (Severity::Bad, format!("{} not running.", are(&down)))
     } else if busy {
         (
-            Tone::Busy,
+            Severity::Busy,
             "Transition in progress: resources are being started, stopped or checked.".to_owned(),
         )
     } else if matters > 0 {
-        (Tone::Warning, format!("All resources are running, but {things} attention."))
+        (Severity::Warning, format!("All resources are running, but {things} attention."))
     } else {
         let (nodes, resources) = (count(online, "node"), count(running, "resource"));
-        (Tone::Good, format!("Healthy: {nodes} online, {resources} running."))
+        (Severity::Good, format!("Healthy: {nodes} online, {resources} running."))
     }
 }
 
@@ -295,8 +295,8 @@ fn are(names: &[&str]) -> String {
     format!("{} {}", list(names), if names.len() == 1 { "is" } else { "are" })
 }
 
-fn in_motion(resource: &Resource) -> bool {
-    resource.state.ends_with("ing") || resource.members.iter().any(in_motion)
+fn is_transitioning(resource: &Resource) -> bool {
+    resource.state.ends_with("ing") || resource.members.iter().any(is_transitioning)
 }
 
 #[cfg(test)]
@@ -330,7 +330,7 @@ mod tests {
         }
     }
 
-    fn told(status: &Status) -> (Tone, String) {
+    fn told(status: &Status) -> (Severity, String) {
         verdict(status, matters(status).len())
     }
 
@@ -339,17 +339,17 @@ mod tests {
         let vip = || resource("vip", "ocf:heartbeat:IPaddr2", "Started", Vec::new());
         let web = |state| resource("web", "systemd:nginx", state, Vec::new());
         let well = "Healthy: 2 nodes online, 2 resources running.";
-        assert_eq!(told(&status(vec![vip(), web("Started")])), (Tone::Good, well.to_owned()));
+        assert_eq!(told(&status(vec![vip(), web("Started")])), (Severity::Good, well.to_owned()));
         let mut one = status(vec![vip(), web("Stopped")]);
-        assert_eq!(told(&one), (Tone::Bad, "web is not running.".to_owned()));
+        assert_eq!(told(&one), (Severity::Bad, "web is not running.".to_owned()));
         one.resources[1].notes.push("disabled".to_owned());
-        assert_eq!(told(&one).0, Tone::Good, "it is meant to be stopped");
+        assert_eq!(told(&one).0, Severity::Good, "it is meant to be stopped");
         one.nodes[1].state = "offline".to_owned();
         let needs = "Everything runs, but 1 thing needs attention.";
-        assert_eq!(told(&one), (Tone::Warning, needs.to_owned()));
+        assert_eq!(told(&one), (Severity::Warning, needs.to_owned()));
         one.quorate = false;
-        assert_eq!(told(&one).0, Tone::Bad);
-        assert_eq!(told(&status(vec![vip(), web("Starting")])).0, Tone::Busy);
+        assert_eq!(told(&one).0, Severity::Bad);
+        assert_eq!(told(&status(vec![vip(), web("Starting")])).0, Severity::Busy);
     }
 
     #[test]

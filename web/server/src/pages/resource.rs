@@ -15,11 +15,11 @@ use crm_scheduler::overview::{Overview, RscView};
 
 use super::action::After;
 use super::constraint;
-use super::frame::{Frame, Shown, Visitor, render};
-use super::moment::{Moment, duration};
+use super::frame::{Frame, PageResult, ConsoleUser, render};
+use super::moment::{Timestamp, duration};
 use super::rights::Rights;
 use super::state::State;
-use super::tone::Tone;
+use super::tone::Severity;
 use crate::app::App;
 use crate::record::{self, RECENT, durations};
 
@@ -33,7 +33,7 @@ struct Page {
     why: Explanation,
     done: Option<String>,
     /// The user's permissions on the resource.
-    may: May,
+    may: Permissions,
     is_disabled: bool,
     is_unmanaged: bool,
     /// Whether the resource was moved manually.
@@ -51,7 +51,7 @@ struct Page {
 }
 
 /// A user's permissions on a resource.
-struct May {
+struct Permissions {
     change: bool,
     place: bool,
     clean_up: bool,
@@ -61,9 +61,9 @@ struct May {
 struct Operation {
     name: String,
     node: String,
-    tone: Tone,
+    tone: Severity,
     result: &'static str,
-    at: Option<Moment>,
+    at: Option<Timestamp>,
     took: String,
     /// Typical and worst-case duration.
     usual: String,
@@ -73,10 +73,10 @@ struct Operation {
 
 pub(super) async fn show(
     Shared(app): Shared<App>,
-    Visitor(user): Visitor,
+    ConsoleUser(user): ConsoleUser,
     Path(id): Path<String>,
     Query(after): Query<After>,
-) -> Shown {
+) -> PageResult {
     let rights = Rights::of(&app, &user).await?;
     let asked = id.clone();
     // An explanation computes many plans, which must not block other requests.
@@ -92,7 +92,7 @@ pub(super) async fn show(
         element.and_then(|element| element.parent()).filter(|above| above.name() != "resources");
     let ids = element.map(family).unwrap_or_default();
     let history_id = ids.iter().find(|id| rights.may_clean_up(id));
-    let may = May {
+    let may = Permissions {
         change: rights.may_change("resources", Some(&id)),
         place: rights.may_change("constraints", None),
         clean_up: history_id.is_some(),
@@ -125,7 +125,7 @@ pub(super) async fn show(
         recovery: element.and_then(|element| recovery(&record, element)),
         operations: operations(&state.view, &record, element, &id),
         failures: failures(&state, &id),
-        at: Moment::now(),
+        at: Timestamp::now(),
         id,
     })
 }
@@ -165,18 +165,18 @@ fn operations(
             let part = &*view.resources[entry.rsc].shown_id;
             let code = op.rc.unwrap_or(-1);
             let (tone, result) = match op.status {
-                Some(-1) => (Tone::Busy, "in progress"),
-                _ if code == op.target_rc || code == 0 => (Tone::Good, exit_status_text(code)),
+                Some(-1) => (Severity::Busy, "in progress"),
+                _ if code == op.target_rc || code == 0 => (Severity::Good, exit_status_text(code)),
                 // "Not running" is the expected result of a probe.
-                _ if op.is_probe() => (Tone::Off, exit_status_text(code)),
-                _ => (Tone::Bad, exit_status_text(code)),
+                _ if op.is_probe() => (Severity::Off, exit_status_text(code)),
+                _ => (Severity::Bad, exit_status_text(code)),
             };
             all.push(Operation {
                 name: if part == id { name } else { format!("{part}: {name}") },
                 node: view.nodes[known.node].name.to_string(),
                 tone,
                 result,
-                at: op.last_rc_change().map(Moment::of),
+                at: op.last_rc_change().map(Timestamp::of),
                 took: op
                     .exec_time()
                     .and_then(|ms| ms.parse().ok())
@@ -233,7 +233,7 @@ fn failures(state: &State, id: &str) -> Vec<String> {
                 };
                 let last = match entry.last_failure {
                     0 => String::new(),
-                    at => format!(", most recently {} ago ({})", Moment::of(at).ago, Moment::of(at).exact),
+                    at => format!(", most recently {} ago ({})", Timestamp::of(at).ago, Timestamp::of(at).exact),
                 };
                 all.push((entry.last_failure, format!("The resource failed {times} on {node}{last}.")));
             }

@@ -1,17 +1,17 @@
 //! A user's permissions, so that pages offer only allowed actions. The daemon checks each change again.
 
-use cib_store::Who;
+use cib_store::Requester;
 use cib_store::acl::{self, Access, StatePart};
 use cib_xml::Doc;
 use crm_api::Request;
 
 use crate::access::User;
 use crate::app::App;
-use crate::daemon::act_for;
+use crate::daemon::impersonate;
 use crate::problem::Problem;
 
 pub(super) struct Rights {
-    who: Who,
+    who: Requester,
     cib: Doc,
     /// Access per element, if the user is subject to ACLs.
     access: Option<Vec<Access>>,
@@ -22,13 +22,13 @@ impl Rights {
     /// If the daemon is unreachable.
     pub(super) async fn of(app: &App, user: &User) -> Result<Rights, Problem> {
         let name = user.name.clone();
-        let read = app.daemon.run_as_itself(move |cluster| {
-            let groups = match act_for(&name)? {
+        let read = app.daemon.run_as_server(move |cluster| {
+            let groups = match impersonate(&name)? {
                 Request::ActFor { groups, .. } => groups.unwrap_or_default(),
                 _ => Vec::new(),
             };
             // The user's own view of the CIB may not contain the ACLs.
-            let (cib, who) = (cluster.cib()?, Who { user: name, groups, ..Who::default() });
+            let (cib, who) = (cluster.cib()?, Requester { user: name, groups, ..Requester::default() });
             let restricted = acl::required(&who) && acl::enabled(&cib);
             let access = restricted.then(|| acl::access(&cib, &who));
             Ok(Rights { who, cib, access })

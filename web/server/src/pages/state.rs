@@ -7,7 +7,7 @@ use cli_operator::status::{self, Status};
 use crm_api::{Membership, Request, Response};
 use crm_scheduler::overview::Overview;
 
-use super::moment::Moment;
+use super::moment::Timestamp;
 
 pub(super) struct State {
     pub(super) status: Status,
@@ -18,9 +18,9 @@ pub(super) struct State {
 }
 
 /// A resource's recent history.
-pub(super) struct Past {
+pub(super) struct RecentHistory {
     /// When the resource entered its current state on this node.
-    pub(super) since: Option<Moment>,
+    pub(super) since: Option<Timestamp>,
     /// The last failure.
     pub(super) failure: Option<String>,
 }
@@ -32,7 +32,7 @@ impl State {
     /// If the daemon is unreachable or rejects the request.
     pub(super) fn read(cluster: &mut Cluster) -> anyhow::Result<State> {
         let status = status::of(cluster)?;
-        let ring = match cluster.ask_if_allowed(Request::Membership)? {
+        let ring = match cluster.request_if_allowed(Request::Membership)? {
             Some(Response::Membership(ring)) => Some(*ring),
             _ => None,
         };
@@ -47,7 +47,7 @@ impl State {
     }
 
     /// The history of the resource with this displayed id on its current nodes.
-    pub(super) fn past(&self, id: &str, nodes: &[String]) -> Past {
+    pub(super) fn past(&self, id: &str, nodes: &[String]) -> RecentHistory {
         let name = |node: usize| &*self.view.nodes[node].name;
         let since = status::since(&self.view, id, |at| nodes.iter().any(|node| node == name(at)));
         let failures = self.view.failed.iter().filter_map(|failed| {
@@ -57,8 +57,8 @@ impl State {
         });
         let failure = failures.max().map(|(at, action, node)| match at {
             0 => format!("{action} on {node}"),
-            _ => format!("{action} on {node}, {} ago", Moment::of(at).ago),
+            _ => format!("{action} on {node}, {} ago", Timestamp::of(at).ago),
         });
-        Past { since: since.map(Moment::of), failure }
+        RecentHistory { since: since.map(Timestamp::of), failure }
     }
 }

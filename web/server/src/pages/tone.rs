@@ -4,7 +4,7 @@ use std::fmt;
 
 /// Status severity, worst last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Tone {
+pub(super) enum Severity {
     /// Healthy.
     Good,
     /// Intentionally inactive.
@@ -17,39 +17,39 @@ pub(super) enum Tone {
     Bad,
 }
 
-impl Tone {
+impl Severity {
     /// The symbol shown before the state.
     pub(super) fn sign(self) -> char {
         match self {
-            Tone::Good => '●',
-            Tone::Off => '○',
-            Tone::Busy => '◐',
-            Tone::Warning => '▲',
-            Tone::Bad => '✖',
+            Severity::Good => '●',
+            Severity::Off => '○',
+            Severity::Busy => '◐',
+            Severity::Warning => '▲',
+            Severity::Bad => '✖',
         }
     }
 
     /// The severity of a node's state text.
-    pub(super) fn of_node(state: &str) -> Tone {
+    pub(super) fn of_node(state: &str) -> Severity {
         match state {
-            "online" => Tone::Good,
-            "joining" => Tone::Busy,
-            _ if state.starts_with("UNCLEAN") || state.starts_with("missing") => Tone::Bad,
-            _ if state.starts_with("offline") || state.contains("failure") => Tone::Warning,
-            _ => Tone::Off,
+            "online" => Severity::Good,
+            "joining" => Severity::Busy,
+            _ if state.starts_with("UNCLEAN") || state.starts_with("missing") => Severity::Bad,
+            _ if state.starts_with("offline") || state.contains("failure") => Severity::Warning,
+            _ => Severity::Off,
         }
     }
 }
 
 /// The CSS class name.
-impl fmt::Display for Tone {
+impl fmt::Display for Severity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Tone::Good => "good",
-            Tone::Off => "off",
-            Tone::Busy => "busy",
-            Tone::Warning => "warning",
-            Tone::Bad => "bad",
+            Severity::Good => "good",
+            Severity::Off => "off",
+            Severity::Busy => "busy",
+            Severity::Warning => "warning",
+            Severity::Bad => "bad",
         })
     }
 }

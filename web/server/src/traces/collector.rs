@@ -18,7 +18,7 @@ const TRACES: &str = "OTEL_EXPORTER_OTLP_TRACES_";
 /// Suffixes of the supported variables.
 const READ: [&str; 3] = ["ENDPOINT", "HEADERS", "CERTIFICATE"];
 /// Maximum response size.
-const ANSWER_BYTES_MAX: u64 = 64 << 10;
+const RESPONSE_BYTES_MAX: u64 = 64 << 10;
 
 /// A collector that accepts OTLP over HTTP.
 pub(crate) struct Collector {
@@ -31,7 +31,7 @@ pub(crate) struct Collector {
 
 /// Why an export failed.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Trouble {
+pub(super) enum ExportError {
     /// Retryable.
     Later(String),
     /// Permanent.
@@ -63,7 +63,7 @@ impl Collector {
             );
         }
         let in_plain_text = collector.uri.scheme_str() == Some("http");
-        if in_plain_text && !collector.headers.is_empty() && !requests::is_here(&collector.uri) {
+        if in_plain_text && !collector.headers.is_empty() && !requests::is_loopback_uri(&collector.uri) {
             warn!("{ALL}HEADERS is sent to {} in plain text: use https", collector.address());
         }
         Ok(Some(collector))
@@ -105,22 +105,22 @@ impl Collector {
         let trusted = match self.certificates.as_deref() {
             _ if self.uri.scheme_str() == Some("http") => Vec::new(),
             Some(path) => requests::certificates(path)?,
-            None => requests::certificates(trusted_here()?)?,
+            None => requests::certificates(system_roots()?)?,
         };
         Ok(requests::agent(&trusted))
     }
 
     /// Sends a request.
-    pub(super) fn send(&self, agent: &Agent, request: &str) -> Result<(), Trouble> {
+    pub(super) fn send(&self, agent: &Agent, request: &str) -> Result<(), ExportError> {
         let mut post = agent.post(&self.uri).content_type("application/json");
         for (name, value) in &self.headers {
             post = post.header(name, value);
         }
         let trust = format!("{ALL}CERTIFICATE");
-        let later = |error: Error| Trouble::Later(requests::reason(&error, &trust));
+        let later = |error: Error| ExportError::Later(requests::reason(&error, &trust));
         let (head, mut body) = post.send(request).map_err(later)?.into_parts();
-        let body = body.with_config().limit(ANSWER_BYTES_MAX).read_to_vec();
-        judge(head.status.as_u16(), &body.unwrap_or_default())
+        let body = body.with_config().limit(RESPONSE_BYTES_MAX).read_to_vec();
+        check_response(head.status.as_u16(), &body.unwrap_or_default())
     }
 }
 
@@ -149,24 +149,24 @@ fn headers(variable: &str, text: &str) -> anyhow::Result<Vec<(HeaderName, Header
 }
 
 /// Interprets a response according to "OTLP/HTTP Response" in the specification.
-fn judge(status: u16, answer: &[u8]) -> Result<(), Trouble> {
+fn check_response(status: u16, answer: &[u8]) -> Result<(), ExportError> {
     match status {
         200..=299 => {
             let answer: Value = serde_json::from_slice(answer).unwrap_or_default();
             // A 64-bit number may be encoded as a string.
             let rejected = answer["partialSuccess"]["rejectedSpans"].to_string();
             match rejected.trim_matches('"').parse::<u64>() {
-                Ok(count @ 1..) => Err(Trouble::Refused(format!("the collector rejected {count} spans"))),
+                Ok(count @ 1..) => Err(ExportError::Refused(format!("the collector rejected {count} spans"))),
                 _ => Ok(()),
             }
         }
-        429 | 502..=504 => Err(Trouble::Later(format!("the collector responded with HTTP status {status}"))),
-        _ => Err(Trouble::Refused(format!("the collector responded with HTTP status {status}"))),
+        429 | 502..=504 => Err(ExportError::Later(format!("the collector responded with HTTP status {status}"))),
+        _ => Err(ExportError::Refused(format!("the collector responded with HTTP status {status}"))),
     }
 }
 
 /// The system's CA file.
-fn trusted_here() -> anyhow::Result<&'static Path> {
+fn system_roots() -> anyhow::Result<&'static Path> {
     let known = [
         "/etc/ssl/certs/ca-certificates.crt",
         "/etc/pki/tls/certs/ca-bundle.crt",
@@ -235,8 +235,8 @@ mod tests {
             (500, "", Some(false)),
             (503, "", Some(true)),
         ] {
-            let trouble = judge(status, answer.as_bytes()).err();
-            let found = trouble.map(|trouble| matches!(trouble, Trouble::Later(_)));
+            let trouble = check_response(status, answer.as_bytes()).err();
+            let found = trouble.map(|trouble| matches!(trouble, ExportError::Later(_)));
             assert_eq!(found, again, "{status} {answer}");
         }
     }

@@ -17,7 +17,7 @@ const HOUR_MS: u64 = 3_600_000;
 const ROOT: &str = "transition";
 
 /// Whether a transition is worth exporting. Most plans have no actions.
-pub(super) fn is_told(transition: &Transition) -> bool {
+pub(super) fn should_export(transition: &Transition) -> bool {
     transition.planned > 0 || !transition.actions.is_empty()
 }
 
@@ -39,7 +39,7 @@ pub(super) fn request(
     let mut spans = vec![whole.json(&trace)];
     // An interrupted transition is continued by the next one.
     let continued = before.filter(|before| {
-        is_told(before) && matches!(before.outcome, Outcome::Stopped | Outcome::Lost)
+        should_export(before) && matches!(before.outcome, Outcome::Stopped | Outcome::Lost)
     });
     if let Some(before) = continued {
         let trace = trace_id(&info.cluster, before);

@@ -34,12 +34,12 @@ pub(super) fn parse(
         line += begin[..begin.len() - after.len()].matches('\n').count();
         rest = after;
         let value = match written {
-            Written::Nothing => variables.get(name).map(str::to_owned),
-            Written::Literal(text) => Some(text),
-            Written::Template(text) => Some(variables.interpolate(&place, &text, own, notes)?),
+            RawValue::Nothing => variables.get(name).map(str::to_owned),
+            RawValue::Literal(text) => Some(text),
+            RawValue::Template(text) => Some(variables.interpolate(&place, &text, own, notes)?),
         };
         if let Some(value) = value {
-            variables.spend(value.len())?;
+            variables.charge_bytes(value.len())?;
             if value.starts_with(crate::import::pasted::is_typographic_quote) {
                 notes.push(format!("{place}: typographic quotes are kept as part of the value"));
             }
@@ -50,7 +50,7 @@ pub(super) fn parse(
 }
 
 /// A variable's raw value.
-enum Written {
+enum RawValue {
     /// A name only: the value is inherited from the environment.
     Nothing,
     Literal(String),
@@ -63,7 +63,7 @@ fn end_of_line(text: &str) -> (&str, &str) {
 }
 
 /// Parses `[export] NAME[=VALUE]` or `NAME: VALUE`, and returns the remaining text.
-fn statement(text: &str) -> anyhow::Result<(&str, Written, &str)> {
+fn statement(text: &str) -> anyhow::Result<(&str, RawValue, &str)> {
     let is_blank = |c: char| c.is_whitespace() && c != '\n';
     let text =
         text.strip_prefix("export").filter(|rest| rest.starts_with(is_blank)).unwrap_or(text);
@@ -75,19 +75,19 @@ fn statement(text: &str) -> anyhow::Result<(&str, Written, &str)> {
         "expected NAME=VALUE; a name consists of letters, digits, '_', '.' and '-'"
     );
     let Some(value) = rest.strip_prefix(['=', ':']) else {
-        return Ok((name, Written::Nothing, rest));
+        return Ok((name, RawValue::Nothing, rest));
     };
     let Some(mark) =
         value.trim_start_matches(is_blank).chars().next().filter(|c| matches!(c, '"' | '\''))
     else {
         let (value, rest) = end_of_line(value);
         let value = value.split(" #").next().unwrap_or_default().trim();
-        return Ok((name, Written::Template(value.to_owned()), rest));
+        return Ok((name, RawValue::Template(value.to_owned()), rest));
     };
     let quoted = &value.trim_start_matches(is_blank)[1..];
     let (value, rest) = unquoted(quoted, mark)
         .with_context(|| format!("the value of {name} has no closing {mark}"))?;
-    Ok((name, if mark == '"' { Written::Template(value) } else { Written::Literal(value) }, rest))
+    Ok((name, if mark == '"' { RawValue::Template(value) } else { RawValue::Literal(value) }, rest))
 }
 
 /// Returns the value up to the closing quote, and the remaining text.

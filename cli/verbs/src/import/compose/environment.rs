@@ -8,16 +8,16 @@ use super::service::{Service, absolute, pairs};
 use super::variables::Values;
 use super::{Fatal, Project, env_file};
 use crate::import::file;
-use crate::import::yaml::Part;
+use crate::import::yaml::YamlNode;
 
 impl Service {
     /// Writes all variables to a file, since secrets cannot be reliably identified by name.
-    pub(super) fn environment(&mut self, project: &Project, part: &Part) -> anyhow::Result<()> {
+    pub(super) fn environment(&mut self, project: &Project, part: &YamlNode) -> anyhow::Result<()> {
         for (text, item) in pairs(part) {
             // A bare name inherits its value from the environment.
             let inherited = || Some((text.as_str(), project.variables.get(&text)?));
             if let Some((name, value)) = text.split_once('=').or_else(inherited) {
-                project.variables.spend(value.len()).map_err(Fatal)?;
+                project.variables.charge_bytes(value.len()).map_err(Fatal)?;
                 let line = self.variable(item.line, name, value);
                 self.environment.extend(line);
             }
@@ -40,7 +40,7 @@ impl Service {
 
     /// Container engines read env files literally. Where Compose would read them differently, the values are
     /// copied.
-    pub(super) fn env_files(&mut self, project: &Project, part: &Part) -> anyhow::Result<()> {
+    pub(super) fn env_files(&mut self, project: &Project, part: &YamlNode) -> anyhow::Result<()> {
         let (mut paths, mut values, mut own) = (Vec::new(), Vec::new(), Values::new());
         let mut are_literal = true;
         for item in part.items() {
@@ -49,7 +49,7 @@ impl Service {
                 continue;
             };
             let path = absolute(&project.folder, path);
-            let is_optional = item.get("required").and_then(Part::flag) == Some(false);
+            let is_optional = item.get("required").and_then(YamlNode::flag) == Some(false);
             let is_raw = item.get("format").inspect(|format| format.expect(&["raw"])).is_some();
             if Path::new(&path).try_exists().is_ok_and(|exists| !exists) {
                 if !is_optional {
@@ -62,7 +62,7 @@ impl Service {
                 continue;
             }
             let text = file::read(Path::new(&path)).map_err(Fatal)?;
-            project.variables.spend(text.len()).map_err(Fatal)?;
+            project.variables.charge_bytes(text.len()).map_err(Fatal)?;
             // Container engines cannot read UTF-16, which has zero bytes.
             are_literal &= !std::fs::read(&path).is_ok_and(|bytes| bytes.contains(&0));
             let lines = text.lines().filter(|line| !line.starts_with('#') && !line.is_empty());

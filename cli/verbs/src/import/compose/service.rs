@@ -6,7 +6,7 @@ use anyhow::{Context, ensure};
 
 use super::{ENVIRONMENT, Fatal, Project, id};
 use crate::import::words::{Hash, split};
-use crate::import::yaml::Part;
+use crate::import::yaml::YamlNode;
 
 /// Single-valued settings that map to `podman run` and `docker run` options.
 const VALUES: [(&str, &str); 13] = [
@@ -74,7 +74,7 @@ pub(super) struct Service {
 
 /// Whether an argument survives the container agents, which pass options unquoted. Wildcards are subject to
 /// globbing, but no file name starts like an option.
-fn arrives(word: &str) -> bool {
+fn survives_unquoted(word: &str) -> bool {
     let is_pattern = !word.starts_with('-') && word.contains(['*', '?', '[']);
     !word.is_empty() && !word.contains(char::is_whitespace) && !is_pattern
 }
@@ -86,7 +86,7 @@ fn is_shell(program: &str) -> bool {
 }
 
 /// `NAME=VALUE` for each map entry, or the items of a list, each with its YAML node.
-pub(super) fn pairs(part: &Part) -> Vec<(String, &Part)> {
+pub(super) fn pairs(part: &YamlNode) -> Vec<(String, &YamlNode)> {
     if !part.is_map() {
         return part
             .items()
@@ -94,8 +94,8 @@ pub(super) fn pairs(part: &Part) -> Vec<(String, &Part)> {
             .filter_map(|item| Some((item.text()?.to_owned(), item)))
             .collect();
     }
-    let text = |name: &str, part: &Part| match part.text() {
-        Some(_) if part.is_nothing() => Some(name.to_owned()),
+    let text = |name: &str, part: &YamlNode| match part.text() {
+        Some(_) if part.is_null() => Some(name.to_owned()),
         Some(value) => Some(format!("{name}={value}")),
         None => Some(format!("{name}={}:{}", part.get("soft")?.text()?, part.get("hard")?.text()?)),
     };
@@ -109,12 +109,12 @@ pub(super) fn pairs(part: &Part) -> Vec<(String, &Part)> {
     all.collect()
 }
 
-fn texts(part: &Part) -> impl Iterator<Item = String> {
-    part.items().iter().filter_map(Part::text).map(str::to_owned)
+fn texts(part: &YamlNode) -> impl Iterator<Item = String> {
+    part.items().iter().filter_map(YamlNode::text).map(str::to_owned)
 }
 
 /// Parses a command: a list, or a string with quotes. No shell is involved, so `#` and `;` are not special.
-fn command(part: &Part) -> anyhow::Result<Vec<String>> {
+fn command(part: &YamlNode) -> anyhow::Result<Vec<String>> {
     match part.text() {
         Some(text) => split(text, Hash::Word).with_context(|| format!("line {}", part.line)),
         None => Ok(texts(part).collect()),
@@ -122,7 +122,7 @@ fn command(part: &Part) -> anyhow::Result<Vec<String>> {
 }
 
 /// Number of containers that a service requests.
-pub(super) fn replicas(service: &Part) -> anyhow::Result<u32> {
+pub(super) fn replicas(service: &YamlNode) -> anyhow::Result<u32> {
     let given =
         service.get("deploy").and_then(|deploy| deploy.get("replicas")).or(service.get("scale"));
     let Some(given) = given.filter(|given| given.text() != Some("")) else { return Ok(1) };
@@ -136,12 +136,12 @@ pub(super) fn replicas(service: &Part) -> anyhow::Result<u32> {
 impl Service {
     /// # Errors
     /// If the service cannot run in a cluster.
-    pub(super) fn read(project: &Project, name: &str, part: &Part) -> anyhow::Result<Service> {
-        let text = |key: &str| part.get(key).and_then(Part::text).filter(|text| !text.is_empty());
+    pub(super) fn read(project: &Project, name: &str, part: &YamlNode) -> anyhow::Result<Service> {
+        let text = |key: &str| part.get(key).and_then(YamlNode::text).filter(|text| !text.is_empty());
         let image = text("image").context(
             "it has no image; build one, push it to a registry that all nodes can reach, and set 'image'",
         )?;
-        ensure!(arrives(image), "its image name contains whitespace or wildcards");
+        ensure!(survives_unquoted(image), "its image name contains whitespace or wildcards");
         ensure!(part.get("extends").is_none(), "'extends' is not supported; use 'compose config'");
         let mut service = Service {
             name: name.to_owned(),
@@ -165,9 +165,9 @@ impl Service {
 
     /// Imports the entrypoint and command. Podman and Docker accept only a program as the entrypoint, so its
     /// arguments are prepended to the command.
-    fn run(&mut self, project: &Project, part: &Part) -> anyhow::Result<()> {
+    fn run(&mut self, project: &Project, part: &YamlNode) -> anyhow::Result<()> {
         let entrypoint =
-            part.get("entrypoint").filter(|part| part.text().is_none() || !part.is_nothing());
+            part.get("entrypoint").filter(|part| part.text().is_none() || !part.is_null());
         let mut words = entrypoint.map_or_else(|| Ok(Vec::new()), command)?;
         if entrypoint.is_some() && words.is_empty() {
             // Override the image's entrypoint.
@@ -178,7 +178,7 @@ impl Service {
             && is_shell(shell)
             && let Some(others) = option.strip_prefix('-').and_then(|all| all.strip_suffix('c'))
             && others.chars().all(|c| c.is_ascii_alphabetic())
-            && !arrives(text)
+            && !survives_unquoted(text)
         {
             let file = format!("{ENVIRONMENT}/{}.sh", id(project, &self.name));
             self.volumes.push([file.clone(), file.clone(), "ro".to_owned()]);
@@ -195,7 +195,7 @@ impl Service {
             );
         }
         ensure!(
-            words.iter().all(|word| arrives(word)),
+            words.iter().all(|word| survives_unquoted(word)),
             "its command has arguments with whitespace or wildcards, which the agent cannot pass to the \
              container; put the command in a script in the image or in a volume"
         );
@@ -205,11 +205,11 @@ impl Service {
 
     /// Reads one setting. Settings that are rejected, or not read here or in [`Service::read`], produce a
     /// warning.
-    fn setting(&mut self, project: &Project, key: &str, value: &Part) -> anyhow::Result<()> {
+    fn setting(&mut self, project: &Project, key: &str, value: &YamlNode) -> anyhow::Result<()> {
         let find = |table: &[(&'static str, &'static str)]| {
             table.iter().find(|(name, _)| *name == key).map(|(_, option)| *option)
         };
-        let keep_if = |is_in_force: bool, part: &Part| {
+        let keep_if = |is_in_force: bool, part: &YamlNode| {
             if !is_in_force {
                 part.reject();
             }
@@ -232,7 +232,7 @@ impl Service {
             }
         }
         match key {
-            "build" if !value.is_nothing() => {
+            "build" if !value.is_null() => {
                 value.accept();
                 self.is_built = true;
                 self.notes.push(format!(
@@ -297,26 +297,26 @@ impl Service {
             // `expose` only documents ports.
             "expose" => value.accept(),
             // An empty setting can be ignored.
-            _ if value.is_nothing() => value.accept(),
+            _ if value.is_null() => value.accept(),
             _ => {}
         }
         Ok(())
     }
 
     pub(super) fn option(&mut self, word: &str) -> bool {
-        let arrives = arrives(word);
-        if arrives {
+        let survives_unquoted = survives_unquoted(word);
+        if survives_unquoted {
             self.options.push(word.to_owned());
         }
-        arrives
+        survives_unquoted
     }
 
     /// `[[IP:]HOST:]CONTAINER[/PROTOCOL]`, or the same as a map.
-    fn port(&mut self, part: &Part) -> bool {
+    fn port(&mut self, part: &YamlNode) -> bool {
         let text = match part.text() {
             Some(text) => text.to_owned(),
             None => {
-                let value = |key: &str| part.get(key).and_then(Part::text).unwrap_or_default();
+                let value = |key: &str| part.get(key).and_then(YamlNode::text).unwrap_or_default();
                 part.get("mode").inspect(|mode| mode.expect(&["host", "ingress"]));
                 let protocol = match value("protocol") {
                     "" | "tcp" => String::new(),
@@ -352,8 +352,8 @@ impl Service {
     }
 
     /// `SOURCE:TARGET[:OPTIONS]`, or the same as a map.
-    fn volume(&mut self, project: &Project, part: &Part) -> anyhow::Result<bool> {
-        let value = |key: &str| part.get(key).and_then(Part::text).unwrap_or_default();
+    fn volume(&mut self, project: &Project, part: &YamlNode) -> anyhow::Result<bool> {
+        let value = |key: &str| part.get(key).and_then(YamlNode::text).unwrap_or_default();
         let (source, target, options) = match part.text() {
             Some(text) => match text.split_once(':') {
                 Some((source, rest)) => {
@@ -366,9 +366,9 @@ impl Service {
                 return Ok(self.option(&format!("--tmpfs={}", value("target"))));
             }
             None => {
-                let is_fixed = part.get("read_only").and_then(Part::flag) == Some(true);
+                let is_fixed = part.get("read_only").and_then(YamlNode::flag) == Some(true);
                 let options = if is_fixed { "ro" } else { "" };
-                (part.get("source").and_then(Part::text), value("target"), options)
+                (part.get("source").and_then(YamlNode::text), value("target"), options)
             }
         };
         let Some(source) = source else {
@@ -396,19 +396,19 @@ impl Service {
     }
 
     /// A secret or config, mounted as a file in the container.
-    fn file(&mut self, project: &Project, kind: &str, part: &Part) -> anyhow::Result<bool> {
+    fn file(&mut self, project: &Project, kind: &str, part: &YamlNode) -> anyhow::Result<bool> {
         let name = part.text().or_else(|| part.get("source")?.text()).unwrap_or_default();
         let Some(file) = project.files.get(&format!("{kind}.{name}")) else { return Ok(false) };
-        project.variables.spend(file.len()).map_err(Fatal)?;
+        project.variables.charge_bytes(file.len()).map_err(Fatal)?;
         let folder = if kind == "secrets" { "/run/secrets/" } else { "/" };
-        let target = part.get("target").and_then(Part::text).unwrap_or(name);
+        let target = part.get("target").and_then(YamlNode::text).unwrap_or(name);
         let target =
             if target.starts_with('/') { target.to_owned() } else { format!("{folder}{target}") };
         Ok(self.mount(absolute(&project.folder, file), &target, "ro"))
     }
 
     fn mount(&mut self, source: String, target: &str, options: &str) -> bool {
-        let fits = arrives(&source) && arrives(target);
+        let fits = survives_unquoted(&source) && survives_unquoted(target);
         if fits {
             self.volumes.push([source, target.to_owned(), options.to_owned()]);
         }

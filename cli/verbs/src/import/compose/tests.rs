@@ -8,12 +8,12 @@ fn with_variables(
     folder: PathBuf,
     variables: Variables,
     options: &Options,
-) -> anyhow::Result<Found> {
-    let mut found = Found::without_cluster();
+) -> anyhow::Result<ImportState> {
+    let mut found = ImportState::without_cluster();
     read_with(&mut found, text, folder, variables, options).map(|()| found)
 }
 
-fn read(found: &mut Found, text: &str) -> anyhow::Result<()> {
+fn read(found: &mut ImportState, text: &str) -> anyhow::Result<()> {
     read_with(found, text, "/home/ann/Shop".into(), Variables::default(), &options())
 }
 
@@ -50,7 +50,7 @@ fn options() -> Options {
     Options { engine: Engine::Podman, volumes: "/srv".into(), project: None }
 }
 
-fn found(text: &str) -> anyhow::Result<Found> {
+fn found(text: &str) -> anyhow::Result<ImportState> {
     with_variables(text, "/home/ann/Shop".into(), Variables::default(), &options())
 }
 
@@ -248,7 +248,7 @@ fn json_is_a_compose_file_too() {
 
 #[test]
 fn importing_again_keeps_what_the_file_cannot_express() {
-    let pcs = |found: &mut Found, text: &str| {
+    let pcs = |found: &mut ImportState, text: &str| {
         crate::import::pcs::read(found, text, &mut crate::import::agents::Agents::default())
     };
     let script = "pcs resource bundle create shop-a container podman image=x network control-port=3121 \

@@ -36,7 +36,7 @@ impl Variables {
     }
 
     /// Counts bytes that do not come from the Compose file itself.
-    pub(super) fn spend(&self, bytes: usize) -> anyhow::Result<()> {
+    pub(super) fn charge_bytes(&self, bytes: usize) -> anyhow::Result<()> {
         self.spent.set(self.spent.get() + bytes);
         ensure!(
             self.spent.get() <= BYTES_MAX,
@@ -129,7 +129,7 @@ impl<'a> Interpolation<'a> {
         match self.value(name) {
             _ if !is_used => {}
             Some(value) => {
-                self.variables.spend(value.len())?;
+                self.variables.charge_bytes(value.len())?;
                 self.out.push_str(value);
             }
             None => self.missing.push(name),

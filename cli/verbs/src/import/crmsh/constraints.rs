@@ -8,21 +8,21 @@ use cib_xml::{Node, NodeId};
 
 use super::lists::label;
 use super::rules::{self, score};
-use crate::import::found::{Found, resources_of};
+use crate::import::found::{ImportState, resources_of};
 use crate::import::words::{Words, is_pair, one_of, shown};
 
-fn ensure_known(found: &Found, constraint: NodeId) -> anyhow::Result<()> {
+fn ensure_known(found: &ImportState, constraint: NodeId) -> anyhow::Result<()> {
     resources_of(found.doc.node(constraint)).try_for_each(|id| found.ensure_known(id))
 }
 
 /// `location ID RESOURCE|/PATTERN/|{ SETS } [OPTIONS] SCORE: NODE`, or with rules in place of the node
-pub(super) fn location(found: &mut Found, words: &mut Words<'_>) -> anyhow::Result<()> {
+pub(super) fn location(found: &mut ImportState, words: &mut Words<'_>) -> anyhow::Result<()> {
     let (id, subject) = (words.take("the id")?, words.take("the resource")?);
     let members = if subject == "{" { words.take_while(|word| word != "}") } else { Vec::new() };
     ensure!(subject != "{" || words.accept("}"), "'}}' is missing");
     let mut options = words.pairs()?;
     options.extend(words.prefixed("$role=").map(|role| format!("role={role}")));
-    let add = |found: &mut Found, id: &str| {
+    let add = |found: &mut ImportState, id: &str| {
         let new = found.entry("constraints", "rsc_location", id)?;
         match subject.strip_prefix('/').and_then(|pattern| pattern.strip_suffix('/')) {
             Some(pattern) => found.set(new, &[("rsc-pattern", pattern)]),
@@ -51,7 +51,7 @@ pub(super) fn location(found: &mut Found, words: &mut Words<'_>) -> anyhow::Resu
 }
 
 /// `colocation ID SCORE: RESOURCES [node-attribute=NAME]`
-pub(super) fn colocation(found: &mut Found, words: &mut Words<'_>) -> anyhow::Result<()> {
+pub(super) fn colocation(found: &mut ImportState, words: &mut Words<'_>) -> anyhow::Result<()> {
     let new = found.entry("constraints", "rsc_colocation", words.take("the id")?)?;
     let points = score(label(words).context("'SCORE:' is missing")?)?;
     resources(found, words, new, &["rsc", "with-rsc"], "role")?;
@@ -60,7 +60,7 @@ pub(super) fn colocation(found: &mut Found, words: &mut Words<'_>) -> anyhow::Re
 }
 
 /// `order ID [KIND:|SCORE:] RESOURCES [symmetrical=BOOLEAN]`
-pub(super) fn order(found: &mut Found, words: &mut Words<'_>) -> anyhow::Result<()> {
+pub(super) fn order(found: &mut ImportState, words: &mut Words<'_>) -> anyhow::Result<()> {
     let new = found.entry("constraints", "rsc_order", words.take("the id")?)?;
     if let Some(word) = label(words) {
         let kind = match one_of(word, &["Mandatory", "Optional", "Serialize"]) {
@@ -74,7 +74,7 @@ pub(super) fn order(found: &mut Found, words: &mut Words<'_>) -> anyhow::Result<
 }
 
 /// `rsc_ticket ID TICKET: RESOURCES [loss-policy=POLICY]`
-pub(super) fn ticket(found: &mut Found, words: &mut Words<'_>) -> anyhow::Result<()> {
+pub(super) fn ticket(found: &mut ImportState, words: &mut Words<'_>) -> anyhow::Result<()> {
     let new = found.entry("constraints", "rsc_ticket", words.take("the id")?)?;
     found.set(new, &[("ticket", label(words).context("'TICKET:' is missing")?)]);
     resources(found, words, new, &["rsc"], "role")
@@ -83,7 +83,7 @@ pub(super) fn ticket(found: &mut Found, words: &mut Words<'_>) -> anyhow::Result
 /// Reads a constraint's resources and options. Exactly `names.len()` plain resources become these attributes;
 /// anything else becomes sets. `suffix` names the qualifier after a resource's colon.
 fn resources(
-    found: &mut Found,
+    found: &mut ImportState,
     words: &mut Words<'_>,
     constraint: NodeId,
     names: &[&str],
@@ -116,7 +116,7 @@ fn qualified<'a>(word: &'a str, suffix: &str) -> (&'a str, String) {
 
 /// `a b ( c d ) [ e f ] g:promote`. Resources in parentheses are not sequential; in square brackets, only one
 /// is required. A new set also begins where the role or action changes.
-fn sets(found: &mut Found, constraint: NodeId, words: &[&str], suffix: &str) -> anyhow::Result<()> {
+fn sets(found: &mut ImportState, constraint: NodeId, words: &[&str], suffix: &str) -> anyhow::Result<()> {
     let tokens = words.iter().flat_map(|word| {
         let (open, rest) = word.split_at(usize::from(word.starts_with(['(', '['])));
         let (name, close) = rest.split_at(rest.len() - usize::from(rest.ends_with([')', ']'])));
@@ -183,7 +183,7 @@ fn sets(found: &mut Found, constraint: NodeId, words: &[&str], suffix: &str) -> 
 
 /// `fencing_topology [TARGET DEVICES...]...`; devices without a target apply to every node. Other existing
 /// levels are kept.
-pub(super) fn topology(found: &mut Found, words: &mut Words<'_>) -> anyhow::Result<()> {
+pub(super) fn topology(found: &mut ImportState, words: &mut Words<'_>) -> anyhow::Result<()> {
     let is_target = |word: &str| {
         word.ends_with(':') || word.starts_with("pattern:") || word.starts_with("attr:")
     };

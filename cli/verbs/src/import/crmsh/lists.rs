@@ -4,7 +4,7 @@ use anyhow::{Context, ensure};
 use cib_xml::{Node, NodeId};
 
 use super::rules;
-use crate::import::found::Found;
+use crate::import::found::ImportState;
 use crate::import::words::{Words, is_pair, shown};
 
 /// Consumes `WORD:`, which is an id or a score.
@@ -15,7 +15,7 @@ pub(super) fn label<'a>(words: &mut Words<'a>) -> Option<&'a str> {
 /// Adds a reference element if the next word is `$id-ref=ID`. ID may also name the resource or constraint
 /// that contains the referenced element.
 pub(super) fn reference(
-    found: &mut Found,
+    found: &mut ImportState,
     words: &mut Words<'_>,
     parent: NodeId,
     kind: &str,
@@ -30,7 +30,7 @@ pub(super) fn reference(
 
 /// `[$id=ID] [SCORE:] [rule ...] NAME=VALUE...`, as a new block of `parent`.
 pub(super) fn block(
-    found: &mut Found,
+    found: &mut ImportState,
     words: &mut Words<'_>,
     parent: NodeId,
     kind: &str,
@@ -55,7 +55,7 @@ pub(super) fn begins(words: &Words<'_>) -> bool {
 }
 
 /// `node [ID:] NAME[:TYPE] [description=TEXT] [attributes ...] [utilization ...]`
-pub(super) fn node(found: &mut Found, words: &mut Words<'_>) -> anyhow::Result<()> {
+pub(super) fn node(found: &mut ImportState, words: &mut Words<'_>) -> anyhow::Result<()> {
     // The id and type belong to the old cluster. Here they are derived from the membership.
     let id = words.prefixed("$id=").or_else(|| words.ahead(1).and_then(|_| label(words)));
     let word = words.take("the name")?;
@@ -81,7 +81,7 @@ pub(super) fn node(found: &mut Found, words: &mut Words<'_>) -> anyhow::Result<(
 
 /// `property`, `rsc_defaults` or `op_defaults`. The pairs are merged into the block with the same id.
 pub(super) fn options(
-    found: &mut Found,
+    found: &mut ImportState,
     words: &mut Words<'_>,
     keyword: &str,
 ) -> anyhow::Result<()> {

@@ -5,12 +5,12 @@ use cib_xml::{Node, NodeId};
 
 use super::lists;
 use crate::import::agents::Agents;
-use crate::import::found::{Found, REFERENCES, resources_of};
+use crate::import::found::{ImportState, REFERENCES, resources_of};
 use crate::import::words::{Words, is_pair, value_of};
 
 /// `primitive ID AGENT|@TEMPLATE ...` or `rsc_template ID AGENT ...`
 pub(super) fn primitive(
-    found: &mut Found,
+    found: &mut ImportState,
     words: &mut Words<'_>,
     kind: &str,
     agents: &Agents,
@@ -29,7 +29,7 @@ pub(super) fn primitive(
 }
 
 /// Reads a resource's description, lists and operations. The schema rejects those invalid for its kind.
-fn parts(found: &mut Found, words: &mut Words<'_>, element: NodeId) -> anyhow::Result<()> {
+fn parts(found: &mut ImportState, words: &mut Words<'_>, element: NodeId) -> anyhow::Result<()> {
     found.set(element, &[("description", words.prefixed("description=").unwrap_or_default())]);
     let mut next = if lists::begins(words) { Some("params") } else { None };
     let keywords = ["params", "meta", "utilization", "operations", "op"];
@@ -49,7 +49,7 @@ fn parts(found: &mut Found, words: &mut Words<'_>, element: NodeId) -> anyhow::R
     Ok(())
 }
 
-fn operation(found: &mut Found, words: &mut Words<'_>, resource: NodeId) -> anyhow::Result<()> {
+fn operation(found: &mut ImportState, words: &mut Words<'_>, resource: NodeId) -> anyhow::Result<()> {
     let action = words.take_if(|word| !is_pair(word)).context("'op' has no action")?;
     let pairs = words.pairs()?;
     if action == "monitor" && value_of(&pairs, "interval").is_none() {
@@ -64,7 +64,7 @@ fn operation(found: &mut Found, words: &mut Words<'_>, resource: NodeId) -> anyh
 }
 
 /// `monitor RESOURCE[:ROLE] INTERVAL[:TIMEOUT]`
-pub(super) fn monitor(found: &mut Found, words: &mut Words<'_>) -> anyhow::Result<()> {
+pub(super) fn monitor(found: &mut ImportState, words: &mut Words<'_>) -> anyhow::Result<()> {
     let (resource, times) = (words.take("the resource")?, words.take("the interval")?);
     let (id, role) = resource.split_once(':').unwrap_or((resource, ""));
     let (interval, timeout) = times.split_once(':').unwrap_or((times, ""));
@@ -87,7 +87,7 @@ pub(super) fn monitor(found: &mut Found, words: &mut Words<'_>) -> anyhow::Resul
 
 /// `group ID MEMBER... ...`, or `clone|ms ID MEMBER ...`
 pub(super) fn container(
-    found: &mut Found,
+    found: &mut ImportState,
     words: &mut Words<'_>,
     keyword: &str,
 ) -> anyhow::Result<()> {
@@ -114,7 +114,7 @@ pub(super) fn container(
 
 /// crmsh redirects a resource's constraints to the group or clone that it is added to. It also deletes
 /// constraints between two members; the import keeps them.
-fn redirect(found: &mut Found, members: &[&str], outer: &str) {
+fn redirect(found: &mut ImportState, members: &[&str], outer: &str) {
     for member in members {
         let all: Vec<NodeId> = found.constraints_on(member).map(Node::id).collect();
         for constraint in all {

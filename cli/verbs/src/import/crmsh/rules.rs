@@ -4,7 +4,7 @@ use anyhow::{Context, bail, ensure};
 use cib_xml::NodeId;
 
 use super::lists::{label, reference};
-use crate::import::found::Found;
+use crate::import::found::ImportState;
 use crate::import::words::{Words, name_of, one_of, shown};
 
 const COMPARISONS: [&str; 6] = ["lt", "gt", "lte", "gte", "eq", "ne"];
@@ -24,7 +24,7 @@ pub(super) fn score(word: &str) -> anyhow::Result<String> {
 
 /// The words after `rule`: `[$id=ID] [$role=ROLE] [SCORE:] CONDITION [and|or CONDITION]...`
 pub(super) fn read(
-    found: &mut Found,
+    found: &mut ImportState,
     words: &mut Words<'_>,
     parent: NodeId,
 ) -> anyhow::Result<NodeId> {
@@ -51,7 +51,7 @@ pub(super) fn read(
 }
 
 fn condition(
-    found: &mut Found,
+    found: &mut ImportState,
     words: &mut Words<'_>,
     rule: NodeId,
     at: usize,
@@ -89,7 +89,7 @@ fn condition(
 }
 
 /// `lt DATE`, `gt DATE`, `in start=DATE end=DATE`, `in start=DATE FIELD=COUNT...` or `spec FIELD=RANGE...`
-fn date(found: &mut Found, words: &mut Words<'_>, element: NodeId) -> anyhow::Result<()> {
+fn date(found: &mut ImportState, words: &mut Words<'_>, element: NodeId) -> anyhow::Result<()> {
     const FIELDS: [&str; 15] = [
         "start",
         "end",

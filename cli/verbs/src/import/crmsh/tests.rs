@@ -1,9 +1,9 @@
 use crate::import::agents::Agents;
-use crate::import::found::Found;
+use crate::import::found::ImportState;
 use crate::import::pasted::repaired;
 use crate::import::testing::{Imported, no_word_is_dropped};
 
-fn read(found: &mut Found, text: &str) -> anyhow::Result<()> {
+fn read(found: &mut ImportState, text: &str) -> anyhow::Result<()> {
     let text = repaired(text, super::is_statement, &mut found.notes);
     super::read(found, &text, &Agents::default())
 }

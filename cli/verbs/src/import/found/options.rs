@@ -3,17 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cib_xml::{Doc, Node, NodeId};
-use cli_operator::change::{OWN_OPTIONS, after};
+use cli_operator::change::{CLUSTER_MAINTAINED_OPTIONS, after};
 use cli_operator::edit::{pair, pairs_of};
 use cli_operator::{node, property};
 
-use super::Found;
+use super::ImportState;
 use crate::import::words::name_of;
 
 /// The placeholder that `crm` prints for a password.
 const HIDDEN: &str = "******";
 
-impl Found {
+impl ImportState {
     /// Adds a block of name-value pairs, if there are any.
     pub(in crate::import) fn pairs(
         &mut self,
@@ -48,7 +48,7 @@ impl Found {
         Ok(())
     }
 
-    /// As [`Found::fill`], but an empty value removes a pair.
+    /// As [`ImportState::fill`], but an empty value removes a pair.
     pub(in crate::import) fn update_block(
         &mut self,
         block: NodeId,
@@ -72,7 +72,7 @@ impl Found {
             .map(Node::id)
     }
 
-    /// Sets and removes pairs in the [`Found::plain_block`] of `parent`, which is added if necessary.
+    /// Sets and removes pairs in the [`ImportState::plain_block`] of `parent`, which is added if necessary.
     pub(in crate::import) fn update(
         &mut self,
         parent: NodeId,
@@ -142,7 +142,7 @@ impl Found {
     /// whose values differ from the cluster's.
     pub(in crate::import) fn set_properties(&mut self, pairs: Vec<String>) -> Vec<String> {
         let (own, others): (Vec<String>, Vec<String>) =
-            pairs.into_iter().partition(|text| OWN_OPTIONS.contains(&name_of(text)));
+            pairs.into_iter().partition(|text| CLUSTER_MAINTAINED_OPTIONS.contains(&name_of(text)));
         self.properties.extend(others);
         let is_set = |text: &&String| {
             property::list(&self.doc)

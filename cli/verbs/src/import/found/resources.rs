@@ -7,7 +7,7 @@ use cib_xml::{Node, NodeId};
 use cli_operator::edit::KINDS;
 use cli_tools::agents::Agent;
 
-use super::{Found, members};
+use super::{ImportState, members};
 use crate::import::words::{name_of, shown, value_of};
 
 /// Attributes of an operation; anything else is a parameter of the agent.
@@ -35,7 +35,7 @@ pub(in crate::import) struct Parts {
     pub(in crate::import) operations: Vec<(String, Vec<String>)>,
 }
 
-impl Found {
+impl ImportState {
     /// Finds an existing or previously imported resource.
     pub(in crate::import) fn resource(&self, id: &str) -> anyhow::Result<Node<'_>> {
         let known = self.find(id).filter(|node| KINDS.contains(&node.name()));

@@ -5,7 +5,7 @@ use cib_xml::{Node, NodeId};
 
 use super::flags::Flags;
 use super::{rules, unsupported};
-use crate::import::found::{Found, resources_of, role};
+use crate::import::found::{ImportState, resources_of, role};
 use crate::import::words::{Words, is_pair, name_of, shown, value_of};
 
 const ROLES: [&str; 6] = ["Started", "Stopped", "Promoted", "Unpromoted", "Master", "Slave"];
@@ -14,7 +14,7 @@ const ACTIONS: [&str; 4] = ["start", "stop", "promote", "demote"];
 const OTHER_VERBS: [&str; 5] = ["config", "show", "list", "delete", "remove"];
 
 pub(super) fn read(
-    found: &mut Found,
+    found: &mut ImportState,
     words: &mut Words<'_>,
     flags: &Flags,
     kind: &str,
@@ -35,7 +35,7 @@ pub(super) fn read(
 
 /// Adds an element, with the id from its options or one derived from `stem`.
 pub(super) fn define(
-    found: &mut Found,
+    found: &mut ImportState,
     parent: NodeId,
     name: &str,
     options: &[String],
@@ -46,7 +46,7 @@ pub(super) fn define(
 }
 
 fn constraint(
-    found: &mut Found,
+    found: &mut ImportState,
     kind: &str,
     options: &[String],
     stem: &str,
@@ -56,7 +56,7 @@ fn constraint(
 }
 
 /// Rejects what pcs rejects: unknown resources and, without `--force`, resources in clones and duplicates.
-fn check(found: &Found, new: NodeId, flags: &Flags) -> anyhow::Result<()> {
+fn check(found: &ImportState, new: NodeId, flags: &Flags) -> anyhow::Result<()> {
     let new = found.doc.node(new);
     for id in resources_of(new) {
         found.ensure_known(id)?;
@@ -72,10 +72,10 @@ fn check(found: &Found, new: NodeId, flags: &Flags) -> anyhow::Result<()> {
         return Ok(());
     }
     let first = resources_of(new).next().or(new.attr("rsc-pattern")).unwrap_or_default();
-    let own = essence(new);
+    let own = duplicate_key(new);
     match found
         .constraints_on(first)
-        .find(|other| other.name() == new.name() && essence(*other) == own)
+        .find(|other| other.name() == new.name() && duplicate_key(*other) == own)
     {
         Some(other) => {
             bail!("the constraint duplicates the constraint {}", other.attr("id").unwrap_or_default())
@@ -85,7 +85,7 @@ fn check(found: &Found, new: NodeId, flags: &Flags) -> anyhow::Result<()> {
 }
 
 /// The key by which pcs detects duplicate constraints of one kind. Excludes the score.
-fn essence(constraint: Node<'_>) -> Vec<&str> {
+fn duplicate_key(constraint: Node<'_>) -> Vec<&str> {
     let attr = |name, default| constraint.attr(name).unwrap_or(default);
     let mut all: Vec<&str> = ["rsc", "rsc-pattern", "with-rsc", "first", "then", "ticket"]
         .map(|name| attr(name, ""))
@@ -122,7 +122,7 @@ fn subject(word: &str) -> anyhow::Result<(&str, &str)> {
     }
 }
 
-fn location(found: &mut Found, words: &mut Words<'_>, flags: &Flags) -> anyhow::Result<()> {
+fn location(found: &mut ImportState, words: &mut Words<'_>, flags: &Flags) -> anyhow::Result<()> {
     if words.accept("add") {
         let (id, subject) = (words.take("the id")?, subject(words.take("the resource")?)?);
         let node = words.take("the node")?;
@@ -159,7 +159,7 @@ fn location(found: &mut Found, words: &mut Words<'_>, flags: &Flags) -> anyhow::
 
 /// Adds a location constraint for a node, replacing any with the same resource and node, or the same id.
 fn preference(
-    found: &mut Found,
+    found: &mut ImportState,
     id: Option<&str>,
     subject: (&str, &str),
     node: &str,
@@ -191,16 +191,16 @@ fn preference(
 }
 
 /// Parses the arguments of `pcs constraint location RESOURCE rule`.
-fn rule(found: &mut Found, words: &mut Words<'_>, subject: (&str, &str)) -> anyhow::Result<NodeId> {
-    const OF_CONSTRAINT: [&str; 2] = ["constraint-id", "resource-discovery"];
-    const OF_RULE: [&str; 4] = ["id", "role", "score", "score-attribute"];
+fn rule(found: &mut ImportState, words: &mut Words<'_>, subject: (&str, &str)) -> anyhow::Result<NodeId> {
+    const CONSTRAINT_OPTIONS: [&str; 2] = ["constraint-id", "resource-discovery"];
+    const RULE_OPTIONS: [&str; 4] = ["id", "role", "score", "score-attribute"];
     let options = words.take_while(|word| {
-        is_pair(word) && [&OF_CONSTRAINT[..], &OF_RULE].concat().contains(&name_of(word))
+        is_pair(word) && [&CONSTRAINT_OPTIONS[..], &RULE_OPTIONS].concat().contains(&name_of(word))
     });
     let (outer, inner): (Vec<String>, Vec<String>) = options
         .into_iter()
         .map(str::to_owned)
-        .partition(|word| OF_CONSTRAINT.contains(&name_of(word)));
+        .partition(|word| CONSTRAINT_OPTIONS.contains(&name_of(word)));
     let outer: Vec<String> =
         outer.iter().map(|word| word.trim_start_matches("constraint-").to_owned()).collect();
     let new = constraint(found, "location", &outer, &format!("location-{}", subject.1))?;
@@ -216,7 +216,7 @@ fn rule(found: &mut Found, words: &mut Words<'_>, subject: (&str, &str)) -> anyh
 }
 
 /// `[ACTION] RESOURCE then [ACTION] RESOURCE [OPTIONS]`
-fn order(found: &mut Found, words: &mut Words<'_>) -> anyhow::Result<NodeId> {
+fn order(found: &mut ImportState, words: &mut Words<'_>) -> anyhow::Result<NodeId> {
     let first_action = words.take_if(|word| ACTIONS.contains(&word)).unwrap_or("start");
     let first = words.take("the first resource")?;
     ensure!(words.accept("then"), "'then' is missing");
@@ -256,7 +256,7 @@ fn with_role<'a>(words: &mut Words<'a>) -> anyhow::Result<(&'a str, &'a str)> {
 }
 
 /// `[ROLE] RESOURCE with [ROLE] RESOURCE [SCORE] [OPTIONS]`; pcs 0.9 does not need `with`.
-fn colocation(found: &mut Found, words: &mut Words<'_>) -> anyhow::Result<NodeId> {
+fn colocation(found: &mut ImportState, words: &mut Words<'_>) -> anyhow::Result<NodeId> {
     let (rsc_role, rsc) = with_role(words)?;
     words.accept("with");
     let (with_role, with) = with_role(words)?;
@@ -279,7 +279,7 @@ fn colocation(found: &mut Found, words: &mut Words<'_>) -> anyhow::Result<NodeId
 }
 
 /// `TICKET [ROLE] RESOURCE [OPTIONS]`
-fn ticket(found: &mut Found, words: &mut Words<'_>) -> anyhow::Result<NodeId> {
+fn ticket(found: &mut ImportState, words: &mut Words<'_>) -> anyhow::Result<NodeId> {
     let ticket = words.take("the ticket")?;
     let ((role, rsc), options) = (with_role(words)?, words.pairs()?);
     let new = constraint(found, "ticket", &options, &format!("ticket-{ticket}-{rsc}"))?;
@@ -289,7 +289,7 @@ fn ticket(found: &mut Found, words: &mut Words<'_>) -> anyhow::Result<NodeId> {
 }
 
 /// `set RESOURCE... [OPTIONS] [set ...] [setoptions OPTIONS]`
-fn sets(found: &mut Found, words: &mut Words<'_>, kind: &str) -> anyhow::Result<NodeId> {
+fn sets(found: &mut ImportState, words: &mut Words<'_>, kind: &str) -> anyhow::Result<NodeId> {
     let mut sets: Vec<(Vec<&str>, Vec<&str>)> = Vec::new();
     while words.accept("set") {
         let all = words.take_while(|word| word != "set" && word != "setoptions");

@@ -7,7 +7,7 @@ use cli_tools::agents::Agent;
 
 use super::flags::Flags;
 use crate::import::agents::{Agents, Operations};
-use crate::import::found::{Found, Parts, REFERENCES, members, role};
+use crate::import::found::{ImportState, Parts, REFERENCES, members, role};
 use crate::import::words::{Words, is_pair, name_of, shown, value_of};
 
 /// Keywords that clone a new resource. `master` and the dashed forms are from pcs 0.9.
@@ -37,7 +37,7 @@ fn extend(pairs: &mut Vec<String>, words: &mut Words<'_>) -> anyhow::Result<()> 
 }
 
 /// A clone to create.
-struct Cloning<'a> {
+struct CloneSpec<'a> {
     /// One of [`CLONES`].
     kind: &'a str,
     id: Option<&'a str>,
@@ -45,7 +45,7 @@ struct Cloning<'a> {
 }
 
 pub(super) fn create(
-    found: &mut Found,
+    found: &mut ImportState,
     words: &mut Words<'_>,
     flags: &mut Flags,
     agents: &mut Agents,
@@ -57,7 +57,7 @@ pub(super) fn create(
         false => agents.resolve(name)?,
     };
     let mut parts = Parts { params: words.pairs()?, ..Parts::default() };
-    let (mut cloning, mut bundle) = (None::<Cloning<'_>>, None);
+    let (mut cloning, mut bundle) = (None::<CloneSpec<'_>>, None);
     let (mut group, mut position) = (flags.value("--group")?, Position::of(flags)?);
     while let Some(keyword) = words.take_if(is_keyword) {
         match (keyword, &mut cloning) {
@@ -85,7 +85,7 @@ pub(super) fn create(
             }
             (kind, None) if CLONES.contains(&kind) => {
                 let id = words.take_if(|word| !is_pair(word) && !is_keyword(word));
-                cloning = Some(Cloning { kind, id, meta: words.pairs()? });
+                cloning = Some(CloneSpec { kind, id, meta: words.pairs()? });
             }
             _ => bail!("'{keyword}' contradicts an earlier part of the command"),
         }
@@ -126,7 +126,7 @@ pub(super) fn create(
 
 /// Adds an operation with the default interval of pcs.
 fn operation(
-    found: &mut Found,
+    found: &mut ImportState,
     resource: NodeId,
     action: &str,
     pairs: &[String],
@@ -144,7 +144,7 @@ fn operation(
 }
 
 fn operations_of<'a>(
-    found: &'a Found,
+    found: &'a ImportState,
     resource: NodeId,
     action: &'a str,
 ) -> impl Iterator<Item = Node<'a>> {
@@ -152,20 +152,20 @@ fn operations_of<'a>(
     all.filter(move |op| op.attr("name") == Some(action))
 }
 
-fn has_operation(found: &Found, resource: NodeId, action: &str, interval_ms: u32) -> bool {
+fn has_operation(found: &ImportState, resource: NodeId, action: &str, interval_ms: u32) -> bool {
     operations_of(found, resource, action)
         .any(|op| parse_interval_ms(op.attr("interval")) == interval_ms)
 }
 
 /// Adds the agent's recommended operations for actions that the command did not specify.
 fn default_operations(
-    found: &mut Found,
+    found: &mut ImportState,
     resource: NodeId,
     agent: &Agent,
     agents: &mut Agents,
     only_monitor: bool,
 ) -> anyhow::Result<()> {
-    let has = |found: &Found, action: &str| operations_of(found, resource, action).next().is_some();
+    let has = |found: &ImportState, action: &str| operations_of(found, resource, action).next().is_some();
     let Some(advised) = agents.advised(agent) else {
         if !has(found, "monitor") {
             let id = found.doc.node(resource).attr("id").unwrap_or_default().to_owned();
@@ -201,14 +201,14 @@ fn default_operations(
     Ok(())
 }
 
-pub(super) fn primitive(found: &Found, id: &str) -> anyhow::Result<NodeId> {
+pub(super) fn primitive(found: &ImportState, id: &str) -> anyhow::Result<NodeId> {
     let resource = found.resource(id)?;
     ensure!(resource.name() == "primitive", "{id} is a {}, not a primitive", resource.name());
     Ok(resource.id())
 }
 
 /// `pcs resource update`
-pub(super) fn update(found: &mut Found, words: &mut Words<'_>) -> anyhow::Result<()> {
+pub(super) fn update(found: &mut ImportState, words: &mut Words<'_>) -> anyhow::Result<()> {
     let id = words.take("the resource")?;
     let mut parts = Parts { params: words.pairs()?, ..Parts::default() };
     while let Some(keyword) = words.keyword(&["op", "meta"]) {
@@ -245,7 +245,7 @@ pub(super) fn update(found: &mut Found, words: &mut Words<'_>) -> anyhow::Result
 
 /// `pcs resource op add`
 pub(super) fn add_operation(
-    found: &mut Found,
+    found: &mut ImportState,
     words: &mut Words<'_>,
     flags: &Flags,
 ) -> anyhow::Result<()> {
@@ -272,13 +272,13 @@ pub(super) fn add_operation(
     Ok(())
 }
 
-pub(super) fn disable(found: &mut Found, resource: NodeId) -> anyhow::Result<()> {
+pub(super) fn disable(found: &mut ImportState, resource: NodeId) -> anyhow::Result<()> {
     found.update(resource, "meta_attributes", &["target-role=Stopped".to_owned()])
 }
 
 /// `pcs resource enable` and `disable`
 pub(super) fn set_enabled(
-    found: &mut Found,
+    found: &mut ImportState,
     words: &mut Words<'_>,
     is_enabled: bool,
 ) -> anyhow::Result<()> {
@@ -318,7 +318,7 @@ impl Position {
 
 /// `pcs resource group add`
 pub(super) fn group(
-    found: &mut Found,
+    found: &mut ImportState,
     words: &mut Words<'_>,
     flags: &mut Flags,
 ) -> anyhow::Result<()> {
@@ -328,7 +328,7 @@ pub(super) fn group(
 }
 
 fn add_to_group(
-    found: &mut Found,
+    found: &mut ImportState,
     id: &str,
     ids: &[&str],
     position: Option<&Position>,
@@ -366,7 +366,7 @@ fn add_to_group(
 }
 
 /// pcs deletes a group that has lost its last member. An import only does that to one that the file has created.
-fn remove_if_empty(found: &mut Found, parent: NodeId) -> anyhow::Result<()> {
+fn remove_if_empty(found: &mut ImportState, parent: NodeId) -> anyhow::Result<()> {
     let group = found.doc.node(parent);
     if group.name() != "group" || group.child("primitive").is_some() {
         return Ok(());
@@ -392,7 +392,7 @@ fn remove_if_empty(found: &mut Found, parent: NodeId) -> anyhow::Result<()> {
 
 /// `pcs resource clone|promotable RESOURCE [ID]`, and `pcs resource master [ID] RESOURCE` of pcs 0.9.
 pub(super) fn clone_existing(
-    found: &mut Found,
+    found: &mut ImportState,
     words: &mut Words<'_>,
     kind: &str,
 ) -> anyhow::Result<()> {
@@ -406,14 +406,14 @@ pub(super) fn clone_existing(
         extend(&mut meta, words)?;
     }
     let element = found.resource(inner)?.id();
-    let clone = clone(found, element, Cloning { kind, id, meta })?;
+    let clone = clone(found, element, CloneSpec { kind, id, meta })?;
     let id = found.doc.node(clone).attr("id").unwrap_or_default().to_owned();
     redirect(found, inner, &id);
     Ok(())
 }
 
 /// pcs redirects a resource's constraints to its new clone, except for tickets and sets.
-fn redirect(found: &mut Found, inner: &str, clone: &str) {
+fn redirect(found: &mut ImportState, inner: &str, clone: &str) {
     let all = found.constraints_on(inner).filter(|constraint| constraint.name() != "rsc_ticket");
     let places = all.flat_map(|constraint| REFERENCES.map(|name| (constraint, name)));
     let places = places.filter(|(constraint, name)| constraint.attr(name) == Some(inner));
@@ -431,8 +431,8 @@ fn redirect(found: &mut Found, inner: &str, clone: &str) {
     }
 }
 
-fn clone(found: &mut Found, inner: NodeId, cloning: Cloning<'_>) -> anyhow::Result<NodeId> {
-    let Cloning { kind, id, mut meta } = cloning;
+fn clone(found: &mut ImportState, inner: NodeId, cloning: CloneSpec<'_>) -> anyhow::Result<NodeId> {
+    let CloneSpec { kind, id, mut meta } = cloning;
     let node = found.doc.node(inner);
     let name = node.attr("id").unwrap_or_default();
     let mut around = std::iter::successors(Some(node), |node| node.parent());
@@ -458,7 +458,7 @@ fn clone(found: &mut Found, inner: NodeId, cloning: Cloning<'_>) -> anyhow::Resu
 
 /// Parses the arguments of `pcs resource bundle create ID`.
 pub(in crate::import) fn bundle(
-    found: &mut Found,
+    found: &mut ImportState,
     id: &str,
     words: &mut Words<'_>,
 ) -> anyhow::Result<NodeId> {

@@ -4,7 +4,7 @@ use anyhow::ensure;
 use cib_xml::{Node, NodeId};
 use cli_operator::entry;
 
-use crate::import::found::Found;
+use crate::import::found::ImportState;
 use crate::import::words::{Hash, Words, split};
 
 const COMPARISONS: [&str; 6] = ["lt", "gt", "lte", "gte", "eq", "ne"];
@@ -12,7 +12,7 @@ const TYPES: [&str; 4] = ["string", "integer", "number", "version"];
 
 /// Adds the rule that all remaining words describe.
 pub(super) fn read(
-    found: &mut Found,
+    found: &mut ImportState,
     parent: NodeId,
     id: &str,
     words: &mut Words<'_>,
@@ -71,7 +71,7 @@ fn unwrapped(mut rule: Node<'_>) -> Node<'_> {
 }
 
 /// Copies attributes and children, assigning ids to the children.
-fn copy(found: &mut Found, to: NodeId, from: Node<'_>) {
+fn copy(found: &mut ImportState, to: NodeId, from: Node<'_>) {
     from.attrs().for_each(|(name, value)| found.doc.set_attr(to, name, value));
     for child in from.children().map(unwrapped) {
         let only = child

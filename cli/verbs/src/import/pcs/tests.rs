@@ -1,5 +1,5 @@
 use crate::import::agents::Agents;
-use crate::import::found::Found;
+use crate::import::found::ImportState;
 use crate::import::pasted::repaired;
 use crate::import::testing::{Imported, no_word_is_dropped};
 
@@ -7,7 +7,7 @@ const METADATA: &str = r#"<resource-agent name="y"><actions><action name="start"
 <action name="monitor" interval="10s" depth="0"/><action name="monitor" interval="10s" role="Master"/>
 <action name="meta-data" timeout="5s"/></actions></resource-agent>"#;
 
-fn read(found: &mut Found, text: &str) -> anyhow::Result<()> {
+fn read(found: &mut ImportState, text: &str) -> anyhow::Result<()> {
     let text = repaired(text, |_| false, &mut found.notes);
     super::read(found, &text, &mut Agents::with_metadata("ocf:x:y", METADATA))
 }

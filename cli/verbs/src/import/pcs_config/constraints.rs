@@ -19,7 +19,7 @@ use cib_xml::NodeId;
 
 use super::lines::{Line, id_at_end, words};
 use super::{attribute, attributes, each, rules, split};
-use crate::import::found::Found;
+use crate::import::found::ImportState;
 
 /// A resource set.
 #[derive(Default)]
@@ -30,7 +30,7 @@ struct Set {
 }
 
 /// Location constraints. Until pcs 0.11.5, they are listed by resource.
-pub(super) fn locations(found: &mut Found, statements: &[Line]) {
+pub(super) fn locations(found: &mut ImportState, statements: &[Line]) {
     for line in statements {
         let rsc = match line.split() {
             ("Resource", name) => ("rsc", name),
@@ -45,7 +45,7 @@ pub(super) fn locations(found: &mut Found, statements: &[Line]) {
 }
 
 /// `Enabled on:` and `Disabled on:` with nodes, or `Constraint: ID` with rules.
-fn locations_of(found: &mut Found, rsc: (&str, &str), line: &Line) -> anyhow::Result<()> {
+fn locations_of(found: &mut ImportState, rsc: (&str, &str), line: &Line) -> anyhow::Result<()> {
     if rsc.1.is_empty() {
         return no_set();
     }
@@ -67,7 +67,7 @@ fn locations_of(found: &mut Found, rsc: (&str, &str), line: &Line) -> anyhow::Re
 }
 
 /// `[ROLE] resource 'ID' prefers node 'NODE' with score SCORE`, or without a node but with rules.
-fn location(found: &mut Found, line: &Line) -> anyhow::Result<()> {
+fn location(found: &mut ImportState, line: &Line) -> anyhow::Result<()> {
     let (text, id) = id_at_end(&line.text);
     let (mut who, mut own) = (text, vec![format!("id={id}")]);
     for (words, sign) in [(" prefers node '", ""), (" avoids node '", "-")] {
@@ -94,7 +94,7 @@ fn location(found: &mut Found, line: &Line) -> anyhow::Result<()> {
 
 /// Adds a location constraint for a node, or one per rule: Pacemaker 3 allows only one rule per constraint.
 fn place(
-    found: &mut Found,
+    found: &mut ImportState,
     rsc: (&str, &str),
     mut own: Vec<String>,
     conditions: &[Line],
@@ -127,7 +127,7 @@ pub(super) fn no_set() -> anyhow::Result<()> {
 }
 
 /// Constraints between resources, or between resources and tickets.
-pub(super) fn relations(found: &mut Found, kind: &str, statements: &[Line]) {
+pub(super) fn relations(found: &mut ImportState, kind: &str, statements: &[Line]) {
     for line in statements {
         let with_sets = line.text == "Resource Sets:";
         let lines = if with_sets { &line.inner[..] } else { from_ref(line) };
@@ -135,7 +135,7 @@ pub(super) fn relations(found: &mut Found, kind: &str, statements: &[Line]) {
     }
 }
 
-fn relation(found: &mut Found, kind: &str, line: &Line) -> anyhow::Result<()> {
+fn relation(found: &mut ImportState, kind: &str, line: &Line) -> anyhow::Result<()> {
     if line.text.starts_with("set ") {
         return sets(found, kind, &sets_on_line(&line.text)?);
     }
@@ -219,7 +219,7 @@ fn sets_on_line(text: &str) -> anyhow::Result<Vec<Set>> {
 }
 
 /// `Set Constraint: ID` with `Resource Set: ID` below. The first result is the constraint itself.
-fn sets_below(found: &mut Found, kind: &str, id: &str, line: &Line) -> anyhow::Result<Vec<Set>> {
+fn sets_below(found: &mut ImportState, kind: &str, id: &str, line: &Line) -> anyhow::Result<Vec<Set>> {
     let new = |id: &str| Set { attributes: vec![format!("id={id}")], members: Vec::new() };
     let mut sets = vec![new(id)];
     for part in &line.inner {
@@ -250,7 +250,7 @@ fn sets_below(found: &mut Found, kind: &str, id: &str, line: &Line) -> anyhow::R
     Ok(sets)
 }
 
-fn sets(found: &mut Found, kind: &str, sets: &[Set]) -> anyhow::Result<()> {
+fn sets(found: &mut ImportState, kind: &str, sets: &[Set]) -> anyhow::Result<()> {
     let parts = sets.split_first().filter(|(_, sets)| !sets.is_empty());
     let (own, sets) = parts.context("no resources are specified")?;
     let section = found.section("constraints");
@@ -267,7 +267,7 @@ fn sets(found: &mut Found, kind: &str, sets: &[Set]) -> anyhow::Result<()> {
 
 /// Adds an element with these attributes. A missing id is derived from them and from the element's resources.
 fn element(
-    found: &mut Found,
+    found: &mut ImportState,
     parent: NodeId,
     name: &str,
     attributes: &[String],

@@ -5,16 +5,16 @@ use cli_tools::agents::Agent;
 
 use super::lines::{Line, pairs, words};
 use super::{attributes, block};
-use crate::import::found::{Found, Parts};
+use crate::import::found::{ImportState, Parts};
 use crate::import::pcs;
 use crate::import::words::Words;
 
-pub(super) fn read(found: &mut Found, line: &Line) -> anyhow::Result<()> {
+pub(super) fn read(found: &mut ImportState, line: &Line) -> anyhow::Result<()> {
     resource(found, line).map(drop)
 }
 
 /// Imports `KIND: ID (ABOUT)` with its children. Returns the id.
-fn resource<'a>(found: &mut Found, line: &'a Line) -> anyhow::Result<&'a str> {
+fn resource<'a>(found: &mut ImportState, line: &'a Line) -> anyhow::Result<&'a str> {
     let (kind, text) = line.split();
     let (id, about) = match text.split_once(" (") {
         Some((id, about)) => (id, pairs(about.strip_suffix(')').unwrap_or(about))?),
@@ -101,7 +101,7 @@ fn operations(line: &Line) -> anyhow::Result<Vec<(String, Vec<String>)>> {
 
 /// Translates a bundle section to `pcs resource bundle create` arguments.
 fn container_words(
-    found: &mut Found,
+    found: &mut ImportState,
     id: &str,
     kind: &str,
     options: &str,

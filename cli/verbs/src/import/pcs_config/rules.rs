@@ -6,7 +6,7 @@ use cli_operator::entry;
 
 use super::lines::{Line, id_at_end, value};
 use super::{attributes, split};
-use crate::import::found::Found;
+use crate::import::found::ImportState;
 
 const COMPARISONS: [&str; 6] = ["lt", "gt", "lte", "gte", "eq", "ne"];
 const TYPES: [&str; 4] = ["string", "integer", "number", "version"];
@@ -17,7 +17,7 @@ pub(super) fn is_rule(line: &Line) -> bool {
 }
 
 /// Adds a rule to an element.
-pub(super) fn read(found: &mut Found, parent: NodeId, line: &Line) -> anyhow::Result<()> {
+pub(super) fn read(found: &mut ImportState, parent: NodeId, line: &Line) -> anyhow::Result<()> {
     ensure!(is_rule(line), "line {}: '{}' is not a rule", line.number, line.text);
     let (options, id) = id_at_end(line.split().1);
     let (options, id) = (attributes(options)?, found.id(parent, id, "rule"));
@@ -32,7 +32,7 @@ pub(super) fn read(found: &mut Found, parent: NodeId, line: &Line) -> anyhow::Re
     Ok(())
 }
 
-fn condition(found: &mut Found, rule: NodeId, line: &Line) -> anyhow::Result<()> {
+fn condition(found: &mut ImportState, rule: NodeId, line: &Line) -> anyhow::Result<()> {
     let ("Expression", text) = line.split() else {
         bail!("line {}: '{}' is not a condition", line.number, line.text);
     };

@@ -7,10 +7,10 @@ use std::path::Path;
 use cib_xml::{Doc, Node, NodeId, Style};
 use cli_operator::change::schema_problems;
 
-use crate::import::found::Found;
+use crate::import::found::ImportState;
 
-fn read(text: &str) -> anyhow::Result<Found> {
-    let mut found = Found::without_cluster();
+fn read(text: &str) -> anyhow::Result<ImportState> {
+    let mut found = ImportState::without_cluster();
     super::read(&mut found, text).map(|()| found)
 }
 

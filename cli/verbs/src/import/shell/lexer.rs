@@ -32,7 +32,7 @@ pub(super) fn bare(word: &[Piece]) -> Option<&str> {
 
 /// The operator before a command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Joint {
+pub(super) enum ControlOperator {
     #[default]
     Sequence,
     And,
@@ -42,9 +42,9 @@ pub(super) enum Joint {
 
 /// A simple command. Its words include reserved words; parentheses are separate commands.
 #[derive(Debug, Default)]
-pub(super) struct Simple {
+pub(super) struct SimpleCommand {
     pub(super) line: usize,
-    pub(super) joint: Joint,
+    pub(super) joint: ControlOperator,
     pub(super) words: Vec<Word>,
     /// Here-document lines.
     pub(super) input: Vec<(usize, Word)>,
@@ -55,7 +55,7 @@ pub(super) struct Simple {
 }
 
 /// A here-document that begins on the next line.
-struct Pending {
+struct PendingHereDoc {
     /// Index of the owning command.
     command: usize,
     delimiter: String,
@@ -68,9 +68,9 @@ struct Lexer<'a> {
     line: usize,
     pieces: usize,
     notes: &'a mut Vec<String>,
-    done: Vec<Simple>,
-    current: Simple,
-    pending: Vec<Pending>,
+    done: Vec<SimpleCommand>,
+    current: SimpleCommand,
+    pending: Vec<PendingHereDoc>,
 }
 
 /// The commands of a script. A line whose first word satisfies `is_verbatim` is not split.
@@ -78,8 +78,8 @@ pub(super) fn commands(
     text: &str,
     is_verbatim: fn(&str) -> bool,
     notes: &mut Vec<String>,
-) -> anyhow::Result<Vec<Simple>> {
-    let (done, pending, current) = (Vec::new(), Vec::new(), Simple::default());
+) -> anyhow::Result<Vec<SimpleCommand>> {
+    let (done, pending, current) = (Vec::new(), Vec::new(), SimpleCommand::default());
     let mut lexer = Lexer { rest: text, line: 1, pieces: 0, notes, done, current, pending };
     while !lexer.rest.is_empty() {
         let first = lexer.rest.trim_start_matches([' ', '\t']).split(char::is_whitespace).next();
@@ -142,17 +142,17 @@ impl<'a> Lexer<'a> {
                 break;
             }
         }
-        self.current = Simple { line, verbatim: Some(text), ..Simple::default() };
-        self.end(Joint::Sequence)
+        self.current = SimpleCommand { line, verbatim: Some(text), ..SimpleCommand::default() };
+        self.end(ControlOperator::Sequence)
     }
 
     /// Ends the current command, if there is one.
-    fn end(&mut self, next: Joint) -> anyhow::Result<()> {
+    fn end(&mut self, next: ControlOperator) -> anyhow::Result<()> {
         if !self.current.words.is_empty() || self.current.verbatim.is_some() {
             ensure!(self.done.len() < COMMANDS_MAX, "the script has more than {COMMANDS_MAX} commands");
             self.done.push(std::mem::take(&mut self.current));
             self.current.joint = next;
-        } else if next != Joint::Sequence {
+        } else if next != ControlOperator::Sequence {
             self.current.joint = next;
         }
         Ok(())
@@ -174,21 +174,21 @@ impl<'a> Lexer<'a> {
             let line = self.line;
             if self.rest.is_empty() || self.rest.starts_with(['#', '\n']) {
                 self.physical_line();
-                self.end(Joint::Sequence)?;
+                self.end(ControlOperator::Sequence)?;
                 return self.here_documents();
             } else if self.eat("&&") {
-                self.end(Joint::And)?;
+                self.end(ControlOperator::And)?;
             } else if self.eat("||") {
-                self.end(Joint::Or)?;
+                self.end(ControlOperator::Or)?;
             } else if self.eat("|&") || self.eat("|") {
-                self.end(Joint::Pipe)?;
+                self.end(ControlOperator::Pipe)?;
             } else if self.rest.starts_with(['<', '>']) || self.rest.starts_with("&>") {
                 self.redirection()?;
             } else if self.eat(";") || self.eat("&") {
-                self.end(Joint::Sequence)?;
+                self.end(ControlOperator::Sequence)?;
             } else if self.eat("()") || self.eat("( )") {
                 self.add(line, vec![Piece::Bare("()".to_owned())]);
-                self.end(Joint::Sequence)?;
+                self.end(ControlOperator::Sequence)?;
             } else if self.rest.starts_with('(') && !self.current.words.is_empty() {
                 self.bump();
                 misplaced += 1;
@@ -197,9 +197,9 @@ impl<'a> Lexer<'a> {
                 misplaced -= 1;
             } else if self.rest.starts_with(['(', ')']) {
                 let word = vec![Piece::Bare(self.bump().into_iter().collect())];
-                self.end(Joint::Sequence)?;
+                self.end(ControlOperator::Sequence)?;
                 self.add(line, word);
-                self.end(Joint::Sequence)?;
+                self.end(ControlOperator::Sequence)?;
             } else {
                 let word = self.word()?;
                 let is_number = bare(&word).is_some_and(|text| text.parse::<u8>().is_ok());
@@ -222,7 +222,7 @@ impl<'a> Lexer<'a> {
                     Piece::Bare(text) | Piece::Quoted(text) => text.as_str(),
                     _ => "",
                 });
-                self.pending.push(Pending {
+                self.pending.push(PendingHereDoc {
                     command: self.done.len(),
                     delimiter: text.collect(),
                     expands: bare(&target).is_some(),
@@ -238,7 +238,7 @@ impl<'a> Lexer<'a> {
     }
 
     fn here_documents(&mut self) -> anyhow::Result<()> {
-        for Pending { command, delimiter, expands, strips_tabs } in
+        for PendingHereDoc { command, delimiter, expands, strips_tabs } in
             std::mem::take(&mut self.pending)
         {
             let (begin, mut input) = (self.line - 1, Vec::new());

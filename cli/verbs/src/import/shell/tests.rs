@@ -2,7 +2,7 @@ use super::*;
 
 /// The calls of `pcs`, each as its arguments joined by `|`, and the lines of the warnings. `pcs fail` fails.
 fn calls(text: &str) -> anyhow::Result<(Vec<String>, Vec<usize>)> {
-    let (mut found, mut calls) = (Found::without_cluster(), Vec::new());
+    let (mut found, mut calls) = (ImportState::without_cluster(), Vec::new());
     follow(
         text,
         "pcs",

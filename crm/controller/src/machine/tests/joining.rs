@@ -58,7 +58,7 @@ fn member_without_hello_is_logged_with_backoff() {
     test.handle(Input::View(view));
     test.handle(Input::Synced { seen: Vec::new() });
     for id in [1, 2] {
-        test.greet(id, 9);
+        test.send_hello(id, 9);
     }
     let mut said = Vec::new();
     for _ in 0..3 {
@@ -89,13 +89,13 @@ fn forming_cluster_reports_why_it_is_waiting() {
     };
     expect(&test, "agree on the configuration");
     test.handle(Input::Synced { seen: Vec::new() });
-    let greet = |test: &mut Test, id| {
+    let send_hello = |test: &mut Test, id| {
         let hello = Hello { started: false, ..hello(id, 9) };
         test.hear(id, Message::Hello(Box::new(hello)));
     };
-    greet(&mut test, 2);
+    send_hello(&mut test, 2);
     expect(&test, "n1 to join");
-    greet(&mut test, 1);
+    send_hello(&mut test, 1);
     expect(&test, "n1, n2 to join");
     for id in [1, 2] {
         test.hear(id, Message::HistoryPublished { view: 9 });
@@ -125,7 +125,7 @@ fn member_that_misses_the_join_timeout_is_evicted() {
     let mut test = in_view_without_greeting(1);
     test.handle(Input::Synced { seen: Vec::new() });
     for id in [1, 2] {
-        test.greet(id, 9);
+        test.send_hello(id, 9);
     }
     let expelled = (0..10).find_map(|_| {
         let at = test.controller.poll_timeout().expect("it is waited for");

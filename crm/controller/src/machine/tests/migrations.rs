@@ -64,7 +64,7 @@ fn queued_migrations_to_a_lost_or_rejoined_node_are_cancelled() {
 
 #[test]
 fn migration_from_a_lost_node_is_reprobed() {
-    let busy = [Underway::of_operation(&operation("migrate_to"), "n1", false)];
+    let busy = [InFlightOperation::of_operation(&operation("migrate_to"), "n1", false)];
     assert!(Test::migrating().tells_with(&[(1, 1), (2, 2)], &busy), "its source goes on");
     assert!(!Test::migrating().tells(&[(1, 1), (2, 2)]), "its source has ended it unheard");
     assert!(!Test::migrating().tells(&[(2, 2), (3, 3)]), "its source is lost");

@@ -11,7 +11,7 @@ const NOISE: [&[u8]; 4] = [b"", b"GET / HTTP/1.1\r\n\r\n", &[0x16, 3, 1, 0x40, 0
 /// Many connections from another host, which stay open.
 async fn crowd(door: SocketAddr) -> Vec<TcpStream> {
     let mut crowd = Vec::new();
-    for noise in NOISE.into_iter().cycle().take(3 * STRANGERS_MAX) {
+    for noise in NOISE.into_iter().cycle().take(3 * UNAUTHENTICATED_MAX) {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind(SocketAddr::from(([127, 0, 0, 2], 0))).unwrap();
         let mut stranger = socket.connect(door).await.unwrap();
@@ -34,7 +34,7 @@ async fn garbage_connections_do_not_lock_out_the_cluster() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let (events, mut received) = mpsc::channel(WAITING_MAX);
-    let _door = Door(tokio::spawn(receive(listener, access.clone(), events)));
+    let _door = Acceptor(tokio::spawn(receive(listener, access.clone(), events)));
 
     let _before = crowd(address).await;
     let stream = TcpStream::connect(address).await.unwrap();

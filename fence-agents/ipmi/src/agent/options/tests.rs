@@ -1,16 +1,16 @@
 use super::*;
 
 fn lines(text: &str) -> Options {
-    Options::read(&Given::from_lines(SPECS, text)).unwrap()
+    Options::read(&RawOptions::from_lines(SPECS, text)).unwrap()
 }
 
 fn refusal(text: &str) -> String {
-    Options::read(&Given::from_lines(SPECS, text)).unwrap_err()
+    Options::read(&RawOptions::from_lines(SPECS, text)).unwrap_err()
 }
 
 fn arguments(text: &str) -> Result<Options, String> {
     let args: Vec<String> = text.split_whitespace().map(str::to_owned).collect();
-    Options::read(&Given::from_arguments(SPECS, &args)?)
+    Options::read(&RawOptions::from_arguments(SPECS, &args)?)
 }
 
 #[test]
@@ -18,7 +18,7 @@ fn old_and_new_names_mean_the_same() {
     let new = "ip=10.0.0.1\nusername=ADMIN\npassword=secret\naction=off\n";
     let old = "ipaddr=10.0.0.1\nlogin=ADMIN\npasswd=secret\noption=off\nport=node1\n";
     for text in [new, old] {
-        let (options, given) = (lines(text), Given::from_lines(SPECS, text));
+        let (options, given) = (lines(text), RawOptions::from_lines(SPECS, text));
         assert_eq!((options.ip.as_str(), options.username.as_str()), ("10.0.0.1", "ADMIN"));
         assert_eq!((given.text("password"), given.text("action")), (Some("secret"), Some("off")));
         assert!(given.warnings().is_empty() && given.idle().next().is_none());
@@ -54,7 +54,7 @@ fn secrets_stay_out_of_messages() {
     let given = "ip=x\npassword=hunter2\npasword=hunter2\nhexadecimal_kg=6162\n";
     let shown = format!("{:?}", lines(given));
     assert!(!shown.contains("hunter2") && !shown.contains("97"), "{shown}");
-    assert_eq!(Given::from_lines(SPECS, given).warnings(), ["ignoring unknown option \"pasword\""]);
+    assert_eq!(RawOptions::from_lines(SPECS, given).warnings(), ["ignoring unknown option \"pasword\""]);
     let error = refusal("ip=x\nhexadecimal_kg=hunter2");
     assert!(!error.contains("hunter2"));
 }
@@ -74,7 +74,7 @@ fn wrong_values_are_named() {
 
 #[test]
 fn reports_ignored_options() {
-    let given = Given::from_lines(SPECS, "ip=x\nlanplus=1\nauth=md5\nverbose=1\n");
+    let given = RawOptions::from_lines(SPECS, "ip=x\nlanplus=1\nauth=md5\nverbose=1\n");
     assert_eq!(Vec::from_iter(given.idle()), ["auth", "verbose"]);
 }
 

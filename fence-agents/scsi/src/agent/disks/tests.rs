@@ -12,7 +12,7 @@ fn only_shared_volume_groups_count() {
 #[test]
 fn host_with_duplicate_identifier_is_not_admitted() {
     let file = std::env::temp_dir().join(format!("mistaken-{}", std::process::id()));
-    for other in [Ok(()), Err(Error::Restless)] {
+    for other in [Ok(()), Err(Error::Contended)] {
         assert_eq!(unless_mistaken(&file, || other.clone()), other);
     }
     assert_eq!(unless_mistaken(&file, || Err(Error::OtherKey)), Err(Error::OtherKey));
@@ -24,7 +24,7 @@ fn host_with_duplicate_identifier_is_not_admitted() {
 #[test]
 fn rejects_non_disk_paths() {
     for device in ["/dev/null", "/dev/no-such-disk"] {
-        let given = fence_agents_options::Given::from_lines(
+        let given = fence_agents_options::RawOptions::from_lines(
             super::super::AGENT.specs,
             &format!("devices={device}\naction=monitor"),
         );

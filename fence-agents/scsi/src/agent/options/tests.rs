@@ -1,7 +1,7 @@
 use super::*;
 
 fn read(text: &str) -> Result<Options, String> {
-    Options::read(&Given::from_lines(SPECS, text))
+    Options::read(&RawOptions::from_lines(SPECS, text))
 }
 
 #[test]

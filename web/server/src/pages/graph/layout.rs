@@ -50,7 +50,7 @@ pub(super) struct Line {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Picture {
+pub(super) struct Diagram {
     pub(super) width: i32,
     pub(super) height: i32,
     pub(super) boxes: Vec<Box>,
@@ -58,7 +58,7 @@ pub(super) struct Picture {
 }
 
 /// Places `count` boxes that these edges connect.
-pub(super) fn place(count: usize, edges: &[(usize, usize, Kind)]) -> Picture {
+pub(super) fn place(count: usize, edges: &[(usize, usize, Kind)]) -> Diagram {
     let rows = rows(count, edges);
     let widest = rows.iter().map(Vec::len).max().unwrap_or(0) as i32;
     let width = widest * (WIDTH + BESIDE) - BESIDE + 2 * MARGIN;
@@ -73,7 +73,7 @@ pub(super) fn place(count: usize, edges: &[(usize, usize, Kind)]) -> Picture {
     let lines =
         edges.iter().map(|(from, to, kind)| line(boxes[*from], boxes[*to], *kind)).collect();
     let height = rows.len() as i32 * (HEIGHT + BELOW) - BELOW + 2 * MARGIN;
-    Picture { width: width.max(0), height: height.max(0), boxes, lines }
+    Diagram { width: width.max(0), height: height.max(0), boxes, lines }
 }
 
 /// Assigns boxes to rows. Lower rows depend on upper ones, except in cycles.
