@@ -33,9 +33,9 @@ pub fn misread_duration(text: &str) -> Option<String> {
 /// As [`misread_duration`], for settings that do not take ISO 8601.
 pub(crate) fn misread_plain_duration(text: &str) -> Option<String> {
     match parse_duration_seconds(text) {
-        Some(seconds) => {
-            Some(format!("is ignored because ISO 8601 durations are not supported here: use {seconds}s"))
-        }
+        Some(seconds) => Some(format!(
+            "is ignored because ISO 8601 durations are not supported here: use {seconds}s"
+        )),
         None if parse_ms(text).is_none() && !text.is_empty() => {
             Some("is ignored: expected a duration, such as 30s".to_owned())
         }

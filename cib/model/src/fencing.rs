@@ -484,7 +484,8 @@ mod tests {
                 let patch = patch::from_journal(&doc, &journal).map(|delta| delta.patch);
                 let after = read(&doc);
                 changed += usize::from(after != before);
-                if patch.is_some_and(|patch| preserves_devices_and_alerts(patch.root(), doc.root())) {
+                if patch.is_some_and(|patch| preserves_devices_and_alerts(patch.root(), doc.root()))
+                {
                     kept += 1;
                     assert_eq!(after, before, "{}", doc.root().to_xml(cib_xml::Style::Pretty));
                 }

@@ -128,8 +128,10 @@ pub const CLONE_META: &[OptionDef] = &[
 
 /// Attributes and meta-attributes of operations.
 pub const OPERATION: &[OptionDef] = &[
-    option("interval", "0", Check::Duration)
-        .about(Part::Scheduler, "Interval at which the operation recurs, 0 for a one-time operation"),
+    option("interval", "0", Check::Duration).about(
+        Part::Scheduler,
+        "Interval at which the operation recurs, 0 for a one-time operation",
+    ),
     option("timeout", "20s", Check::PlainDuration)
         .about(Part::Executor, "Timeout after which the operation is terminated"),
     option("enabled", "true", Check::Bool)
@@ -168,7 +170,10 @@ macro_rules! device_action {
                 .about(Part::Fencer, concat!("Maximum time that ", $what, " may take"))
                 .advanced(),
             option(concat!("pcmk_", $action, "_retries"), "2", Check::Integer)
-                .about(Part::Fencer, concat!("Maximum number of times that ", $what, " is attempted"))
+                .about(
+                    Part::Fencer,
+                    concat!("Maximum number of times that ", $what, " is attempted"),
+                )
                 .advanced(),
         ]
     };
@@ -247,8 +252,10 @@ pub const ALERT_META: &[OptionDef] = &[
 /// User-settable attributes of the CIB's root element.
 pub const CIB: &[OptionDef] = &[
     plain("validate-with").about(Part::Cib, "The schema of the configuration"),
-    option("admin_epoch", "0", Check::Integer)
-        .about(Part::Cib, "Most significant part of the CIB version; the CIB with the higher value is newer"),
+    option("admin_epoch", "0", Check::Integer).about(
+        Part::Cib,
+        "Most significant part of the CIB version; the CIB with the higher value is newer",
+    ),
     option("remote-tls-port", "0", Check::Integer)
         .about(Part::Cib, "Port for encrypted access to the CIB from other hosts; 0 for none"),
     option("remote-clear-port", "0", Check::Integer)
@@ -362,7 +369,13 @@ impl<'a> Place<'a> {
         element.children().for_each(|child| inside.search(child, found));
     }
 
-    fn attributes(self, element: Node<'a>, table: &[OptionDef], whose: &str, found: &mut IgnoredSettings) {
+    fn attributes(
+        self,
+        element: Node<'a>,
+        table: &[OptionDef],
+        whose: &str,
+        found: &mut IgnoredSettings,
+    ) {
         let known = |(name, value)| Some((find(table, name)?, name, value));
         for (def, name, value) in element.attrs().filter_map(known) {
             found.extend(idle(def, name, value, whose));

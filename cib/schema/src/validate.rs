@@ -221,13 +221,21 @@ impl<'a> Check<'a> {
             let Some(first) = known.next() else {
                 let names = rules.attrs.iter().filter(|a| a.range.holds(schema));
                 let hint = hint(name, names.map(|a| a.name));
-                self.report_attr_problem(node, name, format!("attribute {name} is not allowed here{hint}"));
+                self.report_attr_problem(
+                    node,
+                    name,
+                    format!("attribute {name} is not allowed here{hint}"),
+                );
                 continue;
             };
             let mut rules = std::iter::once(first).chain(known);
             let mismatch = rules.clone().map(|a| self.mismatch(&a.kind, value)).min();
             if let Some(expected) = mismatch.flatten() {
-                self.report_attr_problem(node, name, format!("{name}={value:?}: expected {expected}"));
+                self.report_attr_problem(
+                    node,
+                    name,
+                    format!("{name}={value:?}: expected {expected}"),
+                );
             }
             if rules.clone().any(|a| matches!(a.kind, Type::Id)) {
                 self.unique(node, value.trim());
@@ -338,7 +346,11 @@ impl<'a> Check<'a> {
             Type::Names => {
                 let allowed = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'.' | b'-');
                 let name = |n: &str| !n.is_empty() && n.bytes().all(allowed);
-                if value.split(',').all(name) { None } else { word("a comma-separated list of ids") }
+                if value.split(',').all(name) {
+                    None
+                } else {
+                    word("a comma-separated list of ids")
+                }
             }
             Type::Words(words) if words.contains(&trimmed) => None,
             Type::Words(words) => {
@@ -422,7 +434,10 @@ impl<'a> Check<'a> {
         if rules.ocf_provider {
             match (node.attr("class"), node.attr("provider")) {
                 (Some("ocf"), None) => {
-                    self.report_problem(node, "attribute provider is missing (class ocf needs one)".into());
+                    self.report_problem(
+                        node,
+                        "attribute provider is missing (class ocf needs one)".into(),
+                    );
                 }
                 (Some(class), Some(_)) if class != "ocf" => {
                     self.report_problem(node, format!("class {class} has no provider"));
@@ -484,7 +499,10 @@ impl<'a> Check<'a> {
             match child.kind() {
                 Kind::Comment => continue,
                 Kind::Text => {
-                    self.report_problem(node, format!("text is not allowed here: {:?}", child.text().trim()));
+                    self.report_problem(
+                        node,
+                        format!("text is not allowed here: {:?}", child.text().trim()),
+                    );
                     continue;
                 }
                 Kind::Element => {}
@@ -509,7 +527,10 @@ impl<'a> Check<'a> {
                     let hint = hint(child.name(), tags);
                     let inside = node.name();
                     let name = child.name();
-                    self.report_problem(child, format!("<{name}> is not allowed in <{inside}>{hint}"));
+                    self.report_problem(
+                        child,
+                        format!("<{name}> is not allowed in <{inside}>{hint}"),
+                    );
                 }
             }
         }

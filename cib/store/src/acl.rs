@@ -277,7 +277,12 @@ pub enum StatePart<'a> {
 }
 
 /// Whether `who` may write this part of a node's state, or of every node's.
-pub fn may_write_state(doc: &Doc, who: &Requester, node: Option<&str>, part: StatePart<'_>) -> bool {
+pub fn may_write_state(
+    doc: &Doc,
+    who: &Requester,
+    node: Option<&str>,
+    part: StatePart<'_>,
+) -> bool {
     if !required(who) || !enabled(doc) {
         return true;
     }
@@ -353,7 +358,10 @@ impl Decisions<'_> {
             let attr = attr.map_or(String::new(), |a| format!("[@{a}]"));
             let user = self.user;
             let access = "read/write access";
-            self.add_decision(false, format!("{kind} ACL denies user '{user}' {access} to {path}{attr}"));
+            self.add_decision(
+                false,
+                format!("{kind} ACL denies user '{user}' {access} to {path}{attr}"),
+            );
         }
         allowed
     }

@@ -21,7 +21,7 @@ use self::limits::{Limits, query_budget, refused};
 use crate::acl;
 use crate::error::{ErrorKind, StoreError};
 use crate::journal::NOT_STORED;
-use crate::operation::{Operation, Target, Requester};
+use crate::operation::{Operation, Requester, Target};
 use crate::version::Version;
 
 /// The maximum number of steps of a transaction.
@@ -142,7 +142,13 @@ pub fn apply(doc: &mut Doc, op: &Operation, cx: &Context<'_>) -> Run<Applied> {
 ///
 /// # Errors
 /// If the target does not exist, the user may read nothing, or the search takes too long.
-pub fn query(doc: &Doc, who: &Requester, target: &Target, no_children: bool, paths: bool) -> Run<Doc> {
+pub fn query(
+    doc: &Doc,
+    who: &Requester,
+    target: &Target,
+    no_children: bool,
+    paths: bool,
+) -> Run<Doc> {
     let (readable, budget) = (acl::readable_copy(doc, who)?, query_budget(who));
     select(readable.as_ref().unwrap_or(doc), target, no_children, paths, &budget)
 }

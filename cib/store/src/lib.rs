@@ -23,7 +23,7 @@ pub use declared::fits_declared_schema;
 pub use error::{ErrorKind, StoreError};
 pub use machine::{Effect, Input, OUTNUMBERED, Requested, Setup, Store};
 pub use message::{Message, State, Write, WriteId};
-pub use operation::{Operation, Target, Requester};
+pub use operation::{Operation, Requester, Target};
 pub use version::{Term, Version};
 
 use cib_xml::Doc;

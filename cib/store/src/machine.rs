@@ -503,7 +503,14 @@ impl Store {
 
     // Requests
 
-    fn on_request(&mut self, id: u64, who: Requester, op: Operation, force: bool, now_seconds: i64) {
+    fn on_request(
+        &mut self,
+        id: u64,
+        who: Requester,
+        op: Operation,
+        force: bool,
+        now_seconds: i64,
+    ) {
         if op.is_query() {
             let reason = "queries are read-only and are answered from a snapshot";
             return self.reply(id, Err(StoreError::new(ErrorKind::Invalid, reason)));
@@ -602,7 +609,8 @@ impl Store {
 
     fn applied(&mut self, write: Write, applied: Applied, request: Option<u64>) {
         let Applied { old, new, config_changed, patch, edits, .. } = applied;
-        let reported_down = if write.who.internal { disks::reported_down(&write.op) } else { Vec::new() };
+        let reported_down =
+            if write.who.internal { disks::reported_down(&write.op) } else { Vec::new() };
         self.version = new;
         self.valid |= config_changed && !write.op.is_status_only();
         if self.view.quorate {

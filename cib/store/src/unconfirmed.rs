@@ -134,7 +134,7 @@ pub fn rollback_operation(cib: &Doc) -> Result<Operation, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Context, ErrorKind, StoreError, Requester, apply, query};
+    use crate::{Context, ErrorKind, Requester, StoreError, apply, query};
 
     const CIB: &str = "<cib validate-with=\"pacemaker-4.0\" admin_epoch=\"0\" epoch=\"1\" num_updates=\"0\">\
         <configuration><crm_config><cluster_property_set id=\"o\"><nvpair id=\"o-a\" name=\"enable-acl\" \
@@ -146,7 +146,8 @@ mod tests {
     const UNTIL: &str = "2026-12-21 10:00:00 +01:00";
 
     fn done_by(user: &str, cib: &Doc, operation: &Operation) -> Result<Doc, StoreError> {
-        let (mut after, who) = (cib.clone(), Requester { user: user.to_owned(), ..Requester::default() });
+        let (mut after, who) =
+            (cib.clone(), Requester { user: user.to_owned(), ..Requester::default() });
         apply(&mut after, operation, &Context { validate: true, ..Context::of(&who) })?;
         Ok(after)
     }
@@ -216,7 +217,8 @@ mod tests {
     #[test]
     fn later_overlapping_change_is_not_lost() {
         let (before, now) = waiting("old", "new");
-        let refused = rollback_operation(&changed(&now, "type=\"new\"", "type=\"newer\"")).unwrap_err();
+        let refused =
+            rollback_operation(&changed(&now, "type=\"new\"", "type=\"newer\"")).unwrap_err();
         assert!(refused.contains("primitive[@id='a']"), "{refused}");
         // The change was reverted manually.
         let undone = changed(&now, "type=\"new\"", "type=\"old\"");

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use cib_store::{Effect, Input, Message, Operation, Setup, Store, Target, Requester, disk};
+use cib_store::{Effect, Input, Message, Operation, Requester, Setup, Store, Target, disk};
 use cib_xml::Doc;
 use membership_base::{Incarnation, Instant, NodeId, PROTOCOL, View};
 
@@ -97,7 +97,11 @@ impl Run<'_> {
     fn ask(&mut self, id: u64, section: &str, xml: String) -> bool {
         let target = Target::Section(section.to_owned());
         let op = Operation::Modify { target, xml, allow_create: true, score: false };
-        let who = Requester { user: "root".into(), internal: section == "status", ..Requester::default() };
+        let who = Requester {
+            user: "root".into(),
+            internal: section == "status",
+            ..Requester::default()
+        };
         let (store, _) = self.stores.values_mut().next().expect("there are members");
         store.handle(Instant(0), Input::Request { id, who, op, force: false, now_seconds: 0 });
         self.settle();

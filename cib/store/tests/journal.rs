@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use cib_store::disk::{self, ReplayResult, Recovered, Save, Tail};
-use cib_store::{Effect, Input, Message, Operation, Setup, Store, Target, Requester};
+use cib_store::disk::{self, Recovered, ReplayResult, Save, Tail};
+use cib_store::{Effect, Input, Message, Operation, Requester, Setup, Store, Target};
 use cib_xml::{Doc, Style};
 use membership_base::{Incarnation, Instant, NodeId, View};
 
@@ -295,6 +295,10 @@ fn changes_after_a_stored_file_was_loaded_are_read() {
     load(&mut node, 200);
     node.change(resource(7));
     let found = node.read(&node.journal);
-    assert!(matches!(found.journal, ReplayResult::Changes { unreadable: 0, .. }), "{:?}", found.journal);
+    assert!(
+        matches!(found.journal, ReplayResult::Changes { unreadable: 0, .. }),
+        "{:?}",
+        found.journal
+    );
     assert_eq!(text(&found.stored), text(node.store.doc()));
 }

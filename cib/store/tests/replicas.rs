@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use cib_store::{Effect, Input, Message, Operation, Setup, Store, Target, Version, Requester, disk};
+use cib_store::{
+    Effect, Input, Message, Operation, Requester, Setup, Store, Target, Version, disk,
+};
 use cib_xml::{Doc, Style};
 use membership_base::{Instant, NodeId, Rng, View};
 

@@ -26,7 +26,7 @@ pub(crate) struct Host {
     pub(crate) config: HostConfig,
     pub(crate) number: u8,
     pub(crate) plan: Plan,
-    pub(crate) folder: PathBuf,
+    pub(crate) directory: PathBuf,
     /// The host's network partition.
     pub(crate) group: usize,
     running: Option<Running>,
@@ -39,8 +39,8 @@ struct Running {
 }
 
 impl Host {
-    pub(crate) fn new(config: HostConfig, number: u8, folder: PathBuf) -> Self {
-        Self { config, number, plan: Plan::new(number), folder, group: 0, running: None }
+    pub(crate) fn new(config: HostConfig, number: u8, directory: PathBuf) -> Self {
+        Self { config, number, plan: Plan::new(number), directory, group: 0, running: None }
     }
 
     /// The pid of the host's init in the creator's namespace; `None` if the host is off. A host stays off
@@ -81,7 +81,7 @@ impl Host {
 
     /// Runs on its own thread, which enters the host's namespaces.
     fn start(&self, switch: &mut Switch) -> Result<Running, Error> {
-        let console_path = self.folder.join("console.log");
+        let console_path = self.directory.join("console.log");
         let console = OpenOptions::new().create(true).append(true).open(&console_path);
         let console = console.context(|| format!("open {}", console_path.display()))?;
         let command = self.command()?;
@@ -97,7 +97,7 @@ impl Host {
         let network = NetworkNamespace::current()?;
         switch.connect(self.plan, self.number, &network)?;
         self.set_up_network()?;
-        mounts::set_up(&self.config, &self.folder)?;
+        mounts::set_up(&self.config, &self.directory)?;
         let pipe = || pipe2(nix::fcntl::OFlag::O_CLOEXEC).context(|| "create a pipe".into());
         let (life_read, life) = pipe()?;
         let (ready_read, ready) = pipe()?;
@@ -114,10 +114,16 @@ impl Host {
         let said = File::from(ready_read).read(&mut word);
         if said.context(|| "wait for process 1".into())? == 0 {
             let _ = waitpid(Pid::from_raw(init), None);
-            return Err(Error::Config(format!("process 1 of {} exited immediately", self.config.name)));
+            return Err(Error::Config(format!(
+                "process 1 of {} exited immediately",
+                self.config.name
+            )));
         }
         if word[0] == READY_WITHOUT_PROC {
-            eprintln!("{}: mounting /proc was refused; using the machine's /proc instead", self.config.name);
+            eprintln!(
+                "{}: mounting /proc was refused; using the machine's /proc instead",
+                self.config.name
+            );
         }
         Ok(Running { init, _life: life })
     }
@@ -174,7 +180,7 @@ impl Host {
     }
 
     fn process_file(&self) -> PathBuf {
-        self.folder.join("process-1")
+        self.directory.join("process-1")
     }
 
     /// Records the pid, so that a later run can clean up after this one.
@@ -240,12 +246,13 @@ fn find_program(program: &OsStr, env: &[(OsString, OsString)]) -> Result<PathBuf
     if program.as_bytes().contains(&b'/') {
         return Ok(path.to_owned());
     }
-    let directories = env.iter().find(|(name, _)| name == "PATH").map(|(_, value)| value.as_os_str());
+    let directories =
+        env.iter().find(|(name, _)| name == "PATH").map(|(_, value)| value.as_os_str());
     let is_program = |path: &PathBuf| {
         path.metadata().is_ok_and(|data| data.is_file() && data.permissions().mode() & 0o111 != 0)
     };
     std::env::split_paths(directories.unwrap_or_default())
-        .map(|folder| folder.join(path))
+        .map(|directory| directory.join(path))
         .find(is_program)
         .ok_or_else(|| Error::Config(format!("{} not found in PATH", path.display())))
 }

@@ -47,10 +47,10 @@ impl Hosts {
         let mut hosts = Vec::new();
         let mut names = Vec::new();
         for (number, host) in (1_u8..).zip(config.hosts.iter().cloned()) {
-            let folder = config.work.join(&host.name);
-            fs::create_dir_all(&folder).context(|| format!("create {}", folder.display()))?;
+            let directory = config.work.join(&host.name);
+            fs::create_dir_all(&directory).context(|| format!("create {}", directory.display()))?;
             names.push(host.name.clone());
-            let host = Host::new(host, number, folder);
+            let host = Host::new(host, number, directory);
             host.sweep();
             hosts.push(Mutex::new(host));
         }
@@ -123,13 +123,13 @@ impl Hosts {
 
     /// A host's directory: `console.log` contains the output of its command, `disk/` the persistent
     /// directories.
-    pub fn folder(&self, name: &str) -> Result<PathBuf, Error> {
+    pub fn directory(&self, name: &str) -> Result<PathBuf, Error> {
         Ok(self.work.join(&self.inner.names[self.at(name)?]))
     }
 
     /// Location on the machine of a host's persistent directory.
     pub fn disk(&self, name: &str, path: &Path) -> Result<PathBuf, Error> {
-        Ok(crate::mounts::disk_directory(&self.folder(name)?, path))
+        Ok(crate::mounts::disk_directory(&self.directory(name)?, path))
     }
 
     /// Whether a host is on.

@@ -33,7 +33,8 @@ pub(crate) fn set_up(config: &HostConfig, host_directory: &Path) -> Result<(), E
     // Keep the following mounts from propagating to the machine.
     mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_PRIVATE, NONE)
         .context(|| "make the host's mounts private".into())?;
-    let directories = config.persistent.iter().map(|target| (target, disk_directory(host_directory, target)));
+    let directories =
+        config.persistent.iter().map(|target| (target, disk_directory(host_directory, target)));
     let mut directories: Vec<_> = directories.collect();
     // A mount hides any mounts below it, so mount outer directories first.
     directories.sort_by_key(|(target, _)| nearest(target).components().count());
@@ -46,8 +47,8 @@ pub(crate) fn set_up(config: &HostConfig, host_directory: &Path) -> Result<(), E
     let scratch = stash.join(".host");
     fs::create_dir(&scratch).context(|| "create a scratch directory".into())?;
     tmpfs(Path::new("/run"), "mode=755")?;
-    for folder in ["/run/lock", "/run/resource-agents"] {
-        fs::create_dir(folder).context(|| format!("create {folder}"))?;
+    for directory in ["/run/lock", "/run/resource-agents"] {
+        fs::create_dir(directory).context(|| format!("create {directory}"))?;
     }
     let mut cover = Overlays { scratch, overlays: Vec::new(), directories: vec!["/run".into()] };
     for (target, disk) in &directories {
@@ -62,8 +63,8 @@ pub(crate) fn set_up(config: &HostConfig, host_directory: &Path) -> Result<(), E
             bind(content, target)?;
             continue;
         }
-        if let Some(folder) = target.parent() {
-            cover.create_directory(folder)?;
+        if let Some(directory) = target.parent() {
+            cover.create_directory(directory)?;
         }
         fs::copy(content, target)
             .context(|| format!("copy {} to {}", content.display(), target.display()))?;
@@ -84,8 +85,8 @@ struct Overlays {
 impl Overlays {
     fn create_directory(&mut self, target: &Path) -> Result<(), Error> {
         let above = nearest(target);
-        let is_ours = self.directories.iter().any(|folder| above == folder)
-            || self.overlays.iter().any(|folder| above.starts_with(folder));
+        let is_ours = self.directories.iter().any(|directory| above == directory)
+            || self.overlays.iter().any(|directory| above.starts_with(directory));
         if !is_ours {
             if above == Path::new("/") {
                 let target = target.display();
@@ -105,14 +106,14 @@ impl Overlays {
 }
 
 /// The directory itself, or its nearest existing parent.
-fn nearest(folder: &Path) -> &Path {
-    folder.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("/"))
+fn nearest(directory: &Path) -> &Path {
+    directory.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("/"))
 }
 
 fn overlay(over: &Path, scratch: &Path) -> Result<(), Error> {
     let (upper, work) = (scratch.join("upper"), scratch.join("work"));
-    for folder in [&upper, &work] {
-        fs::create_dir_all(folder).context(|| format!("create {}", folder.display()))?;
+    for directory in [&upper, &work] {
+        fs::create_dir_all(directory).context(|| format!("create {}", directory.display()))?;
     }
     let mode = fs::metadata(over).context(|| format!("read the metadata of {}", over.display()))?;
     let _ = fs::set_permissions(&upper, fs::Permissions::from_mode(mode.permissions().mode()));

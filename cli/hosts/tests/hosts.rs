@@ -16,16 +16,16 @@ use nix::sys::signal::Signal;
 
 const WAIT: Duration = Duration::from_secs(10);
 
-struct Folder(PathBuf);
+struct Directory(PathBuf);
 
-impl Folder {
+impl Directory {
     fn new(name: &str) -> Self {
         let path = std::env::temp_dir().join(format!("hosts-{name}-{}", std::process::id()));
         Self(path)
     }
 }
 
-impl Drop for Folder {
+impl Drop for Directory {
     fn drop(&mut self) {
         let _ = std::fs::remove_dir_all(&self.0);
     }
@@ -35,7 +35,7 @@ impl Drop for Folder {
 /// itself.
 const COMMAND: &[&str] = &["sh", "-c", "echo boot >>/var/lib/systole-test/boots; exec sleep 1000"];
 
-fn config(folder: &Folder) -> Config {
+fn config(directory: &Directory) -> Config {
     let host = |name: &str| {
         let mut host = HostConfig::new(name, COMMAND);
         host.persistent.push("/var/lib/systole-test".into());
@@ -44,7 +44,7 @@ fn config(folder: &Folder) -> Config {
     let mut client = HostConfig::new("client", &[]);
     client.has_bmc = false;
     Config {
-        work: folder.0.clone(),
+        work: directory.0.clone(),
         hosts: vec![host("alpha"), host("beta"), client],
         bmc: Some(BmcSettings {
             user: "admin".into(),
@@ -108,8 +108,8 @@ fn log_in(hosts: &Hosts, from: &str, to: &str) -> Result<Connection, fence_agent
 #[test]
 #[ignore = "needs root"]
 fn host_lifecycle_and_isolation() {
-    let folder = Folder::new("live");
-    let hosts = Hosts::new(config(&folder)).unwrap();
+    let directory = Directory::new("live");
+    let hosts = Hosts::new(config(&directory)).unwrap();
     hosts.power_on_all().unwrap();
     until("the commands run", || boots(&hosts, "alpha") == 1 && boots(&hosts, "beta") == 1);
     assert!(!Path::new("/var/lib/systole-test").exists(), "nothing is made on the machine");
@@ -163,8 +163,8 @@ fn host_lifecycle_and_isolation() {
 #[test]
 #[ignore = "needs root"]
 fn bmc_controls_power_and_responds_while_host_is_off() {
-    let folder = Folder::new("bmc");
-    let hosts = Hosts::new(config(&folder)).unwrap();
+    let directory = Directory::new("bmc");
+    let hosts = Hosts::new(config(&directory)).unwrap();
     hosts.power_on_all().unwrap();
     serve(&hosts, "beta");
     assert_eq!(ask(&hosts, "client", "beta").as_deref(), Some("beta"));
@@ -207,8 +207,8 @@ fn bmc_controls_power_and_responds_while_host_is_off() {
 #[test]
 #[ignore = "needs root"]
 fn partitions_and_frozen_hosts() {
-    let folder = Folder::new("split");
-    let hosts = Hosts::new(config(&folder)).unwrap();
+    let directory = Directory::new("split");
+    let hosts = Hosts::new(config(&directory)).unwrap();
     hosts.power_on_all().unwrap();
     serve(&hosts, "alpha");
     serve(&hosts, "beta");
@@ -256,10 +256,10 @@ fn partitions_and_frozen_hosts() {
 #[test]
 #[ignore = "needs root"]
 fn runs_are_exclusive_and_leave_no_leftovers() {
-    let folder = Folder::new("end");
-    let hosts = Hosts::new(config(&folder)).unwrap();
+    let directory = Directory::new("end");
+    let hosts = Hosts::new(config(&directory)).unwrap();
     hosts.power_on_all().unwrap();
-    assert!(matches!(Hosts::new(config(&folder)), Err(cli_hosts::Error::Busy(_))));
+    assert!(matches!(Hosts::new(config(&directory)), Err(cli_hosts::Error::Busy(_))));
     let pids: Vec<i32> =
         hosts.processes("alpha").unwrap().into_iter().map(|(pid, _)| pid).collect();
     assert!(pids.len() >= 2);
@@ -267,7 +267,7 @@ fn runs_are_exclusive_and_leave_no_leftovers() {
     for pid in pids {
         assert!(!Path::new(&format!("/proc/{pid}")).exists(), "{pid} is still there");
     }
-    let again = Hosts::new(config(&folder)).unwrap();
+    let again = Hosts::new(config(&directory)).unwrap();
     again.power_on("alpha").unwrap();
     until("the disk was kept", || boots(&again, "alpha") == 2);
 }
@@ -275,10 +275,10 @@ fn runs_are_exclusive_and_leave_no_leftovers() {
 #[test]
 #[ignore = "needs root"]
 fn an_init_system_is_process_1() {
-    let folder = Folder::new("init");
+    let directory = Directory::new("init");
     let mut host = HostConfig::new("alpha", &["sleep", "1000"]);
     host.command_is_init = true;
-    let config = Config { work: folder.0.clone(), hosts: vec![host], bmc: None };
+    let config = Config { work: directory.0.clone(), hosts: vec![host], bmc: None };
     let hosts = Hosts::new(config).unwrap();
     hosts.power_on("alpha").unwrap();
     // The command line is empty during exec.

@@ -40,9 +40,10 @@ fn failing(readiness: &Readiness) -> Option<Finding> {
         severity,
         what: format!("node {} {what}", readiness.node),
         why: problems.join("; "),
-        remedy: "check the device's power, network and parameters, then verify with 'systole stonith \
+        remedy:
+            "check the device's power, network and parameters, then verify with 'systole stonith \
             readiness'"
-            .to_owned(),
+                .to_owned(),
     })
 }
 

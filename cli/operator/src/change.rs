@@ -1,7 +1,7 @@
 //! Previews the effects of a configuration change.
 
 use anyhow::{Context as _, bail};
-use cib_store::{Context, ErrorKind, Operation, StoreError, Version, Requester, unconfirmed};
+use cib_store::{Context, ErrorKind, Operation, Requester, StoreError, Version, unconfirmed};
 use cib_xml::patch::{self, Positions};
 use cib_xml::{Doc, Node, NodeId};
 use cli_tools::agent_state::marks;
@@ -105,7 +105,8 @@ pub fn with_file(live: &Doc, file: &Doc) -> anyhow::Result<Doc> {
         other => bail!("the root element is <{other}>, not <cib> or <configuration>"),
     };
     let mut doc = live.clone();
-    let configuration = doc.root().child("configuration").context("the CIB has no <configuration>")?.id();
+    let configuration =
+        doc.root().child("configuration").context("the CIB has no <configuration>")?.id();
     for section in wanted.children() {
         let old = doc.node(configuration).child(section.name()).map(Node::id);
         let new = doc.copy_detached(section);
@@ -142,7 +143,8 @@ fn keep_maintained_options(doc: &mut Doc, live: &Doc, new: NodeId) {
     for set in sets.into_iter().flat_map(|c| c.children_named("cluster_property_set")) {
         let said = |name| doc.node(new).descendants().any(|n| n.attr("name") == Some(name));
         let pairs = set.children_named("nvpair").filter(|pair| {
-            pair.attr("name").is_some_and(|name| CLUSTER_MAINTAINED_OPTIONS.contains(&name) && !said(name))
+            pair.attr("name")
+                .is_some_and(|name| CLUSTER_MAINTAINED_OPTIONS.contains(&name) && !said(name))
         });
         let pairs: Vec<Node<'_>> = pairs.collect();
         if pairs.is_empty() {

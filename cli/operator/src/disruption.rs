@@ -38,7 +38,8 @@ pub enum DisruptionPolicy {
 
 impl DisruptionPolicy {
     /// Reject immediately.
-    pub const NOW: DisruptionPolicy = DisruptionPolicy::Wait { max_wait: Duration::ZERO, tell: |_| {} };
+    pub const NOW: DisruptionPolicy =
+        DisruptionPolicy::Wait { max_wait: Duration::ZERO, tell: |_| {} };
 }
 
 /// Objections to the change from `before` to `after`.

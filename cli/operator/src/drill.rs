@@ -17,7 +17,7 @@ use crm_scheduler::overview::{Overview, RscView, overview};
 use serde::Serialize;
 
 use crate::disruption::{self, DisruptionPolicy};
-use crate::node::{self, remaining_on, others_have_quorum};
+use crate::node::{self, others_have_quorum, remaining_on};
 use crate::{Cluster, edit, model_of};
 
 /// The attribute with the result of a node's last drill: date and time in UTC, `passed` or `failed`, and details.
@@ -254,7 +254,9 @@ impl Drill<'_> {
             tag: Some("drill".to_owned()),
         })?;
         let fenced = begun.elapsed();
-        self.report_progress(&format!("The fence device confirmed the fencing. Waiting for {node} to rejoin"));
+        self.report_progress(&format!(
+            "The fence device confirmed the fencing. Waiting for {node} to rejoin"
+        ));
         let since = Instant::now();
         loop {
             // An unchanged ring means that the other nodes have not yet noticed the node's loss.

@@ -130,7 +130,9 @@ pub(crate) fn is_unprintable(c: char) -> bool {
 /// children's ids.
 pub(crate) fn without_others(element: Node<'_>) -> (Doc, Vec<String>) {
     let mut own = Doc::from_node(element);
-    let is_option = |child: &Node<'_>| child.attr("name").is_some_and(|n| CLUSTER_MAINTAINED_OPTIONS.contains(&n));
+    let is_option = |child: &Node<'_>| {
+        child.attr("name").is_some_and(|n| CLUSTER_MAINTAINED_OPTIONS.contains(&n))
+    };
     let is_resource = |child: &Node<'_>| KINDS.contains(&child.name());
     let is_set = element.name() == "cluster_property_set";
     let others = own.root().children();

@@ -98,7 +98,10 @@ impl fmt::Display for Consequence {
         let (stay, are) = if self.names.len() == 1 { ("stays", "is") } else { ("stay", "are") };
         match self.outcome {
             Outcome::Unfenced => {
-                write!(f, "no fence device covers {names}, so resources that ran there are not recovered")
+                write!(
+                    f,
+                    "no fence device covers {names}, so resources that ran there are not recovered"
+                )
             }
             Outcome::Down => write!(f, "{names} {stay} down because {detail}"),
             Outcome::Blocked => write!(f, "{names} {stay} blocked until {detail}"),

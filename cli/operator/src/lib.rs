@@ -85,6 +85,9 @@ mod tests {
 
     #[test]
     fn rough_times_have_one_unit() {
-        assert_eq!([59, 61, 7200, 172_800].map(approximate_duration), ["< 1 min", "1 min", "2 h", "2 days"]);
+        assert_eq!(
+            [59, 61, 7200, 172_800].map(approximate_duration),
+            ["< 1 min", "1 min", "2 h", "2 days"]
+        );
     }
 }

@@ -69,10 +69,16 @@ impl fmt::Display for OperatorAction {
                 resource.iter().try_for_each(|resource| write!(f, " of {resource}"))?;
                 node.iter().try_for_each(|node| write!(f, " on {node}"))
             }
-            OperatorAction::Standby { node, on: true } => write!(f, "Move all resources off {node}"),
+            OperatorAction::Standby { node, on: true } => {
+                write!(f, "Move all resources off {node}")
+            }
             OperatorAction::Standby { node, on: false } => write!(f, "Take {node} out of standby"),
-            OperatorAction::Maintenance { node, on: true } => write!(f, "Put {node} into maintenance"),
-            OperatorAction::Maintenance { node, on: false } => write!(f, "Take {node} out of maintenance"),
+            OperatorAction::Maintenance { node, on: true } => {
+                write!(f, "Put {node} into maintenance")
+            }
+            OperatorAction::Maintenance { node, on: false } => {
+                write!(f, "Take {node} out of maintenance")
+            }
         }
     }
 }
@@ -81,8 +87,12 @@ impl OperatorAction {
     /// A caveat about what the prediction omits.
     pub fn note(&self) -> &'static str {
         match self {
-            OperatorAction::Move { .. } => "The resource stays on that node until you clear the move.",
-            OperatorAction::Restart { .. } => "The resource starts again once everything has stopped.",
+            OperatorAction::Move { .. } => {
+                "The resource stays on that node until you clear the move."
+            }
+            OperatorAction::Restart { .. } => {
+                "The resource starts again once everything has stopped."
+            }
             OperatorAction::CleanUp { .. } => {
                 "The cluster clears the failures, probes the current state, and retries the failed \
                  operations. Further actions depend on the probe results."
@@ -162,8 +172,10 @@ impl OperatorAction {
             }
             _ => match self.operation(&cib, &info)? {
                 Some(operation) => {
-                    disruption::change(cluster, cib, DisruptionPolicy::NOW, &mut |_| Ok(operation.clone()))
-                        .map(drop)
+                    disruption::change(cluster, cib, DisruptionPolicy::NOW, &mut |_| {
+                        Ok(operation.clone())
+                    })
+                    .map(drop)
                 }
                 None => Ok(()),
             },

@@ -348,7 +348,12 @@ pub fn place(
     node: &str,
     placement_kind: PlacementKind,
 ) -> anyhow::Result<Operation> {
-    placement::place(cib, info, id, &placement::PlacementRequest { placement_kind, node, promoted: false, end: None })
+    placement::place(
+        cib,
+        info,
+        id,
+        &placement::PlacementRequest { placement_kind, node, promoted: false, end: None },
+    )
 }
 
 /// Builds the operation that removes the `move` and `ban` constraints.
@@ -427,7 +432,11 @@ pub fn restart(
     })?;
     let stopped = release(cluster, &resume, max_wait, |cib| active(cib, id).is_none())
         .with_context(|| format!("{id} cannot be started before {end}"))?;
-    ensure!(stopped, "{id} did not stop within {} s; it is allowed to start again", max_wait.as_secs());
+    ensure!(
+        stopped,
+        "{id} did not stop within {} s; it is allowed to start again",
+        max_wait.as_secs()
+    );
     Ok(())
 }
 
@@ -447,9 +456,9 @@ fn ensure_restartable(cib: &Doc, id: &str) -> anyhow::Result<()> {
     match active(cib.clone(), id) {
         None => bail!("{id} is not running, so it cannot be restarted"),
         Some(rsc) if !rsc.managed => bail!("{id} is not managed, so it cannot be restarted"),
-        Some(rsc) if is_stopped(&rsc) => bail!(
-            "{id} is being stopped, or another restart is in progress: wait for it to finish"
-        ),
+        Some(rsc) if is_stopped(&rsc) => {
+            bail!("{id} is being stopped, or another restart is in progress: wait for it to finish")
+        }
         Some(_) => Ok(()),
     }
 }

@@ -384,7 +384,9 @@ fn moves_and_bans(view: &Overview, rsc: &RscView) -> Vec<String> {
             (true, false, false) => format!("kept off {name} by a ban"),
             (true, false, true) => format!("banned from {name}, but still active there"),
             (true, true, false) => format!("kept from being promoted on {name} by a ban"),
-            (true, true, true) => format!("banned from promotion on {name}, but still promoted there"),
+            (true, true, true) => {
+                format!("banned from promotion on {name}, but still promoted there")
+            }
         }
     };
     wishes.map(told).collect()

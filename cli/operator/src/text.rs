@@ -125,7 +125,9 @@ fn is_maintained(element: Node<'_>) -> bool {
     let mut children = element.children().peekable();
     let is_own = element.name() == "cluster_property_set"
         && children.peek().is_some()
-        && children.all(|child| child.attr("name").is_some_and(|n| CLUSTER_MAINTAINED_OPTIONS.contains(&n)));
+        && children.all(|child| {
+            child.attr("name").is_some_and(|n| CLUSTER_MAINTAINED_OPTIONS.contains(&n))
+        });
     is_own || unconfirmed::is_holder(element) || marks::is_block(element)
 }
 
@@ -225,7 +227,11 @@ pub fn with_entry(cib: &Doc, words: &[String]) -> anyhow::Result<Doc> {
     assemble(cib, shown, entries)
 }
 
-fn assemble(cib: &Doc, shown: Vec<RenderedEntry>, entries: Vec<words::Entry>) -> anyhow::Result<Doc> {
+fn assemble(
+    cib: &Doc,
+    shown: Vec<RenderedEntry>,
+    entries: Vec<words::Entry>,
+) -> anyhow::Result<Doc> {
     let mut shown: Vec<Option<RenderedEntry>> = shown.into_iter().map(Some).collect();
     // Unchanged entries keep their element, even if they have no distinguishing id.
     let mut by_words: BTreeMap<Vec<String>, VecDeque<usize>> = BTreeMap::new();
@@ -287,8 +293,9 @@ fn changed(
         && kind == "xml"
     {
         let section = SECTIONS.into_iter().find(|known| known == section);
-        let section = section
-            .with_context(|| format!("'xml' must be followed by a section name: {}", SECTIONS.join(", ")))?;
+        let section = section.with_context(|| {
+            format!("'xml' must be followed by a section name: {}", SECTIONS.join(", "))
+        })?;
         let new = Doc::parse(xml).context("invalid XML element")?;
         let id = new.root().attr("id").map(str::to_owned);
         let (line, members) = (entry.line, Vec::new());
@@ -341,7 +348,10 @@ fn configuration(cib: &Doc, mut all: Vec<ParsedEntry>) -> anyhow::Result<Doc> {
         for member in &read.members {
             let at = if read.line == 0 { String::new() } else { format!("line {}: ", read.line) };
             ensure!(resources.contains_key(member), "{at}resource '{member}' does not exist");
-            ensure!(inside.insert(member.clone()), "{at}resource '{member}' has two parent resources");
+            ensure!(
+                inside.insert(member.clone()),
+                "{at}resource '{member}' has two parent resources"
+            );
         }
     }
     let mut doc = Doc::new("configuration");

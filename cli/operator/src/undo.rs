@@ -11,13 +11,16 @@ use crm_history::Change;
 /// If that would also revert part of a later change, see [`patch::undo`].
 pub fn undone(now: &Doc, change: &Change) -> anyhow::Result<Doc> {
     if let Some((old, new)) = &change.schema {
-        bail!("the change upgraded the configuration from schema {old} to {new}, which cannot be reverted");
+        bail!(
+            "the change upgraded the configuration from schema {old} to {new}, which cannot be reverted"
+        );
     }
     let read = |xml: &Option<String>| -> anyhow::Result<Doc> {
         let xml = xml.as_deref();
-        let xml =
-            xml.context("the change was not recorded because it was too large or other changes followed \
-                too quickly")?;
+        let xml = xml.context(
+            "the change was not recorded because it was too large or other changes followed \
+                too quickly",
+        )?;
         let mut patchset = Doc::parse(xml).context("the change's history entry is damaged")?;
         unconfirmed::leave_out(&mut patchset);
         Ok(patchset)

@@ -56,6 +56,8 @@ fn answer(name: &str, given: &RawOptions) -> Result<String, String> {
         "metadata" => Ok(metadata(name, &AGENT) + "\n"),
         // The device has no dependencies, so these always succeed.
         "monitor" | "validate-all" => Ok(String::new()),
-        action => Err(format!("only the cluster can perform \"{action}\": use 'systole stonith fence'")),
+        action => {
+            Err(format!("only the cluster can perform \"{action}\": use 'systole stonith fence'"))
+        }
     }
 }

@@ -29,22 +29,22 @@ echo '<transition_graph><synapse><action_set><rsc_op operation="start" operation
 
 #[test]
 fn inputs_are_compared_as_they_are_saved() {
-    let folder = tempfile::tempdir().unwrap();
-    let program = folder.path().join("crm_simulate");
+    let directory = tempfile::tempdir().unwrap();
+    let program = directory.path().join("crm_simulate");
     fs::write(&program, PROGRAM).unwrap();
     fs::set_permissions(&program, Permissions::from_mode(0o755)).unwrap();
     let save = |name: &str, text: &str, age: u64| {
-        let new = folder.path().join("new");
+        let new = directory.path().join("new");
         fs::write(&new, text).unwrap();
         let at = SystemTime::now() - Duration::from_secs(age);
         File::options().write(true).open(&new).unwrap().set_modified(at).unwrap();
-        fs::rename(&new, folder.path().join(name)).unwrap();
+        fs::rename(&new, directory.path().join(name)).unwrap();
     };
     save("pe-input-0.bz2", CIB, 60);
-    let folders = [folder.path(), Path::new("/usr/bin"), Path::new("/bin")];
+    let directories = [directory.path(), Path::new("/usr/bin"), Path::new("/bin")];
     let mut command = Command::new(env!("CARGO_BIN_EXE_systole"));
-    command.args(["compare", "--json", "--follow=60", "--inputs"]).arg(folder.path());
-    command.env("PATH", std::env::join_paths(folders).unwrap()).stdout(Stdio::piped());
+    command.args(["compare", "--json", "--follow=60", "--inputs"]).arg(directory.path());
+    command.env("PATH", std::env::join_paths(directories).unwrap()).stdout(Stdio::piped());
     let mut running = command.spawn().unwrap();
     let mut lines = BufReader::new(running.stdout.take().unwrap()).lines();
     let mut next = || -> Value { serde_json::from_str(&lines.next().unwrap().unwrap()).unwrap() };

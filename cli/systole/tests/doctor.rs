@@ -19,8 +19,8 @@ const CIB: &str = r##"<cib validate-with="pacemaker-99.0"><configuration><crm_co
 
 #[test]
 fn doctor_finds_missing_prerequisites() {
-    let folder = tempfile::tempdir().unwrap();
-    let (conf, cib) = (folder.path().join("corosync.conf"), folder.path().join("cib.xml"));
+    let directory = tempfile::tempdir().unwrap();
+    let (conf, cib) = (directory.path().join("corosync.conf"), directory.path().join("cib.xml"));
     std::fs::write(&conf, CONF).unwrap();
     std::fs::write(&cib, CIB).unwrap();
     let mut doctor = Command::new(env!("CARGO_BIN_EXE_systole"));

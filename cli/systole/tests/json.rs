@@ -46,13 +46,13 @@ const CONF: &str = "totem {\n version: 2\n crypto_cipher: none\n crypto_hash: no
 
 #[test]
 fn results_match_schema() {
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("cib.xml"), CIB).unwrap();
-    std::fs::write(folder.path().join("corosync.conf"), CONF).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("cib.xml"), CIB).unwrap();
+    std::fs::write(directory.path().join("corosync.conf"), CONF).unwrap();
     let schema = Schema::read();
     let check = |words: &str, more: &[&str]| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_systole"));
-        command.args(words.split(' ')).args(more).arg("--json").current_dir(folder.path());
+        command.args(words.split(' ')).args(more).arg("--json").current_dir(directory.path());
         let done = command.env("SYSTOLE_RUN_DIR", "/nonexistent").output().unwrap();
         let printed = serde_json::from_slice::<Value>(&done.stdout);
         let result = printed.unwrap_or_else(|error| {
@@ -108,13 +108,13 @@ fn results_match_schema() {
 
 #[test]
 fn changes_problems_and_warnings_match_schema() {
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("cib.xml"), CIB).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("cib.xml"), CIB).unwrap();
     let schema = Schema::read();
     let run = |words: &str| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_systole"));
         command.args(words.split(' ')).args(["--json", "--file", "cib.xml"]);
-        command.current_dir(folder.path()).output().unwrap()
+        command.current_dir(directory.path()).output().unwrap()
     };
     for words in ["resource disable db --dry-run", "apply cib.xml --dry-run"] {
         schema.check("Preview", &serde_json::from_slice(&run(words).stdout).unwrap());
@@ -135,8 +135,8 @@ fn changes_problems_and_warnings_match_schema() {
 
 #[test]
 fn outcomes_match_schema() {
-    let folder = tempfile::tempdir().unwrap();
-    let write = |name: &str, text: &str| std::fs::write(folder.path().join(name), text).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let write = |name: &str, text: &str| std::fs::write(directory.path().join(name), text).unwrap();
     write("cib.xml", CIB);
     write("new.xml", &CIB.replace("value=\"7\"", "value=\"9\""));
     write("crm.txt", "primitive vip IPaddr2 params ip=192.0.2.9\n");
@@ -158,7 +158,7 @@ fn outcomes_match_schema() {
         ("import crm.txt --print", 0, "192.0.2.9"),
     ] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_systole"));
-        command.arg("--json").args(words.split(' ')).current_dir(folder.path());
+        command.arg("--json").args(words.split(' ')).current_dir(directory.path());
         let done = command.output().unwrap();
         let told = String::from_utf8(done.stderr).unwrap();
         assert_eq!(done.status.code(), Some(status), "{words}: {told}");
@@ -186,15 +186,17 @@ fn verbs_without_json_output_reject_the_flag() {
 
 #[test]
 fn faults_match_schema() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let cib = r#"<cib validate-with="pacemaker-4.0" admin_epoch="0" epoch="1" num_updates="0"><configuration>
         <crm_config><cluster_property_set id="o"><nvpair id="f" name="stonith-enabled" value="false"/>
         </cluster_property_set></crm_config><nodes><node id="1" uname="alpha"/></nodes><resources>
         <primitive id="db" class="ocf" provider="systole" type="dummy"/></resources><constraints/>
         </configuration><status/></cib>"#;
-    std::fs::write(folder.path().join("cib.xml"), cib).unwrap();
+    std::fs::write(directory.path().join("cib.xml"), cib).unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_systole"));
-    command.args(["verify", "--faults", "--json", "--file", "cib.xml"]).current_dir(folder.path());
+    command
+        .args(["verify", "--faults", "--json", "--file", "cib.xml"])
+        .current_dir(directory.path());
     let done = command.output().unwrap();
     assert_eq!(done.status.code(), Some(190), "{}", String::from_utf8_lossy(&done.stderr));
     let result: Value = serde_json::from_slice(&done.stdout).unwrap();

@@ -31,15 +31,15 @@ fn checked(program: &str, words: &[&str], file: &Path) -> Output {
 #[test]
 #[ignore = "needs groff"]
 fn all_manual_pages_exist_and_render_without_warnings() {
-    let folder = tempfile::tempdir().unwrap();
-    systole(&["man", "--all", folder.path().to_str().unwrap()]);
+    let directory = tempfile::tempdir().unwrap();
+    systole(&["man", "--all", directory.path().to_str().unwrap()]);
     let others = ["systole.8", "systole-cluster-node-add.8", "ocf_systole_vip.7"];
     let files = ["corosync.conf.5", "systole-environment.5", "systole-options.7"];
     let pages = tools().into_iter().map(|name| format!("{name}.8"));
     for page in pages.chain([others, files].concat().into_iter().map(str::to_owned)) {
-        assert!(folder.path().join(&page).exists(), "{page}");
+        assert!(directory.path().join(&page).exists(), "{page}");
     }
-    for page in fs::read_dir(folder.path()).unwrap() {
+    for page in fs::read_dir(directory.path()).unwrap() {
         let page = page.unwrap().path();
         let words = ["-man", "-Tutf8", "-Kutf8", "-ww", "-z"];
         let done = checked("groff", &words, &page);
@@ -51,11 +51,11 @@ fn all_manual_pages_exist_and_render_without_warnings() {
 #[test]
 #[ignore = "needs bash, fish and zsh"]
 fn completion_scripts_are_correct_for_their_shells() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let tools = tools().into_iter().filter(|name| !name.starts_with("fence_"));
     for name in tools.chain(["systole".to_owned()]) {
         for shell in ["bash", "fish", "zsh"] {
-            let file = folder.path().join(format!("{name}.{shell}"));
+            let file = directory.path().join(format!("{name}.{shell}"));
             fs::write(&file, systole(&["completion", shell, &name])).unwrap();
             let done = checked(shell, &["-n"], &file);
             let said = String::from_utf8_lossy(&done.stderr);

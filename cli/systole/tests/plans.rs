@@ -49,13 +49,13 @@ fn real<'a>(actions: impl IntoIterator<Item = &'a Action>) -> Vec<&'a str> {
 
 /// The CIB after executing its plan. Only pseudo-actions may remain, and `crm_simulate` must report whether
 /// any did: a blocked group with nothing to start still appears in the plan.
-fn carried_out(folder: &Path, doc: &Doc) -> Doc {
+fn carried_out(directory: &Path, doc: &Doc) -> Doc {
     let plan = plan(doc);
     let left = stuck(&plan);
     assert_eq!(real(left.iter().copied()), [""; 0], "never carried out");
-    let (before, after) = (folder.join("before.xml"), folder.join("after.xml"));
+    let (before, after) = (directory.join("before.xml"), directory.join("after.xml"));
     std::fs::write(&before, doc.root().to_xml(Style::Compact)).expect("a file can be written");
-    let output = Command::new(folder.join("crm_simulate"))
+    let output = Command::new(directory.join("crm_simulate"))
         .args(["--simulate", "--quiet", "--xml-file"])
         .arg(&before)
         .arg("--save-output")
@@ -73,13 +73,13 @@ fn carried_out(folder: &Path, doc: &Doc) -> Doc {
 
 /// The actions that remain after executing this cluster's plans.
 fn left_to_do(cluster: &str) -> Vec<String> {
-    let folder = tempfile::tempdir().expect("there is room");
-    symlink(env!("CARGO_BIN_EXE_systole"), folder.path().join("crm_simulate"))
+    let directory = tempfile::tempdir().expect("there is room");
+    symlink(env!("CARGO_BIN_EXE_systole"), directory.path().join("crm_simulate"))
         .expect("a link can be made");
     let mut doc = small::cib(cluster);
     // A fenced node may rejoin or be probed in a second transition.
     for _ in 0..2 {
-        doc = carried_out(folder.path(), &doc);
+        doc = carried_out(directory.path(), &doc);
     }
     let plan = plan(&doc);
     real(plan.synapses.iter().map(|s| &s.action)).into_iter().map(str::to_owned).collect()

@@ -16,24 +16,24 @@ const SYSTOLE: &str = env!("CARGO_BIN_EXE_systole");
 
 /// A directory with the tools under their names.
 fn tools() -> tempfile::TempDir {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let names = Command::new(SYSTOLE).arg("--tool-names").output().unwrap().stdout;
     for name in String::from_utf8(names).unwrap().lines().chain(["systole"]) {
-        symlink(SYSTOLE, folder.path().join(name)).unwrap();
+        symlink(SYSTOLE, directory.path().join(name)).unwrap();
     }
-    folder
+    directory
 }
 
 /// A command's output, and its exit status if it fails.
-fn run(command: &str, folder: &Path, tools: &Path) -> String {
+fn run(command: &str, directory: &Path, tools: &Path) -> String {
     let done = Command::new("sh")
         .args(["-c", &format!("exec 2>&1; {command}")])
         .env_clear()
         .env("PATH", format!("{}:/usr/bin:/bin", tools.display()))
-        .env("CIB_shadow_dir", folder)
+        .env("CIB_shadow_dir", directory)
         .env("SYSTOLE_RUN_DIR", "/nonexistent")
         .env("TZ", "UTC")
-        .current_dir(folder)
+        .current_dir(directory)
         .output()
         .unwrap();
     let mut text = String::from_utf8(done.stdout).unwrap();
@@ -48,20 +48,20 @@ fn run(command: &str, folder: &Path, tools: &Path) -> String {
 
 /// Reruns a transcript and returns it with the current output.
 fn replay(transcript: &str, tools: &Path) -> String {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let (mut text, mut file, mut in_output) = (String::new(), None, false);
     for line in transcript.split_inclusive('\n') {
         let content = line.trim_end_matches('\n');
         match (&mut file, content.strip_prefix("--- "), content.strip_prefix("$ ")) {
             (Some((name, content)), ..) if line == "---\n" => {
-                fs::write(folder.path().join::<&String>(name), content).unwrap();
+                fs::write(directory.path().join::<&String>(name), content).unwrap();
                 file = None;
             }
             (Some((_, content)), ..) => *content += line,
             (None, Some(name), _) => file = Some((name.to_owned(), String::new())),
             (None, None, Some(command)) => {
                 text += line;
-                text += &run(command, folder.path(), tools);
+                text += &run(command, directory.path(), tools);
                 in_output = true;
                 continue;
             }
@@ -76,10 +76,10 @@ fn replay(transcript: &str, tools: &Path) -> String {
 #[test]
 fn tools_and_verbs_match_transcripts() {
     let tools = tools();
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests");
-    let folders = ["tools", "verbs"].map(|name| fs::read_dir(folder.join(name)).unwrap());
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests");
+    let directories = ["tools", "verbs"].map(|name| fs::read_dir(directory.join(name)).unwrap());
     let mut files: Vec<PathBuf> =
-        folders.into_iter().flatten().map(|entry| entry.unwrap().path()).collect();
+        directories.into_iter().flatten().map(|entry| entry.unwrap().path()).collect();
     files.sort();
     assert!(files.len() > 5);
     let mut wrong = String::new();

@@ -253,11 +253,14 @@ impl Agent {
             command.env(format!("OCF_RESKEY_{name}"), value);
         }
         command.env("OCF_RESOURCE_INSTANCE", "test").env("OCF_RESOURCE_TYPE", &self.name);
-        let (status, stderr_output) = devices::run_with_timeout(&mut command, &Vec::new(), METADATA_TIMEOUT).ok()?;
-        let reason = stderr_output.lines().rev().find_map(|line| line.strip_prefix("ocf-exit-reason:"));
+        let (status, stderr_output) =
+            devices::run_with_timeout(&mut command, &Vec::new(), METADATA_TIMEOUT).ok()?;
+        let reason =
+            stderr_output.lines().rev().find_map(|line| line.strip_prefix("ocf-exit-reason:"));
         // OCF Resource Agent API 1.1, "Return codes".
         let is_missing = status.code() == Some(5);
-        is_missing.then(|| reason.unwrap_or("a required component is not installed").trim().to_owned())
+        is_missing
+            .then(|| reason.unwrap_or("a required component is not installed").trim().to_owned())
     }
 
     pub(crate) fn ocf_command(&self, provider: &str, action: &str) -> Command {

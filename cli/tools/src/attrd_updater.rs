@@ -7,7 +7,7 @@ use crm_attributes::{Change, Dampening, Update};
 use crm_ipc::ATTRIBUTES;
 use regex::Regex;
 
-use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
+use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::error::ToolError;
 use crate::exit;
 use crate::live::request_component;
@@ -27,14 +27,20 @@ pub(crate) const OPTIONS: &[Opt] = &[
     flag("query", 'Q', "Print the attribute's value"),
     flag("delete", 'D', "Delete the attribute"),
     flag("refresh", 'R', "Write all attributes to the CIB again"),
-    value("delay", 'd', "Time to wait for further changes before writing a new attribute (dampening)"),
+    value(
+        "delay",
+        'd',
+        "Time to wait for further changes before writing a new attribute (dampening)",
+    ),
     value("set", 's', "Id of the attribute set"),
     value("node", 'N', "Node to operate on (default: the local node)"),
     flag("all", 'A', "With --query: show the values on all nodes"),
     flag("private", 'p', "Never write the attribute to the CIB"),
     value("lifetime", 'l', ""),
-    value("wait", 'W', "").implied("a change is acknowledged only when all members are guaranteed to apply \
-        it"),
+    value("wait", 'W', "").implied(
+        "a change is acknowledged only when all members are guaranteed to apply \
+        it",
+    ),
     flag("utilization", 'z', "Create the attribute as a utilization attribute"),
     opt("quiet", 'q', Value::No, "Print only the value"),
 ];
@@ -111,9 +117,15 @@ impl Names {
         match (given.get("name"), given.get("pattern")) {
             (Some(name), None) => Ok(Names::One(name.to_string())),
             (None, Some(pattern)) => Regex::new(pattern).map(Names::Matching).map_err(|e| {
-                ToolError::new(exit::USAGE, format!("'{pattern}' is not a valid regular expression: {e}"))
+                ToolError::new(
+                    exit::USAGE,
+                    format!("'{pattern}' is not a valid regular expression: {e}"),
+                )
             }),
-            _ => Err(ToolError::new(exit::USAGE, "an attribute name is required: use --name or --pattern")),
+            _ => Err(ToolError::new(
+                exit::USAGE,
+                "an attribute name is required: use --name or --pattern",
+            )),
         }
     }
 

@@ -5,7 +5,9 @@
 
 use std::path::PathBuf;
 
-use cib_store::{Applied, Context, ErrorKind, Operation, StoreError, Target, Version, Requester, apply};
+use cib_store::{
+    Applied, Context, ErrorKind, Operation, Requester, StoreError, Target, Version, apply,
+};
 use cib_xml::{Doc, Style};
 
 use crate::log::{self, Level};

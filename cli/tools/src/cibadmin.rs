@@ -4,7 +4,7 @@ use cib_store::acl::{Access, access};
 use cib_store::{Operation, StoreError, Target};
 use cib_xml::{Doc, Node, Style, digest};
 
-use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
+use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::cib::Cib;
 use crate::connect::connect;
 use crate::error::ToolError;
@@ -33,9 +33,16 @@ pub(crate) const OPTIONS: &[Opt] = &[
     value("scope", 'o', "Limit the operation to this section"),
     value("xpath", 'A', "Limit the operation to elements that match this XPath expression"),
     value("user", 'U', "Run with this user's permissions (root and hacluster only)"),
-    opt("show-access", 'S', Value::Optional, "With --query and --user: show the user's access rights"),
-    flag("score", ' ', "Evaluate values such as score++ as arithmetic expressions").implied("such values \
-        are always evaluated"),
+    opt(
+        "show-access",
+        'S',
+        Value::Optional,
+        "With --query and --user: show the user's access rights",
+    ),
+    flag("score", ' ', "Evaluate values such as score++ as arithmetic expressions").implied(
+        "such values \
+        are always evaluated",
+    ),
     flag("allow-create", 'c', "With --modify: create the element if it does not exist"),
     flag("no-children", 'n', "Omit the children of matching elements"),
     flag("node-path", 'e', "Print the paths of matching elements"),

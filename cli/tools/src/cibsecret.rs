@@ -7,7 +7,7 @@ use std::io::IsTerminal;
 use crm_api::secret::{Change, MARK, Place, Secret};
 use crm_api::{Request, Response};
 
-use crate::args::{self, ParsedArgs, Opt, flag};
+use crate::args::{self, Opt, ParsedArgs, flag};
 use crate::error::ToolError;
 use crate::exit;
 use crate::live::ask;

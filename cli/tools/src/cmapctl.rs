@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crm_api::{Request, Response};
 use membership_api::{self as api, Library};
 
-use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
+use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::corosync::finish;
 use crate::error::ToolError;
 use crate::exit;
@@ -15,7 +15,11 @@ use crate::output::Out;
 
 pub(crate) const OPTIONS: &[Opt] = &[
     flag("get", 'g', "Show only the named keys instead of matching by prefix"),
-    value("map", 'm', "Map to use: icmap (settings, the default) or stats (link and client statistics)"),
+    value(
+        "map",
+        'm',
+        "Map to use: icmap (settings, the default) or stats (link and client statistics)",
+    ),
     flag("track", 't', "Track changes to the named keys"),
     flag("track-prefix", 'T', "Track changes to keys with this prefix"),
     flag("set", 's', "KEY TYPE VALUE; only quorum.cancel_wait_for_all can be set"),

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use crm_api::{Membership, Request, Response};
 use membership_base::NodeId;
 
-use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
+use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::error::ToolError;
 use crate::exit;
 use crate::live::request_as_self as ask;
@@ -37,7 +37,11 @@ pub(crate) const QUORUM_OPTIONS: &[Opt] = &[
     flag("hexadecimal", 'H', "Show node ids in hexadecimal"),
     value("order", 'o', "Sort members by address (a), name (n) or id (i)"),
     flag("all", 'a', "Show all addresses of each member"),
-    flag("parsable", 'p', "Machine-readable output, which always includes the quorum device column"),
+    flag(
+        "parsable",
+        'p',
+        "Machine-readable output, which always includes the quorum device column",
+    ),
     value("votes", 'v', ""),
     value("nodeid", 'n', "").idle("it applies only to --votes"),
     flag("force-unregister", 'f', ""),

@@ -2,7 +2,7 @@
 
 use membership_api::{Address, Library, Node, Request, Response};
 
-use crate::args::{ParsedArgs, Opt, flag, value};
+use crate::args::{Opt, ParsedArgs, flag, value};
 use crate::error::ToolError;
 use crate::exit;
 use crate::libraries::Connection;

@@ -3,7 +3,7 @@
 use cib_store::ErrorKind;
 use regex::Regex;
 
-use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
+use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::cib::{Cib, env};
 use crate::connect::connect;
 use crate::error::ToolError;
@@ -26,8 +26,10 @@ pub(crate) const OPTIONS: &[Opt] = &[
     value("node", 'N', "Node to operate on"),
     value("type", 't', "Section: crm_config, nodes, status, rsc_defaults, op_defaults, tickets"),
     flag("utilization", 'z', "Operate on a utilization attribute"),
-    flag("score", ' ', "Evaluate values such as value++ as arithmetic expressions").implied("such values \
-        are always evaluated"),
+    flag("score", ' ', "Evaluate values such as value++ as arithmetic expressions").implied(
+        "such values \
+        are always evaluated",
+    ),
     value("list-options", 'L', "List all options of this type (cluster)"),
     flag("all", 'a', "With --list-options: include advanced options"),
     value("wait", 'W', "Wait mode: no, local or cluster")

@@ -3,7 +3,7 @@
 use cib_xml::patch::{self, PatchError, Positions};
 use cib_xml::{Doc, Style};
 
-use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
+use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::error::ToolError;
 use crate::exit;
 use crate::input;

@@ -2,7 +2,7 @@
 
 use nix::errno::Errno;
 
-use crate::args::{ParsedArgs, Opt, flag};
+use crate::args::{Opt, ParsedArgs, flag};
 use crate::exit::{self, EXITS, LEGACY, RETURNS};
 use crate::output::{Element, Out};
 

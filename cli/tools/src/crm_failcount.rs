@@ -1,6 +1,6 @@
 //! `crm_failcount`: reads and clears the fail count of a resource on a node.
 
-use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
+use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::connect::connect;
 use crate::error::ToolError;
 use crate::exit;

@@ -1,6 +1,6 @@
 //! `crm_master`: `crm_attribute` for promotion scores.
 
-use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
+use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::crm_attribute::as_attribute;
 use crate::output::Out;
 

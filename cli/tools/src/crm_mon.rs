@@ -7,7 +7,7 @@ use crm_api::{Request, Response};
 use crm_fencer::Ready;
 use notify::Notify;
 
-use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
+use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::cib::{Cib, FileCib, user};
 use crate::connect::connect;
 use crate::error::ToolError;
@@ -252,7 +252,12 @@ fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
 }
 
 /// Shows the state repeatedly.
-fn watch(given: &ParsedArgs, out: &mut Out, show: Show, choice: &DisplayOptions) -> Result<(), ToolError> {
+fn watch(
+    given: &ParsedArgs,
+    out: &mut Out,
+    show: Show,
+    choice: &DisplayOptions,
+) -> Result<(), ToolError> {
     if let Some(agent) = given.get("external-agent") {
         let recipient = given.get("external-recipient").unwrap_or_default().to_string();
         let fencing = given.has("watch-fencing");
@@ -290,7 +295,12 @@ fn watch(given: &ParsedArgs, out: &mut Out, show: Show, choice: &DisplayOptions)
 }
 
 /// Shows the state; returns whether it came from a running cluster.
-fn show_once(given: &ParsedArgs, out: &mut Out, show: Show, choice: &DisplayOptions) -> Result<bool, ToolError> {
+fn show_once(
+    given: &ParsedArgs,
+    out: &mut Out,
+    show: Show,
+    choice: &DisplayOptions,
+) -> Result<bool, ToolError> {
     let (cluster, live) = load(given)?;
     let fencing = live && choice.sections.iter().any(|section| FENCING.contains(section));
     let report = Report {

@@ -3,7 +3,7 @@
 use cib_store::Operation;
 use crm_api::{Request, Response};
 
-use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
+use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::connect::connect;
 use crate::error::ToolError;
 use crate::exit;

@@ -16,7 +16,7 @@ use crm_settings::environment::{self, Environment};
 use regex::Regex;
 use text_files::SETTINGS_MAX;
 
-use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
+use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::connect::connect;
 use crate::dates::Date;
 use crate::error::ToolError;
@@ -206,10 +206,10 @@ impl Report<'_> {
     }
 
     /// Collects the local node's data.
-    fn collect(&self, folder: &Path) -> Result<(), ToolError> {
-        io(folder, fs::DirBuilder::new().mode(0o700).create(folder))?;
+    fn collect(&self, directory: &Path) -> Result<(), ToolError> {
+        io(directory, fs::DirBuilder::new().mode(0o700).create(directory))?;
         let put = |name: &str, text: &str| {
-            let path = folder.join(name);
+            let path = directory.join(name);
             let mut file = io(&path, fs::File::create(&path))?;
             io(&path, file.write_all(self.clean(text).as_bytes()))
         };
@@ -249,13 +249,13 @@ impl Report<'_> {
                 put(&name, &text)?;
             }
         }
-        self.inputs(folder)
+        self.inputs(directory)
     }
 
     /// Collects the scheduler inputs from the requested period.
-    fn inputs(&self, folder: &Path) -> Result<(), ToolError> {
+    fn inputs(&self, directory: &Path) -> Result<(), ToolError> {
         let Ok(entries) = fs::read_dir(INPUTS) else { return Ok(()) };
-        let target = folder.join("pengine");
+        let target = directory.join("pengine");
         io(&target, fs::create_dir(&target))?;
         for path in entries.flatten().map(|e| e.path()) {
             let changed = path.metadata().and_then(|m| m.modified());
@@ -335,7 +335,10 @@ fn configured_logs() -> Vec<(String, PathBuf)> {
 
 fn logs_of(environment: &Environment, ring: Option<&str>) -> Vec<(String, PathBuf)> {
     let own_tool_output = environment.get("PCMK_logfile").unwrap_or(LOGFILE);
-    let all = [("pacemaker.log", Some(own_tool_output)), ("corosync.log", ring.filter(|path| *path != own_tool_output))];
+    let all = [
+        ("pacemaker.log", Some(own_tool_output)),
+        ("corosync.log", ring.filter(|path| *path != own_tool_output)),
+    ];
     let files = all.into_iter().filter_map(|(name, path)| Some((name, path?)));
     let files = files.filter(|(_, path)| path.starts_with('/') && *path != "/dev/null");
     files.map(|(name, path)| (name.to_owned(), PathBuf::from(path))).collect()
@@ -419,8 +422,8 @@ mod tests {
 
     #[test]
     fn large_log_is_truncated_with_notice() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().join("log");
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("log");
         std::fs::write(&path, "first line\nsecond line\nthird line\n").expect("it is written");
         assert_eq!(end_of(&path, 100).expect("a log"), "first line\nsecond line\nthird line\n");
         let end = end_of(&path, 15).expect("a log");

@@ -17,7 +17,7 @@ use cib_store::{Operation, StoreError};
 use cib_xml::{Doc, Node, Style};
 use crm_scheduler::overview::RscView;
 
-use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
+use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::cib::{Cib, FileCib};
 use crate::connect::connect;
 use crate::error::ToolError;

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use cib_xml::{Doc, Node};
 
-use crate::args::{ParsedArgs, Opt, flag, value};
+use crate::args::{Opt, ParsedArgs, flag, value};
 use crate::connect::connect;
 use crate::dates::{Date, Duration};
 use crate::error::ToolError;

@@ -6,7 +6,7 @@ use cib_store::{Operation, Target};
 use cib_xml::patch::{self, Positions};
 use cib_xml::{Doc, Style};
 
-use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
+use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::cib::{Cib, env, shadow_file, write_file};
 use crate::connect::connect_real;
 use crate::error::ToolError;

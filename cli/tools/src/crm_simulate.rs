@@ -14,7 +14,7 @@ use cib_xml::{Doc, Style};
 use crm_scheduler::overview::Present;
 use crm_scheduler::{Change, Note, Plan, PlanFlags, schedule_present};
 
-use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
+use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::cib;
 use crate::connect::connect;
 use crate::error::ToolError;
@@ -57,7 +57,11 @@ pub(crate) const OPTIONS: &[Opt] = &[
     value("save-graph", 'G', "Write the transition graph to this file"),
     value("save-dotfile", 'D', "Write the transition graph to this file in DOT format"),
     flag("all-actions", 'a', "Include optional actions in the DOT graph"),
-    flag("live-check", 'L', "Read the state from the running cluster (or from CIB_shadow or CIB_file)"),
+    flag(
+        "live-check",
+        'L',
+        "Read the state from the running cluster (or from CIB_shadow or CIB_file)",
+    ),
     value("xml-file", 'x', "Read the state from this file"),
     opt("xml-text", ' ', Value::Required, "Read the state from this string"),
     flag("xml-pipe", 'p', "Read the state from standard input"),
@@ -81,7 +85,7 @@ pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
     };
     let mut session = Session { given, quiet: given.has("quiet"), flags, out };
     let done = match given.get("profile") {
-        Some(folder) => session.profile(folder),
+        Some(directory) => session.profile(directory),
         None => session.run(),
     };
     session.out.status(done)

@@ -1,6 +1,6 @@
 //! `crm_standby`: `crm_attribute` for the node attribute `standby`.
 
-use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
+use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::connect::connect;
 use crate::crm_attribute::as_attribute;
 use crate::exit;

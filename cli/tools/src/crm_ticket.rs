@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cib_store::StoreError;
 use cib_xml::{Doc, Style};
 
-use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
+use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::cib::Cib;
 use crate::connect::connect;
 use crate::error::ToolError;

@@ -8,7 +8,7 @@ use cib_schema::{Dropped, Step};
 use cib_xml::{Doc, Style};
 use crm_scheduler::{PlanFlags, schedule_model};
 
-use crate::args::{ParsedArgs, Opt, flag, value};
+use crate::args::{Opt, ParsedArgs, flag, value};
 use crate::cib::write_file;
 use crate::connect::connect;
 use crate::dates::Date;

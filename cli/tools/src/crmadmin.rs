@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use cib_model::RemoteNode;
 use crm_api::{Info, Pong, Request, Response};
 
-use crate::args::{ParsedArgs, Opt, Value, flag, opt, value};
+use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::connect::connect;
 use crate::dates::Date;
 use crate::error::ToolError;
@@ -23,8 +23,13 @@ pub(crate) const OPTIONS: &[Opt] = &[
     opt("status", 'S', Value::Optional, "Print the state of the controller of a node"),
     flag("pacemakerd", 'P', "Print the state of the local daemon"),
     flag("dc_lookup", 'D', "Print the name of the DC"),
-    opt("nodes", 'N', Value::Optional, "List nodes: all, or a comma-separated list of the types \
-        cluster,guest,remote"),
+    opt(
+        "nodes",
+        'N',
+        Value::Optional,
+        "List nodes: all, or a comma-separated list of the types \
+        cluster,guest,remote",
+    ),
     flag("bash-export", 'B', "Print nodes as shell commands"),
     value("timeout", 't', "Maximum time to wait"),
     value("ipc-name", 'i', "").idle("the daemon identifies clients itself"),

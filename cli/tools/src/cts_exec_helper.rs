@@ -9,7 +9,7 @@ use crm_api::{Request, Response};
 use crm_ipc::{Client, EXECUTOR, Error};
 
 use crate::agents;
-use crate::args::{ParsedArgs, Opt, flag, value};
+use crate::args::{Opt, ParsedArgs, flag, value};
 use crate::error::ToolError;
 use crate::exit;
 use crate::output::Out;

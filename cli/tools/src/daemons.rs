@@ -3,7 +3,7 @@
 use cib_model::{FENCE_DEVICE, OPTIONS, OptionDef, Part};
 use crm_api::Request;
 
-use crate::args::{self, ParsedArgs, Opt, flag, value};
+use crate::args::{self, Opt, ParsedArgs, flag, value};
 use crate::exit;
 use crate::live::ask;
 use crate::output::{Element, Out, RELEASE};
@@ -87,7 +87,11 @@ pub(crate) const PACEMAKERD_OPTIONS: &[Opt] = &[
 pub(crate) const COROSYNC_OPTIONS: &[Opt] = &[
     flag("show-version", 'v', "Show the version"),
     flag("test-config", 't', "Check corosync.conf"),
-    value("config", 'c', "With --test-config: check this file instead of /etc/corosync/corosync.conf"),
+    value(
+        "config",
+        'c',
+        "With --test-config: check this file instead of /etc/corosync/corosync.conf",
+    ),
     flag("foreground", 'f', "").implied("the daemon always runs in the foreground, under systemd"),
 ];
 
@@ -203,7 +207,9 @@ fn not_started(name: &str, out: &mut Out) -> i32 {
         true => ", or run it without a cluster by using --stand-alone",
         false => "",
     };
-    out.fail(&format!("{name} is built into the Systole daemon: start it with 'systole daemon'{alone}"));
+    out.fail(&format!(
+        "{name} is built into the Systole daemon: start it with 'systole daemon'{alone}"
+    ));
     exit::USAGE
 }
 

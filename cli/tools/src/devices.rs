@@ -38,8 +38,7 @@ pub(crate) fn program() -> PathBuf {
 /// The agents that can be run here.
 pub(crate) fn installed() -> Vec<String> {
     let mut names: Vec<String> = BUILT_IN.map(str::to_string).to_vec();
-    for entry in
-        AGENT_DIRS.iter().filter_map(|dir| std::fs::read_dir(dir).ok()).flatten().flatten()
+    for entry in AGENT_DIRS.iter().filter_map(|dir| std::fs::read_dir(dir).ok()).flatten().flatten()
     {
         let name = entry.file_name().to_string_lossy().into_owned();
         if name.starts_with("fence_") {
@@ -77,8 +76,7 @@ pub(crate) fn command(agent: &str) -> Result<Command, ToolError> {
             format!("'{agent}' is not a valid fence agent name"),
         ));
     }
-    let found =
-        AGENT_DIRS.iter().map(|dir| Path::new(dir).join(agent)).find(|path| path.exists());
+    let found = AGENT_DIRS.iter().map(|dir| Path::new(dir).join(agent)).find(|path| path.exists());
     match found {
         Some(path) => Ok(Command::new(path)),
         None if BUILT_IN.contains(&agent) => {
@@ -201,7 +199,9 @@ pub fn answers(device: &Device, time_limit: Duration) -> Result<(), String> {
     let (status, stderr_output) = run_with_timeout(&mut command, &options, time_limit)?;
     match status.success() {
         true => Ok(()),
-        false => Err(complaint(&stderr_output).unwrap_or("the agent reported no reason").to_owned()),
+        false => {
+            Err(complaint(&stderr_output).unwrap_or("the agent reported no reason").to_owned())
+        }
     }
 }
 
@@ -215,7 +215,8 @@ pub(crate) fn run_with_timeout(
     time_limit: Duration,
 ) -> Result<(ExitStatus, String), String> {
     // Use a memfd: processes that outlive the agent could keep a pipe open indefinitely.
-    let stderr_output = memfd_create("complaints", MFdFlags::MFD_CLOEXEC).map_err(|e| e.to_string())?;
+    let stderr_output =
+        memfd_create("complaints", MFdFlags::MFD_CLOEXEC).map_err(|e| e.to_string())?;
     let mut stderr_output = File::from(stderr_output);
     agent.stderr(stderr_output.try_clone().map_err(|e| e.to_string())?).stdout(Stdio::null());
     let mut child = start(agent, options).map_err(|e| e.to_string())?;
@@ -232,7 +233,8 @@ pub(crate) fn run_with_timeout(
         }
     };
     let mut text = Vec::new();
-    let read = stderr_output.rewind().and_then(|()| stderr_output.take(TEXT_MAX).read_to_end(&mut text));
+    let read =
+        stderr_output.rewind().and_then(|()| stderr_output.take(TEXT_MAX).read_to_end(&mut text));
     read.map_err(|e| e.to_string())?;
     Ok((status, String::from_utf8_lossy(&text).into_owned()))
 }

@@ -64,7 +64,9 @@ impl Loss {
                 Some(("node", id)) => node = id.parse().ok(),
                 Some(("fail_time", time)) => at_s = time.parse().ok(),
                 _ => {
-                    let text = format!("invalid input line '{line}': expected node=ID or fail_time=SECONDS");
+                    let text = format!(
+                        "invalid input line '{line}': expected node=ID or fail_time=SECONDS"
+                    );
                     return Err(usage(text));
                 }
             }

@@ -1,6 +1,6 @@
 //! `iso8601`: shows dates, durations and periods.
 
-use crate::args::{ParsedArgs, Opt, flag, value};
+use crate::args::{Opt, ParsedArgs, flag, value};
 use crate::dates::{Date, Duration, parse_period};
 use crate::exit;
 use crate::output::{Element, Out};

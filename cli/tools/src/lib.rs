@@ -77,7 +77,7 @@ pub use crm_verify::verify;
 pub use daemons::{Alone, Remote, alone, remote};
 pub use devices::answers;
 
-use args::{ParsedArgs, Opt};
+use args::{Opt, ParsedArgs};
 use output::Out;
 
 type Run = fn(&ParsedArgs, &mut Out) -> i32;
@@ -214,9 +214,14 @@ pub const TABLE: &[Tool] = &[
         crm_shadow::run,
         "Manages shadow copies of the cluster's configuration",
     ),
-    tool("crm_standby", crm_standby::OPTIONS, crm_standby::run, "Puts nodes into standby and takes them \
-        out of it")
-        .with_abbreviations(),
+    tool(
+        "crm_standby",
+        crm_standby::OPTIONS,
+        crm_standby::run,
+        "Puts nodes into standby and takes them \
+        out of it",
+    )
+    .with_abbreviations(),
     tool(
         "crm_simulate",
         crm_simulate::OPTIONS,

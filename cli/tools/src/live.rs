@@ -134,7 +134,10 @@ pub(crate) fn request_component(name: &str, request: &Request) -> Result<Respons
 }
 
 /// Sends a request to the daemon `name` if it runs stand-alone on this host.
-pub(crate) fn request_standalone(name: &str, request: &Request) -> Option<Result<Response, ToolError>> {
+pub(crate) fn request_standalone(
+    name: &str,
+    request: &Request,
+) -> Option<Result<Response, ToolError>> {
     let mut client = Client::connect_to_standalone(name)?;
     Some(client.ask(request).map_err(refusal))
 }
@@ -160,7 +163,10 @@ pub(crate) fn set_time_limit(given: &ParsedArgs) -> Result<(), ToolError> {
     let Some(text) = given.get("timeout") else { return Ok(()) };
     let ms = u64::from(cib_model::parse_interval_ms(Some(text)));
     if ms == 0 {
-        return Err(ToolError::new(exit::USAGE, format!("--timeout={text} is not a valid duration")));
+        return Err(ToolError::new(
+            exit::USAGE,
+            format!("--timeout={text} is not a valid duration"),
+        ));
     }
     let wait = move || {
         std::thread::sleep(Duration::from_millis(ms));

@@ -108,7 +108,8 @@ fn log_dropped(dropped: &Dropped, verbose: usize) {
 pub(crate) fn log_upgrade(doc: &Doc, verbose: usize) {
     let mut copy = doc.clone();
     // The upgrade itself reports whether it succeeds.
-    let _ = cib_schema::upgrade_with_progress(&mut copy, None, &mut |step| log_step(&step, verbose));
+    let _ =
+        cib_schema::upgrade_with_progress(&mut copy, None, &mut |step| log_step(&step, verbose));
 }
 
 /// Formats a problem like the validator that Pacemaker uses.

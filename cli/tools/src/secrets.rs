@@ -46,10 +46,10 @@ pub(crate) fn read(place: &Place) -> Result<Secret, ToolError> {
 /// If one cannot be read, or was changed.
 pub(crate) fn all() -> Result<Vec<(Place, Secret)>, ToolError> {
     check_format()?;
-    let folder = Path::new(SECRETS_DIR);
+    let directory = Path::new(SECRETS_DIR);
     let mut all = Vec::new();
-    for resource in names_in(folder)? {
-        for parameter in names_in(&folder.join(&resource))? {
+    for resource in names_in(directory)? {
+        for parameter in names_in(&directory.join(&resource))? {
             let place =
                 Place::new(&resource, &parameter).map_err(|e| ToolError::new(exit::DATAERR, e))?;
             let secret = read(&place)?;

@@ -5,12 +5,12 @@ use crm_api::{Request, Response};
 use crm_fencer::{Record, State};
 use crm_ipc::FENCER;
 
-use crate::args::{ParsedArgs, Opt, flag, value};
+use crate::args::{Opt, ParsedArgs, flag, value};
 use crate::dates::Date;
 use crate::devices;
 use crate::error::ToolError;
 use crate::exit;
-use crate::live::{request_standalone, request_component};
+use crate::live::{request_component, request_standalone};
 use crate::output::{Element, Out};
 use crate::show::{Fencing, time_text};
 
@@ -38,7 +38,11 @@ pub(crate) const OPTIONS: &[Opt] = &[
     value("agent", 'a', "A fence agent, such as fence_ipmilan"),
     value("option", 'o', "A parameter NAME=VALUE"),
     value("env-option", 'e', "Set parameter NAME from the environment variable OCF_RESKEY_NAME"),
-    value("device", 'v', "Device to add to a level; with --validate: the device whose secrets are used"),
+    value(
+        "device",
+        'v',
+        "Device to add to a level; with --validate: the device whose secrets are used",
+    ),
     value("timeout", 't', "Timeout for one agent execution"),
     value("tolerance", ' ', "Do nothing if the same action succeeded within this time"),
     value("tag", 'T', "A name for the operation in logs and in the history"),

@@ -39,8 +39,8 @@ impl Source {
     }
 }
 
-fn read(folder: &Path, into: &mut BTreeMap<String, Source>, prefix: &str) {
-    for entry in fs::read_dir(folder).unwrap() {
+fn read(directory: &Path, into: &mut BTreeMap<String, Source>, prefix: &str) {
+    for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         let name = format!("{prefix}{}", path.file_stem().unwrap().to_str().unwrap());
         if path.is_dir() {

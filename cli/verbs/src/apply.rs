@@ -14,7 +14,7 @@ use cli_tools::exit;
 
 use crate::agent_state::AgentState;
 use crate::cib::{parse, read};
-use crate::outcome::{DECLINED, CHANGES_PENDING};
+use crate::outcome::{CHANGES_PENDING, DECLINED};
 use crate::preview::{Outcome, Preview};
 use crate::session::Session;
 use crate::with_status;
@@ -131,7 +131,8 @@ fn preview_and_change(
     session.change_with_consent(cib, &mut |cib| {
         // Ignore the status section, which changes constantly.
         if Version::of(cib).config() != Version::of(before).config() {
-            let reason = "the configuration was changed concurrently; nothing was applied, so try again";
+            let reason =
+                "the configuration was changed concurrently; nothing was applied, so try again";
             return Err(refusal(ErrorKind::OldData.exit_code(), reason));
         }
         match &until {
@@ -156,8 +157,7 @@ fn preview_and_change(
 
 /// Confirms the pending change, which cancels its rollback.
 pub(crate) fn confirm(session: &mut Session) -> anyhow::Result<()> {
-    session
-        .change_as(&|cib| delete(cib, unconfirmed::PATH, "change awaiting confirmation"))
+    session.change_as(&|cib| delete(cib, unconfirmed::PATH, "change awaiting confirmation"))
 }
 
 /// Prompts for confirmation. Anything but yes means no.

@@ -66,7 +66,7 @@ pub(crate) enum Verb {
     /// api/api-result.rng for tool output
     Schemas {
         /// Output directory; other programs expect /usr/share/pacemaker
-        folder: PathBuf,
+        directory: PathBuf,
     },
 }
 
@@ -75,7 +75,7 @@ impl Verb {
     pub(crate) fn run_offline(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
         match self {
             Verb::Diff { old, new: Some(new) } => Ok(diff(&old, read_cib(&new), json)),
-            Verb::Schemas { folder } => Ok(schemas(&folder)),
+            Verb::Schemas { directory } => Ok(schemas(&directory)),
             verb => Err(verb),
         }
     }
@@ -97,7 +97,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         }
         Verb::Edit => edit(session),
         Verb::Upgrade => session.change(Operation::Upgrade { max: None }),
-        Verb::Schemas { folder } => schemas(&folder),
+        Verb::Schemas { directory } => schemas(&directory),
     }
 }
 
@@ -169,16 +169,16 @@ fn show(
     Ok(())
 }
 
-fn schemas(folder: &Path) -> anyhow::Result<()> {
+fn schemas(directory: &Path) -> anyhow::Result<()> {
     let mut next = Some(cib_schema::Schema::FIRST);
     while let Some(schema) = next {
-        let file = folder.join(format!("{schema}.rng"));
+        let file = directory.join(format!("{schema}.rng"));
         let text = cib_schema::relax_ng(schema).unwrap_or_default();
         std::fs::write(&file, text).with_context(|| format!("cannot write {}", file.display()))?;
         next = schema.next();
     }
-    let file = folder.join("api/api-result.rng");
-    std::fs::create_dir_all(folder.join("api"))
+    let file = directory.join("api/api-result.rng");
+    std::fs::create_dir_all(directory.join("api"))
         .and_then(|()| std::fs::write(&file, cli_tools::results_schema()))
         .with_context(|| format!("cannot write {}", file.display()))
 }

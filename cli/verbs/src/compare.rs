@@ -34,7 +34,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Directory in which Pacemaker saves its scheduler inputs
-    #[arg(long, value_name = "FOLDER", default_value = "/var/lib/pacemaker/pengine")]
+    #[arg(long, value_name = "DIRECTORY", default_value = "/var/lib/pacemaker/pengine")]
     inputs: PathBuf,
     /// Maximum number of existing inputs to compare; the newest are chosen
     #[arg(long, value_name = "COUNT", default_value_t = 50)]

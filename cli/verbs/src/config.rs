@@ -8,7 +8,7 @@ use cli_operator::{addition, text};
 
 use crate::apply::{ConfirmOptions, change_cib};
 use crate::editor::Draft;
-use crate::outcome::{DECLINED, CHANGES_PENDING};
+use crate::outcome::{CHANGES_PENDING, DECLINED};
 use crate::session::Session;
 use crate::{objects, print_json};
 

@@ -63,7 +63,8 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     cli_hosts::become_root()?;
     let stop = watch_for_interrupt()?;
     let work = WorkDir::new(args.work.as_deref())?;
-    let result = Demo::new(&work, is_root, persistent, &stop).and_then(|demo| demo.run_scenario(args));
+    let result =
+        Demo::new(&work, is_root, persistent, &stop).and_then(|demo| demo.run_scenario(args));
     // Ctrl-C is a normal exit at any point.
     if stop.load(Ordering::Acquire) { Ok(()) } else { result }
 }
@@ -197,7 +198,7 @@ impl Demo {
                 bail!(
                     "timed out after {} s waiting for {what}; see the logs in {}",
                     STEP_TIMEOUT.as_secs(),
-                    self.hosts.folder(NODES[0])?.display()
+                    self.hosts.directory(NODES[0])?.display()
                 );
             }
             thread::sleep(Duration::from_millis(10));
@@ -426,7 +427,7 @@ impl Demo {
                  chassis power {action}"
             ));
         }
-        let console = self.hosts.folder(NODES[0])?.join("console.log");
+        let console = self.hosts.directory(NODES[0])?.join("console.log");
         print_line(&format!("\nLogs: {}\n", console.display()));
         let mut last = String::new();
         let mut shown = self.status(NODES[0]).unwrap_or_default();

@@ -196,7 +196,9 @@ fn examine(facts: &Facts) -> Vec<Finding> {
         } else if *nowayout {
             add(
                 Severity::Warning,
-                format!("the watchdog {device} cannot be disarmed: stopping the daemon reboots the host"),
+                format!(
+                    "the watchdog {device} cannot be disarmed: stopping the daemon reboots the host"
+                ),
                 "load its driver with nowayout=0",
             );
         }
@@ -226,9 +228,13 @@ fn examine(facts: &Facts) -> Vec<Finding> {
              pcmk_host_map, and run 'multipathd reconfigure'",
         );
     }
-    for (folder, free) in facts.space.iter().filter(|(_, free)| *free < SPACE_LOW) {
+    for (directory, free) in facts.space.iter().filter(|(_, free)| *free < SPACE_LOW) {
         let severity = if *free < SPACE_MIN { Severity::Error } else { Severity::Warning };
-        add(severity, format!("{folder} has only {free} MiB of free space"), "free up disk space");
+        add(
+            severity,
+            format!("{directory} has only {free} MiB of free space"),
+            "free up disk space",
+        );
     }
     if let Some(schema) = &facts.newer_schema {
         add(
@@ -341,7 +347,8 @@ mod tests {
         let space = vec![("/var", SPACE_LOW)];
         let watchdog = Watchdog { device: "w".into(), exists: true, nowayout: false };
         let watchdog = Some(watchdog);
-        let facts = Facts { links, running, space, watchdog, firewall_allows: Some(true), ..fine() };
+        let facts =
+            Facts { links, running, space, watchdog, firewall_allows: Some(true), ..fine() };
         assert_eq!(examine(&facts), []);
     }
 
@@ -400,8 +407,7 @@ mod tests {
         };
         assert_eq!([of(1, false), of(1, true), of(0, true)], [None, None, None]);
         assert!(of(0, false).unwrap().contains("a path to /dev/sdb that has failed"));
-        let start =
-            "/dev/sdb is only one of 2 paths to its disk: if this path fails, fencing loses access to the disk; ";
+        let start = "/dev/sdb is only one of 2 paths to its disk: if this path fails, fencing loses access to the disk; ";
         assert!(of(2, false).unwrap().starts_with(&format!("{start}install multipath-tools")));
         assert!(
             of(2, true).unwrap().starts_with(&format!("{start}name the device in /dev/mapper"))

@@ -189,7 +189,7 @@ fn the_links_in_the_documentation_lead_to_pages_and_headings() {
             let (file, heading) = link.split_once('#').unwrap_or((&link, ""));
             let target = if file.is_empty() { path.clone() } else { path.with_file_name(file) };
             assert!(target.exists(), "{place}: there is no such file");
-            // Only what is below its folder becomes a part of the book.
+            // Only what is below its directory becomes a part of the book.
             assert!(!book.contains(&path) || !file.starts_with(".."), "{place}: not in the manual");
             let is_there =
                 heading.is_empty() || read(&target).headings.iter().any(|h| h == heading);

@@ -116,9 +116,7 @@ fn read(args: &Args, mut found: ImportState) -> anyhow::Result<ImportState> {
     let mut repairs = Vec::new();
     let repaired = pasted::repaired(&text, crmsh::is_statement, &mut repairs);
     let format = args.format.or_else(|| Format::of(&text, &repaired)).with_context(|| {
-        format!(
-            "{shown} is not a Compose, crm or pcs file; specify its format with --format"
-        )
+        format!("{shown} is not a Compose, crm or pcs file; specify its format with --format")
     })?;
     if matches!(format, Format::Crm | Format::Pcs) {
         found.notes = repairs;
@@ -172,8 +170,8 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
 fn write(path: &Path, text: &str) -> anyhow::Result<()> {
     let what =
         || format!("the configuration was changed, but {} cannot be written", path.display());
-    let folder = path.parent().unwrap_or(Path::new("/"));
-    DirBuilder::new().recursive(true).mode(0o700).create(folder).with_context(what)?;
+    let directory = path.parent().unwrap_or(Path::new("/"));
+    DirBuilder::new().recursive(true).mode(0o700).create(directory).with_context(what)?;
     let mut new = create_beside(path).with_context(what)?;
     if path.extension().is_some_and(|end| end == "sh") {
         new.set_permissions(Permissions::from_mode(0o644)).with_context(what)?;

@@ -307,7 +307,7 @@ enum Noun {
         #[arg(default_value = "systole")]
         page: String,
         /// Write all pages to this directory
-        #[arg(long, value_name = "FOLDER", conflicts_with = "page")]
+        #[arg(long, value_name = "DIRECTORY", conflicts_with = "page")]
         all: Option<PathBuf>,
     },
 }
@@ -370,7 +370,9 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<i32, BinaryComman
         Noun::Completion { shell, program } => {
             manual::completion(command(), &program, shell).map(|()| 0)
         }
-        Noun::Man { all: Some(folder), .. } => manual::write_all(command(), &folder).map(|()| 0),
+        Noun::Man { all: Some(directory), .. } => {
+            manual::write_all(command(), &directory).map(|()| 0)
+        }
         Noun::Man { page, all: None } => manual::show(command(), &page).map(|()| 0),
         Noun::Candidates { words } => {
             // Without a cluster, some names are still known.

@@ -43,10 +43,10 @@ pub(crate) fn show(cli: Command, name: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Writes each page to a file in `folder`, such as `crm_mon.8`.
-pub(crate) fn write_all(cli: Command, folder: &Path) -> anyhow::Result<()> {
+/// Writes each page to a file in `directory`, such as `crm_mon.8`.
+pub(crate) fn write_all(cli: Command, directory: &Path) -> anyhow::Result<()> {
     for page in pages(cli)? {
-        let file = folder.join(format!("{}.{}", page.name, page.section));
+        let file = directory.join(format!("{}.{}", page.name, page.section));
         let written = std::fs::write(&file, &page.text);
         written.with_context(|| format!("cannot write {}", file.display()))?;
     }

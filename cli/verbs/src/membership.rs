@@ -27,16 +27,18 @@ pub(crate) fn run(session: &mut Session) -> anyhow::Result<()> {
         outln!("Nodes that have left, most recent last:");
     }
     for away in latest {
-        let grace_period_note = away.grace_period_note().map_or_else(String::new, |text| format!("; {text}"));
+        let grace_period_note =
+            away.grace_period_note().map_or_else(String::new, |text| format!("; {text}"));
         outln!("  {} {}{grace_period_note}", time(away.story.since_ms), away.story);
     }
     Ok(())
 }
 
 fn lines(ring: &Membership) -> Vec<String> {
-    let rotation = ring.health.rotation_us.map_or_else(String::new, |us| {
-        format!("; token rotation time {} when active", millis(us))
-    });
+    let rotation = ring
+        .health
+        .rotation_us
+        .map_or_else(String::new, |us| format!("; token rotation time {} when active", millis(us)));
     let mut lines = vec![
         format!("Ring {} has {} members{rotation}", ring.ring, ring.members.len()),
         quorum(ring),
@@ -77,9 +79,13 @@ fn quorum(ring: &Membership) -> String {
     let (present, needed, all) = (ring.total_votes, ring.quorum, ring.expected_votes);
     let flags = ring.flags.join(", ");
     match ring.quorate {
-        true => format!("The partition has quorum: {present} of {all} votes, {needed} needed ({flags})"),
+        true => {
+            format!("The partition has quorum: {present} of {all} votes, {needed} needed ({flags})")
+        }
         false if present >= needed => {
-            format!("The partition has NO quorum although {present} of {all} votes are present ({flags})")
+            format!(
+                "The partition has NO quorum although {present} of {all} votes are present ({flags})"
+            )
         }
         false => format!("The partition has NO quorum: {present} of {all} votes, {needed} needed"),
     }

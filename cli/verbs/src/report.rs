@@ -43,7 +43,10 @@ pub(crate) fn run(options: &Options, args: &Args) -> anyhow::Result<()> {
         return tool::start(options, TOOL, &words);
     }
     let printed = tool::output(options, TOOL, &words)?;
-    let file = printed.trim_end().strip_prefix(COLLECTED).context("unexpected response from the daemon")?;
+    let file = printed
+        .trim_end()
+        .strip_prefix(COLLECTED)
+        .context("unexpected response from the daemon")?;
     print_done(options.json, "created", &[file], &printed);
     Ok(())
 }

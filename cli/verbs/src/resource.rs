@@ -382,7 +382,11 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
             let who = nix::unistd::User::from_uid(nix::unistd::getuid()).ok().flatten();
             let who = who.map_or_else(|| "somebody".to_owned(), |user| user.name);
             hold::begin(session, &id, end, &format!("{who}: {}", reason.trim()))?;
-            tell!(session.json, "{id} is protected from planned interruptions until {}.", end.text(true));
+            tell!(
+                session.json,
+                "{id} is protected from planned interruptions until {}.",
+                end.text(true)
+            );
             Ok(())
         }
         Verb::Release { id } => hold::end(session, &id),

@@ -111,10 +111,7 @@ pub(crate) fn run(args: Args, json: bool) -> anyhow::Result<()> {
         true => configured_disks()?,
         false => args.devices,
     };
-    ensure!(
-        !disks.is_empty(),
-        "no disk specified: use -d, or set SBD_DEVICE in /etc/default/sbd"
-    );
+    ensure!(!disks.is_empty(), "no disk specified: use -d, or set SBD_DEVICE in /etc/default/sbd");
     ensure!(
         disks.len() <= DISKS_MAX,
         "{} disks were specified, but at most {DISKS_MAX} can be used",
@@ -145,11 +142,11 @@ pub(crate) fn run(args: Args, json: bool) -> anyhow::Result<()> {
                 Delivery::Written => ("written", format!("wrote {message} for {node}")),
                 Delivery::Waited => (
                     "waited",
-                    format!(
-                        "wrote {message}, and the msgwait timeout for {node} has elapsed"
-                    ),
+                    format!("wrote {message}, and the msgwait timeout for {node} has elapsed"),
                 ),
-                Delivery::Confirmed => ("obeyed", format!("{node} acted on the message: {message}")),
+                Delivery::Confirmed => {
+                    ("obeyed", format!("{node} acted on the message: {message}"))
+                }
             };
             print_done(json, outcome, &[&node], &text);
             Ok(())

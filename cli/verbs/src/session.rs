@@ -84,10 +84,10 @@ impl Session {
             return Err(refusal(exit::USAGE, reason));
         }
         if options.dry_run {
-            cluster.freeze("this command cannot be previewed, and nothing was done; omit --dry-run");
-        } else if path.as_deref() == Some(Path::new("-")) {
             cluster
-                .freeze("standard input is read-only: save the CIB in a file to change it");
+                .freeze("this command cannot be previewed, and nothing was done; omit --dry-run");
+        } else if path.as_deref() == Some(Path::new("-")) {
+            cluster.freeze("standard input is read-only: save the CIB in a file to change it");
         }
         let Options { json, force, dry_run, wait, .. } = *options;
         // Needed to distinguish the effects of a change from the prior state.

@@ -53,8 +53,10 @@ pub(crate) fn run(session: &mut Session, verb: &Verb) -> anyhow::Result<()> {
     };
     let danger = match verb {
         Verb::Grant { .. } => "another site may hold the ticket, which this cluster cannot check",
-        Verb::Revoke { .. } => "this site will stop, demote or fence the resources that depend on the \
-            ticket",
+        Verb::Revoke { .. } => {
+            "this site will stop, demote or fence the resources that depend on the \
+            ticket"
+        }
         _ => "",
     };
     if !danger.is_empty() && !session.force {

@@ -208,7 +208,10 @@ impl Alerts {
         for trouble in found {
             let told = before.get(&trouble).copied();
             if told == Some(false) {
-                self.event(at_ms, &Event::UnresolvedProblem { trouble: trouble.clone(), over: false });
+                self.event(
+                    at_ms,
+                    &Event::UnresolvedProblem { trouble: trouble.clone(), over: false },
+                );
             }
             self.unresolved_problems.insert(trouble, told.is_some());
         }
@@ -331,7 +334,9 @@ fn selects(alert: &Alert, event: &Event) -> bool {
     match event {
         Event::Node { .. }
         | Event::Link { .. }
-        | Event::UnresolvedProblem { trouble: UnresolvedProblem::NotFenced(_), .. } => alert.events.nodes,
+        | Event::UnresolvedProblem { trouble: UnresolvedProblem::NotFenced(_), .. } => {
+            alert.events.nodes
+        }
         Event::Fencing { .. } | Event::Readiness { .. } => alert.events.fencing,
         Event::Resource { .. } | Event::UnresolvedProblem { .. } => alert.events.resources,
         Event::Attribute { name, .. } => {
@@ -412,9 +417,15 @@ fn details(event: &Event) -> Vec<(&'static str, String)> {
 
 fn problem_details(trouble: &UnresolvedProblem, over: bool) -> Vec<(&'static str, String)> {
     let (id, begun, ended) = match trouble {
-        UnresolvedProblem::NotFenced(node) => (node, "lost without being fenced", "fenced or rejoined"),
-        UnresolvedProblem::Blocked(id) => (id, "blocked by a failure", "no longer blocked by a failure"),
-        UnresolvedProblem::GivenUp(id) => (id, "stopped by failures", "no longer stopped by failures"),
+        UnresolvedProblem::NotFenced(node) => {
+            (node, "lost without being fenced", "fenced or rejoined")
+        }
+        UnresolvedProblem::Blocked(id) => {
+            (id, "blocked by a failure", "no longer blocked by a failure")
+        }
+        UnresolvedProblem::GivenUp(id) => {
+            (id, "stopped by failures", "no longer stopped by failures")
+        }
         UnresolvedProblem::NotPromoted(id) => {
             (id, "lacks a promoted instance", "no longer lacks a promoted instance")
         }
@@ -508,7 +519,8 @@ mod tests {
         let mut machine = configured(&format!("<alert id='a' path='/x'>{children}</alert>"));
         let link = |failed| Event::Link { name: "n2".into(), id: "2".into(), link: 1, failed };
         let readiness = |ready| Event::Readiness { nodes: "n2".into(), ready, text: "why".into() };
-        let problems = [UnresolvedProblem::NotFenced("n2".into()), UnresolvedProblem::Blocked("db".into())];
+        let problems =
+            [UnresolvedProblem::NotFenced("n2".into()), UnresolvedProblem::Blocked("db".into())];
         let problems = problems.map(|trouble| Event::UnresolvedProblem { trouble, over: false });
         let events = [link(true), link(false), readiness(false), readiness(true)];
         let mut texts = Vec::new();
@@ -621,8 +633,10 @@ mod tests {
             "<alert id='a' path='/x'>{URGENT}</alert><alert id='b' path='/y'/>"
         ));
         assert!(machine.reports_problems());
-        let (db, lost) =
-            (UnresolvedProblem::NotPromoted("db".to_owned()), UnresolvedProblem::NotFenced("n2".to_owned()));
+        let (db, lost) = (
+            UnresolvedProblem::NotPromoted("db".to_owned()),
+            UnresolvedProblem::NotFenced("n2".to_owned()),
+        );
         let mut told = |at_ms, found: &[&UnresolvedProblem]| {
             machine.unresolved_problems(at_ms, found.iter().copied().cloned().collect());
             let mut texts = Vec::new();

@@ -33,10 +33,14 @@ impl Secret {
             return Err(format!("a secret must not exceed {VALUE_MAX} bytes"));
         }
         if value.chars().any(char::is_control) {
-            return Err("a secret must not contain line breaks or other control characters".to_owned());
+            return Err(
+                "a secret must not contain line breaks or other control characters".to_owned()
+            );
         }
         if value == MARK {
-            return Err(format!("{MARK} is the placeholder for secrets and cannot be used as a value"));
+            return Err(format!(
+                "{MARK} is the placeholder for secrets and cannot be used as a value"
+            ));
         }
         Ok(Secret(value))
     }
@@ -97,9 +101,9 @@ impl Place {
     }
 
     /// Returns the paths of the value file and the digest file under the secrets directory.
-    pub fn files(&self, folder: &Path) -> (PathBuf, PathBuf) {
-        let folder = folder.join(&self.resource);
-        (folder.join(&self.parameter), folder.join(format!("{}.sign", self.parameter)))
+    pub fn files(&self, directory: &Path) -> (PathBuf, PathBuf) {
+        let directory = directory.join(&self.resource);
+        (directory.join(&self.parameter), directory.join(format!("{}.sign", self.parameter)))
     }
 }
 

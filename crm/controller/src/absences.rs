@@ -132,7 +132,8 @@ impl Absences {
             if !lost.contains(&story.node.as_str()) {
                 continue;
             }
-            story.given_up = Some(DeclaredLost { at_ms, by: by.to_owned(), reason: Reason::TimeOver });
+            story.given_up =
+                Some(DeclaredLost { at_ms, by: by.to_owned(), reason: Reason::TimeOver });
             self.is_new = true;
             let waited = at_ms.saturating_sub(story.since_ms);
             let text = format!(

@@ -157,15 +157,20 @@ impl FenceLimiter {
     }
 
     /// The records to share with other members, each with its age in seconds.
-    pub(crate) fn shared_records(&self, now: Instant, options: &Options) -> Vec<(MemberFence, u64)> {
-        let shared_records = |((target, incarnation), past): (&(String, Incarnation), &FenceDecision)| {
-            let (target, resource) = (target.clone(), past.resource.clone());
-            let age_s = seconds(now).saturating_sub(past.at_s);
-            (
-                MemberFence { target, incarnation: *incarnation, resource },
-                u64::try_from(age_s).unwrap_or(0),
-            )
-        };
+    pub(crate) fn shared_records(
+        &self,
+        now: Instant,
+        options: &Options,
+    ) -> Vec<(MemberFence, u64)> {
+        let shared_records =
+            |((target, incarnation), past): (&(String, Incarnation), &FenceDecision)| {
+                let (target, resource) = (target.clone(), past.resource.clone());
+                let age_s = seconds(now).saturating_sub(past.at_s);
+                (
+                    MemberFence { target, incarnation: *incarnation, resource },
+                    u64::try_from(age_s).unwrap_or(0),
+                )
+            };
         self.recent(now, options).map(shared_records).collect()
     }
 }
@@ -268,7 +273,11 @@ mod tests {
             other.note(at(21), fence, 0);
         }
         assert!(is_hold(&ask(&mut other, 21, fence("c", 1, "r")), "2 nodes"));
-        assert_eq!(brake.shared_records(at(165), &options).len(), 1, "the first is over an hour ago");
+        assert_eq!(
+            brake.shared_records(at(165), &options).len(),
+            1,
+            "the first is over an hour ago"
+        );
     }
 
     #[test]

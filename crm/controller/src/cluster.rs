@@ -9,7 +9,7 @@ use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Incarnation, Instant, NodeId, View};
 
 use crate::remotes::Remotes;
-use crate::{IncarnationState, Fenced, Hello, Load, Options, Seen, Setup, WatchdogOf};
+use crate::{Fenced, Hello, IncarnationState, Load, Options, Seen, Setup, WatchdogOf};
 
 /// A member's view of the cluster. The DC machine only reads it.
 pub(crate) struct Cluster {
@@ -513,7 +513,13 @@ mod tests {
         }
     }
 
-    fn send_hello(cluster: &mut Cluster, node: u32, is_dc: bool, was_quorate: bool, incarnation: u64) {
+    fn send_hello(
+        cluster: &mut Cluster,
+        node: u32,
+        is_dc: bool,
+        was_quorate: bool,
+        incarnation: u64,
+    ) {
         let incarnation = Incarnation(incarnation);
         let hello = Hello { is_dc, was_quorate, incarnation, ..Hello::default() };
         cluster.hellos.insert(NodeId(node), hello);

@@ -37,7 +37,8 @@ use crate::retries::Retries;
 use crate::transition::{Execution, begins_migration, connects};
 use crate::underway::{migrates_to, operation};
 use crate::{
-    CibChange, Effect, Fenced, Level, Message, NEVER, Phase, Setup, Subject, InFlightOperation, WireReport,
+    CibChange, Effect, Fenced, InFlightOperation, Level, Message, NEVER, Phase, Setup, Subject,
+    WireReport,
 };
 
 /// Grace period for missing nodes after a partition gains quorum. When a network recovers, the nodes do not
@@ -435,8 +436,10 @@ impl Dc {
                 Some(_) => what.node.clone(),
                 None => format!("{} (through {})", what.node, cluster.name(to)),
             };
-            let reason =
-                format!("node {node} did not report a result for {} of {}", what.action, what.resource);
+            let reason = format!(
+                "node {node} did not report a result for {} of {}",
+                what.action, what.resource
+            );
             self.log(Level::Error, reason.clone());
             if let (Some(id), Some(execution)) = (action, &mut self.execution) {
                 execution.fail(id, &reason);
@@ -758,8 +761,15 @@ impl Dc {
         self.reprobes += 1;
         let (action, uuid) = (u32::MAX - self.reprobes, self.uuid.clone());
         let tag = Tag { action, transition: 0, target_rc: 0, uuid }.to_string();
-        self.pending.learn(now, to, InFlightOperation::reprobe(tag.clone(), node, &resource), deadline);
-        self.want(&format!("{resource} may have been migrated to {node} without a recorded result"));
+        self.pending.learn(
+            now,
+            to,
+            InFlightOperation::reprobe(tag.clone(), node, &resource),
+            deadline,
+        );
+        self.want(&format!(
+            "{resource} may have been migrated to {node} without a recorded result"
+        ));
         let resource = Some(resource);
         self.broadcast(Message::Forget { to, remote: None, resource, tag: Some(tag) });
     }

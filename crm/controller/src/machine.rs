@@ -24,8 +24,8 @@ use crate::remotes::Connected;
 use crate::role::{Event, Role};
 use crate::underway::migrates_to;
 use crate::{
-    CibChange, Effect, IncarnationState, Fenced, Hello, Input, Level, Load, Message, NEVER, Options, Phase,
-    Setup, Subject, InFlightOperation, WatchdogOf, WireReport,
+    CibChange, Effect, Fenced, Hello, InFlightOperation, IncarnationState, Input, Level, Load,
+    Message, NEVER, Options, Phase, Setup, Subject, WatchdogOf, WireReport,
 };
 
 /// Minimum delay before a node acts on a loss of quorum: it must first learn which nodes were shut down.
@@ -475,8 +475,13 @@ impl Controller {
             Message::Cancel { to, remote, resource, action, interval_ms, tag } => {
                 if to == local {
                     let name = remote.as_deref().unwrap_or(self.cluster.local_name());
-                    let cancel =
-                        InFlightOperation::cancel(tag.clone(), name, &resource, &action, interval_ms);
+                    let cancel = InFlightOperation::cancel(
+                        tag.clone(),
+                        name,
+                        &resource,
+                        &action,
+                        interval_ms,
+                    );
                     self.busy.insert(tag.clone(), cancel);
                     let input = crm_executor::Input::Cancel { resource, action, interval_ms, tag };
                     self.effects.push_back(order(remote, input));
@@ -735,7 +740,8 @@ impl Controller {
             && fenced.incarnation == Some(self.cluster.setup.incarnation);
         if fenced.error.is_none() && own && fenced.action != "on" {
             let client = &fenced.client;
-            let reason = format!("this node was fenced on behalf of {client}, but is still running");
+            let reason =
+                format!("this node was fenced on behalf of {client}, but is still running");
             self.effects.push_back(match self.cluster.options.panics {
                 true => Effect::Panic(format!("{reason} (fencing-reaction=panic)")),
                 false => Effect::Fail(reason),
@@ -761,7 +767,10 @@ impl Controller {
         }
         let setup = &self.cluster.setup;
         if self.cluster.view.members.is_empty() && setup.left_running.is_empty() {
-            self.log(Level::Notice, "leaving: this node was not a member yet and runs no resources");
+            self.log(
+                Level::Notice,
+                "leaving: this node was not a member yet and runs no resources",
+            );
             self.leaving = Some(NEVER);
             self.effects.push_back(Effect::Leave);
             return;

@@ -54,7 +54,13 @@ impl PendingOperations {
     }
 
     /// Records an in-flight operation reported by a member, unless it is already known.
-    pub(crate) fn learn(&mut self, now: Instant, to: NodeId, what: InFlightOperation, deadline: Instant) {
+    pub(crate) fn learn(
+        &mut self,
+        now: Instant,
+        to: NodeId,
+        what: InFlightOperation,
+        deadline: Instant,
+    ) {
         let tag = what.tag.clone();
         let operation =
             PendingOperation { to, what, deadline, action: None, carried: true, since: now };

@@ -123,7 +123,8 @@ impl PostNotifications {
 
     /// Whether an action repeats a notification that has been sent from here.
     pub(crate) fn repeats(&self, action: &Action) -> bool {
-        !self.already_sent.is_empty() && key(action).is_some_and(|key| self.already_sent.contains(&key))
+        !self.already_sent.is_empty()
+            && key(action).is_some_and(|key| self.already_sent.contains(&key))
     }
 
     /// Whether an action has to wait because a notification that comes before it has not ended.

@@ -105,7 +105,10 @@ impl InFlightOperation {
     /// A request for a node to probe a resource again. Until it completes, the resource is blocked on all
     /// nodes.
     pub(crate) fn reprobe(tag: String, node: &str, resource: &str) -> InFlightOperation {
-        InFlightOperation { action: "reprobe".to_owned(), ..InFlightOperation::cancel(tag, node, resource, "", 0) }
+        InFlightOperation {
+            action: "reprobe".to_owned(),
+            ..InFlightOperation::cancel(tag, node, resource, "", 0)
+        }
     }
 
     /// Whether this is a recurring operation with a start delay, which nothing waits for.

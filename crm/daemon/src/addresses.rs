@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crm_executor::Suspect;
 use crm_node::Input;
-use resource_agents_netlink::{Error, AddressRemovals};
+use resource_agents_netlink::{AddressRemovals, Error};
 use tracing::{debug, warn};
 
 use crate::panics;

@@ -52,7 +52,9 @@ pub fn run_standalone(name: &str, run_dir: &Path, log: &Log) -> anyhow::Result<i
                 Box::new(attributes::StandaloneAttributes::new(&host_name()?, clock.now()))
             }
             crm_ipc::EXECUTOR => Box::new(executor::StandaloneExecutor::new(sender, log.clone())?),
-            crm_ipc::FENCER => Box::new(fencer::StandaloneFencer::new(&host_name()?, &clock, sender)),
+            crm_ipc::FENCER => {
+                Box::new(fencer::StandaloneFencer::new(&host_name()?, &clock, sender))
+            }
             _ => bail!("{name} cannot run in stand-alone mode"),
         };
         info!("{name} successfully started in stand-alone mode, without a cluster");

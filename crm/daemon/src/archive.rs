@@ -17,7 +17,7 @@ use crm_history::{Fact, Recorder};
 use tokio::sync::mpsc::Sender;
 use tracing::{info, warn};
 
-use crate::folder::Owner;
+use crate::directory::Owner;
 use crate::inputs::{self, New, Numbers, Series};
 use crate::plan::Computed;
 use crate::record::{self, Record};
@@ -53,7 +53,7 @@ pub(crate) struct Archive {
     /// The number of dropped history entries.
     lost: u64,
     /// The history directory.
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl Archive {
@@ -63,10 +63,10 @@ impl Archive {
         let (jobs, queue) = mpsc::sync_channel(WAITING_MAX);
         let numbers = Numbers::read(&state_dir.join("pengine"));
         let inputs = Arc::new(AtomicUsize::new(0));
-        let folder = state_dir.join("systole");
+        let directory = state_dir.join("systole");
         let writer = Writer {
             recorder: Recorder::new(cib),
-            record: Record::new(&folder),
+            record: Record::new(&directory),
             waiting: Arc::clone(&inputs),
             record_fails: false,
             inputs_fail: false,
@@ -74,16 +74,16 @@ impl Archive {
         std::thread::Builder::new()
             .name("systole-archive".to_owned())
             .spawn(move || writer.run(&queue))?;
-        Ok(Archive { jobs, numbers, offered: None, inputs, lost: 0, folder })
+        Ok(Archive { jobs, numbers, offered: None, inputs, lost: 0, directory })
     }
 
     /// Replies with the newest history entries.
     pub(crate) fn read(&self, id: Option<String>, limit: u32, answer: Sender<Response>) {
-        let folder = self.folder.clone();
+        let directory = self.directory.clone();
         tokio::task::spawn_blocking(move || {
-            let found = record::newest(&folder, id.as_deref(), limit as usize);
+            let found = record::newest(&directory, id.as_deref(), limit as usize);
             let response = found.map(Response::History).unwrap_or_else(|error| {
-                let reason = format!("cannot read the history in {}: {error}", folder.display());
+                let reason = format!("cannot read the history in {}: {error}", directory.display());
                 Response::Failed { code: exit::ERROR, reason }
             });
             // The client may have disconnected.
@@ -135,7 +135,10 @@ impl Archive {
         let fits = self.inputs.fetch_add(1, Ordering::Relaxed) < INPUTS_MAX;
         if !fits || self.jobs.try_send(Job::Input(input)).is_err() {
             self.inputs.fetch_sub(1, Ordering::Relaxed);
-            warn!("{} was not saved: scheduler inputs are produced faster than they can be written", path.display());
+            warn!(
+                "{} was not saved: scheduler inputs are produced faster than they can be written",
+                path.display()
+            );
         }
     }
 

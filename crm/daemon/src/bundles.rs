@@ -105,8 +105,8 @@ pub(crate) fn own_program() -> PathBuf {
 
 /// The paths of this program and of its loader, which is in the library directory.
 fn program() -> Result<(PathBuf, PathBuf), String> {
-    let program =
-        std::env::current_exe().map_err(|error| format!("cannot locate the daemon's executable: {error}"))?;
+    let program = std::env::current_exe()
+        .map_err(|error| format!("cannot locate the daemon's executable: {error}"))?;
     // After an upgrade, the new binary is at the same path.
     let text = program.to_string_lossy();
     let program = PathBuf::from(text.strip_suffix(" (deleted)").unwrap_or(&text));
@@ -132,9 +132,9 @@ fn loader(maps: &str) -> Option<PathBuf> {
 }
 
 /// Writes the container's entry point and a wrapper script for each command name.
-fn write_scripts(folder: &Path, loader: &str) -> std::io::Result<()> {
-    fs::create_dir_all(folder)?;
-    fs::set_permissions(folder, Permissions::from_mode(0o755))?;
+fn write_scripts(directory: &Path, loader: &str) -> std::io::Result<()> {
+    fs::create_dir_all(directory)?;
+    fs::set_permissions(directory, Permissions::from_mode(0o755))?;
     let start = format!(
         "#!/bin/sh\nPATH=$PATH:/usr/sbin:/sbin:{INSIDE}/bin\ntool=$(command -v crm_attribute)\n\
          HA_SBIN_DIR=${{tool%/*}}\nexport PATH HA_SBIN_DIR\nexec pacemaker-remoted\n"
@@ -144,13 +144,13 @@ fn write_scripts(folder: &Path, loader: &str) -> std::io::Result<()> {
          {INSIDE}/program \"$@\"\n"
     );
     for (name, text) in [("start", start), ("run", run)] {
-        let (file, new) = (folder.join(name), folder.join(format!("{name}.new")));
+        let (file, new) = (directory.join(name), directory.join(format!("{name}.new")));
         fs::write(&new, text)?;
         fs::set_permissions(&new, Permissions::from_mode(0o755))?;
         fs::rename(new, file)?;
     }
     for name in NAMES {
-        match symlink("run", folder.join(name)) {
+        match symlink("run", directory.join(name)) {
             Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
             _ => {}
         }
@@ -208,13 +208,13 @@ mod tests {
 
     #[test]
     fn the_scripts_run_this_program_by_any_of_its_names() {
-        let folder = tempfile::tempdir().unwrap();
-        write_scripts(folder.path(), "ld.so").unwrap();
-        write_scripts(folder.path(), "ld.so").unwrap();
-        let text = fs::read_to_string(folder.path().join("crm_attribute")).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        write_scripts(directory.path(), "ld.so").unwrap();
+        write_scripts(directory.path(), "ld.so").unwrap();
+        let text = fs::read_to_string(directory.path().join("crm_attribute")).unwrap();
         assert!(text.contains("/opt/systole/lib/ld.so --library-path"), "{text}");
         for name in ["start", "run"] {
-            let checked = Command::new("sh").arg("-n").arg(folder.path().join(name)).status();
+            let checked = Command::new("sh").arg("-n").arg(directory.path().join(name)).status();
             assert!(checked.unwrap().success(), "{name}");
         }
     }

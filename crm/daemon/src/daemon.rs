@@ -21,7 +21,7 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::{error, info, warn};
 
 use crate::agents::Agents;
-use crate::alive::{ServiceNotifier, BEAT};
+use crate::alive::{BEAT, ServiceNotifier};
 use crate::archive::Archive;
 use crate::clock::Clock;
 use crate::disks::{self, Disks};
@@ -200,7 +200,7 @@ impl Daemon {
             format!(
                 "cannot write the CIB to {}, so this node will not join the cluster; check that the disk \
                  has free space",
-                files.folder().display()
+                files.directory().display()
             )
         })?;
         let prepared = Ring::prepare(&options)?;
@@ -215,10 +215,10 @@ impl Daemon {
         let remote_port = cib_model::remote_port(loaded.doc.root());
         let archive = Archive::start(&options.state_dir, &loaded.doc)
             .context("cannot start the history writer thread")?;
-        let folder = options.run_dir.join("started");
+        let directory = options.run_dir.join("started");
         let (started_files, started) =
-            StartedFiles::open(folder.clone(), Some(prepared.incarnation))
-                .with_context(|| format!("cannot use the directory {}", folder.display()))?;
+            StartedFiles::open(directory.clone(), Some(prepared.incarnation))
+                .with_context(|| format!("cannot use the directory {}", directory.display()))?;
         let name = prepared.nodes.get(&prepared.local).cloned().unwrap_or_default();
         let continues = running.follows_crash || !started.is_empty();
         let to_loop = sender.clone();
@@ -390,7 +390,9 @@ impl Daemon {
         let sender = self.sender.clone();
         tokio::task::spawn_blocking(move || {
             // A panic is logged and only skips this poll.
-            if let Ok(found) = panics::contain(|| crm_scheduler::overview::unresolved_problems(&cib, time)) {
+            if let Ok(found) =
+                panics::contain(|| crm_scheduler::overview::unresolved_problems(&cib, time))
+            {
                 sender.send_from_thread(Incoming::Node(Input::Troubles(found)));
             }
         });
@@ -444,7 +446,7 @@ impl Daemon {
         warn!(
             "cib.xml in {} may lack the latest changes, which are in cib.journal: {reason}; the daemon \
              will apply them at its next start",
-            self.files.folder().display()
+            self.files.directory().display()
         );
     }
 
@@ -544,9 +546,8 @@ impl Daemon {
                     self.clients.retain(|_, client| !client.is_closed());
                 }
                 if self.clients.len() >= CLIENTS_MAX {
-                    let reason = format!(
-                        "{CLIENTS_MAX} requests are already pending; try again later"
-                    );
+                    let reason =
+                        format!("{CLIENTS_MAX} requests are already pending; try again later");
                     reply(Response::Failed { code: exit::BUSY, reason });
                     return;
                 }

@@ -182,7 +182,9 @@ mod tests {
         };
         for (params, expected) in [(&[("name", "shop")][..], "shop"), (&[], "web-podman-0")] {
             let life = WatchTarget::of(&monitor(params), &Outcome::done(code::OK));
-            let Some(WatchTarget::Container { runtime, name }) = life else { panic!("a container") };
+            let Some(WatchTarget::Container { runtime, name }) = life else {
+                panic!("a container")
+            };
             assert_eq!((runtime.as_str(), name.as_str()), ("podman", expected));
         }
     }

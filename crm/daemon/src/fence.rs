@@ -9,9 +9,7 @@ use std::time::Duration;
 
 use cib_model::EXIT_REASON_MAX;
 use crm_executor::Operation;
-use crm_fencer::{
-    AGENT_DIRS, BUILT_IN, Cause, Device, complaint, is_agent_name, lacks_sbd_disks,
-};
+use crm_fencer::{AGENT_DIRS, BUILT_IN, Cause, Device, complaint, is_agent_name, lacks_sbd_disks};
 use crm_node::AgentFailure;
 use crm_settings::environment::{Environment, VARIABLES};
 use fence_agents_sbd::disks_named;
@@ -173,8 +171,8 @@ fn command(agent: &str) -> Result<Command, String> {
 
 fn installed(agent: &str) -> Option<PathBuf> {
     let own = std::env::var_os("HA_SBIN_DIR").map(PathBuf::from);
-    let folders = own.into_iter().chain(AGENT_DIRS.map(PathBuf::from));
-    folders.map(|folder| folder.join(agent)).find(|path: &PathBuf| Path::exists(path))
+    let directories = own.into_iter().chain(AGENT_DIRS.map(PathBuf::from));
+    directories.map(|directory| directory.join(agent)).find(|path: &PathBuf| Path::exists(path))
 }
 
 /// Builds the device from an operation on a fence device resource.
@@ -263,8 +261,8 @@ mod tests {
     /// The reason is part of the fencing history, which all users can read.
     #[tokio::test]
     async fn the_reason_of_a_failure_has_no_secrets() {
-        let folder = tempfile::tempdir().unwrap();
-        let agent = folder.path().join("agent");
+        let directory = tempfile::tempdir().unwrap();
+        let agent = directory.path().join("agent");
         let script = "#!/bin/sh\necho trying >&2\necho login with sesame failed >&2\nexit 1\n";
         std::fs::write(&agent, script).unwrap();
         let (_kill, killed) = oneshot::channel();

@@ -12,11 +12,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use cib_store::disk::{self, Change, ReplayResult, Recovered, Save, Tail};
+use cib_store::disk::{self, Change, Recovered, ReplayResult, Save, Tail};
 use cib_xml::{Doc, Style};
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 
-use crate::folder::{Directory, Owner};
+use crate::directory::{Directory, Owner};
 
 /// The changes since `cib.xml` was written.
 const JOURNAL: &str = "cib.journal";
@@ -67,7 +67,7 @@ impl CibFiles {
     }
 
     /// The directory with the files.
-    pub fn folder(&self) -> &Path {
+    pub fn directory(&self) -> &Path {
         &self.dir
     }
 
@@ -217,19 +217,19 @@ impl CibFiles {
     fn hand_over(&self, stored: &Doc) -> io::Result<()> {
         const NEW: &str = "cib.xml.spare";
         let files = disk::to_bytes(stored);
-        let (owner, folder) = (Owner::look_up(), Directory::open(&self.dir)?);
+        let (owner, directory) = (Owner::look_up(), Directory::open(&self.dir)?);
         let mut all = vec![("cib.xml", files.xml), ("cib.xml.sig", files.sig)];
         let last = fs::read_to_string(self.path("cib.last")).unwrap_or_default();
         if let Ok(number) = last.trim().parse::<u32>() {
             all.push(("cib.last", number.to_string().into_bytes()));
         }
         for (name, bytes) in all {
-            let mut file = folder.create(NEW)?;
+            let mut file = directory.create(NEW)?;
             file.write_all(&bytes)?;
             // This fails without root privileges, but Pacemaker would not run in such a setup.
             let _ = owner.give(&file);
             file.sync_all()?;
-            folder.rename(NEW, name)?;
+            directory.rename(NEW, name)?;
         }
         File::open(&self.dir)?.sync_all()
     }
@@ -249,11 +249,11 @@ impl CibFiles {
         rename_into_place(&new, &path)?;
         let digest = String::from_utf8_lossy(&files.sig).into_owned();
         state.digest = Some(digest.clone());
-        let folder = File::open(&self.dir)?;
-        folder.sync_all()?;
+        let directory = File::open(&self.dir)?;
+        directory.sync_all()?;
         let journal = open_to_write(&self.path(JOURNAL))?;
         journal.sync_all()?;
-        folder.sync_all()?;
+        directory.sync_all()?;
         state.journal = Some((journal, Tail::new(&digest)));
         Ok(())
     }
@@ -454,7 +454,10 @@ mod tests {
         let mut inputs = VecDeque::from([cib_store::Input::View(view)]);
         inputs.extend((1..=count).map(|id| cib_store::Input::Request {
             id: id.into(),
-            who: cib_store::Requester { user: "root".to_owned(), ..cib_store::Requester::default() },
+            who: cib_store::Requester {
+                user: "root".to_owned(),
+                ..cib_store::Requester::default()
+            },
             op: cib_store::Operation::BumpEpoch,
             force: false,
             now_seconds: 0,
@@ -484,15 +487,15 @@ mod tests {
 
     #[test]
     fn write_check_leaves_existing_files_untouched() {
-        let folder = tempfile::tempdir().unwrap();
-        let files = CibFiles::open(folder.path()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let files = CibFiles::open(directory.path()).unwrap();
         let doc = cib_store::empty_cib();
         save(&files, &doc).unwrap();
-        let before = fs::read(folder.path().join("cib.xml")).unwrap();
+        let before = fs::read(directory.path().join("cib.xml")).unwrap();
         files.try_to_write(&doc).unwrap();
-        assert_eq!(fs::read(folder.path().join("cib.xml")).unwrap(), before);
-        assert!(!folder.path().join("cib.xml.spare").exists());
-        fs::create_dir(folder.path().join("cib.xml.spare")).unwrap();
+        assert_eq!(fs::read(directory.path().join("cib.xml")).unwrap(), before);
+        assert!(!directory.path().join("cib.xml.spare").exists());
+        fs::create_dir(directory.path().join("cib.xml.spare")).unwrap();
         assert!(files.try_to_write(&doc).is_err());
     }
 
@@ -642,8 +645,8 @@ mod tests {
     #[test]
     fn planted_symlinks_are_not_followed() {
         let dir = tempfile::tempdir().unwrap();
-        let (victim, folder) = (dir.path().join("victim"), dir.path().join("cib"));
-        let files = CibFiles::open(&folder).unwrap();
+        let (victim, directory) = (dir.path().join("victim"), dir.path().join("cib"));
+        let files = CibFiles::open(&directory).unwrap();
         save(&files, &cib(1)).unwrap();
         let put_links = || {
             fs::write(&victim, "untouched").unwrap();
@@ -652,12 +655,12 @@ mod tests {
             for name in
                 ["cib.xml.spare", "cib.xml.sig.spare", "cib.last", "cib.xml.lost-1", JOURNAL]
             {
-                let _ = fs::remove_file(folder.join(name));
-                std::os::unix::fs::symlink(&victim, folder.join(name)).unwrap();
+                let _ = fs::remove_file(directory.join(name));
+                std::os::unix::fs::symlink(&victim, directory.join(name)).unwrap();
             }
         };
         put_links();
-        let later = CibFiles::open(&folder).unwrap();
+        let later = CibFiles::open(&directory).unwrap();
         later.load().unwrap();
         save(&later, &cib(2)).unwrap();
         put_links();

@@ -178,8 +178,8 @@ mod tests {
 
     #[test]
     fn crash_is_prepared_only_if_sysrq_is_writable() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("trigger");
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("trigger");
         assert!(trigger(&file, "c", || panic!("the watchdog is still needed")).is_err());
         fs::write(&file, "").unwrap();
         let mut is_prepared = false;

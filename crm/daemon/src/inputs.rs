@@ -15,7 +15,7 @@ use bzip2::write::BzEncoder;
 use cib_store::Version;
 use cib_xml::{Doc, Style};
 
-use crate::folder::{Directory, Owner};
+use crate::directory::{Directory, Owner};
 
 /// The series that an input belongs to, depending on its plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -128,9 +128,9 @@ pub(crate) fn write(new: &New, cib: &Doc, now_s: i64, owner: &Owner) -> io::Resu
         fs::DirBuilder::new().recursive(true).mode(0o750).create(dir)?;
     }
     // The directory's owner may have planted symlinks.
-    let folder = Directory::open(dir)?;
+    let directory = Directory::open(dir)?;
     if is_new {
-        folder.give(owner)?;
+        directory.give(owner)?;
     }
     let mut doc = cib.clone();
     let root = doc.root_id();
@@ -138,11 +138,11 @@ pub(crate) fn write(new: &New, cib: &Doc, now_s: i64, owner: &Owner) -> io::Resu
     let name = file_name(&new.path);
     let part = format!("{name}.part");
     let xml = doc.root().to_xml(Style::Pretty);
-    let mut packed = BzEncoder::new(folder.create(&part)?, level(xml.len()));
+    let mut packed = BzEncoder::new(directory.create(&part)?, level(xml.len()));
     packed.write_all(xml.as_bytes())?;
     owner.give(&packed.finish()?)?;
-    folder.rename(&part, &name)?;
-    let mut last = folder.create(&file_name(&new.last.0))?;
+    directory.rename(&part, &name)?;
+    let mut last = directory.create(&file_name(&new.last.0))?;
     last.write_all(new.last.1.to_string().as_bytes())?;
     owner.give(&last)
 }
@@ -196,17 +196,17 @@ mod tests {
     #[test]
     fn planted_symlinks_are_not_followed() {
         let dir = tempfile::tempdir().unwrap();
-        let (victim, folder) = (dir.path().join("victim"), dir.path().join("pengine"));
+        let (victim, directory) = (dir.path().join("victim"), dir.path().join("pengine"));
         fs::write(&victim, "untouched").unwrap();
-        fs::create_dir(&folder).unwrap();
+        fs::create_dir(&directory).unwrap();
         for name in ["pe-warn-0.part", "pe-warn-0.bz2.part", "pe-warn-0.bz2", "pe-warn.last"] {
-            std::os::unix::fs::symlink(&victim, folder.join(name)).unwrap();
+            std::os::unix::fs::symlink(&victim, directory.join(name)).unwrap();
         }
-        let (_, new) = Numbers::read(&folder).file(version(1), Series::Warn, -1).unwrap();
+        let (_, new) = Numbers::read(&directory).file(version(1), Series::Warn, -1).unwrap();
         let cib = Doc::parse("<cib epoch=\"1\"/>").unwrap();
         write(&new.unwrap(), &cib, 42, &Owner::default()).unwrap();
         assert_eq!(fs::read_to_string(&victim).unwrap(), "untouched");
-        assert_eq!(fs::read_to_string(folder.join("pe-warn.last")).unwrap(), "1");
+        assert_eq!(fs::read_to_string(directory.join("pe-warn.last")).unwrap(), "1");
     }
 
     #[test]

@@ -281,7 +281,8 @@ impl Peer<'_> {
     /// Checks another user's password on behalf of this peer.
     async fn check_login(&self, login: Login, from: &str) -> Response {
         if !is_trusted(&self.who.user) {
-            let reason = format!("user {} is not permitted to verify other users' passwords", self.who.user);
+            let reason =
+                format!("user {} is not permitted to verify other users' passwords", self.who.user);
             return Response::Failed { code: exit::INSUFFICIENT_PRIVILEGES, reason };
         }
         let Ok(from) = from.parse::<IpAddr>() else {

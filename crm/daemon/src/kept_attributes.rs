@@ -61,9 +61,7 @@ impl AttributeFile {
             && fs::remove_file(&self.path).is_ok()
         {
             let path = self.path.display();
-            warn!(
-                "cannot write {path}: {error}; a daemon crash would lose the node's attributes"
-            );
+            warn!("cannot write {path}: {error}; a daemon crash would lose the node's attributes");
         }
     }
 

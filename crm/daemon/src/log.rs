@@ -96,7 +96,9 @@ impl Log {
     pub(crate) fn log_details(&self, on: bool) {
         self.change(|settings| settings.1.set("PCMK_debug", if on { "yes" } else { "no" }));
         match on {
-            true => info!("debug logging is enabled until the daemon receives SIGUSR2 or is restarted"),
+            true => {
+                info!("debug logging is enabled until the daemon receives SIGUSR2 or is restarted")
+            }
             false => info!("debug logging is disabled"),
         }
     }

@@ -82,7 +82,15 @@ impl RemoteNodes {
         ipc_context: Arc<IpcContext>,
     ) -> RemoteNodes {
         let (access, port) = (Access::new(environment), environment::remote_port(environment));
-        RemoteNodes { sender, access, port, secrets, errands, ipc_context, contacts: Arc::default() }
+        RemoteNodes {
+            sender,
+            access,
+            port,
+            secrets,
+            errands,
+            ipc_context,
+            contacts: Arc::default(),
+        }
     }
 
     /// Executes an operation of a connection resource. The result is sent to the main loop; a message on the

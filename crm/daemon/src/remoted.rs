@@ -102,9 +102,9 @@ impl Daemon {
             }
         }
         orphans::take_over(&options.run_dir)?;
-        let folder = options.run_dir.join("started");
-        let (started, left) = StartedFiles::open(folder.clone(), None)
-            .with_context(|| format!("cannot use the directory {}", folder.display()))?;
+        let directory = options.run_dir.join("started");
+        let (started, left) = StartedFiles::open(directory.clone(), None)
+            .with_context(|| format!("cannot use the directory {}", directory.display()))?;
         if !left.is_empty() {
             let names: Vec<&str> = left.keys().map(String::as_str).collect();
             info!("resources left running by a previous daemon: {}", names.join(", "));

@@ -29,7 +29,8 @@ const STATE: &str = "ring";
 const RESTART_TIME: Duration = Duration::from_secs(2);
 
 /// Error for a vote-only node on Corosync, which needs no daemon.
-const VOTE_ONLY_ERROR: &str = "this is a vote-only node (votes_only), for which Corosync does not need Systole";
+const VOTE_ONLY_ERROR: &str =
+    "this is a vote-only node (votes_only), for which Corosync does not need Systole";
 
 /// The maximum size of messages that wait for the ring, in bytes: the node's own messages, and two
 /// of maximum size.
@@ -95,7 +96,9 @@ impl Ring {
     pub(crate) fn prepare(options: &Options) -> anyhow::Result<Prepared> {
         let path = options.config.display().to_string();
         let text = text_files::read(&options.config).map_err(|error| {
-            anyhow::anyhow!(error.or_create("create the file, or specify another one with --config"))
+            anyhow::anyhow!(
+                error.or_create("create the file, or specify another one with --config")
+            )
         })?;
         let mut config = membership_conf::parse_named(&path, &text)?;
         if options.on_corosync {
@@ -106,7 +109,9 @@ impl Ring {
         let local = transport::find_local(&config, options.node.as_deref())?;
         let votes_only = config.votes_only();
         if options.on_corosync && votes_only.contains(&local) {
-            bail!("{path}: {VOTE_ONLY_ERROR}; disable the service here: systemctl disable --now systole");
+            bail!(
+                "{path}: {VOTE_ONLY_ERROR}; disable the service here: systemctl disable --now systole"
+            );
         }
         let (mut nodes, unnamed, votes) = (config.names(), config.unnamed(), config.votes());
         if unnamed.contains_key(&local) {
@@ -331,7 +336,10 @@ impl Prepared {
                 R::NoConsensus => "the members did not reach consensus in time".to_owned(),
                 R::Paused => "this process was paused".to_owned(),
                 R::Diverged(id) => {
-                    format!("node {} has different messages with the same sequence numbers", name(id))
+                    format!(
+                        "node {} has different messages with the same sequence numbers",
+                        name(id)
+                    )
                 }
                 R::NotReceiving(id) => format!("node {} is not receiving messages", name(id)),
                 R::Configured => "the node list has changed".to_owned(),
@@ -370,7 +378,9 @@ impl Prepared {
                 sink(RingEvent::Logging(Box::new(config.logging.clone())));
                 let votes_only = config.votes_only();
                 if on_corosync && votes_only.contains(&local) {
-                    return sink(RingEvent::Node(Input::Fail { reason: VOTE_ONLY_ERROR.to_owned() }));
+                    return sink(RingEvent::Node(Input::Fail {
+                        reason: VOTE_ONLY_ERROR.to_owned(),
+                    }));
                 }
                 sink(RingEvent::Node(Input::Configured {
                     nodes: config.names(),

@@ -28,11 +28,11 @@ impl Running {
     /// # Errors
     /// If the runtime directory cannot be written.
     pub(crate) fn begin(
-        folder: &Path,
+        directory: &Path,
         environment: &Environment,
         log: &Log,
     ) -> anyhow::Result<Running> {
-        let file = folder.join("running");
+        let file = directory.join("running");
         let follows_crash = file.exists();
         if follows_crash && environment.is_on("PCMK_fail_fast") {
             error!("the daemon crashed: rebooting this host (PCMK_fail_fast)");
@@ -41,7 +41,7 @@ impl Running {
             let error = host::panic(environment, log, before_crash);
             error!("cannot reboot this host ({error}): the daemon continues");
         }
-        orphans::take_over(folder)?;
+        orphans::take_over(directory)?;
         fs::write(&file, "").with_context(|| format!("cannot write {}", file.display()))?;
         Ok(Running { file, follows_crash })
     }

@@ -14,12 +14,12 @@ use crm_node::{SecretFiles, fill_in_secrets};
 #[derive(Clone)]
 pub(crate) struct Secrets {
     state_dir: Arc<Path>,
-    folder: Arc<Path>,
+    directory: Arc<Path>,
 }
 
 impl Secrets {
     pub(crate) fn new(state_dir: &Path) -> Secrets {
-        Secrets { state_dir: state_dir.into(), folder: state_dir.join("lrm/secrets").into() }
+        Secrets { state_dir: state_dir.into(), directory: state_dir.join("lrm/secrets").into() }
     }
 
     /// Runs [`fill_in_secrets`] on a blocking thread.
@@ -42,7 +42,7 @@ impl SecretFiles for Secrets {
     fn read(&self, place: &Place) -> Result<(u64, Secret), String> {
         // Remote nodes and standalone executors read secrets without claiming the directory.
         crm_stored::STATE.check(&self.state_dir).map_err(|error| error.to_string())?;
-        let (path, sign_path) = place.files(&self.folder);
+        let (path, sign_path) = place.files(&self.directory);
         let missing = |path: &Path, error: io::Error| {
             format!(
                 "the secret value of {place} is not on this node ({}: {error}): run 'cibsecret \
@@ -66,25 +66,25 @@ impl SecretFiles for Secrets {
     /// The modification time of the file is the timestamp of the value: it is the same on all
     /// nodes.
     fn write(&mut self, at_ms: u64, change: &Change) -> Result<(), String> {
-        let (path, sign_path) = change.place.files(&self.folder);
+        let (path, sign_path) = change.place.files(&self.directory);
         let done = match &change.value {
             Some(secret) => write(&path, &sign_path, secret, at_ms),
             None => remove(&path).and_then(|()| remove(&sign_path)),
         };
         done.map_err(|error| format!("cannot store the secret {}: {error}", path.display()))?;
         if change.value.is_none()
-            && let Some(folder) = path.parent()
+            && let Some(directory) = path.parent()
         {
             // Remove the directory along with its last secret; this fails while it is not empty.
-            let _ = fs::remove_dir(folder);
+            let _ = fs::remove_dir(directory);
         }
         Ok(())
     }
 }
 
 fn write(path: &Path, sign_path: &Path, secret: &Secret, at_ms: u64) -> io::Result<()> {
-    if let Some(folder) = path.parent() {
-        DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+    if let Some(directory) = path.parent() {
+        DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     }
     let value_new = write_beside(path, secret.expose())?;
     let sign_new = write_beside(sign_path, &secret.sign())?;
@@ -92,7 +92,7 @@ fn write(path: &Path, sign_path: &Path, secret: &Secret, at_ms: u64) -> io::Resu
     fs::rename(value_new, path)?;
     fs::rename(sign_new, sign_path)?;
     match path.parent() {
-        Some(folder) => File::open(folder)?.sync_all(),
+        Some(directory) => File::open(directory)?.sync_all(),
         None => Ok(()),
     }
 }

@@ -33,7 +33,7 @@ struct Record {
 
 /// The directory with the records.
 pub(crate) struct StartedFiles {
-    folder: PathBuf,
+    directory: PathBuf,
     host: String,
     incarnation: Option<Incarnation>,
     left_by: Option<Incarnation>,
@@ -46,13 +46,14 @@ impl StartedFiles {
     /// # Errors
     /// If the directory is unusable, in which case no resource could be started.
     pub(crate) fn open(
-        folder: PathBuf,
+        directory: PathBuf,
         incarnation: Option<Incarnation>,
     ) -> io::Result<(StartedFiles, BTreeMap<String, StartedWith>)> {
-        DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
-        let mut files = StartedFiles { folder, host: start_of_host()?, incarnation, left_by: None };
+        DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
+        let mut files =
+            StartedFiles { directory, host: start_of_host()?, incarnation, left_by: None };
         let (mut started, mut left_by) = (BTreeMap::new(), None::<Incarnation>);
-        for entry in fs::read_dir(&files.folder)? {
+        for entry in fs::read_dir(&files.directory)? {
             let path = entry?.path();
             match files.read(&path) {
                 Ok(Some(Record { incarnation, resource, with, .. })) => {
@@ -82,8 +83,8 @@ impl StartedFiles {
     }
 
     /// The directory with the records.
-    pub(crate) fn folder(&self) -> &Path {
-        &self.folder
+    pub(crate) fn directory(&self) -> &Path {
+        &self.directory
     }
 
     /// `None` for records from before the last boot.
@@ -100,7 +101,7 @@ impl StartedFiles {
     /// # Errors
     /// If the record cannot be written or removed.
     pub(crate) fn keep(&self, resource: &str, with: Option<StartedWith>) -> io::Result<()> {
-        let path = self.folder.join(file_name(resource)?);
+        let path = self.directory.join(file_name(resource)?);
         let Some(with) = with else {
             return match fs::remove_file(&path) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -109,7 +110,7 @@ impl StartedFiles {
         };
         let (host, resource) = (self.host.clone(), resource.to_owned());
         let record = Record { host, incarnation: self.incarnation, resource, with };
-        let new = self.folder.join(UNFINISHED);
+        let new = self.directory.join(UNFINISHED);
         let mut options = OpenOptions::new();
         options.write(true).create(true).truncate(true).mode(0o600);
         options.open(&new)?.write_all(&serde_json::to_vec(&record)?)?;
@@ -158,8 +159,8 @@ mod tests {
 
     #[test]
     fn records_survive_a_daemon_restart_until_deleted() {
-        let folder = tempfile::tempdir().unwrap();
-        let open = || StartedFiles::open(folder.path().join("started"), None).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let open = || StartedFiles::open(directory.path().join("started"), None).unwrap();
         let (files, started) = open();
         assert!(started.is_empty());
         for resource in ["vip", "../x y", ".", "pg:0", "vip"] {
@@ -175,8 +176,8 @@ mod tests {
 
     #[test]
     fn records_of_an_earlier_boot_are_dropped_and_corrupt_ones_tolerated() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().to_owned();
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().to_owned();
         let (mut files, _) = StartedFiles::open(path.clone(), None).unwrap();
         files.keep("new", Some(with("1"))).unwrap();
         files.host = "an earlier one".into();
@@ -189,9 +190,9 @@ mod tests {
 
     #[test]
     fn a_daemon_knows_which_earlier_one_has_left_something_running() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let open = |incarnation| {
-            StartedFiles::open(folder.path().to_owned(), Some(Incarnation(incarnation)))
+            StartedFiles::open(directory.path().to_owned(), Some(Incarnation(incarnation)))
         };
         for (incarnation, left_by, resource) in
             [(3, None, "vip"), (4, Some(3), "db"), (5, Some(3), "vip")]

@@ -99,7 +99,10 @@ pub(crate) async fn run(operation: &Operation, kill: oneshot::Receiver<()>) -> O
         return Outcome::broken(Status::Done, code::NOT_CONFIGURED, reason);
     }
     if !Path::new(BOOTED).exists() {
-        return not_installed(action, format!("this node is not running systemd, so {unit} is not available"));
+        return not_installed(
+            action,
+            format!("this node is not running systemd, so {unit} is not available"),
+        );
     }
     tokio::select! {
         result = execute_action(action, &unit) => result.unwrap_or_else(|error| {
@@ -138,7 +141,9 @@ async fn execute_action(action: &str, unit: &str) -> zbus::Result<Outcome> {
             let reason = format!("systemd unit {unit} does not exist on this node");
             return Ok(not_installed(action, reason));
         }
-        ("start", "masked") => return broken(format!("{unit} is masked: unmask it with 'systemctl unmask'")),
+        ("start", "masked") => {
+            return broken(format!("{unit} is masked: unmask it with 'systemctl unmask'"));
+        }
         ("start", load @ ("bad-setting" | "error")) => {
             let remedy = format!("see 'systemctl status {unit}' on this node");
             return broken(format!("systemd cannot load {unit} ({load}): {remedy}"));

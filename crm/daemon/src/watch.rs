@@ -7,7 +7,7 @@ use anyhow::{Context, bail};
 use tracing::info;
 
 use crate::daemon::{Signals, runtime};
-use crate::disks::{POLL_INTERVAL, Order, configured};
+use crate::disks::{Order, POLL_INTERVAL, configured};
 use crate::watchdog::Watchdog;
 use crate::{Options, environment, lock};
 
@@ -19,12 +19,12 @@ use crate::{Options, environment, lock};
 pub fn watch_disks(paths: &[PathBuf], node: Option<String>) -> anyhow::Result<()> {
     let host = || nix::unistd::gethostname().map(|name| name.to_string_lossy().into_owned());
     let node = node.map_or_else(host, Ok).context("cannot read the hostname")?;
-    let folder = Options::default().run_dir;
+    let directory = Options::default().run_dir;
     // The cluster daemon also watches the disks, and each would consume the other's messages.
-    let _lock = lock::share(&folder)?;
+    let _lock = lock::share(&directory)?;
     // This file does not survive a reboot. If it exists, messages that arrived since the last watch have not
     // been acted on.
-    let watched = folder.join("sbd-watched");
+    let watched = directory.join("sbd-watched");
     let continues = watched.exists();
     fs::write(&watched, "").with_context(|| format!("cannot write {}", watched.display()))?;
     let runtime = runtime()?;

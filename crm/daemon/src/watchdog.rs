@@ -197,7 +197,9 @@ impl Device {
         let Device { path, timeout, flushes } = self;
         let name = path.display().to_string();
         let device = File::options().write(true).open(path).with_context(|| {
-            format!("cannot open the watchdog {name}; another program, such as sbd, may be using it")
+            format!(
+                "cannot open the watchdog {name}; another program, such as sbd, may be using it"
+            )
         })?;
         let mut watchdog = Armed {
             device,
@@ -430,8 +432,8 @@ mod tests {
     /// Without a crash kernel, the host hangs after a crash.
     #[test]
     fn watchdog_is_disarmed_for_a_crash_only_with_a_crash_kernel() {
-        let folder = tempfile::tempdir().unwrap();
-        let (device, loaded) = (folder.path().join("watchdog"), folder.path().join("loaded"));
+        let directory = tempfile::tempdir().unwrap();
+        let (device, loaded) = (directory.path().join("watchdog"), directory.path().join("loaded"));
         for (text, disarmed) in [(None, false), (Some("0\n"), false), (Some("1\n"), true)] {
             text.into_iter().for_each(|text| fs::write(&loaded, text).unwrap());
             let mut watchdog = armed(&device);
@@ -443,8 +445,8 @@ mod tests {
 
     #[test]
     fn a_daemon_that_leaves_something_running_leaves_the_watchdog_armed() {
-        let folder = tempfile::tempdir().unwrap();
-        let device = folder.path().join("watchdog");
+        let directory = tempfile::tempdir().unwrap();
+        let device = directory.path().join("watchdog");
         let failed =
             |left: &[&str]| Exit::Failed { left: left.iter().map(ToString::to_string).collect() };
         for (exit, disarmed) in [

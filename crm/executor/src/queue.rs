@@ -159,9 +159,11 @@ impl Executor {
 
     /// When [`Executor::handle_timeout`] should be called.
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let resource_queues = self.resource_queues.values().filter_map(|resource_queue| match &resource_queue.current {
-            Some(current) => Some(current.deadline),
-            None => resource_queue.candidates().map(|job| job.not_before).min(),
+        let resource_queues = self.resource_queues.values().filter_map(|resource_queue| {
+            match &resource_queue.current {
+                Some(current) => Some(current.deadline),
+                None => resource_queue.candidates().map(|job| job.not_before).min(),
+            }
         });
         resource_queues.chain(self.recurring.values().filter_map(|r| r.due)).min()
     }
@@ -176,7 +178,9 @@ impl Executor {
     pub fn pending(&self) -> impl Iterator<Item = &Operation> {
         self.resource_queues
             .values()
-            .flat_map(|resource_queue| resource_queue.current.iter().map(|f| &f.job).chain(&resource_queue.waiting))
+            .flat_map(|resource_queue| {
+                resource_queue.current.iter().map(|f| &f.job).chain(&resource_queue.waiting)
+            })
             .map(|job| &job.operation)
             .filter(|op| {
                 op.interval_ms == 0
@@ -249,7 +253,8 @@ impl Executor {
             let (ended, kept) = resource_queue.waiting.drain(..).partition(ends);
             resource_queue.waiting = kept;
             if key.2 > 0
-                && let Some(current) = resource_queue.current.as_mut().filter(|current| ends(&current.job))
+                && let Some(current) =
+                    resource_queue.current.as_mut().filter(|current| ends(&current.job))
             {
                 current.cancels.push(tag);
                 return;
@@ -285,7 +290,8 @@ impl Executor {
         };
         let mut all: Vec<Job> = Vec::new();
         for resource_queue in self.resource_queues.values_mut() {
-            let (ended, kept) = resource_queue.waiting.drain(..).partition(|j| goes_there(&j.operation));
+            let (ended, kept) =
+                resource_queue.waiting.drain(..).partition(|j| goes_there(&j.operation));
             resource_queue.waiting = kept;
             all.extend::<VecDeque<Job>>(ended);
         }
@@ -312,7 +318,9 @@ impl Executor {
             self.expire(now, &name);
             self.launch(now, &name);
         }
-        self.resource_queues.retain(|_, resource_queue| resource_queue.current.is_some() || !resource_queue.waiting.is_empty());
+        self.resource_queues.retain(|_, resource_queue| {
+            resource_queue.current.is_some() || !resource_queue.waiting.is_empty()
+        });
         if self.ending.is_some() && self.resource_queues.is_empty() {
             self.go_on_ending(now);
         }
@@ -320,7 +328,11 @@ impl Executor {
 
     /// Kills a run that has exceeded its timeout.
     fn expire(&mut self, now: Instant, name: &str) {
-        let Some(current) = self.resource_queues.get_mut(name).and_then(|resource_queue| resource_queue.current.as_mut()) else {
+        let Some(current) = self
+            .resource_queues
+            .get_mut(name)
+            .and_then(|resource_queue| resource_queue.current.as_mut())
+        else {
             return;
         };
         if current.deadline > now {
@@ -383,8 +395,10 @@ impl Executor {
 
     fn finished(&mut self, now: Instant, run: RunId, outcome: Outcome) {
         self.unended.remove(&run);
-        let Some(resource_queue) =
-            self.resource_queues.values_mut().find(|l| l.current.as_ref().is_some_and(|f| f.id == run))
+        let Some(resource_queue) = self
+            .resource_queues
+            .values_mut()
+            .find(|l| l.current.as_ref().is_some_and(|f| f.id == run))
         else {
             return;
         };
@@ -403,7 +417,8 @@ impl Executor {
         } else if matches!(operation.action.as_str(), "stop" | "demote")
             && self.unended.values().any(|resource| *resource == operation.resource)
         {
-            let reason = "an earlier agent could not be terminated and may still activate the resource";
+            let reason =
+                "an earlier agent could not be terminated and may still activate the resource";
             Outcome { output: outcome.output, ..Outcome::broken(Status::TimedOut, 1, reason) }
         } else {
             outcome

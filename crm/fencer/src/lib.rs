@@ -352,7 +352,8 @@ impl Fencer {
         let orphaned: Vec<Record> = self.pending.values().filter(lost).cloned().collect();
         for mut record in orphaned {
             let owner = &record.id.owner;
-            record.state = State::Failed(format!("node {owner}, which coordinated the operation, was lost"));
+            record.state =
+                State::Failed(format!("node {owner}, which coordinated the operation, was lost"));
             record.cause = Some(Cause::Refused);
             record.at_s = self.wall_s(now);
             self.note_end(&record, true);
@@ -577,7 +578,8 @@ impl Fencer {
         timeout_ms: u64,
     ) {
         let Some(device) = self.config.devices.get(device) else {
-            let reason = format!("node {} has no configuration for the device {device}", self.local);
+            let reason =
+                format!("node {} has no configuration for the device {device}", self.local);
             let error = Some(AgentFailure { code: None, cause: Cause::Missing, reason });
             self.effects.push_back(Effect::Broadcast(Message::Ran { id, attempt, error }));
             return;

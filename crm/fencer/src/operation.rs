@@ -378,7 +378,8 @@ impl Operation {
     fn contradicts(&self, task: &Task) -> Option<AgentFailure> {
         let returned = self.members.contains(&self.order.target);
         let is_wrong = self.listens_for_dumps(&task.device) && returned;
-        is_wrong.then(|| "the node has rejoined, so it is not writing a crash dump".to_owned().into())
+        is_wrong
+            .then(|| "the node has rejoined, so it is not writing a crash dump".to_owned().into())
     }
 
     fn task_done(&mut self) {
@@ -554,7 +555,8 @@ impl Operation {
             }
             None if self.order.action == "reboot" && action == "off" => {
                 let agent = &device.agent;
-                self.pending_logs.push(format!("{agent} does not support reboot: {id} uses 'off' instead"));
+                self.pending_logs
+                    .push(format!("{agent} does not support reboot: {id} uses 'off' instead"));
             }
             _ => {}
         }
@@ -726,7 +728,9 @@ impl Operation {
             let listener = devices.iter().find(|device| self.listens_for_dumps(device));
             if let (Some(device), Some(why)) = (listener, silent) {
                 let target = &self.order.target;
-                let text = format!("skipping {device}: {target} is not writing a crash dump, because {why}");
+                let text = format!(
+                    "skipping {device}: {target} is not writing a crash dump, because {why}"
+                );
                 self.pending_logs.push(text.clone());
                 self.note(text);
                 continue;

@@ -194,8 +194,7 @@ impl Fencer {
                 at_s: self.wall_s(now),
             }),
             State::Done | State::Pending => {
-                self.effects
-                    .push_back(Effect::Log(format!("{device} powered {target} on again")));
+                self.effects.push_back(Effect::Log(format!("{device} powered {target} on again")));
                 Message::PoweredOn { target, device }
             }
         };

@@ -50,7 +50,8 @@ impl Configuration {
 impl Device {
     /// Whether the device can fence, as opposed to only unfencing or listening for crash dumps.
     fn can_fence(&self, agent: Option<&FenceAgent>) -> bool {
-        !self.listens_for_dumps() && agent.is_none_or(|agent| agent.has("off") || agent.has("reboot"))
+        !self.listens_for_dumps()
+            && agent.is_none_or(|agent| agent.has("off") || agent.has("reboot"))
     }
 
     /// Whether `member` may use this device to fence `target`.

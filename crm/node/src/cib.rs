@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cib_model::write::{NodeIdentity, Update};
 use cib_model::{MaintainedChange, NoQuorumPolicy as Policy, RecordedNode, TransientAttribute};
-use cib_store::{Version, Requester};
+use cib_store::{Requester, Version};
 use cib_xml::{Doc, Node};
 use crm_api::{CibChanges, ElementChange};
 use crm_attributes::Written;
@@ -24,7 +24,12 @@ const PATHS_MAX: usize = 4096;
 
 /// Access rights of the cluster itself.
 pub(crate) fn internal(client: &str) -> Requester {
-    Requester { user: "root".to_owned(), client: client.to_owned(), internal: true, ..Requester::default() }
+    Requester {
+        user: "root".to_owned(),
+        client: client.to_owned(),
+        internal: true,
+        ..Requester::default()
+    }
 }
 
 /// Converts changed attributes to CIB updates.

@@ -60,7 +60,11 @@ pub trait Driver {
     ///
     /// # Errors
     /// If the record cannot be written or removed.
-    fn save_start_params(&mut self, resource: &str, with: Option<StartedWith>) -> Result<(), String>;
+    fn save_start_params(
+        &mut self,
+        resource: &str,
+        with: Option<StartedWith>,
+    ) -> Result<(), String>;
     /// Stores the node's transient attributes until a graceful shutdown or a reboot.
     fn save_attributes(&mut self, attributes: Vec<crm_attributes::Update>);
     /// Runs a resource agent, then sends [`Input::AgentFinished`].
@@ -143,9 +147,8 @@ pub fn execute(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
         }
         Effect::KeepStarted { resource, with } => {
             if let Err(error) = driver.save_start_params(&resource, with) {
-                let text = format!(
-                    "the recorded start parameters of {resource} are out of date: {error}"
-                );
+                let text =
+                    format!("the recorded start parameters of {resource} are out of date: {error}");
                 driver.log(Level::Error, text);
             }
         }
@@ -198,7 +201,8 @@ fn run_agent(
     operation: Operation,
     keep: Option<StartedWith>,
 ) -> Option<Input> {
-    let kept = keep.map_or(Ok(()), |with| driver.save_start_params(&operation.resource, Some(with)));
+    let kept =
+        keep.map_or(Ok(()), |with| driver.save_start_params(&operation.resource, Some(with)));
     let Err(error) = kept else {
         driver.run_agent(run, operation);
         return None;

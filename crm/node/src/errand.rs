@@ -93,9 +93,7 @@ impl SecretJob {
             SecretJob::Fill { change, .. } => {
                 Some(Input::SecretFilled { place: change.place, error: Some(reason) })
             }
-            SecretJob::Look { view, .. } => {
-                Some(Input::SecretsFound { view, secrets: Vec::new() })
-            }
+            SecretJob::Look { view, .. } => Some(Input::SecretsFound { view, secrets: Vec::new() }),
             SecretJob::Read { .. } => None,
         }
     }

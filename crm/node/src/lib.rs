@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cib_model::{Time, UnresolvedProblem};
-use cib_store::{Version, Requester, disk};
+use cib_store::{Requester, Version, disk};
 use cib_xml::Doc;
 use crm_api::secret::{Change, Place};
 use crm_api::{EventKind, NodeLog, Request, Response};
@@ -39,7 +39,7 @@ pub use crm_alerts::{Call as AlertCall, CallId as AlertCallId};
 pub use crm_controller::Load;
 pub use crm_fencer::AgentFailure;
 pub use driver::{Driver, Exit, execute};
-pub use errand::{SecretJob, SecretFiles, fill_in_secrets};
+pub use errand::{SecretFiles, SecretJob, fill_in_secrets};
 pub use node::Node;
 pub use question::{Answer, Question};
 

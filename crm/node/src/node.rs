@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cib_store::{Operation, Store, Requester};
+use cib_store::{Operation, Requester, Store};
 use crm_alerts::Alerts;
 use crm_api::{EventKind, Response};
 use crm_attributes::Attributes;
@@ -527,7 +527,10 @@ impl Node {
     }
 
     /// Decodes a message and, if this node sent it, counts it as delivered.
-    fn decode_delivered(&mut self, delivered: &Delivered) -> (u8, Result<Message, postcard::Error>) {
+    fn decode_delivered(
+        &mut self,
+        delivered: &Delivered,
+    ) -> (u8, Result<Message, postcard::Error>) {
         let (since, message) = Message::decode(&delivered.bytes);
         let is_awaited = message.as_ref().map_or(true, Message::is_awaited);
         if delivered.sender == self.setup.local && is_awaited {
@@ -614,11 +617,25 @@ impl Node {
         }
     }
 
-    fn cib_request(&mut self, now: Instant, client: u64, who: Requester, op: Operation, force: bool) {
+    fn cib_request(
+        &mut self,
+        now: Instant,
+        client: u64,
+        who: Requester,
+        op: Operation,
+        force: bool,
+    ) {
         self.submit_to_store(now, Originator::Client(client), who, op, force);
     }
 
-    fn submit_to_store(&mut self, now: Instant, asker: Originator, who: Requester, op: Operation, force: bool) {
+    fn submit_to_store(
+        &mut self,
+        now: Instant,
+        asker: Originator,
+        who: Requester,
+        op: Operation,
+        force: bool,
+    ) {
         self.requests += 1;
         let id = self.requests;
         self.cib_requests.insert(id, asker);
@@ -666,7 +683,8 @@ impl Node {
 
     /// Whether this node's messages have been delivered, and its writes of the status applied.
     fn is_flushed(&self) -> bool {
-        let writing = |asker: &Originator| matches!(asker, Originator::Machine { before_plan: true, .. });
+        let writing =
+            |asker: &Originator| matches!(asker, Originator::Machine { before_plan: true, .. });
         self.own_undelivered == 0 && !self.cib_requests.values().any(writing)
     }
 

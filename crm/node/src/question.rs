@@ -12,7 +12,7 @@
 //! [`Node::snapshot`]: crate::Node::snapshot
 
 use cib_store::acl::{self, AclView, StatePart};
-use cib_store::{Context, Operation, StoreError, Requester};
+use cib_store::{Context, Operation, Requester, StoreError};
 use cib_xml::{Doc, Style};
 use crm_api::{Request, Response, exit};
 use crm_attributes::Dampening;

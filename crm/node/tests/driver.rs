@@ -10,9 +10,7 @@ use crm_api::{EventKind, NodeLog, Response};
 use crm_controller::Level;
 use crm_executor::{Agent, Operation, StartedWith, Status};
 use crm_history::Fact;
-use crm_node::{
-    AlertCall, AlertCallId, Driver, Effect, Exit, Input, Question, SecretJob, execute,
-};
+use crm_node::{AlertCall, AlertCallId, Driver, Effect, Exit, Input, Question, SecretJob, execute};
 use membership_base::{Guarantee, NodeId};
 
 /// A driver whose fallible methods all fail.

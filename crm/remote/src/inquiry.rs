@@ -80,7 +80,9 @@ impl Inquiry {
         match request {
             Request::UpdateAttributes(updates) => {
                 if updates.iter().any(|update| update.utilization) {
-                    return refused("Pacemaker's attribute manager does not support utilization attributes");
+                    return refused(
+                        "Pacemaker's attribute manager does not support utilization attributes",
+                    );
                 }
                 let requests = updates.into_iter().map(|mut update| {
                     update.node = or_here(update.node);

@@ -220,7 +220,9 @@ impl Service {
         }
         match self.ending {
             Some(Ending::Asked { until }) if until <= now => {
-                self.exit("the cluster did not respond to the request to stop this node's resources");
+                self.exit(
+                    "the cluster did not respond to the request to stop this node's resources",
+                );
             }
             Some(Ending::Allowed { until }) if until <= now => {
                 self.exit("the cluster did not stop this node's resources in time");

@@ -103,7 +103,11 @@ impl fmt::Display for Objection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Objection::Held(hold) => {
-                write!(f, "{hold}; run 'systole resource release {}' to release the hold", hold.resource)
+                write!(
+                    f,
+                    "{hold}; run 'systole resource release {}' to release the hold",
+                    hold.resource
+                )
             }
             Objection::TooFew { resource, left, min, .. } => {
                 let of = if *left == 1 { "instance" } else { "instances" };

@@ -7,7 +7,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cib_model::{HistoryOp, Model, ResourceDef, Role, Str, Time, UnresolvedProblem, eq_ci, parse_score_with};
+use cib_model::{
+    HistoryOp, Model, ResourceDef, Role, Str, Time, UnresolvedProblem, eq_ci, parse_score_with,
+};
 use cib_xml::Doc;
 
 use crate::base::{NodeIx, Replica, RscFlags, RscIx};
@@ -317,13 +319,14 @@ pub fn unresolved_problems(cib: &Arc<Doc>, now: Time) -> BTreeSet<UnresolvedProb
     let lost = lost.map(|node| UnresolvedProblem::NotFenced(node.name.to_string()));
     let resources = view.resources.iter().filter_map(|rsc| match rsc.children.is_empty() {
         true => rsc.blocked.then(|| UnresolvedProblem::Blocked(rsc.shown_id.to_string())),
-        false => lacks_promoted(&view, rsc).then(|| UnresolvedProblem::NotPromoted(rsc.shown_id.to_string())),
+        false => lacks_promoted(&view, rsc)
+            .then(|| UnresolvedProblem::NotPromoted(rsc.shown_id.to_string())),
     });
     let tried = view.history.iter().flat_map(|node| &node.resources);
     let given_up = tried.filter(|history| is_stopped_by_failures(&view, history));
     let given_up = given_up.map(|history| view.resources[history.rsc].shown_id.to_string());
-    let reported =
-        reported_problems(&view).map(|(id, node, _)| UnresolvedProblem::Reported(id.into(), node.into()));
+    let reported = reported_problems(&view)
+        .map(|(id, node, _)| UnresolvedProblem::Reported(id.into(), node.into()));
     lost.chain(resources).chain(given_up.map(UnresolvedProblem::GivenUp)).chain(reported).collect()
 }
 

@@ -102,7 +102,10 @@ fn held_resource_is_not_interrupted_on_its_node() {
     let told = |before: &str, change| -> Vec<String> {
         against(before, change).iter().map(ToString::to_string).collect()
     };
-    assert_eq!(told(DB, STANDBY), [format!("{HELD}; run 'systole resource release db' to release the hold")]);
+    assert_eq!(
+        told(DB, STANDBY),
+        [format!("{HELD}; run 'systole resource release db' to release the hold")]
+    );
     assert_eq!(told(DB, ("node b\n", "node b standby\n")), [""; 0]);
     assert_eq!(told(&DB.replace("T23:", "T22:"), STANDBY), [""; 0], "that is over");
     let webs = format!("{WEB}attr a hold-webs=2023-11-14T23:00:00Z");

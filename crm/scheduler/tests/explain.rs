@@ -38,10 +38,10 @@ fn answer(input: &str) -> String {
 
 #[test]
 fn explanations_match_the_snapshots() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/explain");
-    let entries = std::fs::read_dir(&folder).expect("there are explanations");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/explain");
+    let entries = std::fs::read_dir(&directory).expect("there are explanations");
     let mut files: Vec<PathBuf> =
-        entries.map(|e| e.expect("a folder can be read").path()).collect();
+        entries.map(|e| e.expect("a directory can be read").path()).collect();
     files.sort();
     assert!(files.len() >= 30, "{} explanations", files.len());
     let mut wrong = Vec::new();

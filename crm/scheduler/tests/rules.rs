@@ -2,7 +2,7 @@
 //! description, a small cluster, the rule's expectations (`expect ...`), and after `----` the whole plan.
 //!
 //! The expectations are not generated and must hold for every plan; `UPDATE_EXPECT=1` rewrites only the
-//! plans, so review the diff before committing. `SAVE_CIBS=FOLDER` also writes the CIB of each cluster, for
+//! plans, so review the diff before committing. `SAVE_CIBS=DIRECTORY` also writes the CIB of each cluster, for
 //! use with any `crm_simulate`.
 //!
 //! - `expect RESOURCE on NODE ...`, `expect RESOURCE promoted on NODE ...`, `expect RESOURCE promoted
@@ -31,9 +31,9 @@ use plan::PlanText;
 /// The minimum number of rules, to notice if some are lost.
 const CASES_MIN: usize = 250;
 
-fn files(folder: &Path, all: &mut Vec<PathBuf>) {
-    for entry in std::fs::read_dir(folder).expect("there are rules") {
-        let path = entry.expect("a folder can be read").path();
+fn files(directory: &Path, all: &mut Vec<PathBuf>) {
+    for entry in std::fs::read_dir(directory).expect("there are rules") {
+        let path = entry.expect("a directory can be read").path();
         match path.is_dir() {
             true => files(&path, all),
             false => all.push(path),
@@ -53,15 +53,15 @@ fn cluster(input: &str) -> String {
 
 #[test]
 fn rule_files_meet_their_expectations() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/rules");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/rules");
     let mut all = Vec::new();
-    files(&folder, &mut all);
+    files(&directory, &mut all);
     assert!(all.len() >= CASES_MIN, "only {} rules", all.len());
     let update = std::env::var_os("UPDATE_EXPECT").is_some();
     let cibs = std::env::var_os("SAVE_CIBS").map(PathBuf::from);
     let mut wrong = Vec::new();
     for file in all {
-        let name = file.strip_prefix(&folder).unwrap_or(&file).display().to_string();
+        let name = file.strip_prefix(&directory).unwrap_or(&file).display().to_string();
         let text = std::fs::read_to_string(&file).expect("a file can be read");
         let (input, expected) = text.split_once("----\n").unwrap_or((&text, ""));
         let cib = small::cib(&cluster(input));

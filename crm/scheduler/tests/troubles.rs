@@ -14,7 +14,10 @@ fn finds_problems_that_need_an_operator() {
     };
     let web = "node a\nprimitive web\nrunning web a\n";
     assert_eq!(found(web), []);
-    assert_eq!(found(&format!("{web}failed web a stop 1")), [UnresolvedProblem::Blocked("web".into())]);
+    assert_eq!(
+        found(&format!("{web}failed web a stop 1")),
+        [UnresolvedProblem::Blocked("web".into())]
+    );
     let failed = "node a\nnode b\nprimitive web\nattr a fail-count-web#start_0=INFINITY\n";
     assert_eq!(found(failed), [UnresolvedProblem::GivenUp("web".into())]);
     assert_eq!(found(&format!("{failed}running web b")), []);

@@ -31,7 +31,9 @@ impl Connection {
         };
         let unreachable = |reason: String| Error::Unreachable { address: address.clone(), reason };
         let mut peers = (host, port).to_socket_addrs().map_err(|e| unreachable(e.to_string()))?;
-        let peer = peers.next().ok_or_else(|| unreachable("the host name does not resolve to an address".into()))?;
+        let peer = peers
+            .next()
+            .ok_or_else(|| unreachable("the host name does not resolve to an address".into()))?;
         let any: SocketAddr =
             if peer.is_ipv4() { ([0, 0, 0, 0], 0).into() } else { ([0_u16; 8], 0).into() };
         let socket = UdpSocket::bind(any).map_err(|e| unreachable(e.to_string()))?;

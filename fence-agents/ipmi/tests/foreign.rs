@@ -96,7 +96,7 @@ fn freeipmi_as_console() {
 /// OpenIPMI's simulator, with the host's power state kept in a file.
 struct Simulator {
     child: Child,
-    folder: PathBuf,
+    directory: PathBuf,
     port: u16,
 }
 
@@ -116,16 +116,17 @@ done
 
 impl Simulator {
     fn start(name: &str) -> Self {
-        let folder = std::env::temp_dir().join(format!("ipmi-sim-{name}-{}", std::process::id()));
-        std::fs::create_dir_all(folder.join("state")).unwrap();
+        let directory =
+            std::env::temp_dir().join(format!("ipmi-sim-{name}-{}", std::process::id()));
+        std::fs::create_dir_all(directory.join("state")).unwrap();
         let port = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let script = folder.join("chassis.sh");
+        let script = directory.join("chassis.sh");
         std::fs::write(&script, CHASSIS).unwrap();
         let mode = std::os::unix::fs::PermissionsExt::from_mode(0o755);
         std::fs::set_permissions(&script, mode).unwrap();
-        std::fs::write(folder.join("power"), "1\n").unwrap();
+        std::fs::write(directory.join("power"), "1\n").unwrap();
         std::fs::write(
-            folder.join("lan.conf"),
+            directory.join("lan.conf"),
             format!(
                 "name \"host\"\nset_working_mc 0x20\n  startlan 1\n    addr 127.0.0.1 {port}\n\
                  \x20   priv_limit admin\n    allowed_auths_callback none md2 md5 straight\n\
@@ -142,20 +143,20 @@ impl Simulator {
         )
         .unwrap();
         std::fs::write(
-            folder.join("node.emu"),
+            directory.join("node.emu"),
             "mc_setbmc 0x20\nmc_add 0x20 0 no-device-sdrs 0x23 9 8 0x9f 0x1291 0xf02 persist_sdr\n\
              sel_enable 0x20 1000 0x0a\nmc_enable 0x20\n",
         )
         .unwrap();
         let child = Command::new("ipmi_sim")
             .args(["-n", "-c", "lan.conf", "-f", "node.emu", "-s", "state"])
-            .current_dir(&folder)
+            .current_dir(&directory)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()
             .expect("ipmi_sim (package openipmi) must be installed");
-        Self { child, folder, port }
+        Self { child, directory, port }
     }
 
     fn options(&self, action: &str) -> String {
@@ -172,11 +173,11 @@ impl Simulator {
     }
 
     fn log(&self) -> String {
-        std::fs::read_to_string(self.folder.join("log")).unwrap_or_default()
+        std::fs::read_to_string(self.directory.join("log")).unwrap_or_default()
     }
 
     fn file(&self, name: &str) -> impl AsRef<Path> + use<> {
-        self.folder.join(name)
+        self.directory.join(name)
     }
 }
 
@@ -184,7 +185,7 @@ impl Drop for Simulator {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
-        let _ = std::fs::remove_dir_all(&self.folder);
+        let _ = std::fs::remove_dir_all(&self.directory);
     }
 }
 

@@ -38,8 +38,11 @@ fn addresses(options: &Options) -> Result<Vec<IpAddr>, String> {
         Family::V6 => address.is_ipv6(),
     });
     if found.is_empty() {
-        let why =
-            if unknown.is_empty() { "no address in this address family".to_owned() } else { unknown.join("; ") };
+        let why = if unknown.is_empty() {
+            "no address in this address family".to_owned()
+        } else {
+            unknown.join("; ")
+        };
         return Err(format!(
             "cannot determine the source address of {} ({why}): add the node to /etc/hosts, or set \
              pcmk_host_argument=nodename and its address in pcmk_host_map",

@@ -178,7 +178,8 @@ mod tests {
 
     #[test]
     fn stdin_parsing_matches_fence_agents() {
-        let given = RawOptions::from_lines(SPECS, "action=\"OFF\"\nssl-insecure=1\npassword=\"a \"b\"");
+        let given =
+            RawOptions::from_lines(SPECS, "action=\"OFF\"\nssl-insecure=1\npassword=\"a \"b\"");
         assert_eq!((given.action().as_str(), given.text("password")), ("off", Some("a \"b")));
         assert!(given.is_on("ssl_insecure") && given.warnings().is_empty());
         for password in ["\"", "\"a", "a\"", "'a'"] {

@@ -15,10 +15,11 @@ pub type Password = Zeroizing<Vec<u8>>;
 
 /// The options. An agent adds its own with [`fence_agents_options::join`].
 pub const SPECS: [Spec; 20] = [
-    spec("action", Some('o'), "action", "action", Text, Some("reboot"), "Fencing action").required(),
-    spec("ip", Some('a'), "ip", "ip", Text, None, "IP address or host name of the BMC").formerly("ipaddr"),
-    spec("username", Some('l'), "username", "name", Text, None, "Login name")
-        .formerly("login"),
+    spec("action", Some('o'), "action", "action", Text, Some("reboot"), "Fencing action")
+        .required(),
+    spec("ip", Some('a'), "ip", "ip", Text, None, "IP address or host name of the BMC")
+        .formerly("ipaddr"),
+    spec("username", Some('l'), "username", "name", Text, None, "Login name").formerly("login"),
     spec("password", Some('p'), "password", "password", Text, None, "Login password")
         .formerly("passwd"),
     spec(
@@ -50,7 +51,15 @@ pub const SPECS: [Spec; 20] = [
         Some("20"),
         "Timeout for a power state change, and for retries while the BMC is busy; 0 disables it",
     ),
-    spec("power_wait", None, "power-wait", "seconds", Seconds, Some("0"), "Delay after a power command"),
+    spec(
+        "power_wait",
+        None,
+        "power-wait",
+        "seconds",
+        Seconds,
+        Some("0"),
+        "Delay after a power command",
+    ),
     spec(
         "stonith_status_sleep",
         None,

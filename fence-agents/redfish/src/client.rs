@@ -155,7 +155,8 @@ impl Client {
                 Some(answer)
                     if answer.status == 401
                         && !has_logged_in
-                        && (matches!(self.login, Login::Session(..)) || !answer.supports_basic()) =>
+                        && (matches!(self.login, Login::Session(..))
+                            || !answer.supports_basic()) =>
                 {
                     self.log_in()?;
                     has_logged_in = true;
@@ -197,7 +198,8 @@ impl Client {
                 Err(Error::WrongPassword { user: self.user.clone() })
             }
             (200..=299 | 404 | 405 | 501, _) => {
-                let message = "the BMC supports neither basic authentication nor sessions".to_owned();
+                let message =
+                    "the BMC supports neither basic authentication nor sessions".to_owned();
                 Err(answer.refusal(format!("POST {uri}"), Some(message)))
             }
             _ => Err(answer.refusal(format!("POST {uri}"), answer.message())),
@@ -205,7 +207,12 @@ impl Client {
     }
 
     /// Sends a request as the user, and follows redirects within the BMC.
-    fn send(&self, method: &Method, uri: &str, body: Option<&Value>) -> Result<HttpResponse, Error> {
+    fn send(
+        &self,
+        method: &Method,
+        uri: &str,
+        body: Option<&Value>,
+    ) -> Result<HttpResponse, Error> {
         let mut path = self.path(uri)?;
         for _ in 0..=REDIRECTS_MAX {
             let answer = self.exchange(method, &path, body, Some(&self.login))?;
@@ -292,10 +299,9 @@ impl Client {
             ureq::Error::Timeout(_) => Error::NoResponse { address, request, waited },
             ureq::Error::HostNotFound => unreachable("cannot resolve the host name"),
             ureq::Error::ConnectionFailed => unreachable("connection failed"),
-            ureq::Error::BodyExceedsLimit(limit) => Error::Invalid {
-                request,
-                reason: format!("the body exceeds {} KiB", limit / 1024),
-            },
+            ureq::Error::BodyExceedsLimit(limit) => {
+                Error::Invalid { request, reason: format!("the body exceeds {} KiB", limit / 1024) }
+            }
             ureq::Error::Io(error) => {
                 let tls = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
                 match (tls, error.kind()) {
@@ -374,7 +380,10 @@ impl HttpResponse {
     }
 }
 
-#[expect(deprecated, reason = "the provider omits post-quantum algorithms, which BMCs do not support")]
+#[expect(
+    deprecated,
+    reason = "the provider omits post-quantum algorithms, which BMCs do not support"
+)]
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
@@ -386,7 +395,9 @@ fn describe_certificate_error(error: &CertificateError) -> String {
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
             "issued for a different address"
         }
-        CertificateError::Expired | CertificateError::ExpiredContext { .. } => "certificate has expired",
+        CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
+            "certificate has expired"
+        }
         // The library has no variant for this case, although most BMCs ship such a certificate.
         CertificateError::Other(other) if other.to_string().contains("CaUsedAsEndEntity") => {
             "self-signed certificate"

@@ -110,8 +110,7 @@ impl Options {
         let has_address = given.is_on("port_as_ip");
         let ip = if has_address { text("plug") } else { text("ip") };
         let ip = ip.ok_or("the BMC's address is missing: set ip")?;
-        let username =
-            text("username").ok_or("the BMC user name is missing: set username")?;
+        let username = text("username").ok_or("the BMC user name is missing: set username")?;
         if text("password").or(text("password_script")).is_none() {
             return Err("the password is missing: set password or password_script".to_owned());
         }

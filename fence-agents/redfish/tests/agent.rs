@@ -102,10 +102,7 @@ fn a_certificate_is_verified_unless_that_is_switched_off() {
         run(&input, "/etc/ssl/certs/ca-certificates.crt")
     };
     let (code, _, err) = asked("");
-    assert!(
-        code == 1 && err.contains("unknown issuer") && err.contains("ssl_insecure=1"),
-        "{err}"
-    );
+    assert!(code == 1 && err.contains("unknown issuer") && err.contains("ssl_insecure=1"), "{err}");
     assert_eq!(bmc.state().requests, 0, "it has not got the password");
     assert_eq!(asked("ssl_insecure=1").0, 0);
 }

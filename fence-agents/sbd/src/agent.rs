@@ -41,7 +41,12 @@ struct OptionSpec<'a> {
 }
 
 const OPTIONS: [OptionSpec<'static>; 5] = [
-    OptionSpec { names: &["action", "option"], short: "-o", about: "Fencing action", is_required: false },
+    OptionSpec {
+        names: &["action", "option"],
+        short: "-o",
+        about: "Fencing action",
+        is_required: false,
+    },
     OptionSpec {
         names: &["devices", "sbd_device"],
         short: "--devices",
@@ -199,7 +204,8 @@ fn arguments(args: &[String]) -> Result<Vec<(String, String)>, String> {
 
 fn options(name: &str, given: &[(String, String)]) -> Result<Options, String> {
     let is_known = |option: &str| {
-        IGNORED_OPTIONS.contains(&option) || OPTIONS.iter().any(|known| known.names.contains(&option))
+        IGNORED_OPTIONS.contains(&option)
+            || OPTIONS.iter().any(|known| known.names.contains(&option))
     };
     for (option, _) in given.iter().filter(|(option, _)| !is_known(option)) {
         eprintln!("{name}: ignoring unknown option {option}");
@@ -224,7 +230,9 @@ fn act(name: &str, options: &Options) -> Result<i32, String> {
         None => configured_disks().map_err(|error| error.to_string())?,
     };
     if disks.is_empty() {
-        return Err("no disk is specified: set 'devices', or SBD_DEVICE in /etc/default/sbd".to_owned());
+        return Err(
+            "no disk is specified: set 'devices', or SBD_DEVICE in /etc/default/sbd".to_owned()
+        );
     }
     let dumps = options.get("crashdump").is_some_and(|value| is_true(value));
     let message = match action {
@@ -238,8 +246,7 @@ fn act(name: &str, options: &Options) -> Result<i32, String> {
     };
     let node = options.get("plug").ok_or("no node is specified: set 'plug'")?;
     if let Some(delay) = options.get("delay") {
-        let delay =
-            delay.parse().map_err(|_| format!("delay '{delay}' is not a number"))?;
+        let delay = delay.parse().map_err(|_| format!("delay '{delay}' is not a number"))?;
         sleep(Duration::from_secs(delay));
     }
     let host = nix::unistd::gethostname().unwrap_or_default();

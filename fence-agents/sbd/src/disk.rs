@@ -40,7 +40,9 @@ pub enum Error {
     #[error("read-back verification of a write failed")]
     NotWritten,
     /// The disk was reinitialized.
-    #[error("the disk header or this node's slot has changed: restart all nodes that monitor the disk")]
+    #[error(
+        "the disk header or this node's slot has changed: restart all nodes that monitor the disk"
+    )]
     Changed,
     /// The disks have different timeouts.
     #[error("the disk's timeouts differ from those of the first disk")]

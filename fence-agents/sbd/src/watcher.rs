@@ -349,7 +349,8 @@ impl Watcher {
     pub fn errors(&self, now: Duration) -> Vec<String> {
         let named = self.settings.disks.iter().zip(&self.disks);
         let lost = named.filter(|(_, disk)| !self.is_read(disk, now));
-        let why = |disk: &Disk| disk.error.clone().unwrap_or_else(|| "the disk is not responding".into());
+        let why =
+            |disk: &Disk| disk.error.clone().unwrap_or_else(|| "the disk is not responding".into());
         lost.map(|(name, disk)| format!("{name}: {}", why(disk))).collect()
     }
 

@@ -14,13 +14,13 @@ const TIMES: Timeouts = Timeouts { watchdog_s: 5, allocate_s: 0, loop_s: 1, msgw
 
 /// A directory with initialized disks on which `node1` has a slot.
 fn disks(count: usize) -> (TempDir, Vec<PathBuf>) {
-    let folder = tempfile::tempdir().unwrap();
-    let paths: Vec<PathBuf> = (0..count).map(|n| folder.path().join(n.to_string())).collect();
+    let directory = tempfile::tempdir().unwrap();
+    let paths: Vec<PathBuf> = (0..count).map(|n| directory.path().join(n.to_string())).collect();
     for path in &paths {
         File::create(path).unwrap().set_len(1 << 20).unwrap();
         assert_eq!(Disk::create(path, TIMES).unwrap().claim("node1").unwrap(), 0);
     }
-    (folder, paths)
+    (directory, paths)
 }
 
 fn message(path: &Path) -> Mail {
@@ -29,7 +29,7 @@ fn message(path: &Path) -> Mail {
 
 #[test]
 fn slot_lookup_is_case_insensitive() {
-    let (_folder, paths) = disks(1);
+    let (_directory, paths) = disks(1);
     let mut disk = Disk::open(&paths[0]).unwrap();
     assert_eq!(disk.header().timeouts, TIMES);
     assert_eq!((disk.claim("node2").unwrap(), disk.claim("NODE1").unwrap()), (1, 0));
@@ -42,7 +42,7 @@ fn slot_lookup_is_case_insensitive() {
 
 #[test]
 fn a_node_notices_that_its_disk_is_initialized_again() {
-    let (_folder, paths) = disks(1);
+    let (_directory, paths) = disks(1);
     let mut disk = Disk::open(&paths[0]).unwrap();
     assert_eq!(disk.check(0, "node1").unwrap(), Mail::default());
     assert!(matches!(disk.check(0, "node2"), Err(Error::Changed)));
@@ -52,14 +52,14 @@ fn a_node_notices_that_its_disk_is_initialized_again() {
 
 #[test]
 fn a_message_needs_a_majority_of_the_disks() {
-    let (folder, mut paths) = disks(3);
-    paths[2] = folder.path().join("missing");
+    let (directory, mut paths) = disks(3);
+    paths[2] = directory.path().join("missing");
     assert_eq!(send(&paths, "node1", Message::Reset, "node2").unwrap(), Delivery::Waited);
     assert_eq!(
         (message(&paths[0]).message, message(&paths[1]).from),
         (Message::Reset, "node2".into())
     );
-    paths[1] = folder.path().join("missing-too");
+    paths[1] = directory.path().join("missing-too");
     let failure = send(&paths, "node1", Message::Test, "node2").unwrap_err();
     assert_eq!((failure.written, failure.disks, failure.reasons.len()), (1, 3, 2), "{failure}");
     // A node that found the message later would self-fence needlessly.
@@ -71,7 +71,7 @@ fn a_message_needs_a_majority_of_the_disks() {
 
 #[test]
 fn receipt_shortens_the_wait() {
-    let (_folder, paths) = disks(1);
+    let (_directory, paths) = disks(1);
     Disk::create(&paths[0], Timeouts { msgwait_s: 100_000, ..TIMES })
         .unwrap()
         .claim("node1")
@@ -93,7 +93,7 @@ fn receipt_shortens_the_wait() {
 
 #[test]
 fn a_message_that_is_removed_by_mistake_is_written_again() {
-    let (_folder, paths) = disks(1);
+    let (_directory, paths) = disks(1);
     let path = paths[0].clone();
     // Simulates a node that was about to clear an earlier message.
     let node = thread::spawn(move || {
@@ -109,7 +109,7 @@ fn a_message_that_is_removed_by_mistake_is_written_again() {
 
 #[test]
 fn agent_fences_and_reports_status() {
-    let (_folder, paths) = disks(2);
+    let (_directory, paths) = disks(2);
     let devices = format!("--devices={},{}", paths[0].display(), paths[1].display());
     let agent = |words: &[&str]| {
         let words = words.iter().map(|word| (*word).to_owned()).chain([devices.clone()]);

@@ -88,7 +88,9 @@ impl OpenPath {
         let (file, found) = open().map_err(|error: std::io::Error| error.to_string())?;
         // Commands to a blocked path ignore their timeout and wait until the transport fails.
         match std::fs::read_to_string(known(&found).join("device/state")) {
-            Ok(state) if !USABLE.contains(&state.trim()) => Err(format!("the device is {}", state.trim())),
+            Ok(state) if !USABLE.contains(&state.trim()) => {
+                Err(format!("the device is {}", state.trim()))
+            }
             _ => Ok(OpenPath { namespace: kernel::namespace(&file), file, timeout }),
         }
     }

@@ -50,7 +50,11 @@ pub(crate) struct ClientListener {
 
 impl ClientListener {
     /// Listens at `path`.
-    pub(crate) fn open(path: &Path, folder: PathBuf, admitted: Sender) -> io::Result<ClientListener> {
+    pub(crate) fn open(
+        path: &Path,
+        directory: PathBuf,
+        admitted: Sender,
+    ) -> io::Result<ClientListener> {
         match fs::remove_file(path) {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             _ => {}
@@ -62,7 +66,7 @@ impl ClientListener {
         let (unknown, waiting) = sync_channel(WAITING_MAX);
         let listed: Arc<Mutex<Vec<AccessEntry>>> = Arc::default();
         let known = Arc::clone(&listed);
-        let look_up = move || look_up(&waiting, &known, &folder, &admitted);
+        let look_up = move || look_up(&waiting, &known, &directory, &admitted);
         thread::Builder::new().name("libraries-users".to_owned()).spawn(look_up)?;
         Ok(ClientListener { listener: Arc::new(listener), unknown, listed })
     }
@@ -107,12 +111,12 @@ pub(crate) fn refuse(mut stream: &UnixStream, why: CS) {
 fn look_up(
     waiting: &Receiver<(UnixStream, Peer)>,
     listed: &Mutex<Vec<AccessEntry>>,
-    folder: &Path,
+    directory: &Path,
     admitted: &Sender,
 ) {
     while let Ok((stream, peer)) = waiting.recv() {
         let mut all = listed.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        all.extend(read_access_dir(folder));
+        all.extend(read_access_dir(directory));
         if may_connect(peer, &all) {
             admitted.send(Incoming::Admitted(stream, peer));
             continue;
@@ -127,8 +131,8 @@ fn look_up(
 }
 
 /// Reads the entries from all files in a directory.
-fn read_access_dir(folder: &Path) -> Vec<AccessEntry> {
-    let files = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+fn read_access_dir(directory: &Path) -> Vec<AccessEntry> {
+    let files = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
     let read = |path: PathBuf| match text_files::read(path) {
         Ok(text) => parse_access_entries(&text),
         Err(error) => {

@@ -82,7 +82,10 @@ impl Keys {
         match value {
             None => self.client_keys.remove(&key).map(drop).ok_or(CS::NotExist),
             Some(value) if value.bytes.len() > VALUE_MAX => Err(CS::TooBig),
-            Some(_) if self.client_keys.len() >= CLIENT_KEYS_MAX && !self.client_keys.contains_key(&key) => {
+            Some(_)
+                if self.client_keys.len() >= CLIENT_KEYS_MAX
+                    && !self.client_keys.contains_key(&key) =>
+            {
                 Err(CS::NoSpace)
             }
             Some(value) => {

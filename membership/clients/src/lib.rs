@@ -69,7 +69,11 @@ impl Clients {
         let (sender, inbox) = inbox::channel()?;
         let ring: Arc<OnceLock<Transport>> = Arc::default();
         let users: PathBuf = file.with_file_name("uidgid.d");
-        let door = door::ClientListener::open(&run_dir.join(membership_api::SOCKET), users, sender.clone())?;
+        let door = door::ClientListener::open(
+            &run_dir.join(membership_api::SOCKET),
+            users,
+            sender.clone(),
+        )?;
         let mut server = Server::new(me, ring.clone(), door, (sender.clone(), inbox), orders)?;
         server.configured(config);
         server.device_configured(config);

@@ -264,8 +264,14 @@ impl Server {
         let until = |at: Instant| at.saturating_duration_since(Instant::now());
         let read = self.clients.values().filter_map(|client| client.read_after).min();
         let check = (!self.holds.is_empty()).then(|| Instant::now() + HOLD_CHECK);
-        let others = [self.next_poll, self.shutdown_request.as_ref().map(ShutdownRequest::until), read, check];
-        let greeting = self.pending_connections.first().map(|stranger| until(stranger.since + HELLO_TIMEOUT));
+        let others = [
+            self.next_poll,
+            self.shutdown_request.as_ref().map(ShutdownRequest::until),
+            read,
+            check,
+        ];
+        let greeting =
+            self.pending_connections.first().map(|stranger| until(stranger.since + HELLO_TIMEOUT));
         let all = others.into_iter().flatten().map(until).chain(machines).chain(greeting);
         // Round up, so that the deadline has passed when poll returns.
         all.min().map_or(PollTimeout::NONE, |left| {
@@ -302,7 +308,12 @@ impl Server {
 
     fn welcome(&mut self, stream: UnixStream, peer: Peer) {
         let (stream, since) = (Arc::new(stream), Instant::now());
-        self.pending_connections.push(PendingConnection { stream, peer, input: Input::default(), since });
+        self.pending_connections.push(PendingConnection {
+            stream,
+            peer,
+            input: Input::default(),
+            since,
+        });
     }
 
     /// Handles the hello on a new connection.
@@ -424,7 +435,8 @@ impl Server {
                     let sent = self.groups.send(id, client.input.peek(count));
                     client.input.skip(count);
                     if sent.is_err() {
-                        return self.drop_client(id, "the client sent a message without joining a group");
+                        return self
+                            .drop_client(id, "the client sent a message without joining a group");
                     }
                 }
                 Next::Words(whole, length) => {
@@ -569,7 +581,10 @@ impl Server {
                 }
                 Effect::ToleratePauses(tolerates) => self.ring.wait().tolerate_pauses(tolerates),
                 Effect::TooSlow(id) => {
-                    self.drop_client(id, "the client has not read for 5 s and is blocking all senders");
+                    self.drop_client(
+                        id,
+                        "the client has not read for 5 s and is blocking all senders",
+                    );
                 }
                 Effect::End { by, reason } => {
                     let reason = format!("a program on node {by} terminated this daemon: {reason}");
@@ -631,7 +646,8 @@ impl Server {
             }
         }
         closed.into_iter().for_each(|id| self.part(id));
-        full.into_iter().for_each(|id| self.drop_client(id, "the client is not reading its messages"));
+        full.into_iter()
+            .for_each(|id| self.drop_client(id, "the client is not reading its messages"));
         self.execute_effects();
     }
 }

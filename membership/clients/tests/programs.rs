@@ -126,7 +126,7 @@ fn name(text: &str) -> Name {
 
 #[test]
 fn client_libraries_behave_like_corosync() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let user = nix::unistd::getuid();
     let text = format!(
         "totem {{\ncluster_name: alone\ncrypto_cipher: none\ncrypto_hash: none\n}}\nnodelist {{\nnode {{\n\
@@ -137,15 +137,15 @@ fn client_libraries_behave_like_corosync() {
     config.totem.ports.insert(0, 25_405);
     let (ended, order) = channel();
     let orders = move |order| ended.send(matches!(order, Order::Shutdown)).unwrap();
-    let file = folder.path().join("corosync.conf");
-    let clients = Clients::start(NodeId(1), folder.path(), &file, &config, Box::new(orders));
+    let file = directory.path().join("corosync.conf");
+    let clients = Clients::start(NodeId(1), directory.path(), &file, &config, Box::new(orders));
     let clients = clients.unwrap();
-    let mut options = Options::new(config, folder.path().join("ring"));
+    let mut options = Options::new(config, directory.path().join("ring"));
     options.local = Some("127.0.0.1".to_owned());
     let ring = Transport::start(options, clients.before(drop)).unwrap();
     clients.connect(ring.clone());
     // SAFETY: no other thread of this test reads or changes the environment.
-    unsafe { std::env::set_var("SYSTOLE_RUN_DIR", folder.path()) };
+    unsafe { std::env::set_var("SYSTOLE_RUN_DIR", directory.path()) };
 
     let (mut handle, callbacks, group) = (0, Callbacks(deliver, changed), name("test"));
     let big = vec![7; 1_000_000];

@@ -87,7 +87,11 @@ impl ConfigSummary {
 
     pub fn decode(bytes: [u8; ConfigSummary::LEN]) -> ConfigSummary {
         let part = |at: usize| std::array::from_fn(|n| bytes[at + n]);
-        ConfigSummary { identity: part(0), votes: part(8), generation: u64::from_le_bytes(part(16)) }
+        ConfigSummary {
+            identity: part(0),
+            votes: part(8),
+            generation: u64::from_le_bytes(part(16)),
+        }
     }
 }
 
@@ -315,8 +319,10 @@ impl Agreement {
     pub fn handle_timeout(&mut self, now: Instant) {
         if self.poll_timeout().is_some_and(|at| at <= now) {
             let seconds = CHECK_MAX.as_secs();
-            let text = format!("reading the configuration files timed out after {seconds} s; check the \
-                node's disk");
+            let text = format!(
+                "reading the configuration files timed out after {seconds} s; check the \
+                node's disk"
+            );
             self.checked(self.number, Some(text));
         }
     }
@@ -324,7 +330,8 @@ impl Agreement {
     fn decide(&mut self) {
         let complete =
             |u: &ActiveAgreement| self.members.iter().all(|member| u.answers.contains_key(member));
-        let Some(ActiveAgreement { proposer, answers, .. }) = self.in_progress.take_if(|u| complete(u))
+        let Some(ActiveAgreement { proposer, answers, .. }) =
+            self.in_progress.take_if(|u| complete(u))
         else {
             return;
         };

@@ -112,7 +112,8 @@ pub fn changes(running: &Config, new: &Config, me: NodeId) -> Result<Vec<Change>
         if new.node(node.id).is_none() {
             found.push(Change::Removed { node: node.id, name: before });
         } else if before != after {
-            let why = "the name identifies the node in the cluster; remove the node and add it again";
+            let why =
+                "the name identifies the node in the cluster; remove the node and add it again";
             refuse(format!("the name of node {before}"), why);
         }
     }

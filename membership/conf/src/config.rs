@@ -374,7 +374,8 @@ fn check_times(totem: &TotemConfig, v: &Values<'_>, found: &mut Findings<'_>) {
             suspect.as_millis(),
             interval.as_millis()
         );
-        let remedy = "set heartbeat_suspect to at least twice heartbeat_interval, preferably five times";
+        let remedy =
+            "set heartbeat_suspect to at least twice heartbeat_interval, preferably five times";
         found.error(line, name, problem, remedy);
     }
     if totem.consensus.is_some_and(|c| c < totem.token) {

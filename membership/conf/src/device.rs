@@ -95,7 +95,8 @@ pub(crate) fn read(
     if v.flag("master_wins") == Some(true) {
         let problem = "is not supported: members of one partition would disagree on quorum, because the \
             option applies only to nodes connected to the witness";
-        let remedy = "remove it; the partition that the witness selects has enough votes without it";
+        let remedy =
+            "remove it; the partition that the witness selects has enough votes without it";
         found.error(v.line("master_wins"), "quorum.device.master_wins", problem, remedy);
     }
     let algorithm = match net.text("algorithm").as_deref() {

@@ -149,12 +149,14 @@ impl Kind {
     /// Parses a value into its cmap form. The error holds the expected format and an example.
     pub(crate) fn read(self, value: &str) -> Result<CmapValue, (String, String)> {
         match self {
-            Kind::Millis => number(value, 1, u32::MAX)
-                .map(CmapValue::U32)
-                .ok_or_else(|| invalid_value("a number of milliseconds from 1 to 4294967295", "1000")),
-            Kind::Number(min, max) => number(value, min, max)
-                .map(CmapValue::U32)
-                .ok_or_else(|| invalid_value(&format!("a number from {min} to {max}"), &min.to_string())),
+            Kind::Millis => number(value, 1, u32::MAX).map(CmapValue::U32).ok_or_else(|| {
+                invalid_value("a number of milliseconds from 1 to 4294967295", "1000")
+            }),
+            Kind::Number(min, max) => {
+                number(value, min, max).map(CmapValue::U32).ok_or_else(|| {
+                    invalid_value(&format!("a number from {min} to {max}"), &min.to_string())
+                })
+            }
             Kind::Byte(max) => number(value, 0, u32::from(max))
                 .and_then(|n| u8::try_from(n).ok())
                 .map(CmapValue::U8)
@@ -163,9 +165,10 @@ impl Kind {
                 .and_then(|n| u16::try_from(n).ok())
                 .map(CmapValue::U16)
                 .ok_or_else(|| invalid_value("a port number from 1 to 65535", "5405")),
-            Kind::Long => {
-                value.parse().map(CmapValue::U64).map_err(|_| invalid_value("a non-negative number", "1"))
-            }
+            Kind::Long => value
+                .parse()
+                .map(CmapValue::U64)
+                .map_err(|_| invalid_value("a non-negative number", "1")),
             Kind::Flag => switch(value)
                 .map(|on| CmapValue::U8(u8::from(on)))
                 .ok_or_else(|| invalid_value("1 or 0", "1")),
@@ -177,7 +180,10 @@ impl Kind {
             Kind::Word(words) => {
                 let found = words.iter().find(|word| word.eq_ignore_ascii_case(value));
                 found.map(|word| CmapValue::Text((*word).to_owned())).ok_or_else(|| {
-                    invalid_value(&format!("one of {}", words.join(", ")), words.first().unwrap_or(&""))
+                    invalid_value(
+                        &format!("one of {}", words.join(", ")),
+                        words.first().unwrap_or(&""),
+                    )
                 })
             }
         }

@@ -151,8 +151,14 @@ pub(crate) fn read(text: &str, found: &mut Findings<'_>) -> Section {
             let key = key.trim().to_owned();
             check_name(&key, line, found);
             if let Some(odd) = Lookalike::in_value(value.trim()) {
-                found.warn(line, &key, format!("the value contains {odd}, which is treated as part of the \
-                    value"));
+                found.warn(
+                    line,
+                    &key,
+                    format!(
+                        "the value contains {odd}, which is treated as part of the \
+                    value"
+                    ),
+                );
             }
             let entry = Entry { key, value: value.trim().to_owned(), line };
             if let Some(top) = stack.last_mut() {

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use membership_base::{Instant, NodeId};
 use membership_conf::agreement::{
-    Agreement, CHECK_MAX, Effect, Message, Proposal, ConfigSummary, compare, identity, identity_of_votes,
+    Agreement, CHECK_MAX, ConfigSummary, Effect, Message, Proposal, compare, identity,
+    identity_of_votes,
 };
 use membership_conf::{Config, changes, parse};
 

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use membership_base::{Instant, NodeId, Rng};
-use membership_conf::agreement::{Agreement, Effect, Message, Proposal, ConfigSummary, compare};
+use membership_conf::agreement::{Agreement, ConfigSummary, Effect, Message, Proposal, compare};
 use membership_quorum::{Control, Device, Rules, TieBreaker, Votequorum};
 
 const NOW: Instant = Instant(1);

@@ -1,7 +1,7 @@
 //! Wire compatibility between releases.
 
 use membership_base::PROTOCOL;
-use membership_conf::agreement::{Message, ConfigSummary};
+use membership_conf::agreement::{ConfigSummary, Message};
 
 #[test]
 fn agreement_messages_match_earlier_releases() {

@@ -125,7 +125,9 @@ impl Corosync {
         };
         let thread = thread::Builder::new().name("corosync".to_owned()).spawn(run);
         let thread = thread.map_err(|error| format!("cannot start a thread: {error}"))?;
-        started.recv().unwrap_or_else(|_| Err("the Corosync connection thread has exited".to_owned()))?;
+        started
+            .recv()
+            .unwrap_or_else(|_| Err("the Corosync connection thread has exited".to_owned()))?;
         Ok(Corosync { mail, shared, thread: Mutex::new(Some(thread)) })
     }
 

@@ -22,7 +22,11 @@ impl TryFrom<Vec<u8>> for Name {
     type Error = &'static str;
 
     fn try_from(bytes: Vec<u8>) -> Result<Name, &'static str> {
-        if bytes.len() > NAME_MAX { Err("the name is longer than 128 bytes") } else { Ok(Name(bytes)) }
+        if bytes.len() > NAME_MAX {
+            Err("the name is longer than 128 bytes")
+        } else {
+            Ok(Name(bytes))
+        }
     }
 }
 
@@ -71,8 +75,7 @@ impl Message {
     /// Encodes the message, followed by the payload `text`.
     pub(crate) fn encode_with(&self, text: &[u8]) -> Vec<u8> {
         let head = Vec::with_capacity(NAME_MAX + 16 + text.len());
-        let mut bytes =
-            postcard::to_extend(self, head).expect("messages are always serializable");
+        let mut bytes = postcard::to_extend(self, head).expect("messages are always serializable");
         bytes.extend_from_slice(text);
         bytes
     }

@@ -54,7 +54,7 @@ pub(crate) struct Channel {
 impl Channel {
     /// Connects to the daemon.
     pub(crate) fn open(library: Library, context: OpaquePtr) -> Result<Channel, Error> {
-        let path = folder().join(SOCKET);
+        let path = directory().join(SOCKET);
         let connect = || {
             UnixStream::connect(&path).map_err(|error| match error.kind() {
                 ErrorKind::PermissionDenied => Error::from(CS::Access),
@@ -64,7 +64,8 @@ impl Channel {
         };
         let events = connect()?;
         let hello = Hello::Events { versions: PROTOCOL, library };
-        let Response::Connected { connection, node } = round_trip(&events, &frame::words(&hello))? else {
+        let Response::Connected { connection, node } = round_trip(&events, &frame::words(&hello))?
+        else {
             return Err(CS::Library.into());
         };
         events.set_read_timeout(None).map_err(|_| CS::Library)?;
@@ -234,7 +235,7 @@ impl Channel {
 }
 
 /// The daemon's run directory. An unprivileged user must not be able to override it for a privileged program.
-fn folder() -> PathBuf {
+fn directory() -> PathBuf {
     let is_plain = getuid() == geteuid() && getgid() == getegid();
     let chosen = std::env::var_os("SYSTOLE_RUN_DIR").filter(|_| is_plain);
     chosen.unwrap_or_else(|| "/run/systole".into()).into()

@@ -349,7 +349,8 @@ pub extern "C" fn cpg_iteration_initialize(
         if !(1..=3).contains(&kind) || (kind == 2) != wanted.is_some() || iteration.is_null() {
             return Err(CS::InvalidParam.into());
         }
-        let Response::Groups(all) = GROUPS.get(handle)?.channel.round_trip(&Request::Groups)? else {
+        let Response::Groups(all) = GROUPS.get(handle)?.channel.round_trip(&Request::Groups)?
+        else {
             return Err(CS::Library.into());
         };
         let mut rest = VecDeque::new();

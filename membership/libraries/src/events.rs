@@ -156,7 +156,12 @@ impl Inbox {
     }
 
     /// Whether `wanted` bytes are buffered, after reading if necessary.
-    fn has(&mut self, stream: &UnixStream, wanted: usize, read_options: ReadOptions) -> Result<bool, Error> {
+    fn has(
+        &mut self,
+        stream: &UnixStream,
+        wanted: usize,
+        read_options: ReadOptions,
+    ) -> Result<bool, Error> {
         while self.end - self.start < wanted {
             if self.start > 0 {
                 self.bytes.copy_within(self.start..self.end, 0);

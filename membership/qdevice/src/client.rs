@@ -424,7 +424,8 @@ impl Client {
 
     fn down(&mut self, now: Instant) {
         // Nodes whose connection attempt failed are already staggered.
-        let stagger_delay = if self.connected_at.is_some() { self.stagger_delay() } else { Duration::ZERO };
+        let stagger_delay =
+            if self.connected_at.is_some() { self.stagger_delay() } else { Duration::ZERO };
         self.link = Link::Down(now + RETRY + stagger_delay);
         self.reader = Reader::default();
         self.secured = false;
@@ -443,7 +444,10 @@ impl Client {
             match frame {
                 Ok(frame) => self.message(now, frame),
                 Err(refused) => {
-                    self.end(now, &format!("the witness sent an invalid message: {}", refused.error));
+                    self.end(
+                        now,
+                        &format!("the witness sent an invalid message: {}", refused.error),
+                    );
                 }
             }
             if matches!(self.link, Link::Down(_) | Link::Ending) {
@@ -486,7 +490,9 @@ impl Client {
                 | Message::HeuristicsChangeReply { ring, vote, .. },
             ) => self.decided(ring, vote),
             (Link::Up, Message::SetOptionReply(_)) => {}
-            (_, other) => self.end(now, &format!("the witness sent an unexpected message: {other:?}")),
+            (_, other) => {
+                self.end(now, &format!("the witness sent an unexpected message: {other:?}"))
+            }
         }
     }
 

@@ -395,7 +395,9 @@ impl Server {
             let reason = match secured.filter(|_| error == ErrorCode::TLS_REQUIRED) {
                 Some(Connection { certificate: Some(name), cluster, .. }) => {
                     let cluster = cluster.as_deref().unwrap_or_default();
-                    format!("the client belongs to cluster {cluster}, but its certificate is for {name}")
+                    format!(
+                        "the client belongs to cluster {cluster}, but its certificate is for {name}"
+                    )
                 }
                 Some(_) => "the client did not send a certificate with a name".to_owned(),
                 None => error.to_string(),

@@ -53,7 +53,10 @@ impl MemberState {
     }
 
     /// The members whose expected votes are authoritative.
-    pub(crate) fn informed(told: &BTreeMap<NodeId, MemberState>, downscale: bool) -> Vec<&MemberState> {
+    pub(crate) fn informed(
+        told: &BTreeMap<NodeId, MemberState>,
+        downscale: bool,
+    ) -> Vec<&MemberState> {
         // A node that was absent does not know which nodes have left or rejoined since.
         let last = told.values().map(|known| known.ring).max();
         let recent = told.values().filter(|known| !downscale || Some(known.ring) == last);

@@ -204,7 +204,8 @@ impl Votequorum {
     /// Creates a counter that has seen no other node yet.
     pub fn new(rules: Rules) -> Votequorum {
         let waiting = rules.waits();
-        let known = MemberState { waiting, expected: rules.expected_votes, ..MemberState::default() };
+        let known =
+            MemberState { waiting, expected: rules.expected_votes, ..MemberState::default() };
         Votequorum {
             members: vec![rules.me],
             rules,
@@ -273,7 +274,8 @@ impl Votequorum {
         if waits && self.rules.shrinks() {
             // Nodes that are still waiting may not know the expected nodes, so they must not be decisive for
             // quorum.
-            let full_members = told.iter().filter(|(_, known)| !known.waiting).map(|(node, _)| *node);
+            let full_members =
+                told.iter().filter(|(_, known)| !known.waiting).map(|(node, _)| *node);
             let full_members: Vec<NodeId> = full_members.collect();
             let expected = expected.unwrap_or(self.rules.expected_votes);
             match self.is_enough_of(expected, &full_members, self.votes_of(&full_members)) {
@@ -308,7 +310,9 @@ impl Votequorum {
         let votes = self.total_votes().saturating_add(device.votes);
         let can_act = !self.waiting && !self.outdated && self.rules.enabled;
         let matters = can_act && !self.known.quorate;
-        matters && self.device_reports.is_open(&self.members) && votes >= self.quorum(self.known.expected)
+        matters
+            && self.device_reports.is_open(&self.members)
+            && votes >= self.quorum(self.known.expected)
     }
 
     /// Whether these members, continuing from the current view, need the quorum device to be quorate. If so,
@@ -375,7 +379,9 @@ impl Votequorum {
         let others = self.rules.votes.iter().filter(|(node, _)| !self.members.contains(node));
         let others: u64 = others.map(|(_, votes)| u64::from(*votes)).sum();
         let is_reliable = self.rules.device.is_some_and(|device| !device.may_linger);
-        is_reliable && self.device_reports.all_have_vote(&self.members) && others < self.rules.min_quorum()
+        is_reliable
+            && self.device_reports.all_have_vote(&self.members)
+            && others < self.rules.min_quorum()
     }
 
     /// Applies a delivered control message. Returns the quorum decision if it changed.
@@ -561,7 +567,9 @@ impl Votequorum {
     pub fn handle_timeout(&mut self, now: Instant) -> Option<Control> {
         if self.device_reports.until.is_some_and(|at| at <= now) {
             self.device_reports.until = None;
-            return self.is_undecided().then_some(Control::DeviceLate { ring: self.device_reports.ring });
+            return self
+                .is_undecided()
+                .then_some(Control::DeviceLate { ring: self.device_reports.ring });
         }
         if self.shrink_at.is_none_or(|at| at > now) {
             return None;
@@ -648,7 +656,8 @@ impl Votequorum {
         let r = &self.rules;
         let floor = if r.allow_downscale { r.min_quorum() } else { u64::MAX };
         let lms_min_votes = r.last_man_standing.map_or(u64::MAX, |_| r.lms_min_votes().into());
-        r.votes_of_all().saturating_sub(self.votes_of(&self.members).into()) >= floor.min(lms_min_votes)
+        r.votes_of_all().saturating_sub(self.votes_of(&self.members).into())
+            >= floor.min(lms_min_votes)
     }
 
     fn is_enough(&self, members: &[NodeId], votes: u32) -> bool {

@@ -39,7 +39,8 @@ fn counter(me: u32, nodes: u32, votes: u32) -> Votequorum {
 
 fn see(counter: &mut Votequorum, ring: u64, members: &[u32]) -> bool {
     let members: Vec<NodeId> = members.iter().copied().map(NodeId).collect();
-    let device_reports: BTreeMap<_, _> = members.iter().map(|m| (*m, counter.attachment())).collect();
+    let device_reports: BTreeMap<_, _> =
+        members.iter().map(|m| (*m, counter.attachment())).collect();
     counter.view(NOW, ring, &members, &device_reports)
 }
 
@@ -205,7 +206,11 @@ fn a_device_is_added_replaced_and_removed_while_the_nodes_have_a_majority_withou
     let mut alone = counter(1, 2, 1);
     see(&mut alone, RING, &[1]);
     assert_eq!(record_vote(&mut alone, 1, true), Some(true));
-    assert_eq!(alone.may_adopt(&moved(1, 2, 1)), Err(UnsafeChange::NotExclusive), "it needs the vote");
+    assert_eq!(
+        alone.may_adopt(&moved(1, 2, 1)),
+        Err(UnsafeChange::NotExclusive),
+        "it needs the vote"
+    );
 }
 
 #[test]

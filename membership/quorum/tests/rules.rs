@@ -339,7 +339,10 @@ fn rejects_changes_risking_quorum_loss_or_split_brain() {
     let refused =
         |old: &Rules, members: &[u32], new: &Rules| adoption(old, members, new).unwrap_err();
     assert_eq!(refused(&rules(3), &[1], &rules(2)), UnsafeChange::NoQuorum);
-    assert_eq!(refused(&rules(3), &[1, 2], &rules(4)), UnsafeChange::TooFewVotes { votes: 2, needed: 3 });
+    assert_eq!(
+        refused(&rules(3), &[1, 2], &rules(4)),
+        UnsafeChange::TooFewVotes { votes: 2, needed: 3 }
+    );
     // {1, 2} could count as a majority of three while {3, 4, 5} already is one of five.
     assert_eq!(refused(&rules(3), &[1, 2, 3], &rules(5)), UnsafeChange::TooLarge);
     let tie = Rules { tie_breaker: Some(TieBreaker::Lowest), ..rules(4) };

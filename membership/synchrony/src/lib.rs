@@ -418,8 +418,7 @@ impl Group {
         }
         self.missed.insert(from, 0);
         let Some(message) = Message::decode(bytes) else {
-            return self
-                .warn(format!("the daemon on node {} sent a malformed message", from.node));
+            return self.warn(format!("the daemon on node {} sent a malformed message", from.node));
         };
         match message {
             Message::State { change, state } => {

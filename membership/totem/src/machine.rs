@@ -362,7 +362,10 @@ impl Totem {
     /// # Panics
     /// If the local node is not among the nodes, or there are more than 256 nodes.
     pub fn new(settings: Settings, now: Instant) -> Totem {
-        assert!(settings.nodes.iter().any(|n| n.node == settings.me), "the local node is in the node list");
+        assert!(
+            settings.nodes.iter().any(|n| n.node == settings.me),
+            "the local node is in the node list"
+        );
         assert!(settings.nodes.len() <= NODES_MAX, "too many nodes for a frame");
         let me = settings.me;
         let keyring = Keyring::new(&settings.cluster_name, settings.key.as_deref());
@@ -499,7 +502,11 @@ impl Totem {
 
     /// The only way to change the phase.
     pub(crate) fn enter(&mut self, phase: Phase) {
-        assert!(self.phase.leads_to(phase), "invalid transition from {:?} to {phase:?}", self.phase);
+        assert!(
+            self.phase.leads_to(phase),
+            "invalid transition from {:?} to {phase:?}",
+            self.phase
+        );
         self.phase = phase;
     }
 
@@ -572,7 +579,8 @@ impl Totem {
 
     fn finish(&mut self) {
         if self.soon_deadline().is_some_and(|at| at <= self.now) {
-            let targets: Vec<NodeId> = std::mem::take(&mut self.heartbeats_due).into_iter().collect();
+            let targets: Vec<NodeId> =
+                std::mem::take(&mut self.heartbeats_due).into_iter().collect();
             self.beat(&targets, false);
         }
     }

@@ -54,12 +54,12 @@ fn in_one(count: u32, size: usize, seconds: u64) -> Result<(), Failure> {
     let nodes: String = (1..=count).map(node).collect();
     let text = format!("nodelist {{\n{nodes}}}\nquorum {{\nprovider: corosync_votequorum\n}}\n");
     let config = membership_conf::parse(&text)?;
-    let folder = std::env::temp_dir().join(format!("ring-bench-{}", std::process::id()));
+    let directory = std::env::temp_dir().join(format!("ring-bench-{}", std::process::id()));
     let mut ends = Vec::new();
     for n in 1..=count {
         let name = format!("n{n}");
         let key = Key::from_bytes((0..=255).collect());
-        ends.push(start(config.clone(), key, folder.join(&name), &name)?);
+        ends.push(start(config.clone(), key, directory.join(&name), &name)?);
     }
     let mut ends = ends.into_iter();
     let (transport, events) = ends.next().ok_or("at least one node")?;
@@ -71,7 +71,7 @@ fn in_one(count: u32, size: usize, seconds: u64) -> Result<(), Failure> {
     }
     run(&transport, &events, count as usize, size, seconds);
     others.iter().chain([&transport]).for_each(Transport::leave);
-    std::fs::remove_dir_all(folder)?;
+    std::fs::remove_dir_all(directory)?;
     Ok(())
 }
 

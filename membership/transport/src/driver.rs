@@ -308,7 +308,9 @@ impl Driver {
         while pulse.overdue().is_some() {
             thread::sleep(PULSE_CHECK);
         }
-        tracing::warn!("the daemon's main loop is responding again: this node is rejoining the cluster");
+        tracing::warn!(
+            "the daemon's main loop is responding again: this node is rejoining the cluster"
+        );
     }
 
     fn prepare_thread(&mut self) {
@@ -354,7 +356,9 @@ impl Driver {
                 rest.retain(|u| match address::resolve(&u.address, u.port, version.as_deref()) {
                     Ok(place) => {
                         tracing::info!(node = %u.node, link = u.link, %place, "address resolved");
-                        mail.post_blocking(DriverRequest::Resolved(u.clone(), place), || shared.ring_bell());
+                        mail.post_blocking(DriverRequest::Resolved(u.clone(), place), || {
+                            shared.ring_bell()
+                        });
                         false
                     }
                     Err(_) => true,

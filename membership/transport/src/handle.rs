@@ -145,9 +145,7 @@ impl Transport {
             let load = || keyfile::load_key(&keyfile::path_of(config));
             Some(options.key.clone().map_or_else(load, Ok)?)
         } else {
-            tracing::warn!(
-                "encryption is disabled: any host on the network can join the cluster"
-            );
+            tracing::warn!("encryption is disabled: any host on the network can join the cluster");
             None
         };
         let incarnation = match options.incarnation {

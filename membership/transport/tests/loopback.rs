@@ -263,8 +263,8 @@ fn reload(end: &End, request: Reload) -> Result<Vec<String>, String> {
 #[test]
 fn running_ring_reloads_configuration_and_adds_node() {
     let port = 35_450;
-    let folder = tempfile::tempdir().unwrap();
-    let key = |me: u32| folder.path().join(format!("authkey{me}"));
+    let directory = tempfile::tempdir().unwrap();
+    let key = |me: u32| directory.path().join(format!("authkey{me}"));
     keygen(&key(1)).unwrap();
     let text = |count: u32, extra: &str, me: u32| {
         let node =

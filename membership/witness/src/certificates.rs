@@ -46,7 +46,7 @@ const CA: &str = "QNet CA";
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CertLocation {
     /// Directory of the exported files. The database is in its `nssdb` subdirectory.
-    pub(crate) folder: &'static str,
+    pub(crate) directory: &'static str,
     /// The certificate's name in the database.
     pub(crate) name: &'static str,
     /// The command that creates the certificates.
@@ -55,14 +55,14 @@ pub(crate) struct CertLocation {
 
 /// A node's certificate.
 pub(crate) const NODE: CertLocation = CertLocation {
-    folder: "/etc/corosync/qdevice/net",
+    directory: "/etc/corosync/qdevice/net",
     name: "Cluster Cert",
     remedy: "corosync-qdevice-net-certutil -Q",
 };
 
 /// The witness's certificate.
 pub(crate) const SERVER: CertLocation = CertLocation {
-    folder: "/etc/corosync/qnetd",
+    directory: "/etc/corosync/qnetd",
     name: "QNetd Cert",
     remedy: "corosync-qnetd-certutil -i",
 };
@@ -74,13 +74,16 @@ struct Files {
 }
 
 fn load(place: CertLocation) -> anyhow::Result<Files> {
-    let folder = Path::new(place.folder);
+    let directory = Path::new(place.directory);
     export(place).with_context(|| {
-        format!("cannot export the certificates of {}", folder.join("nssdb").display())
+        format!("cannot export the certificates of {}", directory.join("nssdb").display())
     })?;
-    let file = |name: &str| folder.join(name);
+    let file = |name: &str| directory.join(name);
     let missing = || {
-        format!("no usable certificates in {}; create them with `{}`", place.folder, place.remedy)
+        format!(
+            "no usable certificates in {}; create them with `{}`",
+            place.directory, place.remedy
+        )
     };
     let mut roots = RootCertStore::empty();
     for root in CertificateDer::pem_file_iter(file("ca.pem")).with_context(missing)? {
@@ -98,16 +101,16 @@ pub(crate) fn export(place: CertLocation) -> anyhow::Result<()> {
     static EXPORTING: Mutex<()> = Mutex::new(());
     // A concurrent export would only slow this one down.
     let _one = EXPORTING.lock().unwrap_or_else(PoisonError::into_inner);
-    let folder = Path::new(place.folder);
-    let database = folder.join("nssdb");
+    let directory = Path::new(place.directory);
+    let database = directory.join("nssdb");
     let changed = |path: PathBuf| fs::metadata(path).and_then(|data| data.modified()).ok();
     let Some(filled) = changed(database.join("cert9.db")) else { return Ok(()) };
-    if changed(folder.join("key.pem")).is_some_and(|exported| exported >= filled) {
+    if changed(directory.join("key.pem")).is_some_and(|exported| exported >= filled) {
         return Ok(());
     }
-    tracing::info!(folder = place.folder, "exporting the certificates for the quorum device");
+    tracing::info!(directory = place.directory, "exporting the certificates for the quorum device");
     // Readable by this user only, and removed at the end.
-    let work = tempfile::Builder::new().prefix(".export-").tempdir_in(folder)?;
+    let work = tempfile::Builder::new().prefix(".export-").tempdir_in(directory)?;
     let password = database.join("pwdfile.txt");
     let certificate = |name: &str| {
         let words = ["-L", "-a", "-n", name, "-d"];
@@ -126,7 +129,7 @@ pub(crate) fn export(place: CertLocation) -> anyhow::Result<()> {
     for (name, content) in [("ca.pem", ca), ("cert.pem", own), ("key.pem", key)] {
         let file = work.path().join(name);
         write_secret(&file, &content)?;
-        fs::rename(file, folder.join(name))?;
+        fs::rename(file, directory.join(name))?;
     }
     Ok(())
 }
@@ -149,7 +152,10 @@ fn run(command: &mut Command) -> anyhow::Result<Vec<u8>> {
     Ok(output.stdout)
 }
 
-#[expect(deprecated, reason = "the provider omits post-quantum algorithms, and votes are not confidential")]
+#[expect(
+    deprecated,
+    reason = "the provider omits post-quantum algorithms, and votes are not confidential"
+)]
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(crypto::ring::default_provider())
 }

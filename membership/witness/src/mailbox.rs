@@ -19,9 +19,14 @@ pub(crate) enum DeviceEvent {
 impl DeviceEvent {
     fn replaces(&self, earlier: &DeviceEvent) -> bool {
         match (self, earlier) {
-            (DeviceEvent::Input(new), DeviceEvent::Input(old)) => discriminant(new) == discriminant(old),
+            (DeviceEvent::Input(new), DeviceEvent::Input(old)) => {
+                discriminant(new) == discriminant(old)
+            }
             // A replacement includes the node list.
-            (DeviceEvent::Replace(_), DeviceEvent::Replace(_) | DeviceEvent::Input(Input::Configured(_))) => true,
+            (
+                DeviceEvent::Replace(_),
+                DeviceEvent::Replace(_) | DeviceEvent::Input(Input::Configured(_)),
+            ) => true,
             _ => false,
         }
     }

@@ -331,8 +331,11 @@ async fn connect(device: membership_conf::Device) -> anyhow::Result<Stream> {
         let _ = tokio::task::spawn_blocking(export).await;
     }
     let found = tokio::net::lookup_host((device.host.as_str(), device.port)).await?;
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve to a usable \
-        address");
+    let mut last = io::Error::new(
+        io::ErrorKind::NotFound,
+        "the host name does not resolve to a usable \
+        address",
+    );
     for address in found.filter(fits) {
         match TcpStream::connect(address).await {
             Ok(stream) => {

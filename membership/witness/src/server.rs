@@ -76,8 +76,10 @@ async fn serve(options: &Options, tls: Option<Arc<ServerConfig>>) -> anyhow::Res
     })?;
     let mut tool_requests = tools::listen(&options.socket)
         .with_context(|| format!("cannot use the socket {}", options.socket.display()))?;
-    let mut terminate = signal(SignalKind::terminate()).context("cannot install signal handlers")?;
-    let mut interrupt = signal(SignalKind::interrupt()).context("cannot install signal handlers")?;
+    let mut terminate =
+        signal(SignalKind::terminate()).context("cannot install signal handlers")?;
+    let mut interrupt =
+        signal(SignalKind::interrupt()).context("cannot install signal handlers")?;
     let (events, mut inbox) = mpsc::channel(EVENTS_MAX);
     let clock = Clock::start();
     let machine = Server::new(options.settings, clock.now());

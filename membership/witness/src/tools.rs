@@ -33,8 +33,8 @@ pub(crate) struct ToolRequest {
 /// # Errors
 /// If the socket cannot be created.
 pub(crate) fn listen(path: &Path) -> io::Result<mpsc::Receiver<ToolRequest>> {
-    if let Some(folder) = path.parent() {
-        std::fs::create_dir_all(folder)?;
+    if let Some(directory) = path.parent() {
+        std::fs::create_dir_all(directory)?;
     }
     match std::fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -78,7 +78,10 @@ async fn serve(stream: UnixStream, tool_requests: &mpsc::Sender<ToolRequest>) ->
     stream.get_mut().shutdown().await
 }
 
-fn parse(line: &str, answer: oneshot::Sender<Result<String, String>>) -> Result<ToolRequest, String> {
+fn parse(
+    line: &str,
+    answer: oneshot::Sender<Result<String, String>>,
+) -> Result<ToolRequest, String> {
     let line = line.trim();
     let (command, rest) = line.split_once(' ').unwrap_or((line, ""));
     let (options, cluster) = match rest.split_once("cluster ") {

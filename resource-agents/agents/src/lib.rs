@@ -69,8 +69,8 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 /// an unrelated program called `dummy` does not match.
 pub fn name_from_path(path: &Path) -> Option<&'static str> {
     let name = path.file_name()?.to_str()?;
-    let folder = path.parent()?.file_name()?;
-    (folder == PROVIDER).then(|| find(name))?.map(|agent| agent.metadata.name)
+    let directory = path.parent()?.file_name()?;
+    (directory == PROVIDER).then(|| find(name))?.map(|agent| agent.metadata.name)
 }
 
 /// Runs the agent `name` with `args` (the action first) in this process's environment, and

@@ -10,7 +10,7 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, setsid};
 
-use crate::family::{self, ProcessTree, Process};
+use crate::family::{self, Process, ProcessTree};
 use crate::metadata::{Action, Kind, Metadata, Parameter};
 use crate::ocf::{self, Context, ExitCode, Failure};
 use crate::statefile::StateFile;
@@ -105,9 +105,9 @@ fn monitor(context: &Context, state: &StateFile) -> Result<(), Failure> {
     let program = context.parameter("command").unwrap_or_default();
     let program = program.split_whitespace().next().unwrap_or("the program");
     match living(&mut family)?.first() {
-        Some(pid) => {
-            Err(Failure::generic(format!("{program} has exited, but its process {pid} is still running")))
-        }
+        Some(pid) => Err(Failure::generic(format!(
+            "{program} has exited, but its process {pid} is still running"
+        ))),
         None if context.is_probe() => Err(Failure::answer(ExitCode::NotRunning)),
         None => Err(Failure::new(ExitCode::NotRunning, format!("{program} has exited"))),
     }

@@ -56,8 +56,9 @@ impl StateFile {
 
     /// Replaces the state atomically.
     pub(crate) fn write(&self, state: &str) -> Result<(), Failure> {
-        let folder = self.path.parent().unwrap_or(Path::new("/"));
-        fs::create_dir_all(folder).map_err(|error| self.failed("create the directory of", &error))?;
+        let directory = self.path.parent().unwrap_or(Path::new("/"));
+        fs::create_dir_all(directory)
+            .map_err(|error| self.failed("create the directory of", &error))?;
         let mut temporary = self.path.clone().into_os_string();
         temporary.push(format!(".{}", std::process::id()));
         let temporary = PathBuf::from(temporary);

@@ -87,9 +87,11 @@ fn probes_and_stops_accept_invalid_parameters() {
         ("stateful", &[("OCF_RESKEY_promoted_score", "x")]),
     ];
     // `container` finds no runtime, and there are no state files.
-    let folder = std::env::temp_dir().join(format!("systole-nothing-{}", std::process::id()));
-    let nothing =
-        [("HA_RSCTMP", folder.to_str().unwrap()), ("OCF_RESOURCE_INSTANCE", "systole-agents-test")];
+    let directory = std::env::temp_dir().join(format!("systole-nothing-{}", std::process::id()));
+    let nothing = [
+        ("HA_RSCTMP", directory.to_str().unwrap()),
+        ("OCF_RESOURCE_INSTANCE", "systole-agents-test"),
+    ];
     for (agent, variables) in cases {
         let variables: Vec<_> = variables.iter().chain(&nothing).copied().collect();
         let missing = [("OCF_RESKEY_runtime", "/no/podman")];
@@ -103,9 +105,11 @@ fn probes_and_stops_accept_invalid_parameters() {
 
 #[test]
 fn running_resources_are_found_and_stopped_with_invalid_parameters() {
-    let folder = std::env::temp_dir().join(format!("systole-wrong-{}", std::process::id()));
-    let place =
-        [("HA_RSCTMP", folder.to_str().unwrap()), ("OCF_RESOURCE_INSTANCE", "systole-agents-test")];
+    let directory = std::env::temp_dir().join(format!("systole-wrong-{}", std::process::id()));
+    let place = [
+        ("HA_RSCTMP", directory.to_str().unwrap()),
+        ("OCF_RESOURCE_INSTANCE", "systole-agents-test"),
+    ];
     let cases = [
         ("process", ("OCF_RESKEY_command", "/bin/sleep 600"), ("OCF_RESKEY_command", "sleep")),
         ("dummy", ("OCF_RESKEY_op_sleep", "0"), ("OCF_RESKEY_op_sleep", "long")),
@@ -118,13 +122,13 @@ fn running_resources_are_found_and_stopped_with_invalid_parameters() {
         check(agent, "stop", &with(wrong), ExitCode::Success);
         check(agent, "monitor", &with(right), ExitCode::NotRunning);
     }
-    std::fs::remove_dir_all(folder).unwrap();
+    std::fs::remove_dir_all(directory).unwrap();
 }
 
 #[test]
 fn dummy_lifecycle() {
-    let folder = std::env::temp_dir().join(format!("systole-agents-{}", std::process::id()));
-    let state = folder.join("dummy.state");
+    let directory = std::env::temp_dir().join(format!("systole-agents-{}", std::process::id()));
+    let state = directory.join("dummy.state");
     let state = ("OCF_RESKEY_state", state.to_str().unwrap());
     check("dummy", "monitor", &[state], ExitCode::NotRunning);
     check("dummy", "reload-agent", &[state], ExitCode::NotRunning);
@@ -140,7 +144,7 @@ fn dummy_lifecycle() {
     check("dummy", "migrate_from", &[state], ExitCode::Success);
     check("dummy", "stop", &[state], ExitCode::Success);
     check("dummy", "stop", &[state], ExitCode::Success);
-    std::fs::remove_dir_all(folder).unwrap();
+    std::fs::remove_dir_all(directory).unwrap();
 }
 
 #[test]

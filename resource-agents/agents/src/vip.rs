@@ -20,7 +20,7 @@ use crate::ocf::{Context, ExitCode, Failure};
 use announce::Announcement;
 use config::{Broadcast, Config, address};
 use own::Record;
-use place::{Placement, AddressSpec};
+use place::{AddressSpec, Placement};
 
 pub(crate) const METADATA: Metadata = Metadata {
     name: "vip",

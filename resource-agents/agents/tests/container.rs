@@ -23,28 +23,28 @@ const CONTAINERS_CONF: &str = "[containers]\n\
 struct Place {
     runtime: &'static str,
     hosts: Hosts,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl Place {
     fn new(runtime: &'static str) -> Self {
         let name = format!("container-agent-{runtime}-{}", std::process::id());
-        let folder = std::env::temp_dir().join(name);
-        let tools = folder.join("tools");
-        let agents = folder.join("systole");
-        for folder in [&tools, &agents, &folder.join("image/bin")] {
-            std::fs::create_dir_all(folder).unwrap();
+        let directory = std::env::temp_dir().join(name);
+        let tools = directory.join("tools");
+        let agents = directory.join("systole");
+        for directory in [&tools, &agents, &directory.join("image/bin")] {
+            std::fs::create_dir_all(directory).unwrap();
         }
-        let program = folder.join("systole-agent");
+        let program = directory.join("systole-agent");
         std::fs::copy(env!("CARGO_BIN_EXE_systole-agent"), &program).unwrap();
         symlink(&program, agents.join("container")).unwrap();
         let mut host = HostConfig::new("box", &[]);
         let path = format!("{}:{}", tools.display(), std::env::var("PATH").unwrap());
         host.env = vec![("PATH".into(), path.into()), ("HOME".into(), "/root".into())];
-        let config = Config { work: folder.join("hosts"), hosts: vec![host], bmc: None };
+        let config = Config { work: directory.join("hosts"), hosts: vec![host], bmc: None };
         let hosts = Hosts::new(config).unwrap();
         hosts.power_on("box").unwrap();
-        let place = Self { runtime, hosts, folder };
+        let place = Self { runtime, hosts, directory };
         match runtime {
             "podman" => place.set_up_podman(),
             _ => place.start_docker(),
@@ -58,14 +58,14 @@ impl Place {
 
     /// Sets up Podman with its storage in the test directory, and its REST socket.
     fn set_up_podman(&self) {
-        let folder = self.folder.display();
-        std::fs::write(self.folder.join("containers.conf"), CONTAINERS_CONF).unwrap();
+        let directory = self.directory.display();
+        std::fs::write(self.directory.join("containers.conf"), CONTAINERS_CONF).unwrap();
         let script = format!(
-            "#!/bin/sh\nCONTAINERS_CONF={folder}/containers.conf exec /usr/bin/podman \
-             --root {folder}/storage --runroot /run/pod --tmpdir /run/libpod \
+            "#!/bin/sh\nCONTAINERS_CONF={directory}/containers.conf exec /usr/bin/podman \
+             --root {directory}/storage --runroot /run/pod --tmpdir /run/libpod \
              --storage-driver vfs \"$@\"\n"
         );
-        let wrapper = self.folder.join("tools/podman");
+        let wrapper = self.directory.join("tools/podman");
         std::fs::write(&wrapper, script).unwrap();
         std::fs::set_permissions(&wrapper, std::fs::Permissions::from_mode(0o755)).unwrap();
         self.serve(&format!("podman system service -t 0 unix://{SOCKET}"));
@@ -73,12 +73,12 @@ impl Place {
 
     /// Starts Docker's daemon, with its storage in the test directory and separate control groups.
     fn start_docker(&self) {
-        let folder = self.folder.display();
-        let parent = self.folder.file_name().unwrap().to_str().unwrap();
+        let directory = self.directory.display();
+        let parent = self.directory.file_name().unwrap().to_str().unwrap();
         self.serve(&format!(
-            "dockerd --data-root {folder}/storage --exec-root /run/docker --pidfile \
+            "dockerd --data-root {directory}/storage --exec-root /run/docker --pidfile \
              /run/docker.pid --storage-driver vfs --cgroup-parent /{parent} -H unix://{SOCKET} \
-             >{folder}/dockerd.log 2>&1"
+             >{directory}/dockerd.log 2>&1"
         ));
     }
 
@@ -90,7 +90,7 @@ impl Place {
     }
 
     fn try_sh(&self, script: &str) -> Output {
-        let script = format!("cd {} && {script}", self.folder.display());
+        let script = format!("cd {} && {script}", self.directory.display());
         self.hosts.exec("box", &["sh", "-c", &script], WAIT).unwrap()
     }
 
@@ -117,8 +117,8 @@ impl Drop for Place {
     fn drop(&mut self) {
         let ids = self.try_sh(&format!("{} ps -aq --no-trunc", self.runtime)).stdout;
         let _ = self.hosts.power_off("box");
-        remove_groups(self.folder.file_name().unwrap(), &ids);
-        let _ = std::fs::remove_dir_all(&self.folder);
+        remove_groups(self.directory.file_name().unwrap(), &ids);
+        let _ = std::fs::remove_dir_all(&self.directory);
     }
 }
 

@@ -10,22 +10,22 @@ const WAIT: Duration = Duration::from_secs(60);
 
 struct Place {
     hosts: Hosts,
-    folder: std::path::PathBuf,
+    directory: std::path::PathBuf,
 }
 
 impl Drop for Place {
     fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.folder);
+        let _ = std::fs::remove_dir_all(&self.directory);
     }
 }
 
 impl Place {
     fn new() -> Self {
-        let folder = std::env::temp_dir().join(format!("vip-agent-{}", std::process::id()));
+        let directory = std::env::temp_dir().join(format!("vip-agent-{}", std::process::id()));
         let hosts = ["one", "two", "client"].map(|name| HostConfig::new(name, &[])).to_vec();
-        let hosts = Hosts::new(Config { work: folder.clone(), hosts, bmc: None }).unwrap();
+        let hosts = Hosts::new(Config { work: directory.clone(), hosts, bmc: None }).unwrap();
         hosts.power_on_all().unwrap();
-        Self { hosts, folder }
+        Self { hosts, directory }
     }
 
     fn sh(&self, host: &str, script: &str) -> (i32, String, String) {

@@ -16,16 +16,16 @@ struct Installed(PathBuf);
 
 impl Installed {
     fn new(name: &str) -> Self {
-        let folder = std::env::temp_dir().join(format!("ocf-{name}-{}", std::process::id()));
-        let agents = folder.join("systole");
+        let directory = std::env::temp_dir().join(format!("ocf-{name}-{}", std::process::id()));
+        let agents = directory.join("systole");
         std::fs::create_dir_all(&agents).unwrap();
         // A copy next to the links: the checker also runs the agents as another user.
-        let program = folder.join("systole-agent");
+        let program = directory.join("systole-agent");
         std::fs::copy(env!("CARGO_BIN_EXE_systole-agent"), &program).unwrap();
         for agent in resource_agents_agents::names() {
             std::os::unix::fs::symlink(&program, agents.join(agent)).unwrap();
         }
-        Self(folder)
+        Self(directory)
     }
 
     fn agent(&self, name: &str) -> PathBuf {

@@ -6,7 +6,7 @@ use std::os::fd::AsFd;
 
 use nix::sched::{CloneFlags, setns, unshare};
 use resource_agents_netlink::{
-    LinkKind, AddressRemovals, Namespace, Netlink, NewAddress, NewRoute, VethPeer,
+    AddressRemovals, LinkKind, Namespace, Netlink, NewAddress, NewRoute, VethPeer,
 };
 
 /// Runs `test` on a thread in a new namespace.

@@ -64,14 +64,14 @@ struct Row {
 
 pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     ensure!(Path::new("/usr/sbin/corosync").exists(), "Debian's package corosync is missing");
-    let folder = tempfile::tempdir()?;
-    client_libraries(folder.path())?;
-    group_program(folder.path())?;
+    let directory = tempfile::tempdir()?;
+    client_libraries(directory.path())?;
+    group_program(directory.path())?;
     let mut rows = Vec::new();
     for is_encrypted in [true, false].into_iter().filter(|on| *on || !args.encrypted) {
         for members in &args.members {
             let measured = [Server::Corosync, Server::Systole]
-                .map(|server| measure(args, server, *members, is_encrypted, folder.path()));
+                .map(|server| measure(args, server, *members, is_encrypted, directory.path()));
             let [corosync, systole] = measured;
             for ((what, is_time, corosync), (_, _, systole)) in corosync?.into_iter().zip(systole?)
             {
@@ -114,7 +114,7 @@ fn measure(
     server: Server,
     members: usize,
     is_encrypted: bool,
-    folder: &Path,
+    directory: &Path,
 ) -> anyhow::Result<Vec<(String, bool, f64)>> {
     let clear = "    crypto_cipher: none\n    crypto_hash: none\n";
     let totem = if is_encrypted { "" } else { clear };
@@ -125,14 +125,14 @@ fn measure(
     let (daemon, libraries) = match server {
         Server::Corosync => ("exec /usr/sbin/corosync -f", String::new()),
         Server::Systole => {
-            ("exec systole daemon", format!("LD_LIBRARY_PATH={} ", folder.display()))
+            ("exec systole daemon", format!("LD_LIBRARY_PATH={} ", directory.display()))
         }
     };
     for node in cluster.nodes() {
         let line = format!("{daemon} >/run/daemon.log 2>&1");
         cluster.spawn(node, &["sh", "-c", &line])?;
     }
-    let program = format!("{libraries}{}", folder.join("group").display());
+    let program = format!("{libraries}{}", directory.join("group").display());
     let exec = |node: &str, group: &str, words: &str| -> anyhow::Result<String> {
         let line = format!("GROUP={group} {program} {words}");
         let output = cluster.exec(node, &["sh", "-c", &line], PATIENCE)?;

@@ -135,7 +135,7 @@ fn lose_node(testbed: &Testbed, dc: &str, report: &mut Report) -> anyhow::Result
 fn keep_logs(testbed: &Testbed, directory: &Path) -> anyhow::Result<()> {
     for node in testbed.nodes() {
         let (log, name) = match testbed.stack {
-            Stack::Systole => (testbed.folder(node)?.join("console.log"), node.clone()),
+            Stack::Systole => (testbed.directory(node)?.join("console.log"), node.clone()),
             Stack::Pacemaker => (
                 testbed.disk(node, Path::new("/var/log/pacemaker/pacemaker.log"))?,
                 format!("{node}.pacemaker"),

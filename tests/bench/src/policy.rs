@@ -47,10 +47,10 @@ pub(crate) struct Args {
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
     runs: u16,
     /// Measure the CIBs (*.xml) in this directory instead of generated ones
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "DIRECTORY")]
     cibs: Option<PathBuf>,
     /// Write the generated CIBs to this directory and keep them
-    #[arg(long, value_name = "FOLDER", conflicts_with = "cibs")]
+    #[arg(long, value_name = "DIRECTORY", conflicts_with = "cibs")]
     keep: Option<PathBuf>,
     /// Do not run Pacemaker's crm_simulate
     #[arg(long)]
@@ -109,12 +109,12 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
         other_bytes_max: args.baseline_max.map_or(u64::MAX, |mb| (mb * 1e6) as u64),
         other_modes: if args.baseline_plan_only { &MODES[..1] } else { &MODES },
     };
-    if let Some(folder) = &args.cibs {
-        return bench.folder(folder, args.json);
+    if let Some(directory) = &args.cibs {
+        return bench.directory(directory, args.json);
     }
     let scratch = tempfile::tempdir()?;
-    let folder = args.keep.as_deref().unwrap_or(scratch.path());
-    std::fs::create_dir_all(folder).with_context(|| format!("make {}", folder.display()))?;
+    let directory = args.keep.as_deref().unwrap_or(scratch.path());
+    std::fs::create_dir_all(directory).with_context(|| format!("make {}", directory.display()))?;
     let growth = GROWTH.map(|resources| Shape {
         nodes: 16,
         resources,
@@ -122,8 +122,8 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
         spread: None,
         independent: true,
     });
-    let cases = generate(folder, &SHAPES)?;
-    let growing = generate(folder, &growth)?;
+    let cases = generate(directory, &SHAPES)?;
+    let growing = generate(directory, &growth)?;
     // Processes first: see `Usage::peak`.
     let mut figures = bench.processes(&cases, bench.programs.other.as_ref())?;
     let mut growth = bench.processes(&growing, None)?;
@@ -144,11 +144,11 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn generate(folder: &Path, shapes: &[Shape]) -> anyhow::Result<Vec<Case>> {
+fn generate(directory: &Path, shapes: &[Shape]) -> anyhow::Result<Vec<Case>> {
     let mut cases = Vec::new();
     for shape in shapes {
         let name = shape.name();
-        let path = folder.join(name.replace(", ", " ").replace(' ', "-") + ".xml");
+        let path = directory.join(name.replace(", ", " ").replace(' ', "-") + ".xml");
         let file = File::create(&path).with_context(|| format!("make {}", path.display()))?;
         let mut out = BufWriter::new(file);
         shape.write(&mut out)?;
@@ -235,14 +235,14 @@ impl Bench {
     }
 
     /// Reports the total for all CIBs in a directory, and the slowest ones.
-    fn folder(&self, folder: &Path, json: bool) -> anyhow::Result<()> {
-        let mut paths: Vec<PathBuf> = std::fs::read_dir(folder)
-            .with_context(|| format!("read {}", folder.display()))?
+    fn directory(&self, directory: &Path, json: bool) -> anyhow::Result<()> {
+        let mut paths: Vec<PathBuf> = std::fs::read_dir(directory)
+            .with_context(|| format!("read {}", directory.display()))?
             .filter_map(|entry| entry.ok().map(|e| e.path()))
             .filter(|path| path.extension().is_some_and(|e| e == "xml"))
             .collect();
         paths.sort();
-        ensure!(!paths.is_empty(), "there is no *.xml in {}", folder.display());
+        ensure!(!paths.is_empty(), "there is no *.xml in {}", directory.display());
         let mut cases = Vec::new();
         for path in paths {
             let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
@@ -260,7 +260,7 @@ impl Bench {
         let slowest = order.into_iter().take(10);
         let total = Case {
             name: format!("all {count}"),
-            path: folder.to_owned(),
+            path: directory.to_owned(),
             bytes: cases.iter().map(|c| c.bytes).sum(),
         };
         let sum = sum(&figures);

@@ -525,8 +525,8 @@ mod tests {
 
     #[test]
     fn stored_scenarios_parse() {
-        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/replays");
-        for file in std::fs::read_dir(folder).unwrap() {
+        let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/replays");
+        for file in std::fs::read_dir(directory).unwrap() {
             let path = file.unwrap().path();
             let script = std::fs::read_to_string(&path).unwrap().parse::<Script>();
             assert!(script.is_ok_and(|script| !script.faults.is_empty()), "{}", path.display());

@@ -7,10 +7,10 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, bail, ensure};
-use tests_chaos::{Report, Script, Split, database_faults, keep_folder, run, shrink, split};
+use tests_chaos::{Report, Script, Split, database_faults, keep_directory, run, shrink, split};
 
 const USAGE: &str = "usage: cargo xtask chaos (--minutes N | --rounds N | --pauses | --splits N | --database N) \
-                     [--hosts 2|3|5] [--seed S] [--replay FILE] [--tries N] [--keep FOLDER] [--keep-all]";
+                     [--hosts 2|3|5] [--seed S] [--replay FILE] [--tries N] [--keep DIRECTORY] [--keep-all]";
 /// Attempts to find a shorter list of faults that still fails.
 const TRIES: usize = 8;
 
@@ -137,8 +137,8 @@ fn tell(round: u64, seed: u64, script: &Script, report: &Report) {
 }
 
 /// Searches for a shorter list that still fails, and stores it in the round's directory.
-fn shorten(script: &Script, tries: usize, folder: &Path) -> anyhow::Result<()> {
-    let scratch = folder.join("shorter");
+fn shorten(script: &Script, tries: usize, directory: &Path) -> anyhow::Result<()> {
+    let scratch = directory.join("shorter");
     let shorter =
         shrink(&script.faults, tries, |faults| match run(&script.with(faults), &scratch, false) {
             Ok(report) => report.has_failed(),
@@ -147,7 +147,7 @@ fn shorten(script: &Script, tries: usize, folder: &Path) -> anyhow::Result<()> {
                 false
             }
         });
-    let path = folder.join("shortest");
+    let path = directory.join("shortest");
     std::fs::write(&path, script.with(&shorter).to_string())?;
     println!(
         "  shortest list that failed: {} of {} faults, cargo xtask chaos --replay {}",
@@ -183,14 +183,14 @@ fn chaos(options: &Options) -> anyhow::Result<bool> {
             let hosts = options.hosts[(seed % options.hosts.len() as u64) as usize];
             replay.clone().unwrap_or_else(|| Script::draw(hosts, seed))
         };
-        let folder = keep_folder(&options.keep, script.hosts, seed);
-        let report = run(&script, &folder, options.keep_all)
+        let directory = keep_directory(&options.keep, script.hosts, seed);
+        let report = run(&script, &directory, options.keep_all)
             .with_context(|| format!("round {round}, seed {seed}"))?;
         tell(round, seed, &script, &report);
         total.add(&script, &report);
         if report.has_failed() {
-            println!("  logs, CIBs and all violations: {}", folder.display());
-            shorten(&script, options.tries, &folder)?;
+            println!("  logs, CIBs and all violations: {}", directory.display());
+            shorten(&script, options.tries, &directory)?;
         }
     }
     println!(

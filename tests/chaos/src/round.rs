@@ -404,6 +404,6 @@ pub(crate) fn safety(evidence: &Evidence, unfencing: bool) -> Vec<String> {
 }
 
 /// The directory in which a round's files are kept.
-pub fn keep_folder(keep: &Path, hosts: usize, seed: u64) -> PathBuf {
+pub fn keep_directory(keep: &Path, hosts: usize, seed: u64) -> PathBuf {
     keep.join(format!("{hosts}-hosts-seed-{seed}"))
 }

@@ -116,7 +116,7 @@ impl Stage {
         fs::set_permissions(outside.path(), fs::Permissions::from_mode(0o755))?;
         fs::create_dir(outside.path().join("control"))?;
         File::create(outside.path().join("ledger"))?;
-        let place = outside.path().to_str().context("a folder with a plain name")?;
+        let place = outside.path().to_str().context("a directory with a plain name")?;
         for (name, text) in SCRIPTS {
             let path = outside.path().join(name);
             let text = text.replace("@OUTSIDE@", place).replace("@FAKETIME@", FAKETIME);
@@ -144,7 +144,7 @@ impl Stage {
         Ok(Self { _disks, lab, outside, commands, cuts, over: AtomicBool::new(false) })
     }
 
-    pub(crate) fn folder(&self) -> &Path {
+    pub(crate) fn directory(&self) -> &Path {
         self.outside.path()
     }
 
@@ -237,7 +237,7 @@ impl Stage {
 
     /// The evidence so far.
     pub(crate) fn evidence(&self) -> anyhow::Result<Evidence> {
-        let text = fs::read_to_string(self.folder().join("ledger"))?;
+        let text = fs::read_to_string(self.directory().join("ledger"))?;
         let entries = read(&text).map_err(anyhow::Error::msg)?;
         let power = self.lab.power_log().events().into_iter().map(|event| Power {
             at_us: to_us(event.wall_clock),
@@ -312,7 +312,7 @@ impl Stage {
             Kind::Jitter(host, most_ms) => self.delay(*host, *most_ms),
             Kind::Clock(host, seconds) => {
                 ensure!(Path::new(FAKETIME).exists(), "the package libfaketime is not installed");
-                Ok(fs::write(clock(self.folder(), *host), format!("{seconds:+}"))?)
+                Ok(fs::write(clock(self.directory(), *host), format!("{seconds:+}"))?)
             }
             Kind::Device(host, trouble) => {
                 Ok(File::create(self.control_of_device(*host, *trouble)).map(drop)?)
@@ -357,7 +357,7 @@ impl Stage {
                 remove(&self.control_of_agent(resource, action, *host, *trouble))
             }
             Kind::FillDisk(host) => remove(&self.filler(&host_name(*host))?),
-            Kind::Clock(host, _) => Ok(fs::write(clock(self.folder(), *host), "+0")?),
+            Kind::Clock(host, _) => Ok(fs::write(clock(self.directory(), *host), "+0")?),
             Kind::Jitter(host, _) => {
                 self.lab.signal(&host_name(*host), JITTER, Signal::SIGTERM)?;
                 Ok(())
@@ -426,7 +426,7 @@ impl Stage {
     }
 
     fn delay(&self, host: Host, most_ms: u16) -> anyhow::Result<()> {
-        let script = self.folder().join(JITTER).display().to_string();
+        let script = self.directory().join(JITTER).display().to_string();
         let mut command = vec![script, most_ms.to_string()];
         for node in self.lab.nodes().iter().filter(|node| **node != host_name(host)) {
             let mac = self.lab.mac(node)?.map(|byte| format!("{byte:02x}")).join(":");
@@ -450,7 +450,7 @@ impl Stage {
     }
 
     fn control(&self, name: &str) -> PathBuf {
-        self.folder().join("control").join(name)
+        self.directory().join("control").join(name)
     }
 
     fn control_of_device(&self, host: Host, trouble: Trouble) -> PathBuf {
@@ -509,7 +509,7 @@ impl Stage {
     /// as an operator would.
     pub(crate) fn repair(&self) {
         let _ = self.heal();
-        let controls = fs::read_dir(self.folder().join("control"));
+        let controls = fs::read_dir(self.directory().join("control"));
         controls.into_iter().flatten().flatten().for_each(|file| _ = remove(&file.path()));
         for host in self.lab.nodes() {
             let _ = self.lab.set_cable(host, true);
@@ -555,14 +555,14 @@ impl Stage {
     }
 
     fn start_daemon(&self, host: &str) -> anyhow::Result<()> {
-        let script = self.folder().join("host.sh");
+        let script = self.directory().join("host.sh");
         Ok(self.lab.spawn(host, &[script.as_os_str(), "0".as_ref()])?)
     }
 
     /// Copies the round's logs and evidence to `to`.
     pub(crate) fn keep(&self, to: &Path) -> anyhow::Result<()> {
         for name in ["ledger", "commands.log"] {
-            fs::copy(self.folder().join(name), to.join(name))?;
+            fs::copy(self.directory().join(name), to.join(name))?;
         }
         let mut power = String::new();
         for event in self.lab.power_log().events() {
@@ -572,7 +572,7 @@ impl Stage {
         }
         fs::write(to.join("power.log"), power)?;
         for host in self.lab.nodes() {
-            let console = self.lab.folder(host)?.join("console.log");
+            let console = self.lab.directory(host)?.join("console.log");
             let _ = fs::copy(console, to.join(format!("{host}.log")));
             self.keep_plans(host, &to.join(format!("{host}.plans")))?;
             let asked = [
@@ -610,7 +610,7 @@ impl Stage {
         };
         (1..=script.hosts).filter(|host| !hit(*host)).any(|host| {
             let console =
-                self.lab.folder(&host_name(host)).map(|folder| folder.join("console.log"));
+                self.lab.directory(&host_name(host)).map(|directory| directory.join("console.log"));
             let text = console.ok().and_then(|path| fs::read(path).ok()).unwrap_or_default();
             String::from_utf8_lossy(&text).contains("this process was paused")
         })
@@ -620,7 +620,7 @@ impl Stage {
     pub(crate) fn panics(&self) -> Vec<String> {
         let mut found = Vec::new();
         for host in self.lab.nodes() {
-            let console = self.lab.folder(host).map(|folder| folder.join("console.log"));
+            let console = self.lab.directory(host).map(|directory| directory.join("console.log"));
             let text = console.ok().and_then(|path| fs::read(path).ok()).unwrap_or_default();
             let text = String::from_utf8_lossy(&text);
             let panics = text.lines().filter(|line| line.contains("panicked at"));

@@ -36,12 +36,12 @@ const AFTER_BOOT: &str = "until systemctl --quiet is-active multi-user.target 2>
 const PATIENCE: Duration = Duration::from_secs(600);
 
 /// Symlinks the binary under the names of all tools and daemons, and writes the schemas.
-pub(crate) fn link_tools(systole: &Path, folder: &Path) -> anyhow::Result<()> {
+pub(crate) fn link_tools(systole: &Path, directory: &Path) -> anyhow::Result<()> {
     let names = Command::new(systole).arg("--tool-names").output().context("cannot run systole")?;
     for name in String::from_utf8_lossy(&names.stdout).lines() {
-        symlink(systole, folder.join(name))?;
+        symlink(systole, directory.join(name))?;
     }
-    let schemas = folder.join("schemas");
+    let schemas = directory.join("schemas");
     fs::create_dir(&schemas)?;
     let written = Command::new(systole).args(["cib", "schemas"]).arg(&schemas).status()?;
     if !written.success() {
@@ -76,14 +76,14 @@ pub(crate) fn prepare(has_systemd: bool) -> anyhow::Result<()> {
     write_script(INIT.0, INIT.1, INIT.2)
 }
 
-/// Mounts an empty directory over `folder`.
-fn cover(folder: &str) -> anyhow::Result<()> {
-    mount(Some("tmpfs"), folder, Some("tmpfs"), MsFlags::empty(), None::<&str>)
-        .with_context(|| format!("cannot mount anything at {folder}"))
+/// Mounts an empty directory over `directory`.
+fn cover(directory: &str) -> anyhow::Result<()> {
+    mount(Some("tmpfs"), directory, Some("tmpfs"), MsFlags::empty(), None::<&str>)
+        .with_context(|| format!("cannot mount anything at {directory}"))
 }
 
-fn write_script(folder: &str, name: &str, script: &str) -> anyhow::Result<()> {
-    let path = Path::new(folder).join(name);
+fn write_script(directory: &str, name: &str, script: &str) -> anyhow::Result<()> {
+    let path = Path::new(directory).join(name);
     fs::write(&path, script)?;
     Ok(fs::set_permissions(&path, Permissions::from_mode(0o755))?)
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use cib_store::{Operation, Target, Requester, disk};
+use cib_store::{Operation, Requester, Target, disk};
 use crm_api::Request;
 use crm_executor::Outcome;
 use crm_node::{Effect, Input, Node, SecretJob, Setup};

@@ -86,10 +86,11 @@ fn setting(name: &str, default: u64) -> u64 {
 /// The initial inputs of a target: its corpus and the generated ones.
 fn inputs(name: &str) -> Vec<Vec<u8>> {
     let mut inputs = tests_fuzz::made(name);
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(name);
-    if folder.exists() {
-        let entries = std::fs::read_dir(&folder).expect("a folder can be read");
-        let mut files: Vec<_> = entries.map(|e| e.expect("a folder can be read").path()).collect();
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(name);
+    if directory.exists() {
+        let entries = std::fs::read_dir(&directory).expect("a directory can be read");
+        let mut files: Vec<_> =
+            entries.map(|e| e.expect("a directory can be read").path()).collect();
         files.sort();
         inputs.extend(files.iter().map(|file| std::fs::read(file).expect("a file can be read")));
     }

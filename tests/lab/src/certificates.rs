@@ -31,22 +31,25 @@ impl Certificates {
     /// Generates the certificates for the named cluster. The witness's certificate has the default name if
     /// `witness` is empty.
     pub fn make(cluster: &str, witness: &str) -> anyhow::Result<Self> {
-        let folder = tempfile::tempdir()?;
+        let directory = tempfile::tempdir()?;
         let mut command = Command::new("unshare");
-        command.args(["-m", "sh", "-c", MAKE, "make"]).arg(folder.path()).args([cluster, witness]);
+        command
+            .args(["-m", "sh", "-c", MAKE, "make"])
+            .arg(directory.path())
+            .args([cluster, witness]);
         let output = command.output()?;
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
         ensure!(output.status.success(), "corosync-qnetd-certutil: {said}");
-        Ok(Self(folder))
+        Ok(Self(directory))
     }
 
-    fn folder(&self, name: &str) -> PathBuf {
+    fn directory(&self, name: &str) -> PathBuf {
         self.0.path().join(name)
     }
 
     /// Installs the witness's certificate on the client host.
     pub fn install(&self, lab: &Lab) -> anyhow::Result<()> {
-        let from = self.folder("qnetd");
+        let from = self.directory("qnetd");
         lab.sh(CLIENT, &format!("mount --bind {} /etc/corosync/qnetd", from.display())).map(drop)
     }
 }
@@ -55,7 +58,7 @@ impl LabBuilder {
     /// Installs the cluster's certificate on all nodes.
     pub fn certificates(mut self, made: &Certificates) -> anyhow::Result<Self> {
         let database = Path::new("/etc/corosync/qdevice/net/nssdb");
-        for entry in std::fs::read_dir(made.folder("qdevice/net/nssdb"))? {
+        for entry in std::fs::read_dir(made.directory("qdevice/net/nssdb"))? {
             let path = entry?.path();
             let name = path.file_name().unwrap_or_default();
             self = self.secret(database.join(name), std::fs::read(&path)?);

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use crate::{Lab, LabBuilder};
 
 /// Directories of a cluster node that survive a power cycle.
-const FOLDERS: &[&str] = &[
+const DIRECTORIES: &[&str] = &[
     "/etc/corosync",
     "/etc/pacemaker",
     "/var/lib/corosync",
@@ -27,8 +27,8 @@ pub fn systole() -> PathBuf {
     }
     // A test runs as target/PROFILE/deps/NAME-HASH.
     let test = std::env::current_exe().unwrap_or_default();
-    let profile = test.ancestors().find(|folder| folder.join("systole").is_file());
-    profile.map_or_else(|| "systole".into(), |folder| folder.join("systole"))
+    let profile = test.ancestors().find(|directory| directory.join("systole").is_file());
+    profile.map_or_else(|| "systole".into(), |directory| directory.join("systole"))
 }
 
 /// `corosync.conf` for the hosts `names` of a lab.
@@ -93,8 +93,8 @@ impl Lab {
         let mut builder = Self::builder(name, count)
             .command([program.as_os_str().to_owned(), "daemon".into()])
             .tool("systole", program);
-        for folder in FOLDERS {
-            builder = builder.persistent(*folder);
+        for directory in DIRECTORIES {
+            builder = builder.persistent(*directory);
         }
         for tool in fence_agents_ipmi::NAMES.iter().chain(TOOLS) {
             builder = builder.tool(tool, program);

@@ -43,20 +43,20 @@ pub struct Guest {
 impl Guest {
     /// Runs `script` as PID 1 of a guest.
     ///
-    /// The guest uses this machine's file system. `folder=` on its kernel command line names the directory
-    /// `folder`, into which the program is copied; `arguments` are appended to that line.
+    /// The guest uses this machine's file system. `directory=` on its kernel command line names the directory
+    /// `directory`, into which the program is copied; `arguments` are appended to that line.
     pub fn start(
         script: &str,
-        folder: &Path,
+        directory: &Path,
         memory: &str,
         arguments: &[&str],
     ) -> anyhow::Result<Guest> {
-        fs::copy(systole(), folder.join("systole"))?;
-        let init = folder.join("init");
+        fs::copy(systole(), directory.join("systole"))?;
+        let init = directory.join("init");
         fs::write(&init, script)?;
         fs::set_permissions(&init, fs::Permissions::from_mode(0o755))?;
         // The guest hangs after a reboot if its console is a pipe.
-        let console = folder.join("console");
+        let console = directory.join("console");
         // A separate PID namespace ensures that no process is left behind.
         let process = Command::new("timeout")
             .args(["-s", "KILL", MOST_S, "unshare", "-p", "-f", "-m", "--mount-proc"])
@@ -64,7 +64,7 @@ impl Guest {
             .args(["rootflags=/", "rw", "con=null", "con0=fd:0,fd:1", "quiet"])
             .arg(format!("mem={memory}"))
             .arg(format!("init={}", init.display()))
-            .arg(format!("folder={}", folder.display()))
+            .arg(format!("directory={}", directory.display()))
             .args(arguments)
             .stdin(Stdio::null())
             .stdout(fs::File::create(&console)?)

@@ -14,7 +14,7 @@ use anyhow::ensure;
 use crate::{Cluster, Lab, LabBuilder};
 
 /// The directory for the exchanged files.
-const FOLDER: &str = "/var/lib/lab";
+const DIRECTORY: &str = "/var/lib/lab";
 const GUEST: &str = include_str!("../guests/node.sh");
 
 /// A host's boot script. It hands the host's address to the guest, whose `eth1` is on the BMC network.
@@ -68,16 +68,16 @@ impl Guests {
         let lab = lab
             .command(["sh", "-c", BOOT])
             .env("GUEST_ARGUMENTS", arguments)
-            .persistent(FOLDER)
-            .content(format!("{FOLDER}/init"), GUEST)
-            .content(format!("{FOLDER}/prepare"), prepare);
+            .persistent(DIRECTORY)
+            .content(format!("{DIRECTORY}/init"), GUEST)
+            .content(format!("{DIRECTORY}/prepare"), prepare);
         Ok(Guests { cluster: Cluster::of(lab.build()?), asked: Cell::new(0) })
     }
 
     /// One file per boot of a guest, in order.
     pub fn lives(&self, node: &str) -> anyhow::Result<Vec<PathBuf>> {
-        let folder = self.cluster.disk(node, Path::new(FOLDER))?;
-        let file = |number: usize| folder.join(format!("alive.{number}"));
+        let directory = self.cluster.disk(node, Path::new(DIRECTORY))?;
+        let file = |number: usize| directory.join(format!("alive.{number}"));
         Ok((1..).map(file).take_while(|file| file.exists()).collect())
     }
 
@@ -105,16 +105,16 @@ impl Guests {
         timeout: Duration,
     ) -> anyhow::Result<String> {
         let number = self.asked.replace(self.asked.get() + 1);
-        let folder = self.cluster.disk(node, Path::new(FOLDER))?;
+        let directory = self.cluster.disk(node, Path::new(DIRECTORY))?;
         let lives = self.lives(node)?.len();
-        fs::write(folder.join("new"), script)?;
-        fs::rename(folder.join("new"), folder.join(format!("ask.{number}")))?;
+        fs::write(directory.join("new"), script)?;
+        fs::rename(directory.join("new"), directory.join(format!("ask.{number}")))?;
         let began = Instant::now();
         loop {
             let code =
-                fs::read_to_string(folder.join(format!("code.{number}"))).unwrap_or_default();
+                fs::read_to_string(directory.join(format!("code.{number}"))).unwrap_or_default();
             if code.ends_with('\n') {
-                let output = fs::read_to_string(folder.join(format!("out.{number}")))?;
+                let output = fs::read_to_string(directory.join(format!("out.{number}")))?;
                 ensure!(code == "0\n", "{node}$ {script}\n{output}");
                 return Ok(output);
             }

@@ -73,17 +73,17 @@ struct Shared {
 
 impl Simulator {
     pub(crate) fn start(hosts: &Arc<Hosts>, host: &str) -> anyhow::Result<Self> {
-        let folder = hosts.folder(host)?.join("bmc");
-        fs::create_dir_all(folder.join("state"))?;
+        let directory = hosts.directory(host)?.join("bmc");
+        fs::create_dir_all(directory.join("state"))?;
         let ip = hosts.add_bmc_address(host)?;
-        let script = folder.join("chassis.sh");
+        let script = directory.join("chassis.sh");
         fs::write(&script, SCRIPT)?;
         fs::set_permissions(&script, fs::Permissions::from_mode(0o755))?;
-        fs::write(folder.join("lan.conf"), lan_conf(host, ip, &script))?;
-        fs::write(folder.join("node.emu"), EMULATOR)?;
+        fs::write(directory.join("lan.conf"), lan_conf(host, ip, &script))?;
+        fs::write(directory.join("node.emu"), EMULATOR)?;
         // Open for reading and writing, so that the pipes do not depend on the other side.
         let pipe = |name: &str| -> anyhow::Result<File> {
-            let path = folder.join(name);
+            let path = directory.join(name);
             nix::unistd::mkfifo(&path, nix::sys::stat::Mode::from_bits_truncate(0o600))?;
             Ok(OpenOptions::new().read(true).write(true).open(path)?)
         };
@@ -100,9 +100,9 @@ impl Simulator {
         let mut command = Command::new("ipmi_sim");
         command
             .args(["-n", "-c", "lan.conf", "-f", "node.emu", "-s", "state"])
-            .current_dir(&folder)
+            .current_dir(&directory)
             .stdin(Stdio::null())
-            .stdout(File::create(folder.join("output"))?)
+            .stdout(File::create(directory.join("output"))?)
             .stderr(Stdio::null());
         let child = hosts
             .spawn_in_switch(command)

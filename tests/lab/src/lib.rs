@@ -129,8 +129,8 @@ impl LabBuilder {
     }
 
     /// Adds a per-host directory that survives power cycles.
-    pub fn persistent(mut self, folder: impl Into<PathBuf>) -> Self {
-        self.persistent.push(folder.into());
+    pub fn persistent(mut self, directory: impl Into<PathBuf>) -> Self {
+        self.persistent.push(directory.into());
         self
     }
 
@@ -177,13 +177,14 @@ impl LabBuilder {
         for program in systemd::PROGRAMS.iter().filter(|_| self.systemd) {
             ensure!(Path::new(program).exists(), "{program} is missing (packages systemd, dbus)");
         }
-        let folder = tempfile::Builder::new().prefix(&format!("lab-{}-", self.name)).tempdir()?;
-        let tools = folder.path().join("tools");
+        let directory =
+            tempfile::Builder::new().prefix(&format!("lab-{}-", self.name)).tempdir()?;
+        let tools = directory.path().join("tools");
         std::fs::create_dir(&tools)?;
         for (name, program) in &self.tools {
             std::os::unix::fs::symlink(program, tools.join(name))?;
         }
-        let requests = boot::install(folder.path(), &tools)?;
+        let requests = boot::install(directory.path(), &tools)?;
         let path = std::env::var_os("PATH").unwrap_or_else(|| "/usr/sbin:/usr/bin:/bin".into());
         let path =
             std::env::join_paths([tools.clone()].into_iter().chain(std::env::split_paths(&path)))?;
@@ -191,9 +192,9 @@ impl LabBuilder {
         // Agents find the tools here.
         env.push(("HA_SBIN_DIR".into(), tools.into_os_string()));
         env.extend(self.env.iter().cloned());
-        let groups = self.systemd.then(|| systemd::ControlGroups::new(folder.path()));
+        let groups = self.systemd.then(|| systemd::ControlGroups::new(directory.path()));
         env.extend(groups.as_ref().map(systemd::ControlGroups::env));
-        let work = folder.path().join("hosts");
+        let work = directory.path().join("hosts");
         let mut files = self.files.clone();
         // The names of all hosts and BMCs.
         files.push(("/etc/hosts".into(), work.join("hosts")));
@@ -224,7 +225,7 @@ impl LabBuilder {
             _gate: BootGate::start(&hosts, &self.hosts, requests)?,
             hosts,
             nodes: self.hosts.clone(),
-            folder: Some(folder),
+            directory: Some(directory),
             _groups: groups,
         };
         for name in &names {
@@ -253,11 +254,11 @@ impl LabBuilder {
     }
 
     fn on_disk(&self, lab: &Lab, name: &str, path: &Path) -> anyhow::Result<PathBuf> {
-        let kept = self.persistent.iter().any(|folder| path.starts_with(folder));
-        ensure!(kept, "{} is in no persistent folder", path.display());
+        let kept = self.persistent.iter().any(|directory| path.starts_with(directory));
+        ensure!(kept, "{} is in no persistent directory", path.display());
         let path = lab.disk(name, path)?;
-        let folder = path.parent().context("a path with a folder")?;
-        std::fs::create_dir_all(folder)?;
+        let directory = path.parent().context("a path with a directory")?;
+        std::fs::create_dir_all(directory)?;
         Ok(path)
     }
 }
@@ -268,7 +269,7 @@ pub struct Lab {
     _gate: BootGate,
     hosts: Arc<Hosts>,
     nodes: Vec<String>,
-    folder: Option<tempfile::TempDir>,
+    directory: Option<tempfile::TempDir>,
     // Removed after the hosts have exited.
     _groups: Option<systemd::ControlGroups>,
 }
@@ -332,7 +333,7 @@ impl Lab {
     }
 
     fn console(&self, host: &str) -> String {
-        let path = self.folder(host).map(|folder| folder.join("console.log"));
+        let path = self.directory(host).map(|directory| directory.join("console.log"));
         let console = path.map(|path| std::fs::read(path).unwrap_or_default());
         String::from_utf8_lossy(&console.unwrap_or_default()).into_owned()
     }
@@ -460,9 +461,9 @@ impl Lab {
 impl Drop for Lab {
     fn drop(&mut self) {
         if std::thread::panicking()
-            && let Some(folder) = self.folder.take()
+            && let Some(directory) = self.directory.take()
         {
-            eprintln!("the lab's folder is kept: {}", folder.keep().display());
+            eprintln!("the lab's directory is kept: {}", directory.keep().display());
         }
     }
 }

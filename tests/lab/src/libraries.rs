@@ -20,7 +20,7 @@ const LIBSAM: &str = "libsam.so.4";
 /// Links the libraries of the build under test into a directory, for `LD_LIBRARY_PATH`.
 pub fn client_libraries(to: &Path) -> anyhow::Result<()> {
     let program = systole();
-    let profile = program.parent().context("a program in a folder")?;
+    let profile = program.parent().context("a program in a directory")?;
     let mut link = Command::new(profile.join("tests-xtask"));
     link.args(["libraries", "--profile"]).arg(profile.file_name().unwrap_or_default());
     link.arg("--to").arg(to);
@@ -60,8 +60,8 @@ pub fn guarded_program(to: &Path) -> anyhow::Result<PathBuf> {
 }
 
 /// A directory of a package that is unpacked for the tests.
-fn unpacked(package: &str, folder: &str) -> anyhow::Result<PathBuf> {
-    let path = Path::new(UNPACKED).join(package).join(folder);
+fn unpacked(package: &str, directory: &str) -> anyhow::Result<PathBuf> {
+    let path = Path::new(UNPACKED).join(package).join(directory);
     ensure!(
         path.is_dir(),
         "{} is missing: 'cargo xtask test --full' unpacks {package} there",

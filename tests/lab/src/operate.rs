@@ -182,8 +182,8 @@ impl Cluster {
     /// Saves each node's CIB next to its console log, for failure analysis.
     fn keep_cib(&self) {
         for node in self.nodes() {
-            if let (Ok(cib), Ok(folder)) = (self.ok(node, "cib show"), self.folder(node)) {
-                let _ = std::fs::write(folder.join("cib.xml"), cib);
+            if let (Ok(cib), Ok(directory)) = (self.ok(node, "cib show"), self.directory(node)) {
+                let _ = std::fs::write(directory.join("cib.xml"), cib);
             }
         }
     }

@@ -28,8 +28,8 @@ const START: &str = r#"
 exec >>/proc/1/fd/1 2>&1
 [ -e /usr/lib/pacemaker/pacemaker-based ] ||
     mount --bind $UNPACKED/pacemaker/usr/lib/pacemaker /usr/lib/pacemaker
-for folder in cib pengine cores blackbox; do
-    install -d -o hacluster -g haclient -m 750 /var/lib/pacemaker/$folder
+for directory in cib pengine cores blackbox; do
+    install -d -o hacluster -g haclient -m 750 /var/lib/pacemaker/$directory
 done
 corosync -f &
 until corosync-quorumtool -s >/dev/null 2>&1; [ $? != 1 ]; do sleep 0.1; done
@@ -40,11 +40,11 @@ impl LabBuilder {
     /// Makes Pacemaker available on the hosts.
     pub fn pacemaker(self) -> anyhow::Result<Self> {
         for package in ["pacemaker", "pacemaker-cli-utils", "pacemaker-common", "libcib27"] {
-            let folder = Path::new(UNPACKED).join(package);
+            let directory = Path::new(UNPACKED).join(package);
             ensure!(
-                folder.is_dir(),
+                directory.is_dir(),
                 "{} is missing: 'cargo xtask test --full' unpacks {package} there",
-                folder.display()
+                directory.display()
             );
         }
         let lab = self.persistent(PROGRAMS).file(FENCE_AGENT, systole());

@@ -32,7 +32,7 @@ pub fn libraries() -> String {
 }
 
 /// The programs' directories outside `/usr`.
-const FOLDERS: &[&str] =
+const DIRECTORIES: &[&str] =
     &["/etc/crm", "/usr/lib/pacemaker", "/var/lib/pcsd", "/var/log/crmsh", "/var/log/pcsd"];
 
 /// The script that a host runs before the daemon.
@@ -45,12 +45,12 @@ for name in $("$program" --tool-names); do
     ln -s "$program" $own/usr/sbin/$name
 done
 "$program" cib schemas $own/usr/share/pacemaker
-for folder in /usr/sbin /usr/share /usr/lib/python3 /usr/lib/x86_64-linux-gnu; do
-    layers=$own$folder
+for directory in /usr/sbin /usr/share /usr/lib/python3 /usr/lib/x86_64-linux-gnu; do
+    layers=$own$directory
     for package in $PACKAGES; do
-        [ ! -d $UNPACKED/$package$folder ] || layers=$layers:$UNPACKED/$package$folder
+        [ ! -d $UNPACKED/$package$directory ] || layers=$layers:$UNPACKED/$package$directory
     done
-    mount -t overlay overlay -o "lowerdir=$layers:$folder" $folder
+    mount -t overlay overlay -o "lowerdir=$layers:$directory" $directory
 done
 cp -a $UNPACKED/crmsh/etc/crm/. /etc/crm
 mkdir -p /etc/corosync/uidgid.d
@@ -63,11 +63,11 @@ impl LabBuilder {
     pub fn peers(self) -> anyhow::Result<Self> {
         let packages = [&PACKAGES[..], &LIBRARIES].concat();
         for package in &packages {
-            let folder = Path::new(UNPACKED).join(package);
+            let directory = Path::new(UNPACKED).join(package);
             ensure!(
-                folder.is_dir(),
+                directory.is_dir(),
                 "{} is missing: 'cargo xtask test --full' unpacks {package} there",
-                folder.display()
+                directory.display()
             );
         }
         // Precompile, as their installation does. Otherwise `crm` and `pcs` are compiled at each start.
@@ -76,7 +76,7 @@ impl LabBuilder {
         let compiled = compile.args(["-m", "compileall", "-q"]).args(sources).status();
         let compiled = compiled.context("cannot run python3")?;
         ensure!(compiled.success(), "crm and pcs cannot be compiled: {compiled}");
-        let mut lab = FOLDERS.iter().fold(self, |lab, folder| lab.persistent(*folder));
+        let mut lab = DIRECTORIES.iter().fold(self, |lab, directory| lab.persistent(*directory));
         for daemon in ["based", "controld", "fenced", "schedulerd"] {
             lab = lab.link(format!("/usr/lib/pacemaker/pacemaker-{daemon}"), systole());
         }

@@ -15,12 +15,12 @@ const SETTINGS: &str = "[containers]\n\
     [engine]\ncgroup_manager = \"cgroupfs\"\nevents_logger = \"file\"\nruntime = \"runc\"\n";
 
 impl LabBuilder {
-    /// Lets the hosts run containers. Writes their Podman wrapper script to `folder` on this machine.
+    /// Lets the hosts run containers. Writes their Podman wrapper script to `directory` on this machine.
     ///
     /// # Errors
     /// If the script cannot be written.
-    pub fn podman(self, folder: &Path) -> anyhow::Result<LabBuilder> {
-        let wrapper = folder.join("podman");
+    pub fn podman(self, directory: &Path) -> anyhow::Result<LabBuilder> {
+        let wrapper = directory.join("podman");
         let script = format!(
             "#!/bin/sh\nCONTAINERS_CONF={CONTAINERS}/containers.conf exec /usr/bin/podman \
              --root {CONTAINERS}/storage --runroot /run/pod --tmpdir /run/libpod --storage-driver vfs \

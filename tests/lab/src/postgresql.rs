@@ -36,7 +36,7 @@ pub struct Postgresql {
     pub cluster: Cluster,
     /// The log of the client's inserts.
     file: PathBuf,
-    _folder: tempfile::TempDir,
+    _directory: tempfile::TempDir,
 }
 
 /// An insert that the database acknowledged.
@@ -114,9 +114,9 @@ impl Postgresql {
         Self::initialise(&cluster)?;
         cluster.make_fence_devices();
         Self::configure(&cluster, None)?;
-        let folder = tempfile::tempdir()?;
-        let file = folder.path().join("acknowledged");
-        let database = Self { cluster, file, _folder: folder };
+        let directory = tempfile::tempdir()?;
+        let file = directory.path().join("acknowledged");
+        let database = Self { cluster, file, _directory: directory };
         database.wait_until_synchronous();
         // Each insert has its own connection.
         let client = format!(

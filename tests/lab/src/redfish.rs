@@ -9,9 +9,9 @@ const KEY: &str = include_str!("../../../fence-agents/redfish/tests/bmc/key.pem"
 impl Lab {
     /// Starts a Redfish service for all nodes on the client, which forwards commands to the nodes' own BMCs.
     pub fn start_redfish(&self, port: u16) -> anyhow::Result<()> {
-        let folder = self.folder(CLIENT)?;
+        let directory = self.directory(CLIENT)?;
         let file = |name: &str, content: &str| -> anyhow::Result<String> {
-            let path = folder.join(name);
+            let path = directory.join(name);
             std::fs::write(&path, content)?;
             Ok(path.display().to_string())
         };

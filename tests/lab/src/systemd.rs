@@ -42,10 +42,10 @@ exec env container=lab "SYSTEMD_UNIT_PATH=/etc/systemd/system:/run/systemd/syste
 const OWN_FILES: &str = r#"set -e
 cp -a /etc/systemd/system /run/units
 cp /etc/hosts /run/hosts
-for folder in /etc /usr /var; do
-    own=/run/own$folder
+for directory in /etc /usr /var; do
+    own=/run/own$directory
     mkdir -p $own/upper $own/work
-    mount -t overlay overlay -o "lowerdir=$LAB_SYSTEM$folder,upperdir=$own/upper,workdir=$own/work" $folder
+    mount -t overlay overlay -o "lowerdir=$LAB_SYSTEM$directory,upperdir=$own/upper,workdir=$own/work" $directory
 done
 rm -r /etc/systemd/system
 cp -a /run/units /etc/systemd/system
@@ -135,8 +135,8 @@ pub(crate) struct ControlGroups {
 
 impl ControlGroups {
     /// Named after the lab's directory, which is unique.
-    pub(crate) fn new(folder: &Path) -> Self {
-        let name = folder.file_name().unwrap_or_default();
+    pub(crate) fn new(directory: &Path) -> Self {
+        let name = directory.file_name().unwrap_or_default();
         Self { name: name.to_string_lossy().into_owned() }
     }
 

@@ -94,7 +94,7 @@ impl Watchdogs {
 
     /// The number of watchdog resets of a node.
     fn resets(&self, node: &str) -> anyhow::Result<usize> {
-        let console = fs::read(self.guests.cluster.folder(node)?.join("console.log"))?;
+        let console = fs::read(self.guests.cluster.directory(node)?.join("console.log"))?;
         Ok(String::from_utf8_lossy(&console).matches(RESET).count())
     }
 }

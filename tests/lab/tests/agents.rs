@@ -14,7 +14,7 @@ use tests_lab::{Bmc, Cluster, Lab};
 /// All agents together take some time on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(400);
 /// Directories that must be private to each host.
-const FOLDERS: &[&str] = &[
+const DIRECTORIES: &[&str] = &[
     HOME,
     "/etc/bind",
     "/etc/xinetd.d",
@@ -24,10 +24,10 @@ const FOLDERS: &[&str] = &[
     "/var/log/rabbitmq",
 ];
 
-fn start(folder: &Path) -> Cluster {
-    let mut lab = Lab::cluster("agents", 2).bmc(Bmc::IpmiSim).podman(folder).unwrap();
-    for folder in FOLDERS {
-        lab = lab.persistent(*folder);
+fn start(directory: &Path) -> Cluster {
+    let mut lab = Lab::cluster("agents", 2).bmc(Bmc::IpmiSim).podman(directory).unwrap();
+    for directory in DIRECTORIES {
+        lab = lab.persistent(*directory);
     }
     let lab = lab.env("HA_LOGFILE", "/var/log/pacemaker/agents.log");
     Cluster::start_lab(lab.build().expect("a lab (root, openipmi)"))
@@ -160,14 +160,14 @@ fn failed(cluster: &Cluster) -> BTreeSet<String> {
 #[test]
 fn debians_agents_work() {
     let began = Instant::now();
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = start(folder.path());
-    let shared = folder.path().to_str().unwrap();
-    let lab = folder.path().file_name().unwrap().to_str().unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = start(directory.path());
+    let shared = directory.path().to_str().unwrap();
+    let lab = directory.path().file_name().unwrap().to_str().unwrap();
     let mut groups = Groups { lab, ids: BTreeSet::new() };
     let disk = "truncate -s 16M disk.img && mke2fs -q -t ext4 -d disk disk.img";
-    std::fs::create_dir(folder.path().join("disk")).unwrap();
-    std::fs::write(folder.path().join("disk/mark"), "here").unwrap();
+    std::fs::create_dir(directory.path().join("disk")).unwrap();
+    std::fs::write(directory.path().join("disk/mark"), "here").unwrap();
     cluster.sh("node1", &format!("cd {shared} && {disk}")).unwrap();
     let agents: Vec<&Agent> = AGENTS.iter().collect();
     std::thread::scope(|scope| {

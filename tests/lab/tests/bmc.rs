@@ -77,7 +77,7 @@ fn a_bmc_that_does_not_work_blocks_recovery_with_a_reason() {
     cluster.wait_owner(&watch, None);
 
     println!("The BMC refuses commands.");
-    let script = |node: &str| cluster.folder(node).unwrap().join("bmc/chassis.sh");
+    let script = |node: &str| cluster.directory(node).unwrap().join("bmc/chassis.sh");
     let good = std::fs::read_to_string(script("node1")).unwrap();
     // The BMC still reports the power state.
     let bad = good.replacen("shift\n", "shift\n[ \"$1\" = set ] && exit 1\n", 1);
@@ -130,7 +130,7 @@ fn recovery_does_not_wait_for_a_bmc_that_cannot_power_on() {
     let watch = cluster.watch(VIP);
     let owner = cluster.wait_owner(&watch, None);
     let other = cluster.another(&[&owner]).to_owned();
-    let script = cluster.folder(&owner).unwrap().join("bmc/chassis.sh");
+    let script = cluster.directory(&owner).unwrap().join("bmc/chassis.sh");
     let good = std::fs::read_to_string(&script).unwrap();
     let bad = good.replacen("shift\n", "shift\n[ \"$*\" = 'set power 1' ] && exit 1\n", 1);
     replace(&script, &bad);

@@ -25,9 +25,9 @@ at 200 for 1200 stop-daemon node1
 at 5000 for 2500 freeze node1
 ";
 
-fn play(faults: &str, folder: &str) -> Report {
+fn play(faults: &str, directory: &str) -> Report {
     let script: Script = faults.parse().unwrap();
-    let keep = Path::new(env!("CARGO_TARGET_TMPDIR")).join(folder);
+    let keep = Path::new(env!("CARGO_TARGET_TMPDIR")).join(directory);
     let report = run(&script, &keep, false).unwrap();
     assert_eq!(report.violations, [""; 0], "see {}", keep.display());
     report

@@ -1,5 +1,5 @@
 //! The console in a browser (Chromium, driven through WebDriver) on a running cluster. With
-//! `SYSTOLE_PICTURES=FOLDER` the test also saves the screenshots of `manual/src/screenshots`.
+//! `SYSTOLE_PICTURES=DIRECTORY` the test also saves the screenshots of `manual/src/screenshots`.
 
 use std::path::Path;
 use std::time::Duration;
@@ -150,14 +150,14 @@ impl<'a> Browser<'a> {
 
     /// Saves a screenshot with this width and colour scheme, if screenshots are enabled.
     fn picture(&self, name: &str, width: u32, scheme: &str) {
-        let Some(folder) = std::env::var_os("SYSTOLE_PICTURES") else { return };
+        let Some(directory) = std::env::var_os("SYSTOLE_PICTURES") else { return };
         let feature = json!({ "name": "prefers-color-scheme", "value": scheme });
         self.emulate("setEmulatedMedia", &json!({ "features": [feature] }));
         let size = json!({ "width": width, "height": 760, "deviceScaleFactor": 1, "mobile": true });
         self.emulate("setDeviceMetricsOverride", &size);
         let picture = self.call("GET", "/screenshot", &json!({}));
         self.emulate("clearDeviceMetricsOverride", &json!({}));
-        let path = Path::new(&folder).join(format!("{name}.png"));
+        let path = Path::new(&directory).join(format!("{name}.png"));
         std::fs::write(&path, picture.as_str().unwrap()).unwrap();
         let decode = "base64 --decode \"$0\" >\"$0.new\" && mv \"$0.new\" \"$0\"";
         let done = std::process::Command::new("sh").args(["-c", decode]).arg(&path).status();

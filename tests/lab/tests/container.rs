@@ -26,7 +26,7 @@ const DOCKER: &str = "while :; do dockerd --data-root /var/lib/containers/docker
     --exec-root /run/docker --pidfile /run/docker.pid --default-ulimit nofile=1024:4096 \
     --default-ulimit nproc=4096:4096 >>/run/docker.log 2>&1; sleep 0.2; done &";
 
-fn lab(folder: &Path, services: &str) -> Lab {
+fn lab(directory: &Path, services: &str) -> Lab {
     // Restart the daemon if it is killed.
     let boot = format!(
         "await-recovery
@@ -34,18 +34,18 @@ fn lab(folder: &Path, services: &str) -> Lab {
     );
     let boot = ["sh", "-c", &boot];
     let builder = Lab::cluster("container", 3).command(boot).bmc(Bmc::IpmiSim);
-    let builder = builder.podman(folder).unwrap();
+    let builder = builder.podman(directory).unwrap();
     builder.secret("/etc/pacemaker/authkey", "the key of this test").build().unwrap()
 }
 
 /// A cluster whose nodes have the image.
-fn start(folder: &Path) -> Cluster {
-    start_with(folder, "", MAKE_IMAGE)
+fn start(directory: &Path) -> Cluster {
+    start_with(directory, "", MAKE_IMAGE)
 }
 
 /// Like `start`, with these services and this image.
-fn start_with(folder: &Path, services: &str, make_image: &str) -> Cluster {
-    let cluster = Cluster::start_lab(lab(folder, services));
+fn start_with(directory: &Path, services: &str, make_image: &str) -> Cluster {
+    let cluster = Cluster::start_lab(lab(directory, services));
     std::thread::scope(|scope| {
         let cluster = &cluster;
         for node in cluster.nodes() {
@@ -57,7 +57,7 @@ fn start_with(folder: &Path, services: &str, make_image: &str) -> Cluster {
 }
 
 /// The subdirectories in which Podman and Docker store containers.
-const FOLDERS: [&str; 2] = ["storage/vfs-containers", "docker/containers"];
+const DIRECTORIES: [&str; 2] = ["storage/vfs-containers", "docker/containers"];
 
 /// Removes the containers' empty control groups from the machine.
 struct Groups(Vec<String>);
@@ -65,9 +65,9 @@ struct Groups(Vec<String>);
 impl Groups {
     fn note(&mut self, cluster: &Cluster) {
         // The engines have a directory per container, and listing through them is much slower.
-        for (node, folder) in cluster.nodes().iter().flat_map(|n| FOLDERS.map(|f| (n, f))) {
-            let folder = cluster.disk(node, &Path::new(CONTAINERS).join(folder)).unwrap();
-            let all = std::fs::read_dir(folder).into_iter().flatten().flatten();
+        for (node, directory) in cluster.nodes().iter().flat_map(|n| DIRECTORIES.map(|f| (n, f))) {
+            let directory = cluster.disk(node, &Path::new(CONTAINERS).join(directory)).unwrap();
+            let all = std::fs::read_dir(directory).into_iter().flatten().flatten();
             self.0.extend(all.map(|entry| entry.file_name().to_string_lossy().into_owned()));
         }
     }
@@ -88,10 +88,10 @@ impl Drop for Groups {
 
 #[test]
 fn a_container_is_failed_over_with_its_address() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     // Removed after the hosts have exited.
     let mut groups = Groups(Vec::new());
-    let cluster = start(folder.path());
+    let cluster = start(directory.path());
     let create = commands(PAGE, 0).replace("docker.io/library/nginx:1.27", "web:1");
     cluster.follow("node1", &create.replace("interval=5s", "interval=1h"));
 
@@ -178,10 +178,10 @@ const COMPOSE: &str = "services:
 
 #[test]
 fn the_replicas_of_a_bundle_run_on_different_nodes_and_move_with_their_addresses() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     // Removed after the hosts have exited.
     let mut groups = Groups(Vec::new());
-    let cluster = start(folder.path());
+    let cluster = start(directory.path());
     cluster.follow("node1", &commands(PAGE, 1));
 
     let replicas = [110, 111].map(|last| SocketAddr::from(([10, 77, 0, last], 80)));
@@ -227,10 +227,10 @@ const INHABITED: &str = r#"<bundle id="site">
 
 #[test]
 fn a_resource_inside_of_a_bundle_is_recovered_with_or_without_its_container() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     // Removed after the hosts have exited.
     let mut groups = Groups(Vec::new());
-    let cluster = start(folder.path());
+    let cluster = start(directory.path());
     // On a busy machine, podman may need more than the usual 20 s.
     cluster.sh("node1", "crm_attribute -t op_defaults -n timeout -v 80s").unwrap();
     cluster.follow("node1", &commands(PAGE, 2).replace("interval=10s", "interval=1s"));
@@ -389,10 +389,10 @@ const WRITE: &str = "n=0; while sleep 0.01; do n=$((n+1))\n\
 
 #[test]
 fn what_a_database_in_a_bundle_has_acknowledged_survives_a_power_cut() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     // Removed after the hosts have exited.
     let mut groups = Groups(Vec::new());
-    let cluster = start_with(folder.path(), "", MAKE_EMPTY_IMAGE);
+    let cluster = start_with(directory.path(), "", MAKE_EMPTY_IMAGE);
     cluster.sh("node1", &format!("cibadmin -C -o resources -X '{REDIS}'")).unwrap();
     cluster.make_vip("vip", VIP, "");
     cluster.sh("node1", &format!("cibadmin -M -o constraints -X '{WITH_ADDRESS}'")).unwrap();
@@ -417,13 +417,13 @@ fn what_a_database_in_a_bundle_has_acknowledged_survives_a_power_cut() {
 
 #[test]
 fn a_bundle_runs_in_docker_and_survives_the_end_of_its_daemon() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     // Removed after the hosts have exited.
     let mut groups = Groups(Vec::new());
     let make_image = MAKE_IMAGE.replace("podman import", "docker import");
     let make_image =
         format!("until docker version; do sleep 0.2; done >/dev/null 2>&1; {make_image}");
-    let cluster = start_with(folder.path(), DOCKER, &make_image);
+    let cluster = start_with(directory.path(), DOCKER, &make_image);
     cluster.sh("node1", "crm_attribute -t op_defaults -n timeout -v 80s").unwrap();
     let bundle = INHABITED.replace("<podman", "<docker");
     cluster.sh("node1", &format!("cibadmin -C -o resources -X '{bundle}'")).unwrap();
@@ -487,13 +487,13 @@ const EQUIPPED: &str = r#"<bundle id="box">
 
 #[test]
 fn an_image_with_a_remote_daemon_of_its_own_runs_that() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     // Removed after the hosts have exited.
     let mut groups = Groups(Vec::new());
-    let archive = folder.path().join("debian.tar");
+    let archive = directory.path().join("debian.tar");
     make_debian(&archive);
     let import = format!("podman import {} debian:1", archive.display());
-    let cluster = start_with(folder.path(), "", &import);
+    let cluster = start_with(directory.path(), "", &import);
     cluster.sh("node1", "crm_attribute -t op_defaults -n timeout -v 80s").unwrap();
     cluster.sh("node1", &format!("cibadmin -C -o resources -X '{EQUIPPED}'")).unwrap();
 

@@ -20,29 +20,29 @@ const NOBODY: u32 = 65534;
 /// A directory with the program, for a user.
 struct Place {
     user: u32,
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
 }
 
 impl Place {
     fn new(user: u32) -> Self {
-        let folder = tempfile::Builder::new().prefix("try-demo-").tempdir().unwrap();
-        std::fs::set_permissions(&folder, std::fs::Permissions::from_mode(0o755)).unwrap();
-        chown(&folder, Some(user), Some(user)).unwrap();
+        let directory = tempfile::Builder::new().prefix("try-demo-").tempdir().unwrap();
+        std::fs::set_permissions(&directory, std::fs::Permissions::from_mode(0o755)).unwrap();
+        chown(&directory, Some(user), Some(user)).unwrap();
         let program = std::env::var_os("SYSTOLE_BIN").map(PathBuf::from);
         let program = program.expect("SYSTOLE_BIN names the program");
-        std::fs::copy(program, folder.path().join("systole")).unwrap();
-        Self { user, folder }
+        std::fs::copy(program, directory.path().join("systole")).unwrap();
+        Self { user, directory }
     }
 
     fn program(&self) -> PathBuf {
-        self.folder.path().join("systole")
+        self.directory.path().join("systole")
     }
 
     /// Runs a command as the user.
     fn command(&self, program: impl AsRef<Path>) -> Command {
         let mut command = Command::new(program.as_ref());
-        command.uid(self.user).gid(self.user).current_dir(&self.folder).stdin(Stdio::null());
-        command.env("HOME", self.folder.path()).env("TMPDIR", self.folder.path());
+        command.uid(self.user).gid(self.user).current_dir(&self.directory).stdin(Stdio::null());
+        command.env("HOME", self.directory.path()).env("TMPDIR", self.directory.path());
         command
     }
 
@@ -55,17 +55,17 @@ impl Place {
 
     /// The directories left by demos.
     fn leftovers(&self) -> Vec<String> {
-        let entries = std::fs::read_dir(&self.folder).unwrap();
+        let entries = std::fs::read_dir(&self.directory).unwrap();
         let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
         names.filter(|name| name.starts_with("systole-demo-")).collect()
     }
 
     /// The processes of the program and its hosts.
     fn processes(&self) -> Vec<i32> {
-        let folder = self.folder.path().to_str().unwrap().to_owned();
+        let directory = self.directory.path().to_str().unwrap().to_owned();
         let is_ours = |pid: &i32| {
             let line = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-            String::from_utf8_lossy(&line).contains(&folder)
+            String::from_utf8_lossy(&line).contains(&directory)
         };
         all_processes().filter(is_ours).collect()
     }
@@ -89,7 +89,7 @@ impl Place {
         }
         assert_eq!(left(), [0; 0]);
         let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap();
-        assert!(!mounts.contains(self.folder.path().to_str().unwrap()), "{mounts}");
+        assert!(!mounts.contains(self.directory.path().to_str().unwrap()), "{mounts}");
     }
 }
 
@@ -260,7 +260,7 @@ fn is_tried(user: u32) {
     assert!(!demo.end().success());
     place.assert_nothing_left(&namespaces);
     assert_eq!(place.leftovers().len(), 1);
-    let owner = std::fs::metadata(place.folder.path().join(&place.leftovers()[0])).unwrap();
+    let owner = std::fs::metadata(place.directory.path().join(&place.leftovers()[0])).unwrap();
     assert_eq!((owner.uid(), owner.mode() & 0o777), (user, 0o700));
     let mut demo = Demo::start(&place, &["--once"]);
     assert!(demo.end().success(), "{}", demo.text());

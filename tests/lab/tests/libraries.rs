@@ -11,16 +11,16 @@ use tests_lab::{Cluster, calls_program, client_libraries, group_program, guarded
 
 /// A cluster whose hosts use our libraries, and the directory with the libraries and `group`.
 fn start(name: &str) -> (Cluster, tempfile::TempDir) {
-    let folder = tempfile::tempdir().unwrap();
-    client_libraries(folder.path()).unwrap();
-    group_program(folder.path()).unwrap();
-    let lab = Cluster::lab(name, 3).env("LD_LIBRARY_PATH", folder.path()).build().unwrap();
-    (Cluster::start_lab(lab), folder)
+    let directory = tempfile::tempdir().unwrap();
+    client_libraries(directory.path()).unwrap();
+    group_program(directory.path()).unwrap();
+    let lab = Cluster::lab(name, 3).env("LD_LIBRARY_PATH", directory.path()).build().unwrap();
+    (Cluster::start_lab(lab), directory)
 }
 
 /// Starts a group member on a node, which logs its deliveries there.
-fn follow(cluster: &Cluster, folder: &tempfile::TempDir, node: &str, log: &str, count: u32) {
-    let program = folder.path().join("group");
+fn follow(cluster: &Cluster, directory: &tempfile::TempDir, node: &str, log: &str, count: u32) {
+    let program = directory.path().join("group");
     let line = format!("exec {} follow orders {count} >/run/{log} 2>&1", program.display());
     cluster.spawn(node, &["sh", "-c", &line]).unwrap();
 }
@@ -56,8 +56,8 @@ fn interface(library: &Path) -> Vec<String> {
 
 #[test]
 fn the_libraries_have_the_names_functions_and_versions_of_those_of_debian() {
-    let folder = tempfile::tempdir().unwrap();
-    client_libraries(folder.path()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    client_libraries(directory.path()).unwrap();
     for name in [
         "libcfg.so.7",
         "libcmap.so.4",
@@ -68,13 +68,13 @@ fn the_libraries_have_the_names_functions_and_versions_of_those_of_debian() {
     ] {
         let theirs = interface(&Path::new("/usr/lib/x86_64-linux-gnu").join(name));
         assert!(theirs.len() > 3 && theirs[0].contains(name), "{name}: {theirs:?}");
-        assert_eq!(interface(&folder.path().join(name)), theirs, "{name}");
+        assert_eq!(interface(&directory.path().join(name)), theirs, "{name}");
     }
 }
 
 #[test]
 fn members_of_a_group_are_told_the_same_while_others_come_and_go() {
-    let (cluster, folder) = start("groups");
+    let (cluster, directory) = start("groups");
     let nodes = cluster.nodes().to_vec();
     let members = |node: &str, file: &str| {
         let log = log(&cluster, node, file);
@@ -89,7 +89,7 @@ fn members_of_a_group_are_told_the_same_while_others_come_and_go() {
     };
 
     for node in &nodes {
-        follow(&cluster, &folder, node, "one", 3000);
+        follow(&cluster, &directory, node, "one", 3000);
     }
     cluster.wait("all are members", || nodes.iter().all(|node| members(node, "one") == 3));
     cluster.wait("messages arrive", || nodes.iter().all(|node| messages_since_change(node) > 1000));
@@ -97,7 +97,7 @@ fn members_of_a_group_are_told_the_same_while_others_come_and_go() {
     cluster.signal("node3", "group follow", Signal::SIGKILL).unwrap();
     cluster
         .wait("the others know", || members("node1", "one") == 2 && members("node2", "one") == 2);
-    follow(&cluster, &folder, "node3", "two", 1000);
+    follow(&cluster, &directory, "node3", "two", 1000);
     cluster.wait("it is a member", || members("node1", "one") == 3 && members("node3", "two") == 3);
     let gone = log(&cluster, "node1", "one");
     assert!(gone.lines().any(|line| line.contains(" -3/") && line.ends_with(":5")), "PROCDOWN");
@@ -143,20 +143,20 @@ fn members_of_a_group_are_told_the_same_while_others_come_and_go() {
     );
 
     // A program that reads only when sending blocks, and whose messages exceed the connection's buffer.
-    let flood = format!("{} rate 1 6000000 0.5 1", folder.path().join("group").display());
+    let flood = format!("{} rate 1 6000000 0.5 1", directory.path().join("group").display());
     let said = cluster.sh("node2", &flood).unwrap();
     assert!(said.starts_with("rate "), "{said}");
 }
 
 #[test]
 fn tools_of_debian_work_as_they_are() {
-    let (cluster, folder) = start("libraries");
+    let (cluster, directory) = start("libraries");
     let run = |line: &str| cluster.sh("node1", &format!("/usr/sbin/corosync-{line}")).unwrap();
     let has = |text: &str, all: &[&str]| {
         all.iter().for_each(|part| assert!(text.contains(part), "no '{part}' in:\n{text}"));
     };
 
-    follow(&cluster, &folder, "node2", "one", 10);
+    follow(&cluster, &directory, "node2", "one", 10);
     cluster.wait("a group is listed", || run("cpgtool").contains("orders"));
     has(&run("cpgtool"), &["2 (10.77.0.2)"]);
     // Systole's package replaces that tool with its own.
@@ -165,7 +165,7 @@ fn tools_of_debian_work_as_they_are() {
         assert_eq!(ours(line), run(line), "{line}");
     }
 
-    let calls = calls_program(folder.path()).unwrap();
+    let calls = calls_program(directory.path()).unwrap();
     cluster.sh("node1", &calls.display().to_string()).unwrap();
 
     let quorum = run("quorumtool -s");
@@ -201,7 +201,7 @@ fn tools_of_debian_work_as_they_are() {
         cluster.wait(&format!("notifyd says '{what}'"), told);
     };
     notices("is now quorate");
-    follow(&cluster, &folder, "node1", "one", 10);
+    follow(&cluster, &directory, "node1", "one", 10);
     notices(".group is now connected");
     // The process name is unavailable after the process has exited.
     let said = log(&cluster, "node1", "notices");
@@ -226,8 +226,8 @@ fn tools_of_debian_work_as_they_are() {
 
 #[test]
 fn libsam_starts_a_program_again_that_hangs_dies_or_loses_quorum() {
-    let (cluster, folder) = start("libsam");
-    let program = guarded_program(folder.path()).unwrap();
+    let (cluster, directory) = start("libsam");
+    let program = guarded_program(directory.path()).unwrap();
     let program = program.display();
     let instances = cluster.sh("node1", &format!("{program} restart")).unwrap();
     let expected = [

@@ -26,7 +26,7 @@ ln -s /usr/lib/uml/modules /run/modules/lib/modules
 modprobe -d /run/modules -a dlm gfs2
 mountpoint -q /sys/kernel/config || mount -t configfs new /sys/kernel/config
 mkdir /run/data
-# Without udev, nothing creates this folder. The kernel creates the devices.
+# Without udev, nothing creates this directory. The kernel creates the devices.
 mountpoint -q /dev || mount -t devtmpfs new /dev
 ln -sfn /dev /dev/misc
 "#;
@@ -101,15 +101,15 @@ struct Hosts {
     guests: Guests,
     /// Commands that set the search paths for the programs and their libraries.
     environment: String,
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 impl Hosts {
     fn start(name: &str, count: usize) -> Hosts {
-        let folder = tempfile::tempdir().unwrap();
-        client_libraries(folder.path()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        client_libraries(directory.path()).unwrap();
         let disks = [0, 1].map(|number| {
-            let disk = folder.path().join(format!("disk{number}"));
+            let disk = directory.path().join(format!("disk{number}"));
             std::fs::File::create(&disk).unwrap().set_len(DISK).unwrap();
             format!("ubd{number}c={}", disk.display())
         });
@@ -120,12 +120,12 @@ impl Hosts {
         // Both directories have `dlm_stonith`, and Systole's comes first, as with its package.
         let environment = format!(
             "export LD_LIBRARY_PATH={}:{} PATH=$PATH:{} LVM_SYSTEM_DIR=/run/lvm-settings\n",
-            folder.path().display(),
+            directory.path().display(),
             unpacked("lib/x86_64-linux-gnu"),
             unpacked("sbin"),
         );
         let guests = Guests::start(name, count, &disks.join(" ")).unwrap();
-        let hosts = Hosts { guests, environment, _folder: folder };
+        let hosts = Hosts { guests, environment, _directory: directory };
         hosts.on_all(PREPARE);
         hosts.must("node1", CONFIGURE);
         hosts.wait_for_lock_managers();

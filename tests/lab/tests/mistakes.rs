@@ -139,12 +139,12 @@ fn a_typo_in_the_cib_and_a_missing_agent() {
 struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    fn new(folder: PathBuf) -> Self {
-        std::fs::create_dir_all(&folder).unwrap();
+    fn new(directory: PathBuf) -> Self {
+        std::fs::create_dir_all(&directory).unwrap();
         let mut mount = Command::new("mount");
-        mount.args(["-t", "tmpfs", "-o", "size=4m", "tmpfs"]).arg(&folder);
+        mount.args(["-t", "tmpfs", "-o", "size=4m", "tmpfs"]).arg(&directory);
         assert!(mount.status().unwrap().success());
-        Self(folder)
+        Self(directory)
     }
 
     fn fill(&self) {
@@ -176,8 +176,8 @@ impl Drop for SmallDisk {
 #[test]
 fn a_node_with_a_full_disk_leaves_and_the_others_continue() {
     let lab = Cluster::lab("full", 3).build().unwrap();
-    let folder = lab.disk("node3", Path::new("/var/lib/pacemaker")).unwrap();
-    let disk = SmallDisk::new(folder.clone());
+    let directory = lab.disk("node3", Path::new("/var/lib/pacemaker")).unwrap();
+    let disk = SmallDisk::new(directory.clone());
     let cluster = Cluster::start_lab(lab);
     cluster.make_fence_devices();
     cluster.make_vip("vip", VIP, "");
@@ -187,10 +187,10 @@ fn a_node_with_a_full_disk_leaves_and_the_others_continue() {
     let watch = cluster.watch(VIP);
     cluster.wait("node3 has the address", || cluster.owner(&watch).as_deref() == Some("node3"));
     cluster.wait("cib.xml is up to date", || {
-        std::fs::metadata(folder.join("cib/cib.journal")).is_ok_and(|journal| journal.len() == 0)
+        std::fs::metadata(directory.join("cib/cib.journal")).is_ok_and(|journal| journal.len() == 0)
     });
     disk.fill();
-    let before = std::fs::read(folder.join("cib/cib.xml")).unwrap();
+    let before = std::fs::read(directory.join("cib/cib.xml")).unwrap();
 
     let since = Instant::now();
     // A small change might still fit.
@@ -219,7 +219,7 @@ fn a_node_with_a_full_disk_leaves_and_the_others_continue() {
     assert!(console.contains("/var/lib/pacemaker/cib"), "{console}");
     assert!(console.contains("keeps no more changes and leaves"), "{console}");
     // The stored CIB is unchanged.
-    assert_eq!(std::fs::read(folder.join("cib/cib.xml")).unwrap(), before);
+    assert_eq!(std::fs::read(directory.join("cib/cib.xml")).unwrap(), before);
     assert!(cluster.must(&new, "node attribute node1").contains(&long));
     cluster.must(&new, "node attribute node1 long=");
     cluster.must(&new, "property set cluster-recheck-interval=8min");
@@ -232,7 +232,7 @@ fn a_node_with_a_full_disk_leaves_and_the_others_continue() {
         cluster.ok("node3", "property list").is_ok_and(|list| list.contains("=8min"))
     });
     cluster.wait_formed();
-    let text = std::fs::read_to_string(folder.join("cib/cib.xml")).unwrap();
+    let text = std::fs::read_to_string(directory.join("cib/cib.xml")).unwrap();
     assert!(text.contains("8min"));
 }
 

@@ -100,8 +100,8 @@ fn web_server(cluster: &Cluster) {
 
 #[test]
 fn a_cluster_is_installed_upgraded_and_removed() {
-    let folder = tempfile::tempdir().unwrap();
-    let shared = folder.path().display();
+    let directory = tempfile::tempdir().unwrap();
+    let shared = directory.path().display();
     let lab = Lab::builder("package", 2).packages().build().expect("a lab (root, systemd, dbus)");
     let cluster = boot(lab);
 
@@ -212,12 +212,12 @@ const FILES: &str = "find /etc /usr /var \\( -path /var/lib/dpkg -o -path /var/c
     -prune -o ! -type d ! -name '*-' ! -name .pwd.lock -print | sort";
 
 /// Creates a minimal Debian with only this package's dependencies and D-Bus.
-fn make_debian(package: &str, folder: &Path) {
+fn make_debian(package: &str, directory: &Path) {
     let make = format!(
         "depends=$(dpkg-deb --field {package} Depends | sed 's/ ([^)]*)//g; s/ //g') && \
          mmdebstrap --quiet --variant=essential --include=dbus,$depends \
          --hook-dir=/usr/share/mmdebstrap/hooks/merged-usr bookworm {}",
-        folder.display()
+        directory.display()
     );
     let done = Command::new("sh").args(["-c", &make]).output().unwrap();
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
@@ -226,8 +226,8 @@ fn make_debian(package: &str, folder: &Path) {
 #[test]
 fn a_bare_debian_runs_a_node_and_is_as_before_once_the_package_is_purged() {
     let package = |version: &str| format!("{}/systole_{version}-1_*.deb", packages().display());
-    let folder = tempfile::tempdir().unwrap();
-    let system = folder.path().join("debian");
+    let directory = tempfile::tempdir().unwrap();
+    let system = directory.path().join("debian");
     make_debian(&package("1.0"), &system);
     let lab = Lab::builder("bare", 1).packages_on(&system).build();
     let cluster = boot(lab.expect("a lab (root, systemd, dbus)"));
@@ -258,8 +258,9 @@ fn a_bare_debian_runs_a_node_and_is_as_before_once_the_package_is_purged() {
     run(KEPT);
     run("dpkg -P systole");
     assert_eq!(run(&format!("{FILES} | comm -13 /run/before -")), "", "files are left");
-    let folders = "/etc/corosync /etc/pacemaker /var/lib/pacemaker /var/log/pacemaker /run/systole";
-    assert_eq!(run(&format!("ls -d {folders} 2>/dev/null; true")), "", "folders are left");
+    let directories =
+        "/etc/corosync /etc/pacemaker /var/lib/pacemaker /var/log/pacemaker /run/systole";
+    assert_eq!(run(&format!("ls -d {directories} 2>/dev/null; true")), "", "directories are left");
 }
 
 /// This uses Debian's `rpm`, which does not know the host's installed packages.
@@ -269,8 +270,8 @@ fn the_package_for_rpm_leaves_a_running_node_alone_until_it_is_removed() {
     let cluster = boot(lab);
     let rpm = |words: &str| {
         // Debian keeps the RPM database in the user's home directory, which is shared with this machine.
-        let folder = packages().display();
-        let script = format!("cd {folder} && rpm --dbpath /run/rpm --nodeps {words}");
+        let directory = packages().display();
+        let script = format!("cd {directory} && rpm --dbpath /run/rpm --nodeps {words}");
         cluster.sh("node1", &script).unwrap();
     };
     rpm("--install systole-1.0-1.*.rpm");

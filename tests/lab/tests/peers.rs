@@ -356,7 +356,7 @@ fn pcs_cluster(peers: &Peers) {
 
 /// Writes a node's console to a log file in the journal's format.
 fn keep_log(cluster: &Cluster, node: &str) {
-    let file = cluster.folder(node).unwrap().join("console.log");
+    let file = cluster.directory(node).unwrap().join("console.log");
     let console = std::fs::read_to_string(file).unwrap();
     let timed = console.lines().filter(|line| line.starts_with("20"));
     let lines = timed.map(|line| {

@@ -188,8 +188,8 @@ fn a_database_moves_with_its_disk_and_its_address() {
     let disk = SharedDisk::with_size(512 << 20).unwrap();
     let conf = fs::read_to_string("/etc/mysql/mariadb.conf.d/50-server.cnf").unwrap();
     let mut lab = Cluster::lab("mariadb", 2);
-    for folder in ["/srv", "/var/log/mysql", "/etc/mysql/mariadb.conf.d"] {
-        lab = lab.persistent(folder);
+    for directory in ["/srv", "/var/log/mysql", "/etc/mysql/mariadb.conf.d"] {
+        lab = lab.persistent(directory);
     }
     let conf = conf.replace("127.0.0.1", "0.0.0.0");
     let lab = lab.content("/etc/mysql/mariadb.conf.d/50-server.cnf", conf);
@@ -235,8 +235,8 @@ fn a_database_runs_only_at_the_site_with_the_ticket() {
 
 #[test]
 fn an_iscsi_target_moves_with_its_disk_and_its_address() {
-    let folder = tempfile::tempdir().unwrap();
-    let disk = folder.path().join("disk");
+    let directory = tempfile::tempdir().unwrap();
+    let disk = directory.path().join("disk");
     fs::write(&disk, vec![0; 1 << 20]).unwrap();
     let disk = disk.to_str().unwrap();
     let cluster = Cluster::start("iscsi", 2);
@@ -272,8 +272,8 @@ const EMPTY: &str = r#"<cib validate-with="pacemaker-4.0" admin_epoch="0" epoch=
 #[test]
 fn an_nfs_server_is_started_and_stopped_with_its_disk_and_its_address() {
     let page = include_str!("../../../manual/src/nfs.md");
-    let folder = tempfile::Builder::new().prefix("nfs-").tempdir().unwrap();
-    let path = folder.path();
+    let directory = tempfile::Builder::new().prefix("nfs-").tempdir().unwrap();
+    let path = directory.path();
     // The guest already has all packages.
     let on_each = commands(page, 0);
     let on_each = on_each.lines().filter(|line| !line.starts_with(['a', 's']));
@@ -329,14 +329,14 @@ max_core = 0
 "#;
 
 /// Hypervisors with mutual root login.
-fn hypervisors(folder: &Path) -> Cluster {
+fn hypervisors(directory: &Path) -> Cluster {
     // A copy of one of this machine's files, with additional content.
     let own = |there: &str, more: &str| {
-        let here = folder.join(there.replace('/', "-"));
+        let here = directory.join(there.replace('/', "-"));
         fs::write(&here, fs::read_to_string(there).unwrap() + more).unwrap();
         here
     };
-    let shared = folder.display();
+    let shared = directory.display();
     // libvirt does not start without this user, regardless of its configuration.
     let users = "sshd:x:5009:65534::/run/sshd:/usr/sbin/nologin\n\
                  libvirt-qemu:x:5010:5010::/:/usr/sbin/nologin\n";
@@ -354,8 +354,9 @@ fn hypervisors(folder: &Path) -> Cluster {
         -o AuthorizedKeysFile={shared}/id.pub; exec systole daemon"
     );
     let mut lab = Cluster::lab("libvirt", 2).command(["sh", "-c", &boot]);
-    for folder in ["/etc/libvirt", "/var/lib/libvirt", "/var/log/libvirt", "/var/cache/libvirt"] {
-        lab = lab.persistent(folder);
+    for directory in ["/etc/libvirt", "/var/lib/libvirt", "/var/log/libvirt", "/var/cache/libvirt"]
+    {
+        lab = lab.persistent(directory);
     }
     let lab = lab.content("/etc/libvirt/qemu.conf", HYPERVISOR);
     Cluster::start_lab(
@@ -371,10 +372,10 @@ fn hypervisors(folder: &Path) -> Cluster {
 #[test]
 fn a_virtual_machine_migrates_and_is_recovered() {
     let page = include_str!("../../../manual/src/virtual-machines.md");
-    let folder = tempfile::tempdir().unwrap();
-    let shared = folder.path().display();
-    let cluster = hypervisors(folder.path());
-    fs::write(folder.path().join("web.xml"), MACHINE).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let shared = directory.path().display();
+    let cluster = hypervisors(directory.path());
+    fs::write(directory.path().join("web.xml"), MACHINE).unwrap();
     let begin = format!(
         "ssh-keygen -q -N '' -f {shared}/id; virsh define {shared}/web.xml; virsh start web"
     );

@@ -76,8 +76,8 @@ fn cib(schema: &str, resources: &str, constraints: &str) -> String {
 }
 
 /// Whether the CIB is valid according to the schema's file.
-fn allows(folder: &Path, schema: Schema, cib: &Path) -> bool {
-    let rng = folder.join(format!("{schema}.rng"));
+fn allows(directory: &Path, schema: Schema, cib: &Path) -> bool {
+    let rng = directory.join(format!("{schema}.rng"));
     if !rng.exists() {
         std::fs::write(&rng, relax_ng(schema).unwrap()).unwrap();
     }
@@ -93,8 +93,8 @@ fn allows(folder: &Path, schema: Schema, cib: &Path) -> bool {
 
 #[test]
 fn single_elements_are_judged_alike() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("cib.xml");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("cib.xml");
     let mut good = 0;
     for (name, (resources, constraints)) in
         SCHEMAS.iter().flat_map(|name| CASES.iter().map(move |case| (name, case)))
@@ -102,7 +102,7 @@ fn single_elements_are_judged_alike() {
         let text = cib(name, resources, constraints);
         std::fs::write(&file, &text).unwrap();
         let problems = validate_strictly(&Doc::parse(&text).unwrap());
-        let theirs = allows(folder.path(), Schema::named(name).unwrap(), &file);
+        let theirs = allows(directory.path(), Schema::named(name).unwrap(), &file);
         assert_eq!(theirs, problems.is_empty(), "{name} {resources}{constraints} {problems:?}");
         good += usize::from(theirs);
     }
@@ -111,10 +111,10 @@ fn single_elements_are_judged_alike() {
 
 #[test]
 fn whole_configurations_are_judged_alike() {
-    let folders = std::env::var_os("SYSTOLE_CIBS").unwrap_or_default();
-    let folder = tempfile::tempdir().unwrap();
-    let files = std::env::split_paths(&folders).filter(|f| !f.as_os_str().is_empty());
-    let files = files.flat_map(|folder| std::fs::read_dir(folder).unwrap());
+    let directories = std::env::var_os("SYSTOLE_CIBS").unwrap_or_default();
+    let directory = tempfile::tempdir().unwrap();
+    let files = std::env::split_paths(&directories).filter(|f| !f.as_os_str().is_empty());
+    let files = files.flat_map(|directory| std::fs::read_dir(directory).unwrap());
     let files: Vec<PathBuf> = files.map(|entry| entry.unwrap().path()).collect();
     let mut compared = 0;
     for file in files.iter().filter(|file| file.extension().is_some_and(|e| e == "xml")) {
@@ -122,7 +122,7 @@ fn whole_configurations_are_judged_alike() {
         let named = doc.root().attr("validate-with").and_then(Schema::named);
         let Some(schema) = named.filter(|schema| *schema != Schema::NONE) else { continue };
         let problems = validate_strictly(&doc);
-        let theirs = allows(folder.path(), schema, file);
+        let theirs = allows(directory.path(), schema, file);
         assert_eq!(theirs, problems.is_empty(), "{} {problems:?}", file.display());
         compared += 1;
     }

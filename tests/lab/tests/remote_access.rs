@@ -28,20 +28,25 @@ certificate stranger stranger-ca DNS:admin
 "#;
 
 fn certificates() -> tempfile::TempDir {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let mut command = Command::new("sh");
-    let output = command.args(["-c", CERTIFICATES, "make"]).arg(folder.path()).output().unwrap();
+    let output = command.args(["-c", CERTIFICATES, "make"]).arg(directory.path()).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    folder
+    directory
 }
 
 /// The output of a command on the client's host, and whether it succeeds.
-fn from_afar(cluster: &Cluster, folder: &Path, environment: &str, command: &str) -> (bool, String) {
-    let folder = folder.display();
+fn from_afar(
+    cluster: &Cluster,
+    directory: &Path,
+    environment: &str,
+    command: &str,
+) -> (bool, String) {
+    let directory = directory.display();
     let script = format!(
         "export CIB_server=10.77.0.1 CIB_port=1234 CIB_user=ann CIB_passwd='{PASSWORD}'
-         export CIB_ca_file={folder}/ca.pem CIB_cert_file={folder}/admin.pem
-         export CIB_key_file={folder}/admin.key {environment}
+         export CIB_ca_file={directory}/ca.pem CIB_cert_file={directory}/admin.pem
+         export CIB_key_file={directory}/admin.key {environment}
          {command} </dev/null"
     );
     let output = cluster.exec(CLIENT, &["sh", "-c", &script], Duration::from_secs(60)).unwrap();

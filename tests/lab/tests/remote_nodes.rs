@@ -229,26 +229,26 @@ fn a_connection_says_what_is_wrong_until_it_works() {
 #[test]
 fn certificates_take_the_place_of_the_key() {
     let keys = tempfile::tempdir().unwrap();
-    let folder = |name: &str| keys.path().join(name).display().to_string();
+    let directory = |name: &str| keys.path().join(name).display().to_string();
     for name in ["ours", "theirs"] {
         let mut openssl = Command::new("sh");
-        let made = openssl.args(["-c", CERTIFY, "certify", &folder(name)]).output().unwrap();
+        let made = openssl.args(["-c", CERTIFY, "certify", &directory(name)]).output().unwrap();
         assert!(made.status.success(), "{made:?}");
     }
     let files = [("ca", "ca.pem"), ("cert", "node.pem"), ("key", "node.key")];
     let mut lab = Cluster::lab("x509", 1);
     for (name, file) in files {
-        lab = lab.env(&format!("PCMK_{name}_file"), format!("{}/{file}", folder("ours")));
+        lab = lab.env(&format!("PCMK_{name}_file"), format!("{}/{file}", directory("ours")));
     }
     let site = Site { cluster: Cluster::start_lab(lab.build().unwrap()), _keys: keys };
     site.cluster.must("node1", "property set stonith-enabled=false");
-    let folder = |name: &str| site._keys.path().join(name).display().to_string();
+    let directory = |name: &str| site._keys.path().join(name).display().to_string();
     let start = |by: &str| {
-        let set = files.map(|(name, file)| format!("PCMK_{name}_file={}/{file} ", folder(by)));
+        let set = files.map(|(name, file)| format!("PCMK_{name}_file={}/{file} ", directory(by)));
         let line = format!("{} exec systole remote >>/proc/1/fd/1 2>&1", set.concat());
         site.cluster.spawn(CLIENT, &["sh", "-c", &line]).unwrap();
     };
-    site.is_not_fooled(&folder("ours"));
+    site.is_not_fooled(&directory("ours"));
     start("theirs");
     site.connect("8s");
     site.wait_told(3121, "certificate");
@@ -260,9 +260,9 @@ fn certificates_take_the_place_of_the_key() {
     site.wait_connected();
 
     // With TLS 1.2, a client learns during the handshake whether it is accepted.
-    let (server, ours) = (site.cluster.address(CLIENT).unwrap(), folder("ours"));
+    let (server, ours) = (site.cluster.address(CLIENT).unwrap(), directory("ours"));
     let openssl = |by: &str| {
-        let by = folder(by);
+        let by = directory(by);
         let line = format!(
             "openssl s_client -tls1_2 -connect {server}:3121 -CAfile {ours}/ca.pem \
              -verify_return_error -cert {by}/node.pem -key {by}/node.key </dev/null"

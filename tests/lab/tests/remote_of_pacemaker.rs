@@ -9,7 +9,7 @@ use nix::sys::signal::Signal;
 use tests_lab::{BMC_PASSWORD, BMC_USER, Bmc, Cluster, Lab};
 
 const REMOTE: &str = "remote1";
-const FOLDER: &str = "/var/lib/pacemaker/cib";
+const DIRECTORY: &str = "/var/lib/pacemaker/cib";
 
 /// An agent that logs its actions and reports its node to the cluster.
 const AGENT: &str = r#"#!/bin/sh
@@ -101,10 +101,13 @@ impl Field {
         cluster.power_on(REMOTE).unwrap();
         for node in cluster.nodes() {
             let install = "install -o hacluster -g haclient -m 600 /dev/stdin";
-            let folder = format!("install -d -o hacluster -g haclient -m 750 {FOLDER}");
+            let directory = format!("install -d -o hacluster -g haclient -m 750 {DIRECTORY}");
             let cib = cib();
             cluster
-                .sh(node, &format!("{folder} && {install} {FOLDER}/cib.xml <<'END'\n{cib}\nEND"))
+                .sh(
+                    node,
+                    &format!("{directory} && {install} {DIRECTORY}/cib.xml <<'END'\n{cib}\nEND"),
+                )
                 .unwrap();
         }
         let field = Field { cluster };

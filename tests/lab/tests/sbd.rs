@@ -222,8 +222,8 @@ fn pcs_and_crm_use_the_disks() {
 /// Runs in a guest with its own kernel and watchdog.
 #[test]
 fn a_node_with_a_watchdog_says_when_it_ends_and_its_sender_need_not_wait() {
-    let folder = tempfile::Builder::new().prefix("sbd-").tempdir().unwrap();
-    let path = folder.path();
+    let directory = tempfile::Builder::new().prefix("sbd-").tempdir().unwrap();
+    let path = directory.path();
     fs::write(path.join("corosync.conf"), ONE_NODE).unwrap();
     let disk = path.join("disk");
     File::create(&disk).unwrap().set_len(1 << 20).unwrap();

@@ -193,7 +193,7 @@ fn a_node_says_that_others_cannot_reach_its_loopback_address() {
     configure(&cluster, "ring0_addr: 10.77.0.1", "ring0_addr: localhost");
     cluster.power_on("node1").unwrap();
     let warning = "ring0_addr of this node stands for 127.0.0.1, which other hosts cannot reach";
-    let console = cluster.folder("node1").unwrap().join("console.log");
+    let console = cluster.directory("node1").unwrap().join("console.log");
     cluster.wait("it says so", || {
         std::fs::read_to_string(&console).is_ok_and(|text| text.contains(warning))
     });

@@ -70,8 +70,8 @@ const CUT_OFF: &[&str] = &[
 
 /// Runs the guest with these arguments and returns its output.
 fn story(arguments: &[&str]) -> String {
-    let folder = tempfile::Builder::new().prefix("storage-").tempdir().unwrap();
-    let path = folder.path();
+    let directory = tempfile::Builder::new().prefix("storage-").tempdir().unwrap();
+    let path = directory.path();
     fs::write(path.join("corosync.conf"), CONFIG).unwrap();
     fs::write(path.join("cib.xml"), CIB).unwrap();
     fs::write(path.join("volume"), AGENT).unwrap();
@@ -126,14 +126,14 @@ fn a_node_that_was_cut_off_returns_and_disks_can_be_added() {
 fn fence_mpath_registers_all_paths_and_cuts_a_lost_node_off() {
     let script =
         concat!(include_str!("../guests/disks.sh"), include_str!("../guests/multipath.sh"));
-    let folder = tempfile::Builder::new().prefix("multipath-").tempdir().unwrap();
+    let directory = tempfile::Builder::new().prefix("multipath-").tempdir().unwrap();
     // Here alpha has quorum without beta.
     let alone = CONFIG.replace("    quorum_votes: 2\n", "");
     let alone = alone.replace("nodeid: 1\n", "nodeid: 1\n    quorum_votes: 2\n");
     let alone = alone.replace("10.0.0.1", "127.0.0.1");
-    fs::write(folder.path().join("corosync.conf"), alone).unwrap();
+    fs::write(directory.path().join("corosync.conf"), alone).unwrap();
     let packages = format!("packages={UNPACKED}");
-    let guest = Guest::start(script, folder.path(), "512M", &[&packages]).unwrap();
+    let guest = Guest::start(script, directory.path(), "512M", &[&packages]).unwrap();
     let told = guest.wait().unwrap();
     let expected = [
         "on of alpha by disks for controller: done",

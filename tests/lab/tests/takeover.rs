@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tests_lab::{BMC_PASSWORD, BMC_USER, Bmc, Cluster, Lab, systole};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
-const FOLDER: &str = "/var/lib/pacemaker/cib";
+const DIRECTORY: &str = "/var/lib/pacemaker/cib";
 
 /// An agent that logs its actions.
 const AGENT: &str = r#"#!/bin/sh
@@ -135,7 +135,7 @@ fn assert_same_plans(cluster: &Cluster) {
     let has_planned =
         |node: &&String| cluster.sh(node, "ls /var/lib/pacemaker/pengine/pe-*.bz2").is_ok();
     let dc = cluster.nodes().iter().find(has_planned).expect("Pacemaker saves its inputs");
-    let files = || cluster.sh(dc, &format!("find {FOLDER} -printf '%p %T@\\n'")).unwrap();
+    let files = || cluster.sh(dc, &format!("find {DIRECTORY} -printf '%p %T@\\n'")).unwrap();
     let before = files();
     // The differences are in the output, which is lost if the command fails.
     let compare = format!("{} compare --json || true", systole().display());
@@ -157,10 +157,10 @@ fn systole_takes_over_from_pacemaker_and_gives_back_without_a_restart() {
     let cib = cib(&cluster);
     cluster.power_on_nodes().unwrap();
     for node in cluster.nodes() {
-        let file = format!("{FOLDER}/cib.xml");
+        let file = format!("{DIRECTORY}/cib.xml");
         let install = "install -o hacluster -g haclient -m 600 /dev/stdin";
-        let folder = format!("install -d -o hacluster -g haclient -m 750 {FOLDER}");
-        cluster.sh(node, &format!("{folder} && {install} {file} <<'END'\n{cib}\nEND")).unwrap();
+        let directory = format!("install -d -o hacluster -g haclient -m 750 {DIRECTORY}");
+        cluster.sh(node, &format!("{directory} && {install} {file} <<'END'\n{cib}\nEND")).unwrap();
     }
     let pacemaker = |line: &str| cluster.in_pacemaker("node1", line).unwrap();
     let since = Instant::now();

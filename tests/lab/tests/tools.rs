@@ -9,7 +9,7 @@ use tests_lab::Cluster;
 
 const LONG: Duration = Duration::from_secs(60);
 const SECRET: &str = "open sesame";
-const FOLDER: &str = "/var/lib/pacemaker/lrm/secrets";
+const DIRECTORY: &str = "/var/lib/pacemaker/lrm/secrets";
 
 struct Tools(Cluster);
 
@@ -73,7 +73,9 @@ fn secrets_are_kept_beside_the_cib_and_reach_agents() {
     let secret = format!("OCF_RESKEY_passwd={SECRET}");
     cluster.wait("the agent has the secret", || is_told(&secret));
     tools.says("crm_resource -r r -g passwd", &["lrm://"]);
-    let modes = format!("stat -c %a {FOLDER} {FOLDER}/r {FOLDER}/r/passwd {FOLDER}/r/passwd.sign");
+    let modes = format!(
+        "stat -c %a {DIRECTORY} {DIRECTORY}/r {DIRECTORY}/r/passwd {DIRECTORY}/r/passwd.sign"
+    );
     for text in tools.everywhere(&modes) {
         assert_eq!(text, "700\n700\n600\n600\n");
     }
@@ -94,7 +96,7 @@ fn secrets_are_kept_beside_the_cib_and_reach_agents() {
     // Values are moved out of the CIB and back, and read from the standard input.
     tools.ok("node1", "cibsecret unstash r passwd");
     tools.says("crm_resource -r r -g passwd", &[SECRET]);
-    tools.everywhere(&format!("test ! -e {FOLDER}/r"));
+    tools.everywhere(&format!("test ! -e {DIRECTORY}/r"));
     tools.ok("node1", "cibsecret stash r passwd && cibsecret delete r passwd");
     tools.ok("node1", "echo from-input | cibsecret set r passwd");
     tools.says("cibsecret get r passwd", &["from-input"]);
@@ -133,14 +135,14 @@ fn set_while_a_node_is_away(tools: &Tools) {
 /// Missing and damaged secrets.
 fn missing_and_changed(tools: &Tools) {
     let cluster = &tools.0;
-    tools.ok("node3", &format!("rm -r {FOLDER}"));
+    tools.ok("node3", &format!("rm -r {DIRECTORY}"));
     tools.says("cibsecret sync", &["1 secret"]);
     tools.says("cibsecret check r passwd", &[]);
     tools.ok("node3", "cibsecret check r passwd");
 
     cluster.must("node1", "resource disable r");
     cluster.settle();
-    tools.everywhere(&format!("echo thistle > {FOLDER}/r/passwd"));
+    tools.everywhere(&format!("echo thistle > {DIRECTORY}/r/passwd"));
     tools.refuses("cibsecret check r passwd", "digest");
     cluster.must("node1", "resource enable r");
     cluster.wait("the start is refused", || {
@@ -344,14 +346,14 @@ fn crm_resource_acts_on_the_resource_and_the_instance_that_are_named() {
 fn results_are_what_their_schema_says(tools: &Tools) {
     tools.0.must("node1", "resource create r ocf:heartbeat:Dummy op monitor interval=5s");
     tools.0.settle();
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let output = Command::new(tests_lab::systole())
         .args(["cib", "schemas"])
-        .arg(folder.path())
+        .arg(directory.path())
         .output()
         .unwrap();
     assert!(output.status.success());
-    let schema = folder.path().join("api/api-result.rng");
+    let schema = directory.path().join("api/api-result.rng");
     for line in [
         "crm_mon",
         "crm_mon --group-by-node --show-detail --timing-details",
@@ -392,7 +394,7 @@ fn results_are_what_their_schema_says(tools: &Tools) {
         "pacemakerd --features",
     ] {
         let text = tools.0.exec("node1", &["sh", "-c", &format!("{line} --output-as=xml")], LONG);
-        let file = folder.path().join("result.xml");
+        let file = directory.path().join("result.xml");
         let text = text.unwrap().stdout;
         assert!(text.contains("<pacemaker-result"), "{line}: {text}");
         std::fs::write(&file, &text).unwrap();

@@ -8,8 +8,8 @@ const GUEST: &str = include_str!("../guests/watchdog.sh");
 
 /// Runs the guest with this argument and returns its output.
 fn story(argument: &str) -> String {
-    let folder = tempfile::Builder::new().prefix("watchdog-").tempdir().unwrap();
-    let path = folder.path();
+    let directory = tempfile::Builder::new().prefix("watchdog-").tempdir().unwrap();
+    let path = directory.path();
     fs::write(path.join("corosync.conf"), ONE_NODE).unwrap();
     let packages = format!("packages={UNPACKED}");
     let guest = Guest::start(GUEST, path, "256M", &[&packages, argument]).unwrap();

@@ -98,8 +98,9 @@ fn generated_client(web: &Web) {
     let (status, description) =
         web.ask("GET", "/api/v1/openapi.json", "--output /run/openapi.json");
     assert_eq!(status, 200, "{description}");
-    let folder = format!("{UNPACKED}/openapi-python-client");
-    let python = format!("HOME=/run PYTHONPATH={folder} PATH={folder}/bin:$PATH /usr/bin/python3");
+    let directory = format!("{UNPACKED}/openapi-python-client");
+    let python =
+        format!("HOME=/run PYTHONPATH={directory} PATH={directory}/bin:$PATH /usr/bin/python3");
     let make = format!(
         "{python} -m openapi_python_client generate --path /run/openapi.json --output-path /run/systole \
          --meta none"

@@ -283,9 +283,10 @@ fn a_witness_is_added_changed_and_removed_while_the_cluster_runs() {
 fn corosync_qdevice_gives_its_vote_once_the_daemon_leaves_the_witness_to_it() {
     const START: &str = "exec /usr/sbin/corosync-qdevice -f -d \
                          -S lock_file=/run/qdevice.pid,local_socket_file=/run/qdevice.sock >&2";
-    let folder = tempfile::tempdir().unwrap();
-    client_libraries(folder.path()).unwrap();
-    let lab = Cluster::lab("qdevice", 2).witness("tls: off").env("LD_LIBRARY_PATH", folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    client_libraries(directory.path()).unwrap();
+    let lab =
+        Cluster::lab("qdevice", 2).witness("tls: off").env("LD_LIBRARY_PATH", directory.path());
     let lab = lab.build().unwrap();
     lab.spawn(CLIENT, &["systole", "witness", "--tls=off"]).unwrap();
     let cluster = Cluster::start_lab(lab);

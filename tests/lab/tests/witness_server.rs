@@ -104,7 +104,7 @@ fn nodes_need_the_certificate_of_their_cluster() {
     .unwrap();
     lab.power_off("node2").unwrap();
     lab.power_on("node2").unwrap();
-    let console = || std::fs::read(lab.folder("node2").unwrap().join("console.log")).unwrap();
+    let console = || std::fs::read(lab.directory("node2").unwrap().join("console.log")).unwrap();
     lab.wait_until(PATIENCE, "node2 is refused", || {
         String::from_utf8_lossy(&console()).contains("error code")
     });

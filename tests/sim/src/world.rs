@@ -37,7 +37,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cib_model::Time;
-use cib_store::{Operation, Target, Version, Requester};
+use cib_store::{Operation, Requester, Target, Version};
 use crm_api::Request;
 use crm_graph::Transition;
 use crm_node::{Input, Load, Node};

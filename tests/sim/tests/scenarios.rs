@@ -20,10 +20,10 @@ fn with_room(story: &str) -> Told {
 
 #[test]
 fn text_scenarios_match_their_expected_traces() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scenarios");
-    let entries = std::fs::read_dir(&folder).expect("there are stories");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scenarios");
+    let entries = std::fs::read_dir(&directory).expect("there are stories");
     let mut files: Vec<PathBuf> =
-        entries.map(|e| e.expect("a folder can be read").path()).collect();
+        entries.map(|e| e.expect("a directory can be read").path()).collect();
     files.sort();
     assert!(files.len() >= STORIES_MIN, "only {} stories", files.len());
     let update = std::env::var_os("UPDATE_EXPECT").is_some();

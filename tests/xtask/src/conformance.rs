@@ -19,14 +19,14 @@ pub(crate) const DAEMONS: &str = "daemons";
 
 pub(crate) struct Suite {
     name: &'static str,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 /// The suites with these names, or the reason why they cannot run.
 pub(crate) fn suites(root: &Path, names: &[&'static str]) -> Result<Vec<Suite>, String> {
     let base = root.parent().unwrap_or(root).join("shared/conformance");
     let all: Vec<Suite> =
-        names.iter().map(|name| Suite { name, folder: base.join(name) }).collect();
+        names.iter().map(|name| Suite { name, directory: base.join(name) }).collect();
     match all.iter().find(|suite| !suite.file().exists()) {
         Some(suite) => Err(format!(
             "the conformance suites are not beside the repository (there is no {})",
@@ -85,7 +85,7 @@ impl Suite {
 
     /// The suite's required file: its runner, or its cases.
     fn file(&self) -> PathBuf {
-        self.folder.join(if self.name == DAEMONS { "cases.json" } else { "run.py" })
+        self.directory.join(if self.name == DAEMONS { "cases.json" } else { "run.py" })
     }
 
     /// Names of the cases that pass.
@@ -100,7 +100,7 @@ impl Suite {
         let tools = systole.with_file_name("conformance-bin");
         links(&tools, systole)?;
         let mut command = Command::new("python3");
-        command.arg(self.folder.join("run.py"));
+        command.arg(self.directory.join("run.py"));
         match self.name {
             "scheduler" => command.arg(tools.join("crm_simulate")).arg("--failures-only"),
             _ => command.arg("--bindir").arg(tools),
@@ -183,11 +183,11 @@ fn passing(document: &Value) -> anyhow::Result<BTreeSet<String>> {
 }
 
 /// Creates a directory with symlinks to the binary under all names that the suites call.
-fn links(folder: &Path, systole: &Path) -> anyhow::Result<()> {
-    std::fs::create_dir_all(folder)?;
+fn links(directory: &Path, systole: &Path) -> anyhow::Result<()> {
+    std::fs::create_dir_all(directory)?;
     let output = Command::new(systole).arg("--tool-names").output()?;
     for name in String::from_utf8_lossy(&output.stdout).lines() {
-        match symlink(systole, folder.join(name)) {
+        match symlink(systole, directory.join(name)) {
             Err(error) if error.kind() != std::io::ErrorKind::AlreadyExists => {
                 return Err(error.into());
             }
@@ -203,17 +203,17 @@ mod tests {
 
     /// A repository with its suites next to it, and a binary that lists no tools.
     fn suite(runner: &str, list: &str) -> (tempfile::TempDir, Suite, PathBuf, PathBuf) {
-        let folder = tempfile::tempdir().unwrap();
-        let root = folder.path().join("repository");
-        let target = folder.path().join("target");
-        let suite = Suite { name: "upgrade", folder: folder.path().join("suite") };
-        for folder in [&suite.folder, &root.join("tests/conformance"), &target] {
-            std::fs::create_dir_all(folder).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path().join("repository");
+        let target = directory.path().join("target");
+        let suite = Suite { name: "upgrade", directory: directory.path().join("suite") };
+        for directory in [&suite.directory, &root.join("tests/conformance"), &target] {
+            std::fs::create_dir_all(directory).unwrap();
         }
         symlink("/bin/true", target.join("systole")).unwrap();
-        std::fs::write(suite.folder.join("run.py"), runner).unwrap();
+        std::fs::write(suite.directory.join("run.py"), runner).unwrap();
         std::fs::write(suite.list(&root), list).unwrap();
-        (folder, suite, root, target.join("systole"))
+        (directory, suite, root, target.join("systole"))
     }
 
     const ONE_PASSES: &str = r#"
@@ -226,7 +226,7 @@ sys.exit(1)
     fn every_list_matches_the_count_in_its_first_line() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
         for name in OFFLINE.into_iter().chain([DAEMONS]) {
-            let suite = Suite { name, folder: PathBuf::new() };
+            let suite = Suite { name, directory: PathBuf::new() };
             assert!(!suite.listed(&root).unwrap().is_empty(), "{name}");
         }
         assert!(listed("# 2 cases\na\n").is_err());
@@ -238,7 +238,7 @@ sys.exit(1)
     #[test]
     fn omitted_cases_have_a_reason_and_are_not_listed() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-        let listed = Suite { name: DAEMONS, folder: PathBuf::new() }.listed(&root).unwrap();
+        let listed = Suite { name: DAEMONS, directory: PathBuf::new() }.listed(&root).unwrap();
         let text = std::fs::read_to_string(root.join("tests/conformance/daemons-omitted.txt"));
         for line in text.unwrap().lines().filter(|line| !line.starts_with('#')) {
             let (case, reason) = line.split_once(": ").unwrap();
@@ -248,24 +248,24 @@ sys.exit(1)
 
     #[test]
     fn missing_suites_are_reported_with_their_path() {
-        let folder = tempfile::tempdir().unwrap();
-        let root = folder.path().join("repository");
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path().join("repository");
         let reason = suites(&root, &OFFLINE).err().unwrap();
         assert!(reason.contains("shared/conformance/scheduler/run.py"), "{reason}");
     }
 
     #[test]
     fn a_failing_listed_case_fails_the_check() {
-        let (_folder, suite, root, systole) = suite(ONE_PASSES, "# 2 cases\na\nb\n");
+        let (_directory, suite, root, systole) = suite(ONE_PASSES, "# 2 cases\na\nb\n");
         assert_eq!(suite.failures(&root, &systole).unwrap(), ["upgrade: b"]);
         assert!(suite.update(&root, &systole).is_err(), "what is lost stays on the list");
     }
 
     #[test]
     fn a_runner_that_crashes_does_not_pass_on_an_old_result() {
-        let (_folder, suite, root, systole) = suite(ONE_PASSES, "# 1 cases\na\n");
+        let (_directory, suite, root, systole) = suite(ONE_PASSES, "# 1 cases\na\n");
         assert!(suite.failures(&root, &systole).unwrap().is_empty());
-        std::fs::write(suite.folder.join("run.py"), "raise SystemExit(2)").unwrap();
+        std::fs::write(suite.directory.join("run.py"), "raise SystemExit(2)").unwrap();
         assert!(suite.failures(&root, &systole).is_err());
     }
 }

@@ -179,7 +179,7 @@ const LIBRARIES: [Library; 6] = [
     },
 ];
 
-const USAGE: &str = "usage: cargo xtask libraries [--profile PROFILE] [--to FOLDER]";
+const USAGE: &str = "usage: cargo xtask libraries [--profile PROFILE] [--to DIRECTORY]";
 
 /// Builds the libraries. With `--profile`, links them from an existing build instead of a new one.
 pub(crate) fn make(words: &[String]) -> anyhow::Result<()> {

@@ -147,8 +147,7 @@ struct Options {
     to: PathBuf,
 }
 
-const USAGE: &str =
-    "usage: cargo xtask package [deb | rpm] [--profile PROFILE] [--version VERSION] [--to FOLDER]";
+const USAGE: &str = "usage: cargo xtask package [deb | rpm] [--profile PROFILE] [--version VERSION] [--to DIRECTORY]";
 
 impl Options {
     fn read(words: &[String]) -> anyhow::Result<Options> {
@@ -270,7 +269,7 @@ fn tools(tree: &Path, program: &Path, is_ours: impl Fn(&str) -> bool) -> anyhow:
     let names = output(Command::new(program).arg("--tool-names"))?;
     let names: Vec<&str> = names.lines().filter(|name| is_ours(name)).collect();
     for name in &names {
-        let folder = match *name {
+        let directory = match *name {
             // The package `fence-agents` owns these. If it is not installed, the daemon uses its built-in
             // agents.
             "fence_ipmilan" | "fence_kdump" | "fence_redfish" | "fence_sbd" | "fence_scsi" => {
@@ -281,7 +280,7 @@ fn tools(tree: &Path, program: &Path, is_ours: impl Fn(&str) -> bool) -> anyhow:
             _ if name.starts_with("pacemaker-") || *name == "cts-exec-helper" => DAEMONS,
             _ => SBIN,
         };
-        link(tree, &Path::new(folder).join(name))?;
+        link(tree, &Path::new(directory).join(name))?;
     }
     let agents = output(Command::new(program).args(["resource", "agents", "ocf:systole"]))?;
     for agent in agents.lines().filter_map(|agent| agent.rsplit(':').next()) {
@@ -306,13 +305,13 @@ fn completion(tree: &Path, program: &Path, name: &str, words: &[&str]) -> anyhow
 
 /// Creates a relative symlink from `at` to the program.
 fn link(tree: &Path, at: &Path) -> anyhow::Result<()> {
-    let folder = at.parent().unwrap_or(Path::new(""));
-    fs::create_dir_all(tree.join(folder))?;
-    let target = match folder == Path::new(SBIN) {
+    let directory = at.parent().unwrap_or(Path::new(""));
+    fs::create_dir_all(tree.join(directory))?;
+    let target = match directory == Path::new(SBIN) {
         true => PathBuf::from("systole"),
         // Up to `usr`, and down again.
         false => {
-            folder.components().skip(1).map(|_| "..").collect::<PathBuf>().join("sbin/systole")
+            directory.components().skip(1).map(|_| "..").collect::<PathBuf>().join("sbin/systole")
         }
     };
     symlink(target, tree.join(at)).with_context(|| format!("cannot make {}", at.display()))
@@ -332,9 +331,9 @@ fn manual(tree: &Path, program: &Path, is_ours: impl Fn(&str) -> bool) -> anyhow
             continue;
         }
         let section = page.extension().unwrap_or_default().to_string_lossy().into_owned();
-        let folder = pages.join(format!("man{section}"));
-        fs::create_dir_all(&folder)?;
-        fs::rename(&page, folder.join(&*name))?;
+        let directory = pages.join(format!("man{section}"));
+        fs::create_dir_all(&directory)?;
+        fs::rename(&page, directory.join(&*name))?;
     }
     quiet(Command::new("gzip").args(["-9nr"]).arg(&pages))
 }
@@ -376,7 +375,7 @@ fn deb(tree: &Path, package: &Package, options: &Options) -> anyhow::Result<()> 
 
 /// Writes the documentation files that Debian requires in each package.
 fn documentation(tree: &Path, package: &Package, version: &str) -> anyhow::Result<()> {
-    let folder = tree.join("usr/share/doc").join(package.name);
+    let directory = tree.join("usr/share/doc").join(package.name);
     let (name, date) = (package.name, output(&mut git("%cD"))?);
     let changes = format!(
         "{name} ({version}) unstable; urgency=medium\n\n  * See changelog.gz for what has changed.\n\n \
@@ -390,17 +389,20 @@ fn documentation(tree: &Path, package: &Package, version: &str) -> anyhow::Resul
             let page = source.trim_start_matches("manual/src/");
             // That page only has mdBook's directive to include the file.
             let source = if page == "GLOSSARY.md" { page } else { source };
-            write(&folder.join("manual").join(page), fs::read(root().join(source))?)?;
+            write(&directory.join("manual").join(page), fs::read(root().join(source))?)?;
         }
     }
-    write(&folder.join("changelog.Debian"), changes)?;
-    write(&folder.join("changelog"), fs::read(root().join("CHANGELOG.md"))?)?;
+    write(&directory.join("changelog.Debian"), changes)?;
+    write(&directory.join("changelog"), fs::read(root().join("CHANGELOG.md"))?)?;
     let licence = "Copyright (C) 2026 the developers of Systole\n\nSystole is free software: you can redistribute it and modify it under the terms \
         of the\nGNU General Public License, version 2 or (at your option) any later version, which is \
         in\n/usr/share/common-licenses/GPL-2.\n\nThe program contains these libraries:\n\n";
-    write(&folder.join("copyright"), format!("{licence}{}", contained()?))?;
+    write(&directory.join("copyright"), format!("{licence}{}", contained()?))?;
     quiet(
-        Command::new("gzip").arg("-9n").args(["changelog", "changelog.Debian"]).current_dir(folder),
+        Command::new("gzip")
+            .arg("-9n")
+            .args(["changelog", "changelog.Debian"])
+            .current_dir(directory),
     )
 }
 
@@ -418,10 +420,10 @@ fn contained() -> anyhow::Result<String> {
 /// The packages with the shared libraries that the program needs.
 fn libraries(tree: &Path, package: &Package) -> anyhow::Result<String> {
     // The tool must run inside a source package.
-    let folder = tree.with_extension("libraries");
-    write(&folder.join("debian/control"), "Source: systole\n")?;
+    let directory = tree.with_extension("libraries");
+    write(&directory.join("debian/control"), "Source: systole\n")?;
     let mut ask = Command::new("dpkg-shlibdeps");
-    ask.arg("-O").arg(tree.join(SBIN).join(package.program)).current_dir(&folder);
+    ask.arg("-O").arg(tree.join(SBIN).join(package.program)).current_dir(&directory);
     let told = output(&mut ask)?;
     let list = told.trim().strip_prefix("shlibs:Depends=");
     Ok(list.context("dpkg-shlibdeps names no libraries")?.to_owned())

@@ -300,7 +300,7 @@ const UNSAFE: [&str; 12] = [
 ];
 
 /// A package is named by its path.
-fn folder(name: &str) -> PathBuf {
+fn directory(name: &str) -> PathBuf {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let parts = ["fence-agents", "resource-agents"]
         .into_iter()
@@ -312,11 +312,11 @@ fn folder(name: &str) -> PathBuf {
 
 /// The source files of a package.
 fn sources(name: &str) -> Vec<PathBuf> {
-    let (mut files, mut folders) = (Vec::new(), vec![folder(name).join("src")]);
-    while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(&folder).expect("a crate has a source folder") {
+    let (mut files, mut directories) = (Vec::new(), vec![directory(name).join("src")]);
+    while let Some(directory) = directories.pop() {
+        for entry in std::fs::read_dir(&directory).expect("a crate has a source directory") {
             let path = entry.expect("it can be listed").path();
-            if path.is_dir() { &mut folders } else { &mut files }.push(path);
+            if path.is_dir() { &mut directories } else { &mut files }.push(path);
         }
     }
     files
@@ -324,10 +324,10 @@ fn sources(name: &str) -> Vec<PathBuf> {
 
 #[test]
 fn pure_crates_have_the_shared_clippy_toml() {
-    let shared = folder("cib-xml").join("../../pure.clippy.toml");
+    let shared = directory("cib-xml").join("../../pure.clippy.toml");
     let shared = std::fs::read_to_string(shared).expect("the list of what is forbidden is there");
     for name in PURE {
-        let own = std::fs::read_to_string(folder(name).join("clippy.toml"));
+        let own = std::fs::read_to_string(directory(name).join("clippy.toml"));
         assert_eq!(own.ok().as_deref(), Some(shared.as_str()), "{name} has no such clippy.toml");
         for file in sources(name) {
             let text = std::fs::read_to_string(&file).expect("sources are text");
@@ -340,7 +340,7 @@ fn pure_crates_have_the_shared_clippy_toml() {
 #[test]
 fn only_listed_crates_may_use_unsafe_code() {
     for name in dependencies().into_keys().filter(|name| !UNSAFE.contains(&name.as_str())) {
-        let source = folder(&name).join("src");
+        let source = directory(&name).join("src");
         let roots = ["lib.rs", "main.rs"].map(|file| source.join(file));
         for root in roots.iter().filter(|root| root.exists()) {
             let text = std::fs::read_to_string(root).expect("sources are text");

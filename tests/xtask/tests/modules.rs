@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 /// For each module of a crate, the names from the root of the crate that it uses.
 type Uses = BTreeMap<String, BTreeSet<String>>;
 
-fn entries(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).into_iter().flatten();
+fn entries(directory: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory).into_iter().flatten();
     entries.map(|entry| entry.expect("it can be listed").path()).collect()
 }
 
@@ -72,15 +72,15 @@ fn circles(source: &Path) -> BTreeSet<String> {
 
 #[test]
 fn cycles_are_found_regardless_of_root_imports() {
-    let folder = tempfile::tempdir().expect("there is room for a folder");
+    let directory = tempfile::tempdir().expect("there is room for a directory");
     let write = |name: &str, text: &str| {
-        fs::write(folder.path().join(name), text).expect("the folder is writable");
+        fs::write(directory.path().join(name), text).expect("the directory is writable");
     };
     write("a.rs", "use crate::b::B;");
     write("b.rs", "use crate::A;");
     for root in ["use self::a::A;", "use crate::a::A;", "use a::A;\nuse other::b::C;"] {
         write("lib.rs", root);
-        let found = circles(folder.path());
+        let found = circles(directory.path());
         assert_eq!(found.iter().collect::<Vec<_>>(), ["a", "b"], "{root}");
     }
 }
@@ -89,8 +89,8 @@ fn cycles_are_found_regardless_of_root_imports() {
 fn modules_have_no_dependency_cycles() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let crates = entries(&root).into_iter().flat_map(|house| entries(&house));
-    for folder in crates.filter(|folder| folder.join("Cargo.toml").exists()) {
-        let found = circles(&folder.join("src"));
-        assert!(found.is_empty(), "{}: {found:?}", folder.display());
+    for directory in crates.filter(|directory| directory.join("Cargo.toml").exists()) {
+        let found = circles(&directory.join("src"));
+        assert!(found.is_empty(), "{}: {found:?}", directory.display());
     }
 }

@@ -95,8 +95,10 @@ fn declared(bytes: Vec<u8>, name: &str) -> Result<String, DecodeError> {
     // A file that declares UTF-16 here was converted without updating its declaration.
     let is_like_utf8 = key.starts_with("utf") || key.ends_with("ascii") || bytes.is_ascii();
     if !is_like_utf8 {
-        let reason = format!("the encoding {name} is not supported; {SAVE}, and update its encoding \
-            declaration");
+        let reason = format!(
+            "the encoding {name} is not supported; {SAVE}, and update its encoding \
+            declaration"
+        );
         return Err(DecodeError::after("", reason));
     }
     utf8(bytes)
@@ -157,8 +159,11 @@ impl LexerState {
         text.bytes().fold(self, |place, byte| match (place, byte) {
             (_, b'\n' | b'\r') => LexerState::LineStart,
             (LexerState::Quoted(end), _) if byte == end => LexerState::Word,
-            (LexerState::Quoted(_) | LexerState::LineComment, _) | (LexerState::LineStart, b' ' | b'\t') => place,
-            (LexerState::LineStart, b'#' | b';') | (LexerState::AfterBlank, b'#') => LexerState::LineComment,
+            (LexerState::Quoted(_) | LexerState::LineComment, _)
+            | (LexerState::LineStart, b' ' | b'\t') => place,
+            (LexerState::LineStart, b'#' | b';') | (LexerState::AfterBlank, b'#') => {
+                LexerState::LineComment
+            }
             (_, b'"' | b'\'') => LexerState::Quoted(byte),
             (_, b' ' | b'\t') => LexerState::AfterBlank,
             _ => LexerState::Word,

@@ -100,7 +100,10 @@ pub(crate) async fn log_in(
     }
     let name = checked?;
     let secret = access.sessions().begin(&name, Instant::now()).map_err(|_| {
-        Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "the system random number generator is unavailable")
+        Problem::new(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "the system random number generator is unavailable",
+        )
     })?;
     Ok((User { name }, access.cookie(&secret)))
 }

@@ -74,8 +74,10 @@ pub(crate) async fn serve(
     tls: Option<Arc<Files>>,
     router: Router,
 ) -> anyhow::Result<()> {
-    let mut terminate = signal(SignalKind::terminate()).context("cannot install signal handlers")?;
-    let mut interrupt = signal(SignalKind::interrupt()).context("cannot install signal handlers")?;
+    let mut terminate =
+        signal(SignalKind::terminate()).context("cannot install signal handlers")?;
+    let mut interrupt =
+        signal(SignalKind::interrupt()).context("cannot install signal handlers")?;
     let mut connections = JoinSet::new();
     let mut open: HashMap<Id, IpAddr> = HashMap::new();
     loop {

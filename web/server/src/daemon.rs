@@ -86,9 +86,11 @@ impl Daemon {
 
     /// Non-generic, so that it is compiled only once.
     async fn execute(&self, work: Job) -> Result<Box<dyn Any + Send>, Problem> {
-        let turn = tokio::time::timeout(QUEUE_TIMEOUT, Arc::clone(&self.permits).acquire_owned()).await;
+        let turn =
+            tokio::time::timeout(QUEUE_TIMEOUT, Arc::clone(&self.permits).acquire_owned()).await;
         let Ok(Ok(turn)) = turn else {
-            let text = format!("{CONCURRENT_MAX} requests are already waiting for the cluster daemon");
+            let text =
+                format!("{CONCURRENT_MAX} requests are already waiting for the cluster daemon");
             return Err(
                 Problem::new(StatusCode::SERVICE_UNAVAILABLE, text).remedy("try again later")
             );
@@ -103,8 +105,7 @@ impl Daemon {
             Ok(result) => Ok(result?),
             Err(error) => {
                 tracing::error!("request failed: {error}");
-                let text =
-                    "internal server error; see the server log for details";
+                let text = "internal server error; see the server log for details";
                 Err(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, text))
             }
         }

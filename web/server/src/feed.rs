@@ -304,7 +304,9 @@ impl Feeds {
             feeds.insert(user.to_owned(), Feed::new());
             tokio::spawn(self.clone().follow(user.to_owned()));
         }
-        let Some(feed) = feeds.get_mut(user) else { return full("the event feed was closed".to_owned()) };
+        let Some(feed) = feeds.get_mut(user) else {
+            return full("the event feed was closed".to_owned());
+        };
         feed.streams.retain(|sink| !sink.sender.is_closed());
         if feed.streams.len() >= STREAMS_PER_USER_MAX {
             return full(format!("user {user} already has {STREAMS_PER_USER_MAX} event streams"));
@@ -424,7 +426,10 @@ pub(crate) async fn connect(
     let mut stream = UnixStream::connect(crm_ipc::socket_path()).await?;
     for request in act.into_iter().chain([Request::Subscribe]) {
         stream.write_all(&crm_ipc::encode(&request)?).await?;
-        ensure!(receive(&mut stream).await? == Response::Done, "unexpected response from the daemon");
+        ensure!(
+            receive(&mut stream).await? == Response::Done,
+            "unexpected response from the daemon"
+        );
     }
     let (sender, events) = mpsc::channel(WAITING_MAX);
     let mut reader = JoinSet::new();

@@ -8,16 +8,16 @@ use std::path::Path;
 /// Replaces a file atomically. It gets its directory's owner, because root may write on the server's behalf.
 /// The directory is first marked with this release's format.
 pub(crate) fn write(path: &Path, mode: u32, text: &str) -> io::Result<()> {
-    let folder = path.parent().unwrap_or(Path::new("."));
-    DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-    crm_stored::WEB.claim(folder).map_err(io::Error::other)?;
+    let directory = path.parent().unwrap_or(Path::new("."));
+    DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+    crm_stored::WEB.claim(directory).map_err(io::Error::other)?;
     let new = path.with_extension("new");
     match fs::remove_file(&new) {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
         _ => {}
     }
     let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&new)?;
-    let (owner, own) = (fs::metadata(folder)?, file.metadata()?);
+    let (owner, own) = (fs::metadata(directory)?, file.metadata()?);
     if owner.uid() != own.uid() {
         chown(&new, Some(owner.uid()), Some(owner.gid()))?;
     }

@@ -101,12 +101,12 @@ fn main() -> ExitCode {
 }
 
 /// Writes the manual pages of a command and its subcommands.
-fn write_pages(command: &clap::Command, folder: &Path) -> anyhow::Result<()> {
+fn write_pages(command: &clap::Command, directory: &Path) -> anyhow::Result<()> {
     let page = clap_mangen::Man::new(command.clone()).section("8");
-    let written = page.generate_to(folder);
-    written.with_context(|| format!("cannot write to {}", folder.display()))?;
+    let written = page.generate_to(directory);
+    written.with_context(|| format!("cannot write to {}", directory.display()))?;
     let mut below = command.get_subcommands().filter(|command| !command.is_hide_set());
-    below.try_for_each(|command| write_pages(command, folder))
+    below.try_for_each(|command| write_pages(command, directory))
 }
 
 fn manage_tokens(settings: &settings::Settings, verb: Verb) -> anyhow::Result<()> {

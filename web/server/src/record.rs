@@ -52,7 +52,9 @@ pub(crate) fn logs(
 }
 
 fn read(answer: &Response) -> anyhow::Result<Vec<Entry>> {
-    let Response::History(lines) = answer else { anyhow::bail!("unexpected response from the daemon") };
+    let Response::History(lines) = answer else {
+        anyhow::bail!("unexpected response from the daemon")
+    };
     Ok(lines.iter().filter_map(|line| serde_json::from_str(line).ok()).collect())
 }
 

@@ -26,7 +26,7 @@ pub(crate) enum Command {
     #[command(hide = true)]
     Man {
         /// The output directory
-        #[arg(long, value_name = "FOLDER")]
+        #[arg(long, value_name = "DIRECTORY")]
         all: PathBuf,
     },
     /// Print a completion script for a shell

@@ -40,14 +40,17 @@ pub(crate) fn prepare(settings: &Settings) -> anyhow::Result<Option<Arc<Files>>>
 }
 
 /// The self-signed certificate, generated if it does not exist yet.
-fn own(folder: &Path) -> anyhow::Result<Files> {
-    let files = Files { certificate: folder.join("own.crt"), key: folder.join("own.key") };
+fn own(directory: &Path) -> anyhow::Result<Files> {
+    let files = Files { certificate: directory.join("own.crt"), key: directory.join("own.key") };
     if files.certificate.exists() {
         return Ok(files);
     }
-    let made = crm_certificate::make(&names(), Date::now().epoch())
-        .map_err(|_| anyhow!("cannot generate a certificate: the system random number generator is \
-            unavailable"))?;
+    let made = crm_certificate::make(&names(), Date::now().epoch()).map_err(|_| {
+        anyhow!(
+            "cannot generate a certificate: the system random number generator is \
+            unavailable"
+        )
+    })?;
     let write = || {
         // Write the certificate last, so that its presence implies the key's.
         files::write(&files.key, 0o600, &crm_certificate::pem("PRIVATE KEY", &made.key))?;
@@ -58,7 +61,7 @@ fn own(folder: &Path) -> anyhow::Result<Files> {
         )
     };
     write().with_context(|| {
-        format!("cannot store the server's certificate in {}; see --state-dir", folder.display())
+        format!("cannot store the server's certificate in {}; see --state-dir", directory.display())
     })?;
     info!("generated a certificate for this host: {}", files.certificate.display());
     Ok(files)
@@ -118,12 +121,12 @@ mod tests {
 
     #[test]
     fn the_certificate_is_made_once_and_its_key_is_private() {
-        let folder = tempfile::tempdir().unwrap();
-        let made = own(&folder.path().join("web")).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let made = own(&directory.path().join("web")).unwrap();
         made.acceptor().unwrap();
         let first = made.fingerprint().unwrap();
         assert_eq!(first.len(), 95);
-        assert_eq!(own(&folder.path().join("web")).unwrap().fingerprint().unwrap(), first);
+        assert_eq!(own(&directory.path().join("web")).unwrap().fingerprint().unwrap(), first);
         assert_eq!(fs::metadata(&made.key).unwrap().permissions().mode() & 0o777, 0o600);
     }
 }

@@ -62,8 +62,8 @@ fn hash(secret: &str) -> String {
 }
 
 impl Tokens {
-    pub(crate) fn of(folder: &Path) -> Tokens {
-        Tokens { path: folder.join("tokens.json"), read: Mutex::default() }
+    pub(crate) fn of(dir: &Path) -> Tokens {
+        Tokens { path: dir.join("tokens.json"), read: Mutex::default() }
     }
 
     fn directory(&self) -> &Path {
@@ -88,9 +88,9 @@ impl Tokens {
     ) -> anyhow::Result<T> {
         let failed =
             || format!("cannot write {}; run this as root or hacluster", self.path.display());
-        let folder = self.directory();
-        fs::create_dir_all(folder).with_context(failed)?;
-        let lock = File::open(folder).with_context(failed)?;
+        let dir = self.directory();
+        fs::create_dir_all(dir).with_context(failed)?;
+        let lock = File::open(dir).with_context(failed)?;
         lock.lock().with_context(failed)?;
         let mut all = self.all()?;
         let result = change(&mut all)?;
@@ -108,8 +108,11 @@ impl Tokens {
         let (user, note, hash) = (user.to_owned(), note.to_owned(), hash(&secret));
         self.change(|all| {
             all.retain(|token| token.expires_s > now);
-            ensure!(all.len() < TOKENS_MAX, "the limit of {TOKENS_MAX} tokens has been reached: revoke \
-                some of them");
+            ensure!(
+                all.len() < TOKENS_MAX,
+                "the limit of {TOKENS_MAX} tokens has been reached: revoke \
+                some of them"
+            );
             all.push(Token { id, user, note, expires_s, hash });
             Ok(text)
         })
@@ -152,15 +155,15 @@ mod tests {
 
     #[test]
     fn a_token_acts_for_its_user_until_it_is_revoked_or_expires() {
-        let folder = tempfile::tempdir().unwrap();
-        let (tool, server) = (Tokens::of(folder.path()), Tokens::of(folder.path()));
+        let dir = tempfile::tempdir().unwrap();
+        let (tool, server) = (Tokens::of(dir.path()), Tokens::of(dir.path()));
         assert_eq!(server.user("systole_1_2"), None);
         let text = tool.create("ann", "backup", 1).unwrap();
         let old = tool.create("bob", "", 0).unwrap();
         assert_eq!(server.user(&text).as_deref(), Some("ann"));
         assert_eq!(server.user(&old), None);
         assert_eq!(server.user(&text[..text.len() - 1]), None);
-        let kept = fs::read_to_string(folder.path().join("tokens.json")).unwrap();
+        let kept = fs::read_to_string(dir.path().join("tokens.json")).unwrap();
         assert!(!kept.contains(text.rsplit('_').next().unwrap()), "{kept}");
         let id = tool.all().unwrap()[0].id.clone();
         tool.revoke(&id).unwrap();

@@ -325,7 +325,8 @@ mod tests {
     #[test]
     fn nothing_is_processed_twice_after_history_rotates() {
         let all = [1, 2, 3].map(|number| transition(number, "n1", Outcome::Complete));
-        let position = |ended_ms, id: &str| LastExported { ended_ms, id: id.to_owned() }.position(&all);
+        let position =
+            |ended_ms, id: &str| LastExported { ended_ms, id: id.to_owned() }.position(&all);
         assert_eq!(position(250, "2-abcd"), 2);
         assert_eq!(position(260, ""), 2, "the server has started after it");
         assert_eq!(position(50, "0-abcd"), 0);

@@ -343,7 +343,8 @@ fn requires(doc: &mut Doc, rsc: NodeId, on_dropped: OnDropped<'_>) {
                             });
                         }
                         if counts && found.is_none() {
-                            found = Some((format!("{NEW_ID_PREFIX}{set_id}"), Requires::Moved(pair)));
+                            found =
+                                Some((format!("{NEW_ID_PREFIX}{set_id}"), Requires::Moved(pair)));
                         }
                     }
                 }

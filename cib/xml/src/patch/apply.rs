@@ -91,7 +91,9 @@ fn early_change<'a>(
         "modify" => {
             let Some(result) = change.child("change-result").and_then(|r| r.children().next())
             else {
-                return Err(PatchError::Invalid(format!("the change of {path} has no change-result")));
+                return Err(PatchError::Invalid(format!(
+                    "the change of {path} has no change-result"
+                )));
             };
             // The attributes must have the order of the result, so all are replaced.
             doc.clear_attrs(found);
@@ -103,7 +105,11 @@ fn early_change<'a>(
             let Some(node) = change.all_children().next() else {
                 return Err(PatchError::Invalid(format!("nothing to create in {path}")));
             };
-            late.push(DeferredChange { position: number.unwrap_or(-1), at: found, create: Some(node) });
+            late.push(DeferredChange {
+                position: number.unwrap_or(-1),
+                at: found,
+                create: Some(node),
+            });
         }
         "move" => {
             let Some(parent) = doc.node(found).parent().map(|p| p.id()) else {

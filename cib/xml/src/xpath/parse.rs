@@ -226,7 +226,9 @@ fn tokens(text: &str) -> Result<Vec<(usize, Token)>, XPathError> {
             at += c.len_utf8();
             continue;
         } else if c == '"' || c == '\'' {
-            let Some(end) = rest[1..].find(c) else { return error(at, "unterminated string literal") };
+            let Some(end) = rest[1..].find(c) else {
+                return error(at, "unterminated string literal");
+            };
             (Token::Text(rest[1..=end].to_string()), end + 2)
         } else if c.is_ascii_digit() || (c == '.' && digit_follows) {
             let len = rest.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(rest.len());

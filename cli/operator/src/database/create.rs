@@ -214,8 +214,9 @@ fn check_nodes(
     };
     let offline = nodes.iter().filter(|node| !online.contains(node));
     problems.extend(
-        offline
-            .map(|node| format!("{node}: the node is offline; start it, or exclude it with --nodes")),
+        offline.map(|node| {
+            format!("{node}: the node is offline; start it, or exclude it with --nodes")
+        }),
     );
 
     let view = view_of(cib.clone());
@@ -223,7 +224,8 @@ fn check_nodes(
         view.nodes.iter().any(|n| *n.name == ***node && !n.standby && !n.maintenance)
     };
     let first = online.iter().filter(can_run).min_by_key(|node| **node != info.name).cloned();
-    let first = first.ok_or_else(|| "all of the database's nodes are in standby or maintenance".to_owned());
+    let first =
+        first.ok_or_else(|| "all of the database's nodes are in standby or maintenance".to_owned());
     let primary = match get(params, "initial_primary") {
         Some(node) if !online.iter().any(|known| known == node) => {
             Err(format!("initial_primary={node} is not one of the database's nodes"))
@@ -400,7 +402,11 @@ pub fn wait_until_ready(
 ///
 /// # Errors
 /// If there is no such database, or it cannot be stopped.
-pub fn delete(cluster: &mut Cluster, id: &str, consent: DisruptionPolicy) -> anyhow::Result<String> {
+pub fn delete(
+    cluster: &mut Cluster,
+    id: &str,
+    consent: DisruptionPolicy,
+) -> anyhow::Result<String> {
     let cib = cluster.cib()?;
     let primitive = find(&cib, id)?;
     let user = parameter(primitive, "user").unwrap_or_else(|| "postgres".to_owned());

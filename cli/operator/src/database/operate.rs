@@ -5,7 +5,7 @@ use std::time::Duration;
 use cli_tools::exit;
 use database_replication::{Request, State, election};
 
-use super::{Snapshot, ProgressFn, request_on_member, wait};
+use super::{ProgressFn, Snapshot, request_on_member, wait};
 use crate::edit::refusal;
 use crate::{Cluster, settle};
 
@@ -116,9 +116,10 @@ pub fn loss(cluster: &mut Cluster, id: &str, node: &str) -> anyhow::Result<Optio
         Ok((_, best)) => format!("{best} has commits that {node} cannot fetch"),
         Err(obstacle) => obstacle.to_string(),
     };
-    let end = report
-        .position
-        .map_or_else(|| "the last local commit".to_owned(), |position| format!("WAL position {position}"));
+    let end = report.position.map_or_else(
+        || "the last local commit".to_owned(),
+        |position| format!("WAL position {position}"),
+    );
     Ok(Some(format!(
         "Commits after {end} on {node} may be lost: {why}. If {} returns with such commits, they are discarded, and \
          their WAL is saved in its directory 'diverged'.",
@@ -138,7 +139,12 @@ pub fn promote(cluster: &mut Cluster, id: &str, node: &str) -> anyhow::Result<()
 ///
 /// # Errors
 /// If the node is the primary, or there is none to copy from.
-pub fn rebuild(cluster: &mut Cluster, id: &str, node: &str, on_progress: ProgressFn<'_>) -> anyhow::Result<()> {
+pub fn rebuild(
+    cluster: &mut Cluster,
+    id: &str,
+    node: &str,
+    on_progress: ProgressFn<'_>,
+) -> anyhow::Result<()> {
     let before = Snapshot::read(cluster, id)?;
     let started = before.report(node)?.details.started_ms;
     let (primary, _) = before.primary().ok_or_else(|| no_primary(id))?;

@@ -8,7 +8,7 @@ use cli_tools::exit;
 use database_replication::{Report, Request, State, list};
 
 use super::operate::{switchover, switchover_target};
-use super::{Snapshot, ProgressFn, request_on_member, find, parameter, wait};
+use super::{ProgressFn, Snapshot, find, parameter, request_on_member, wait};
 use crate::edit::{refusal, refused};
 use crate::{Cluster, change, resource, settle};
 
@@ -128,7 +128,11 @@ fn is_pending(report: &Report) -> bool {
 }
 
 /// One at a time, so that commits go on.
-fn restart_standbys(cluster: &mut Cluster, id: &str, on_progress: ProgressFn<'_>) -> anyhow::Result<()> {
+fn restart_standbys(
+    cluster: &mut Cluster,
+    id: &str,
+    on_progress: ProgressFn<'_>,
+) -> anyhow::Result<()> {
     let snapshot = Snapshot::read(cluster, id)?;
     let mut standbys = snapshot
         .reports
@@ -161,7 +165,11 @@ fn restart(
 
 /// A standby keeps a limit such as `max_connections` at the primary's value. So a switchover can raise it, but only a
 /// restart in place can lower it, after which the standbys follow.
-fn restart_primary(cluster: &mut Cluster, id: &str, on_progress: ProgressFn<'_>) -> anyhow::Result<()> {
+fn restart_primary(
+    cluster: &mut Cluster,
+    id: &str,
+    on_progress: ProgressFn<'_>,
+) -> anyhow::Result<()> {
     let snapshot = Snapshot::read(cluster, id)?;
     let Some((primary, report)) = snapshot.primary().filter(|(_, report)| is_pending(report))
     else {

@@ -5,7 +5,7 @@ use cib_xml::{Doc, NodeId};
 use cli_tools::checks::hint;
 
 use super::rule;
-use super::shape::{Positional, List, Pairs, Syntax};
+use super::shape::{List, Pairs, Positional, Syntax};
 use crate::agents;
 
 /// An element under construction.
@@ -32,7 +32,10 @@ impl OpenElement {
 }
 
 /// Builds the element that the tokens describe, and lists its child resources.
-pub(super) fn build(shape: &'static Syntax, words: &[String]) -> anyhow::Result<(Doc, Vec<String>)> {
+pub(super) fn build(
+    shape: &'static Syntax,
+    words: &[String],
+) -> anyhow::Result<(Doc, Vec<String>)> {
     let (mut doc, members) = parts(shape, words, true)?;
     let operations = doc.root().descendants().filter(|node| node.name() == "op");
     let lacking = operations.filter(|op| op.attr("interval").is_none()).map(|op| op.id());
@@ -124,7 +127,12 @@ fn child(doc: &mut Doc, parent: NodeId, name: &str) -> NodeId {
 }
 
 /// Adds a token to its element.
-fn take(doc: &mut Doc, at: &mut OpenElement, word: &str, members: &mut Vec<String>) -> anyhow::Result<()> {
+fn take(
+    doc: &mut Doc,
+    at: &mut OpenElement,
+    word: &str,
+    members: &mut Vec<String>,
+) -> anyhow::Result<()> {
     if at.shape.list == List::Expression {
         at.expression.push(word.to_owned());
         return Ok(());

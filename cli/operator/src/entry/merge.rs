@@ -170,8 +170,11 @@ fn find(parent: Node<'_>, like: Node<'_>) -> anyhow::Result<Option<NodeId>> {
 
 /// Removes the parts that are in `gone`.
 pub(crate) fn remove(doc: &mut Doc, at: NodeId, gone: Node<'_>) -> anyhow::Result<()> {
-    ensure!(gone.attrs().next().is_none(), "only child elements can be removed: to remove an option, set \
-        it to an empty value");
+    ensure!(
+        gone.attrs().next().is_none(),
+        "only child elements can be removed: to remove an option, set \
+        it to an empty value"
+    );
     for child in gone.children() {
         if BLOCKS.contains(&child.name()) {
             remove_pairs(doc, at, child)?;

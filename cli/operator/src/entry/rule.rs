@@ -101,7 +101,10 @@ fn condition(doc: &mut Doc, words: &mut Words<'_>, depth: u32) -> anyhow::Result
             "gt" => Ok(element("date_expression", &[("operation", "gt"), ("start", next()?)])),
             "in_range" => {
                 let start = next()?;
-                ensure!(next()? == "to", "a date range must have the form 'date in_range DATE to DATE'");
+                ensure!(
+                    next()? == "to",
+                    "a date range must have the form 'date in_range DATE to DATE'"
+                );
                 let (range, end) = (("operation", "in_range"), next()?);
                 if end != "duration" {
                     return Ok(element(

@@ -3,7 +3,7 @@
 use cib_xml::Node;
 
 use super::rule;
-use super::shape::{Positional, List, Pairs, Syntax};
+use super::shape::{List, Pairs, Positional, Syntax};
 
 /// One line for the element and one per part. `members` are its child resources.
 pub(super) fn lines(
@@ -16,7 +16,12 @@ pub(super) fn lines(
     lines
 }
 
-fn add(shape: &'static Syntax, element: Node<'_>, members: &[String], lines: &mut Vec<Vec<String>>) {
+fn add(
+    shape: &'static Syntax,
+    element: Node<'_>,
+    members: &[String],
+    lines: &mut Vec<Vec<String>>,
+) {
     let mut line = vec![shape.word.to_owned()];
     let mut by_name: Vec<&str> = shape.named.to_vec();
     let mut first = shape.first.iter().peekable();

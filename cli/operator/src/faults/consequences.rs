@@ -12,7 +12,7 @@ use crm_scheduler::explain::{Obstacles, obstacles};
 use crm_scheduler::overview::{Overview, RscView};
 
 use super::fault::Fault;
-use super::services::{all, is_up, promoted, running, services_where, outermost};
+use super::services::{all, is_up, outermost, promoted, running, services_where};
 use super::{Consequence, Outcome, listed, simulate_events};
 use crate::edit::refused;
 use crate::{change, node};
@@ -157,7 +157,8 @@ fn disturbance(
     } else {
         // A role change may also wait for the clone's instances; that is not a restart.
         let clone = change.awaits.as_ref().filter(|_| change.roles.0 == change.roles.1)?;
-        let detail = format!("on other nodes too, because of a dependency on all instances of {clone}");
+        let detail =
+            format!("on other nodes too, because of a dependency on all instances of {clone}");
         (Outcome::Restarted, detail)
     };
     // Instance numbers are not stable.

@@ -43,7 +43,10 @@ pub(super) fn host<'a>(view: &'a Overview, rsc: &RscView) -> Option<&'a NodeView
 }
 
 /// Names of the services with an instance that satisfies the predicate.
-pub(super) fn services_where(view: &Overview, is_such: impl Fn(&RscView) -> bool) -> BTreeSet<&str> {
+pub(super) fn services_where(
+    view: &Overview,
+    is_such: impl Fn(&RscView) -> bool,
+) -> BTreeSet<&str> {
     let all = all(view).into_iter();
     all.filter(|(_, ix)| is_such(&view.resources[*ix])).map(|(name, _)| name).collect()
 }

@@ -35,7 +35,9 @@ pub fn begin(cluster: &mut Cluster, id: &str, end: Date, reason: &str) -> anyhow
     let own: Vec<&RscView> = view.resources.iter().filter(|rsc| *rsc.def.id == *id).collect();
     let mut present = own.iter().flat_map(|rsc| holds(&view, rsc, now));
     if let Some(other) = present.find(|hold| hold.reason != reason) {
-        bail!("{other}: wait until the hold expires, or release it with 'systole resource release {id}'");
+        bail!(
+            "{other}: wait until the hold expires, or release it with 'systole resource release {id}'"
+        );
     }
     let nodes: BTreeSet<usize> = own.iter().flat_map(|rsc| places(&view, rsc)).collect();
     ensure!(!nodes.is_empty(), "{id} is not running, so there is nothing to hold");
@@ -64,8 +66,12 @@ pub fn begin(cluster: &mut Cluster, id: &str, end: Date, reason: &str) -> anyhow
 pub fn end(cluster: &mut Cluster, id: &str) -> anyhow::Result<()> {
     let name = format!("{HOLD}{id}");
     let request = Request::QueryAttributes { name: Some(name.clone()), node: None };
-    let Response::Attributes(found) = cluster.ask(request)? else { bail!("unexpected response from the \
-        daemon") };
+    let Response::Attributes(found) = cluster.ask(request)? else {
+        bail!(
+            "unexpected response from the \
+        daemon"
+        )
+    };
     if found.is_empty() {
         let view = status::view_of(cluster.cib()?);
         let is_set = |node: &&NodeView| node.attrs.iter().any(|(known, _)| **known == *name);

@@ -29,7 +29,12 @@ pub struct PlacementRequest<'a> {
 ///
 /// # Errors
 /// If there is no such resource or node.
-pub fn place(cib: &Doc, info: &Info, id: &str, wanted: &PlacementRequest<'_>) -> anyhow::Result<Operation> {
+pub fn place(
+    cib: &Doc,
+    info: &Info,
+    id: &str,
+    wanted: &PlacementRequest<'_>,
+) -> anyhow::Result<Operation> {
     find(cib, id)?;
     let PlacementRequest { placement_kind, node, promoted, end } = *wanted;
     let node = &node::spelling(cib, info, node);

@@ -133,7 +133,9 @@ fn restart_on(
         return Ok(after);
     }
     match &settle::new_failures(before, &after)[..] {
-        [] => bail!("the instance did not start again; see 'systole explain {clone} --node {node}'"),
+        [] => {
+            bail!("the instance did not start again; see 'systole explain {clone} --node {node}'")
+        }
         failed => bail!("{}", failed.join("; ")),
     }
 }

@@ -159,9 +159,11 @@ pub(super) fn waiting(cib: &Doc, now: i64) -> Option<String> {
         ));
     }
     Some(match unconfirmed::rollback_operation(cib) {
-        Ok(_) => "A configuration change was not confirmed in time: it will be rolled back as soon as \
+        Ok(_) => {
+            "A configuration change was not confirmed in time: it will be rolled back as soon as \
             there is a DC with quorum."
-            .to_owned(),
+                .to_owned()
+        }
         Err(why) => format!(
             "A configuration change was not confirmed in time and cannot be rolled back: {why}. Undo that \
              change as well (see 'systole history'), or keep both with 'systole confirm'."

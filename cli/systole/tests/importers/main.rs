@@ -42,8 +42,8 @@ for name, value in list(vars(settings).items()):
     if isinstance(value, str) and value.startswith("/usr/share/pcs"):
         setattr(settings, name, os.environ["UNPACKED"] + "/pcs" + value)
     elif isinstance(value, str) and value.startswith(("/usr/sbin", "/usr/lib/pacemaker")):
-        folder, file = os.path.split(value)
-        setattr(settings, name, os.getcwd() + "/bin" + ("" if folder in ("/usr", "/usr/lib") else "/" + file))
+        directory, file = os.path.split(value)
+        setattr(settings, name, os.getcwd() + "/bin" + ("" if directory in ("/usr", "/usr/lib") else "/" + file))
 from pcs import app
 for call in open("calls").read().split("\1")[:-1]:
     sys.argv = ["pcs", "-f", "real.xml"] + call.split("\0")[:-1]

@@ -4,7 +4,7 @@
 //! digest instead of the name, because agents grep the CIB for their names. Its value is the resource id.
 
 use cib_model::section;
-use cib_store::{Applied, Context, Operation, StoreError, Requester};
+use cib_store::{Applied, Context, Operation, Requester, StoreError};
 use cib_xml::{Doc, Node, Style, digest, quoted};
 
 use super::{Item, Kind, attach_in_place, items, owned, primitives, without_instance};
@@ -111,7 +111,8 @@ impl Cib for Marking {
 /// removes the marks of deleted resources.
 fn marking(before: &Doc, op: &Operation, resource: &str) -> Result<Option<Operation>, String> {
     let exists = |id: &str| primitives(before).any(|known| known.attr("id") == Some(id));
-    let (mut after, who) = (before.clone(), Requester { user: "root".to_owned(), ..Requester::default() });
+    let (mut after, who) =
+        (before.clone(), Requester { user: "root".to_owned(), ..Requester::default() });
     if !exists(resource) || cib_store::apply(&mut after, op, &Context::of(&who)).is_err() {
         return Ok(None);
     }

@@ -106,7 +106,9 @@ fn cycle(edges: &Edges<'_>) -> Option<String> {
             }
         };
         match seen.get(&next) {
-            Some(Some(from)) => return Some(describe_cycle(path[*from..].iter().map(|(step, _)| *step))),
+            Some(Some(from)) => {
+                return Some(describe_cycle(path[*from..].iter().map(|(step, _)| *step)));
+            }
             Some(None) => {}
             None => {
                 seen.insert(next, Some(path.len()));
@@ -123,7 +125,10 @@ fn describe_cycle<'a>(steps: impl Iterator<Item = Step<'a>>) -> String {
     });
     let mut words: Vec<String> = words.collect();
     words.extend(words.first().cloned());
-    format!("the order constraints form a loop, so none of these actions can run: {}", words.join(", then "))
+    format!(
+        "the order constraints form a loop, so none of these actions can run: {}",
+        words.join(", then ")
+    )
 }
 
 #[cfg(test)]

@@ -41,9 +41,7 @@ pub(super) fn start(given: &ParsedArgs) -> Result<(), ToolError> {
     }
     command.env(super::BACKGROUND, "1").current_dir("/").process_group(0);
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    let failed = |e: std::io::Error| {
-        ToolError::new(exit::ERROR, format!("cannot daemonize: {e}"))
-    };
+    let failed = |e: std::io::Error| ToolError::new(exit::ERROR, format!("cannot daemonize: {e}"));
     let mut child = command.spawn().map_err(failed)?;
     // Write the pid file only once the process is running.
     std::fs::write(&pid_file, format!("{}\n", child.id())).map_err(|e| {

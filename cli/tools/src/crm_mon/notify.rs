@@ -46,7 +46,9 @@ impl Notify {
     fn call(&self, event_environment: &[(&str, String)]) {
         let mut command = Command::new(&self.agent);
         command.env("CRM_notify_recipient", &self.recipient);
-        command.envs(event_environment.iter().map(|(name, value)| (format!("CRM_notify_{name}"), value)));
+        command.envs(
+            event_environment.iter().map(|(name, value)| (format!("CRM_notify_{name}"), value)),
+        );
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         // Run sequentially, so that the program need not handle concurrency. A spawn failure cannot be
         // reported anywhere.
@@ -101,7 +103,11 @@ mod tests {
     fn check(kind: EventKind, fencing: bool, expect: Option<&str>) {
         let event = Event { at_ms: 0, kind };
         let words = event_environment(&event, fencing).map(|event_environment| {
-            event_environment.into_iter().map(|(n, v)| format!("{n}={v}")).collect::<Vec<_>>().join(" ")
+            event_environment
+                .into_iter()
+                .map(|(n, v)| format!("{n}={v}"))
+                .collect::<Vec<_>>()
+                .join(" ")
         });
         assert_eq!(words.as_deref(), expect);
     }

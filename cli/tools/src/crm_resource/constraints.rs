@@ -19,7 +19,11 @@ enum Side {
     Primaries,
 }
 
-pub(super) fn list(work: &CommandContext<'_>, recursive: bool, out: &mut Out) -> Result<(), ToolError> {
+pub(super) fn list(
+    work: &CommandContext<'_>,
+    recursive: bool,
+    out: &mut Out,
+) -> Result<(), ToolError> {
     let mut rsc = work.rsc()?;
     if !work.force {
         // Constraints refer to the whole resource, not to members and instances.

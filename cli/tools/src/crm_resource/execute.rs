@@ -169,7 +169,11 @@ pub(crate) fn agent_params(
 }
 
 /// Runs the agent of a configured resource.
-pub(super) fn configured(command: &str, work: &CommandContext<'_>, out: &mut Out) -> Result<(), ToolError> {
+pub(super) fn configured(
+    command: &str,
+    work: &CommandContext<'_>,
+    out: &mut Out,
+) -> Result<(), ToolError> {
     let at = target(command, work)?;
     let rsc = work.cluster.rsc(at);
     let node = work.node_name().unwrap_or_else(crate::nvattrs::local_node);

@@ -13,7 +13,11 @@ use crate::output::Out;
 use crate::show::Cluster;
 
 /// Commands for the cluster.
-pub(super) fn run(command: &str, work: &mut CommandContext<'_>, out: &mut Out) -> Result<(), ToolError> {
+pub(super) fn run(
+    command: &str,
+    work: &mut CommandContext<'_>,
+    out: &mut Out,
+) -> Result<(), ToolError> {
     match command {
         "cleanup" => forget(work, true, out),
         "refresh" => forget(work, false, out),
@@ -32,7 +36,11 @@ pub(super) fn primitives(work: &CommandContext<'_>, ix: usize, list: &mut Vec<us
 }
 
 /// Deletes the history of failed or all resources on the selected nodes.
-fn forget(work: &mut CommandContext<'_>, failed_only: bool, out: &mut Out) -> Result<(), ToolError> {
+fn forget(
+    work: &mut CommandContext<'_>,
+    failed_only: bool,
+    out: &mut Out,
+) -> Result<(), ToolError> {
     let host = work.node_name();
     let on = host.clone().unwrap_or("all nodes".into());
     let rsc = work.rsc.map(|at| if work.force { at } else { work.cluster.top(at, true) });
@@ -132,7 +140,10 @@ pub(super) fn timeout(work: &CommandContext<'_>) -> Duration {
 }
 
 /// Waits until the cluster is idle and `done` holds.
-pub(super) fn wait(work: &mut CommandContext<'_>, done: &dyn Fn(&Cluster) -> bool) -> Result<(), ToolError> {
+pub(super) fn wait(
+    work: &mut CommandContext<'_>,
+    done: &dyn Fn(&Cluster) -> bool,
+) -> Result<(), ToolError> {
     let is_done = |cluster: &Cluster| !cluster.is_busy() && done(cluster);
     if !work.cib.is_live() {
         return if is_done(&work.cluster) { Ok(()) } else { Err(no_cluster()) };

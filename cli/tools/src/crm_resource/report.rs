@@ -145,7 +145,11 @@ fn expanded(doc: &Doc, found: Node<'_>) -> Doc {
     out
 }
 
-pub(super) fn config(work: &CommandContext<'_>, with_template: bool, out: &mut Out) -> Result<(), ToolError> {
+pub(super) fn config(
+    work: &CommandContext<'_>,
+    with_template: bool,
+    out: &mut Out,
+) -> Result<(), ToolError> {
     let cluster = &work.cluster;
     let at = work.rsc()?;
     let show = Show { pending: true, ..Show::default() };
@@ -185,7 +189,11 @@ fn in_effect(ops: &[Node<'_>]) -> usize {
     if start < stop { ops.len() } else { start.unwrap_or(0) }
 }
 
-pub(super) fn operations(work: &CommandContext<'_>, active: bool, out: &mut Out) -> Result<(), ToolError> {
+pub(super) fn operations(
+    work: &CommandContext<'_>,
+    active: bool,
+    out: &mut Out,
+) -> Result<(), ToolError> {
     let cluster = &work.cluster;
     let host = work.node_name();
     let mut xml = Element::new("operations");

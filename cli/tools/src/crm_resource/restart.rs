@@ -103,7 +103,11 @@ impl Target {
 }
 
 /// Stops the resource, and records the operations that undo the stop.
-fn stop(work: &mut CommandContext<'_>, target: &Target, release: &Release) -> Result<(), ToolError> {
+fn stop(
+    work: &mut CommandContext<'_>,
+    target: &Target,
+    release: &Release,
+) -> Result<(), ToolError> {
     let end = end_after(timeout(work));
     let doc = work.cluster.doc.clone();
     let resources = cib_model::section(doc.root(), "resources");
@@ -255,7 +259,8 @@ mod tests {
         let (cib, cluster) = open(&cib());
         let (given, rsc, name) = (&ParsedArgs::default(), cluster.find(name), name.to_owned());
         let cib = Box::new(cib);
-        let work = CommandContext { given, cib, cluster, name, rsc, node, force: false, checked: false };
+        let work =
+            CommandContext { given, cib, cluster, name, rsc, node, force: false, checked: false };
         match Target::of(&work) {
             Ok(Target { id, node, running }) => format!("{id} {node:?} {}", running.join(",")),
             Err(error) => error.text,

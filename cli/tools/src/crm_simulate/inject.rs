@@ -78,9 +78,7 @@ impl<'a> Spec<'a> {
         };
         if !OPERATIONS.contains(&operation) {
             let known = OPERATIONS.join(", ");
-            return Err(refused(format!(
-                "unknown operation '{operation}'; use one of {known}"
-            )));
+            return Err(refused(format!("unknown operation '{operation}'; use one of {known}")));
         }
         let ops = &cluster.rsc(found).def.ops;
         let recurring = ops.iter().filter(|op| op.interval_ms > 0);

@@ -15,15 +15,16 @@ use crate::output::Element;
 
 impl Session<'_> {
     /// Runs the scheduler on every XML file in a directory, and prints the timings.
-    pub(super) fn profile(&mut self, folder: &str) -> Result<i32, ToolError> {
+    pub(super) fn profile(&mut self, directory: &str) -> Result<i32, ToolError> {
         let times = match self.given.get("repeat").map(str::parse::<u32>) {
             None => 1,
             Some(Ok(times)) => times,
             Some(Err(_)) => return Err(ToolError::new(exit::USAGE, "--repeat requires a number")),
         };
-        let unreadable = |e| ToolError::new(exit::NOINPUT, format!("Couldn't read {folder}: {e}"));
+        let unreadable =
+            |e| ToolError::new(exit::NOINPUT, format!("Couldn't read {directory}: {e}"));
         let mut files = Vec::new();
-        for entry in std::fs::read_dir(folder).map_err(unreadable)? {
+        for entry in std::fs::read_dir(directory).map_err(unreadable)? {
             let path = entry.map_err(unreadable)?.path();
             let hidden = path.file_name().is_none_or(|n| n.to_string_lossy().starts_with('.'));
             if !hidden && path.is_file() && path.extension().is_some_and(|e| e == "xml") {

@@ -132,7 +132,8 @@ pub(super) fn without_node(text: &str, config: &Config, name: &str) -> anyhow::R
     let node = config.nodes.iter().find(is_it);
     let node = node.with_context(|| format!("the file has no node {name}"))?;
     let lines: Vec<&str> = text.lines().collect();
-    let block = section(&lines, node.line - 1, "node").context("cannot find the end of the node section")?;
+    let block = section(&lines, node.line - 1, "node")
+        .context("cannot find the end of the node section")?;
     let kept: Vec<&str> = [&lines[..block.start], &lines[block.end..]].concat();
     settle(&kept.join("\n"), has_no_witness(config) && config.nodes.len() == 3)
 }
@@ -267,7 +268,10 @@ fn within(lines: &[&str], path: &str) -> Option<Range<usize>> {
 fn set(lines: &mut Vec<String>, option: &DeviceOption) -> anyhow::Result<()> {
     let DeviceOption { section: path, name, value } = option;
     let is_name = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-');
-    ensure!(name.chars().all(is_name), "{name:?} is not a valid name: use letters, digits, '_' and '-'");
+    ensure!(
+        name.chars().all(is_name),
+        "{name:?} is not a valid name: use letters, digits, '_' and '-'"
+    );
     check_value(&format!("the value of '{name}'"), value.trim())?;
     let value = value.trim();
     let known: Vec<&str> = lines.iter().map(String::as_str).collect();

@@ -118,7 +118,8 @@ impl Device {
         session.check(&before, Some(&after))?;
         let known = Configuration::from(cib_model::fencing(after.root(), Date::now().time()));
         let device = known.devices.get(&self.id()).context("the resource is not a fence device")?;
-        cli_tools::answers(device, DEVICE_TEST_TIMEOUT).map_err(|why| anyhow!("the device does not respond: {why}"))
+        cli_tools::answers(device, DEVICE_TEST_TIMEOUT)
+            .map_err(|why| anyhow!("the device does not respond: {why}"))
     }
 }
 
@@ -163,7 +164,9 @@ pub(super) fn ask(
         let parameters = match metadata(&agent).and_then(|text| needed(&text)) {
             Ok(parameters) => parameters,
             Err(error) => {
-                complain!("{error:#}. 'systole resource agents stonith' lists the installed agents.");
+                complain!(
+                    "{error:#}. 'systole resource agents stonith' lists the installed agents."
+                );
                 continue;
             }
         };
@@ -220,7 +223,8 @@ fn needed(metadata: &str) -> anyhow::Result<Vec<String>> {
     let wanted = list.filter(|parameter| {
         let name = parameter.attr("name").unwrap_or_default();
         let has_default = parameter.child("content").is_some_and(|c| c.attr("default").is_some());
-        let required = is(parameter.attr("required")) && !has_default && !CLUSTER_SUPPLIED.contains(&name);
+        let required =
+            is(parameter.attr("required")) && !has_default && !CLUSTER_SUPPLIED.contains(&name);
         !is(parameter.attr("deprecated")) && (required || COMMON_PARAMETERS.contains(&name))
     });
     Ok(wanted.filter_map(|parameter| parameter.attr("name").map(str::to_owned)).collect())

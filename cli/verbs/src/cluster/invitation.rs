@@ -173,7 +173,11 @@ impl Channel {
     /// Sends a value, in as many frames as it needs.
     pub(super) fn send(&mut self, value: &impl Serialize) -> anyhow::Result<()> {
         let bytes = serde_json::to_vec(value)?;
-        ensure!(bytes.len() <= MESSAGE_MAX, "message of {} bytes is too large to send", bytes.len());
+        ensure!(
+            bytes.len() <= MESSAGE_MAX,
+            "message of {} bytes is too large to send",
+            bytes.len()
+        );
         let length = u32::try_from(bytes.len())?.to_be_bytes();
         for part in [&length[..], &bytes].concat().chunks(FRAME_MAX - OVERHEAD) {
             let mut frame = vec![0; FRAME_MAX];
@@ -192,10 +196,7 @@ impl Channel {
             bytes.extend_from_slice(&part[..size]);
             let Some((length, content)) = bytes.split_first_chunk() else { continue };
             let length = u32::from_be_bytes(*length) as usize;
-            ensure!(
-                length <= MESSAGE_MAX && content.len() <= length,
-                "invalid message length"
-            );
+            ensure!(length <= MESSAGE_MAX && content.len() <= length, "invalid message length");
             if content.len() == length {
                 return Ok(serde_json::from_slice(content)?);
             }
@@ -215,7 +216,10 @@ fn send_handshake(stream: &mut DeadlineStream, noise: &mut HandshakeState) -> an
 }
 
 /// Receives the next message of the handshake.
-fn receive_handshake(stream: &mut DeadlineStream, noise: &mut HandshakeState) -> anyhow::Result<()> {
+fn receive_handshake(
+    stream: &mut DeadlineStream,
+    noise: &mut HandshakeState,
+) -> anyhow::Result<()> {
     let frame = read_frame(stream)?;
     noise.read_message(&frame, &mut vec![0; FRAME_MAX])?;
     Ok(())
@@ -396,7 +400,10 @@ mod tests {
     fn idle_unauthenticated_peers_do_not_block_a_join() {
         let [one, other]: [IpAddr; 2] = ["192.0.2.1", "192.0.2.2"].map(|ip| ip.parse().unwrap());
         let unauthenticated = UnauthenticatedPeers::default();
-        assert_eq!([one, one, one, other].map(|ip| unauthenticated.admit(ip)), [true, true, false, true]);
+        assert_eq!(
+            [one, one, one, other].map(|ip| unauthenticated.admit(ip)),
+            [true, true, false, true]
+        );
         unauthenticated.dismiss(one);
         assert!(unauthenticated.admit(one));
 
@@ -415,7 +422,8 @@ mod tests {
     fn trickled_bytes_do_not_extend_handshake_deadline() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut stranger = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        let mut stream = DeadlineStream::new(listener.accept().unwrap().0, HANDSHAKE_TIMEOUT).unwrap();
+        let mut stream =
+            DeadlineStream::new(listener.accept().unwrap().0, HANDSHAKE_TIMEOUT).unwrap();
         stranger.write_all(&[0, 9, 1]).unwrap();
         assert_eq!(stream.read(&mut [0; 2]).unwrap(), 2);
         // The deadline has passed, although data is still available.

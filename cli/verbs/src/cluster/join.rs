@@ -91,7 +91,10 @@ pub(super) fn grant(node: &str, conf: String) -> anyhow::Result<Grant> {
 }
 
 /// Sends a new node its files, or the reason for refusal.
-pub(super) fn send_grant(guest: &mut Channel, granted: anyhow::Result<Grant>) -> anyhow::Result<()> {
+pub(super) fn send_grant(
+    guest: &mut Channel,
+    granted: anyhow::Result<Grant>,
+) -> anyhow::Result<()> {
     guest.send(&granted.as_ref().map_err(|error| format!("{error:#}")))?;
     let name = granted?.name;
     let again = "the node may not have received its files; run the command again";
@@ -159,8 +162,8 @@ fn replace_files(
 
 /// Moves a CIB with its journal and backups to a new directory and returns that path; `None` if there is no
 /// CIB.
-fn move_to_backup(folder: &Path) -> std::io::Result<Option<PathBuf>> {
-    let entries = match std::fs::read_dir(folder) {
+fn move_to_backup(directory: &Path) -> std::io::Result<Option<PathBuf>> {
+    let entries = match std::fs::read_dir(directory) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         entries => entries?,
     };
@@ -172,23 +175,23 @@ fn move_to_backup(folder: &Path) -> std::io::Result<Option<PathBuf>> {
     }
     let mut number = 1;
     let to = loop {
-        let to = folder.join(format!("other-cluster-{number}"));
+        let to = directory.join(format!("other-cluster-{number}"));
         match DirBuilder::new().mode(0o700).create(&to) {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => number += 1,
             made => break made.map(|()| to)?,
         }
     };
     for name in names {
-        std::fs::rename(folder.join(&name), to.join(&name))?;
+        std::fs::rename(directory.join(&name), to.join(&name))?;
     }
-    File::open(folder)?.sync_all()?;
+    File::open(directory)?.sync_all()?;
     Ok(Some(to))
 }
 
 /// Writes the key so that only the owner can ever read it.
 pub(super) fn write_key(path: &Path, key: &[u8]) -> std::io::Result<()> {
-    let folder = path.parent().unwrap_or(Path::new("/"));
-    std::fs::create_dir_all(folder)?;
+    let directory = path.parent().unwrap_or(Path::new("/"));
+    std::fs::create_dir_all(directory)?;
     let new = path.with_extension("new");
     if let Err(error) = std::fs::remove_file(&new)
         && error.kind() != ErrorKind::NotFound
@@ -199,7 +202,7 @@ pub(super) fn write_key(path: &Path, key: &[u8]) -> std::io::Result<()> {
     out.write_all(key)?;
     out.sync_all()?;
     std::fs::rename(&new, path)?;
-    File::open(folder)?.sync_all()
+    File::open(directory)?.sync_all()
 }
 
 #[cfg(test)]
@@ -221,8 +224,8 @@ mod tests {
         let nodes = ["a=192.0.2.1", "b=192.0.2.2"].map(|node| node.parse().unwrap());
         let conf = new_file("new", &nodes).unwrap();
         let join = || replace_files(&file, Some(&cib), &conf, Some(b"new"), false).unwrap();
-        let names = |folder: &Path| {
-            let entries = fs::read_dir(folder).unwrap();
+        let names = |directory: &Path| {
+            let entries = fs::read_dir(directory).unwrap();
             let mut names: Vec<_> = entries.map(|entry| entry.unwrap().file_name()).collect();
             names.sort();
             names

@@ -119,11 +119,11 @@ fn copy_commands(file: &Path, config: &Config) -> Vec<String> {
     } else {
         String::new()
     };
-    let folder = file.parent().unwrap_or(Path::new("/")).display();
+    let directory = file.parent().unwrap_or(Path::new("/")).display();
     let command = |node: &Node| {
         let address = node.addresses.values().next().map(String::as_str);
         let to = node.name.as_deref().or(address).unwrap_or_default();
-        format!("scp -p {}{key} {to}:{folder}/", file.display())
+        format!("scp -p {}{key} {to}:{directory}/", file.display())
     };
     config.nodes.iter().map(command).collect()
 }
@@ -158,8 +158,8 @@ pub(super) fn write(file: &Path, content: impl AsRef<[u8]>) -> anyhow::Result<()
     let what = || format!("cannot write {}", file.display());
     // Preserve symbolic links.
     let file = &file.canonicalize().unwrap_or_else(|_| file.to_owned());
-    let folder = file.parent().with_context(what)?;
-    std::fs::create_dir_all(folder).with_context(what)?;
+    let directory = file.parent().with_context(what)?;
+    std::fs::create_dir_all(directory).with_context(what)?;
     let new = file.with_extension("conf.new");
     let mut out = File::create(&new).with_context(what)?;
     if let Ok(old) = file.metadata() {

@@ -12,7 +12,7 @@ use cli_operator::status::view_of;
 use crm_api::Request;
 
 use super::conf::{self, NewNode};
-use super::invitation::{Channel, TokenUses, Invitation};
+use super::invitation::{Channel, Invitation, TokenUses};
 use super::remote::{AddGuest, AddRemote};
 use super::{ensure_may_leave, join, local, reload, remote};
 use crate::session::Session;
@@ -182,8 +182,10 @@ fn add(session: &mut Session, verb: &Add) -> anyhow::Result<()> {
         join::grant(&node.name, text)
     });
     join::send_grant(&mut guest, granted)?;
-    let text =
-        format!("{} received its files. It becomes a member once its daemon is started.", node.name);
+    let text = format!(
+        "{} received its files. It becomes a member once its daemon is started.",
+        node.name
+    );
     print_done(session.json, "configured", &[&node.name], &text);
     Ok(())
 }

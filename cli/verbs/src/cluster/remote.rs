@@ -86,7 +86,8 @@ pub(super) fn add(session: &mut Session, verb: &AddRemote) -> anyhow::Result<()>
 pub(super) fn add_guest(session: &mut Session, verb: &AddGuest) -> anyhow::Result<()> {
     let AddGuest { name, resource, pairs, offer } = verb;
     for pair in pairs {
-        let known = pair.split_once('=').is_some_and(|(option, _)| CONNECTION_OPTIONS.contains(&option));
+        let known =
+            pair.split_once('=').is_some_and(|(option, _)| CONNECTION_OPTIONS.contains(&option));
         ensure!(
             known,
             "'{pair}' is not one of {}",

@@ -23,7 +23,7 @@ use membership_conf::{Config, parse_named};
 use super::conf::{self, NewNode};
 use super::fences::{self, Device, Source};
 use super::host::{self, Host};
-use super::invitation::{TokenUses, Invitation};
+use super::invitation::{Invitation, TokenUses};
 use super::{join, local, node};
 use crate::apply::prompt_yes_no;
 use crate::session::Session;
@@ -460,7 +460,10 @@ fn offer_drills(session: &mut Session, own: &str) -> anyhow::Result<()> {
     let due = last.into_iter().filter(|last| last.overdue && last.node != own);
     let due: Vec<String> = due.map(|last| last.node).collect();
     if due.is_empty()
-        || !prompt_yes_no(&format!("\nRun the drills now? This restarts {}, one at a time.", due.join(", ")))?
+        || !prompt_yes_no(&format!(
+            "\nRun the drills now? This restarts {}, one at a time.",
+            due.join(", ")
+        ))?
     {
         return Ok(());
     }

@@ -120,8 +120,8 @@ mod tests {
 
     /// Stops a mock daemon that answers one request and never exits, because it is this process.
     fn stop(wait: u64, no_wait: bool) -> anyhow::Result<()> {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("socket");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("socket");
         let listener = UnixListener::bind(&path).unwrap();
         let mut session = Session::over(Client::connect_to(&path).unwrap(), false);
         let (mut tool, _) = listener.accept().unwrap();

@@ -27,13 +27,13 @@ impl Input {
 /// Inputs in a directory saved after `last`, if given. Files that may still be incomplete are left for the
 /// next call.
 pub(super) fn after(
-    folder: &Path,
+    directory: &Path,
     last: Option<&Input>,
     now: SystemTime,
 ) -> anyhow::Result<Vec<Input>> {
-    let what = || format!("cannot read {}", folder.display());
+    let what = || format!("cannot read {}", directory.display());
     let mut found = Vec::new();
-    for entry in fs::read_dir(folder).with_context(what)? {
+    for entry in fs::read_dir(directory).with_context(what)? {
         let path = entry.with_context(what)?.path();
         if !is_input(&path) {
             continue;
@@ -62,10 +62,10 @@ mod tests {
 
     #[test]
     fn complete_inputs_are_found_in_the_order_in_which_they_were_saved() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_700_000_000);
         let save = |name: &str, age_ms: u64| {
-            let file = fs::File::create(folder.path().join(name)).unwrap();
+            let file = fs::File::create(directory.path().join(name)).unwrap();
             file.set_modified(now - Duration::from_millis(age_ms)).unwrap();
         };
         save("pe-input-9.bz2", 4000);
@@ -75,14 +75,14 @@ mod tests {
         // This file may still be incomplete.
         save("pe-error-0.bz2", 500);
         let names = |last: Option<&Input>| {
-            let found = after(folder.path(), last, now).unwrap();
+            let found = after(directory.path(), last, now).unwrap();
             let name = |input: &Input| input.path.file_name().unwrap().to_str().unwrap().to_owned();
             found.iter().map(name).collect::<Vec<String>>()
         };
         assert_eq!(names(None), ["pe-input-9.bz2", "pe-warn-0.bz2", "pe-input-10.bz2"]);
-        let all = after(folder.path(), None, now).unwrap();
+        let all = after(directory.path(), None, now).unwrap();
         assert_eq!(all[0].saved_ms(), 1_699_999_996_000);
         assert_eq!(names(Some(&all[1])), ["pe-input-10.bz2"]);
-        assert!(after(&folder.path().join("nowhere"), None, now).is_err());
+        assert!(after(&directory.path().join("nowhere"), None, now).is_err());
     }
 }

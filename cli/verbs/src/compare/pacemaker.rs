@@ -17,8 +17,8 @@ const TOO_LONG: i32 = 124;
 /// Pacemaker's `crm_simulate`.
 pub(super) fn program() -> anyhow::Result<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let folders = std::env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]);
-    let found = folders.map(|folder| folder.join(NAME)).find(|file| is_pacemakers(file));
+    let directories = std::env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]);
+    let found = directories.map(|directory| directory.join(NAME)).find(|file| is_pacemakers(file));
     found.context(
         "Pacemaker's crm_simulate, which runs its scheduler, is not installed: run this command on a \
          Pacemaker node with pacemaker-cli-utils (Debian) or pacemaker-cli installed",
@@ -34,14 +34,14 @@ fn is_pacemakers(file: &Path) -> bool {
 pub(super) fn graph(program: &Path, input: &str) -> anyhow::Result<Doc> {
     // Owner-only: an input contains passwords.
     let private = Permissions::from_mode(0o700);
-    let folder = tempfile::Builder::new().prefix("systole-").permissions(private).tempdir()?;
-    let [from, to] = ["input.xml", "graph.xml"].map(|name| folder.path().join(name));
+    let directory = tempfile::Builder::new().prefix("systole-").permissions(private).tempdir()?;
+    let [from, to] = ["input.xml", "graph.xml"].map(|name| directory.path().join(name));
     fs::write(&from, input).with_context(|| format!("cannot write {}", from.display()))?;
     let mut command = Command::new("timeout");
     command.arg(LIMIT).arg(program).args(["--quiet", "--run", "--xml-file"]).arg(&from);
     command.arg("--save-graph").arg(&to).stdin(Stdio::null()).stdout(Stdio::null());
     // crm_simulate creates a shadow copy, by default next to the live CIB.
-    command.env("CIB_shadow_dir", folder.path()).env_remove("CIB_shadow");
+    command.env("CIB_shadow_dir", directory.path()).env_remove("CIB_shadow");
     let done = command.output().context("cannot run 'timeout'")?;
     ensure!(done.status.code() != Some(TOO_LONG), "{NAME} timed out after {LIMIT} s");
     let said = String::from_utf8_lossy(&done.stderr);
@@ -59,8 +59,9 @@ mod tests {
 
     #[test]
     fn a_link_to_systole_is_not_pacemakers_program() {
-        let folder = tempfile::tempdir().unwrap();
-        let [own, link, theirs] = ["systole", NAME, "other"].map(|name| folder.path().join(name));
+        let directory = tempfile::tempdir().unwrap();
+        let [own, link, theirs] =
+            ["systole", NAME, "other"].map(|name| directory.path().join(name));
         fs::write(&own, "").unwrap();
         symlink(&own, &link).unwrap();
         assert!(!is_pacemakers(&link));

@@ -103,7 +103,9 @@ impl Demo {
             acknowledged.len()
         ));
 
-        print_line(&format!("\nPowering {primary} on again. It automatically rejoins as a standby."));
+        print_line(&format!(
+            "\nPowering {primary} on again. It automatically rejoins as a standby."
+        ));
         self.hosts.power_on(primary)?;
         self.wait(&format!("{primary} to stream"), |demo| {
             let Ok(client) = demo.client_of(survivor) else { return false };
@@ -121,11 +123,16 @@ impl Demo {
         self.wait("the client to write", |_| {
             last().is_some_and(|at| at > began + Duration::from_secs(1))
         })?;
-        print_line(&format!("\nA client is inserting rows. Cutting the power of {primary}, the primary."));
+        print_line(&format!(
+            "\nA client is inserting rows. Cutting the power of {primary}, the primary."
+        ));
         self.hosts.power_off(primary)?;
         let cut = Instant::now();
         self.wait("the client to write again", |_| last().is_some_and(|at| at > cut))?;
-        print_line(&format!("The client resumed writing after {:.2} s.", cut.elapsed().as_secs_f64()));
+        print_line(&format!(
+            "The client resumed writing after {:.2} s.",
+            cut.elapsed().as_secs_f64()
+        ));
         Ok(())
     }
 }

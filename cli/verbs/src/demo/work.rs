@@ -26,14 +26,16 @@ impl WorkDir {
     /// and creates a temporary one.
     pub(super) fn new(named: Option<&Path>) -> anyhow::Result<WorkDir> {
         if let Some(path) = named {
-            fs::create_dir_all(path).with_context(|| format!("cannot create {}", path.display()))?;
+            fs::create_dir_all(path)
+                .with_context(|| format!("cannot create {}", path.display()))?;
             let path = path.canonicalize().context("cannot resolve the directory's path")?;
             return Ok(WorkDir { path, lock: None });
         }
         let parent = std::env::temp_dir();
         sweep(&parent);
         let path = parent.join(format!("{PREFIX}{}", std::process::id()));
-        let what = || format!("cannot create {} (set TMPDIR to use another location)", path.display());
+        let what =
+            || format!("cannot create {} (set TMPDIR to use another location)", path.display());
         DirBuilder::new().mode(0o700).create(&path).with_context(what)?;
         let lock = lock(&path).context("the demo's directory is in use")?;
         Ok(WorkDir { path, lock: Some(lock) })
@@ -49,8 +51,8 @@ impl Drop for WorkDir {
     }
 }
 
-fn lock(folder: &Path) -> Option<Flock<File>> {
-    let file = File::open(folder).ok()?;
+fn lock(directory: &Path) -> Option<Flock<File>> {
+    let file = File::open(directory).ok()?;
     Flock::lock(file, FlockArg::LockExclusiveNonblock).ok()
 }
 
@@ -133,7 +135,9 @@ pub(super) fn write_configuration(work: &Path) -> anyhow::Result<()> {
         _ => {}
     }
     let mut secret = [0; 256];
-    File::open("/dev/urandom")?.read_exact(&mut secret).context("cannot generate random numbers")?;
+    File::open("/dev/urandom")?
+        .read_exact(&mut secret)
+        .context("cannot generate random numbers")?;
     let mut file = File::options().write(true).create_new(true).mode(0o400).open(&key)?;
     Ok(file.write_all(&secret)?)
 }

@@ -56,7 +56,10 @@ pub(super) fn gather(conf: &Path, cib: Option<&Path>, probes: &Probes) -> Facts 
         watchdog: watchdog(&environment),
         disks: separate_paths(Path::new(SYS), disks),
         has_multipathd: succeeds("pidof", &["multipathd"]),
-        space: DIRECTORIES.into_iter().filter_map(|folder| Some((folder, free(folder)?))).collect(),
+        space: DIRECTORIES
+            .into_iter()
+            .filter_map(|directory| Some((directory, free(directory)?)))
+            .collect(),
         ..Facts::default()
     };
     let mut name = None;
@@ -238,7 +241,7 @@ fn inspect_watchdog(device: &str) -> Option<Watchdog> {
 }
 
 /// Free space in MiB.
-fn free(folder: &str) -> Option<u64> {
-    let state = nix::sys::statvfs::statvfs(folder).ok()?;
+fn free(directory: &str) -> Option<u64> {
+    let state = nix::sys::statvfs::statvfs(directory).ok()?;
     Some(state.blocks_available() * state.fragment_size() / (1 << 20))
 }

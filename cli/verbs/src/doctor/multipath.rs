@@ -51,13 +51,13 @@ mod tests {
 
     #[test]
     fn paths_are_counted_unless_a_multipath_device_combines_them() {
-        let folder = tempfile::tempdir().unwrap();
-        let sys = folder.path().join("sys");
+        let directory = tempfile::tempdir().unwrap();
+        let sys = directory.path().join("sys");
         let disk = |name: &str, file: &str, text: &str| {
             let file = sys.join("class/block").join(name).join(file);
             create_dir_all(file.parent().unwrap()).unwrap();
             write(file, text).unwrap();
-            let device = folder.path().join(name);
+            let device = directory.path().join(name);
             write(&device, "").unwrap();
             device
         };
@@ -77,8 +77,8 @@ mod tests {
 
     #[test]
     fn a_key_for_reservations_is_found_unless_it_is_a_comment() {
-        let folder = tempfile::tempdir().unwrap();
-        let etc = folder.path();
+        let directory = tempfile::tempdir().unwrap();
+        let etc = directory.path();
         assert!(!has_key(etc));
         write(etc.join("multipath.conf"), "defaults {\n # reservation_key 0x1\n}\n").unwrap();
         assert!(!has_key(etc));

@@ -39,7 +39,7 @@ pub(crate) struct Options {
     #[arg(long, value_enum, default_value_t = Engine::Podman)]
     engine: Engine,
     /// For a Compose file: the directory for named volumes, on storage that moves with the services
-    #[arg(long, value_name = "FOLDER", default_value = "/srv")]
+    #[arg(long, value_name = "DIRECTORY", default_value = "/srv")]
     volumes: PathBuf,
     /// For a Compose file: the prefix of all names (default: as chosen by Compose)
     #[arg(long, value_name = "NAME")]
@@ -56,7 +56,7 @@ enum Engine {
 struct Project {
     name: String,
     /// Directory of the Compose file; the base for relative paths.
-    folder: PathBuf,
+    directory: PathBuf,
     /// Directory for named volumes.
     volumes: PathBuf,
     variables: Variables,
@@ -90,15 +90,15 @@ pub(super) fn read(
     file: &Path,
     options: &Options,
 ) -> anyhow::Result<()> {
-    let folder = match file.parent().filter(|parent| !parent.as_os_str().is_empty()) {
+    let directory = match file.parent().filter(|parent| !parent.as_os_str().is_empty()) {
         Some(parent) => std::path::absolute(parent)?,
         None => std::env::current_dir()?,
     };
-    let variables = variables_of(&folder, &mut found.notes)?;
+    let variables = variables_of(&directory, &mut found.notes)?;
     if variables.get("COMPOSE_FILE").is_some_and(|files| files.contains(':')) {
         found.notes.push(format!("the other files in COMPOSE_FILE are not read; {ONE_FILE}"));
     }
-    read_with(found, text, folder, variables, options)?;
+    read_with(found, text, directory, variables, options)?;
     // Compose loads an override file next to a file with a default name.
     let is_usual = |stem: &OsStr| stem == "compose" || stem == "docker-compose";
     let is_usual = file.file_stem().is_some_and(is_usual);
@@ -110,11 +110,11 @@ pub(super) fn read(
 }
 
 /// Environment variables, with `.env` as fallback.
-fn variables_of(folder: &Path, notes: &mut Vec<String>) -> anyhow::Result<Variables> {
+fn variables_of(directory: &Path, notes: &mut Vec<String>) -> anyhow::Result<Variables> {
     let outer = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     let (mut variables, mut own) = (Variables::new(outer.collect()), Values::new());
-    let path = folder.join(".env");
+    let path = directory.join(".env");
     // Python's virtual environments are directories that often have this name.
     if !path.is_dir() && !path.try_exists().is_ok_and(|exists| !exists) {
         env_file::parse(&path.to_string_lossy(), &file::read(&path)?, &variables, &mut own, notes)?;
@@ -126,7 +126,7 @@ fn variables_of(folder: &Path, notes: &mut Vec<String>) -> anyhow::Result<Variab
 
 fn project_name(
     root: &YamlNode,
-    folder: &Path,
+    directory: &Path,
     variables: &Variables,
     options: &Options,
     notes: &mut Vec<String>,
@@ -139,7 +139,7 @@ fn project_name(
         options.project.clone(),
         variables.get("COMPOSE_PROJECT_NAME").map(str::to_owned),
         written.transpose()?,
-        folder.file_name().map(|name| name.to_string_lossy().into_owned()),
+        directory.file_name().map(|name| name.to_string_lossy().into_owned()),
     ];
     let name =
         plain(&candidates.into_iter().flatten().find(|name| !name.is_empty()).unwrap_or_default());
@@ -151,13 +151,13 @@ fn project_name(
 fn read_with(
     found: &mut ImportState,
     text: &str,
-    folder: PathBuf,
+    directory: PathBuf,
     mut variables: Variables,
     options: &Options,
 ) -> anyhow::Result<()> {
     let notes = &mut found.notes;
     let mut root = yaml::read(text, notes)?;
-    let name = project_name(&root, &folder, &variables, options, notes)?;
+    let name = project_name(&root, &directory, &variables, options, notes)?;
     variables.known.insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
     root.replace(&mut |line, text| {
         variables.interpolate(&format!("line {line}"), text, &Values::new(), notes)
@@ -172,7 +172,7 @@ fn read_with(
         files: files.collect(),
         volumes: options.volumes.join(&name),
         name,
-        folder,
+        directory,
         variables,
     };
     let services = root.get("services").context("the file defines no services")?;
@@ -244,8 +244,12 @@ fn kept(
 
 /// Whether these profiles enable a service.
 fn is_enabled_by(service: &YamlNode, profiles: &BTreeSet<&str>) -> bool {
-    let own: Vec<&str> =
-        service.get("profiles").into_iter().flat_map(YamlNode::items).filter_map(YamlNode::text).collect();
+    let own: Vec<&str> = service
+        .get("profiles")
+        .into_iter()
+        .flat_map(YamlNode::items)
+        .filter_map(YamlNode::text)
+        .collect();
     own.is_empty() || profiles.contains("*") || own.iter().any(|name| profiles.contains(name))
 }
 
@@ -414,7 +418,11 @@ fn keep_own_settings(found: &mut ImportState, old: NodeId, new: NodeId) {
 }
 
 /// Orders services after their dependencies, and colocates all of them.
-fn constrain(found: &mut ImportState, project: &Project, services: &[Service]) -> anyhow::Result<()> {
+fn constrain(
+    found: &mut ImportState,
+    project: &Project,
+    services: &[Service],
+) -> anyhow::Result<()> {
     let names: BTreeSet<&String> = services.iter().map(|service| &service.name).collect();
     let anchor =
         services.iter().find(|service| !service.needs.iter().any(|name| names.contains(name)));

@@ -142,7 +142,8 @@ impl Shell {
     /// The reason, if any, why a command at this point cannot be imported.
     fn obstacle(&self, is_conditional: bool) -> Option<&'static str> {
         let in_block = self.blocks.last().is_some_and(|block| block.is_conditional);
-        let block = "the command is in a condition, a function or a loop that only a shell can evaluate";
+        let block =
+            "the command is in a condition, a function or a loop that only a shell can evaluate";
         let joint = "the command depends on the exit status of the previous command";
         self.ended.or(in_block.then_some(block)).or(is_conditional.then_some(joint))
     }

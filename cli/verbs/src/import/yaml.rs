@@ -235,14 +235,15 @@ impl OpenCollection {
             self.key = Some((key, part.line));
             return Ok(());
         };
-        let mut insert = |key: String, part: YamlNode, replaces: bool| match self.positions.get(&key) {
-            Some(at) if replaces => entries[*at].1 = part,
-            Some(_) => {}
-            None => {
-                self.positions.insert(key.clone(), entries.len());
-                entries.push((key, part));
-            }
-        };
+        let mut insert =
+            |key: String, part: YamlNode, replaces: bool| match self.positions.get(&key) {
+                Some(at) if replaces => entries[*at].1 = part,
+                Some(_) => {}
+                None => {
+                    self.positions.insert(key.clone(), entries.len());
+                    entries.push((key, part));
+                }
+            };
         if key != "<<" {
             if !self.written.insert(key.clone()) {
                 notes.push(format!(
@@ -355,7 +356,8 @@ fn plain(text: &str, line: usize, notes: &mut Vec<String>) -> Value {
 }
 
 fn parse(text: &str, notes: &mut Vec<String>) -> anyhow::Result<YamlNode> {
-    let (mut open, mut anchors) = (Vec::<OpenCollection>::new(), BTreeMap::<usize, (YamlNode, Size)>::new());
+    let (mut open, mut anchors) =
+        (Vec::<OpenCollection>::new(), BTreeMap::<usize, (YamlNode, Size)>::new());
     let (mut total, mut root) = (Size::default(), None::<YamlNode>);
     for event in Parser::new_from_str(text) {
         let (event, span) = event.context("the file is not valid YAML")?;

@@ -58,7 +58,9 @@ pub(super) fn lines(shown: &Status) -> Vec<Line> {
         all.extend(Line::title("Failures (clear them with 'systole resource cleanup')"));
         for f in &shown.failures {
             let why = if f.reason.is_empty() { "no reason given" } else { &f.reason };
-            let ago = f.at_s.map(|at_s| format!(" {} ago", approximate_duration(shown.at_s.saturating_sub(at_s))));
+            let ago = f.at_s.map(|at_s| {
+                format!(" {} ago", approximate_duration(shown.at_s.saturating_sub(at_s)))
+            });
             let at = format!("{}{}", f.node, ago.unwrap_or_default());
             let text = format!("  {} on {at}: code {}, {why}", f.operation, f.code);
             // RESOURCE_ACTION_INTERVAL

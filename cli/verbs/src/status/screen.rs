@@ -1,12 +1,12 @@
 //! Screen state and key handling, independent of the terminal, the cluster and the clock.
 
-use cli_operator::order::{OperatorAction, ActionPreview};
+use cli_operator::order::{ActionPreview, OperatorAction};
 use cli_operator::status::{Node, Resource, Status};
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::layout::Size;
 
-use super::answer::{UiResponse, UiRequest};
-use super::lines::{Subject, Line, lines};
+use super::answer::{UiRequest, UiResponse};
+use super::lines::{Line, Subject, lines};
 use crate::preview::paragraphs;
 
 /// The effect requested by a key press.
@@ -109,7 +109,11 @@ impl Screen {
     /// Subjects of the selectable lines.
     fn subjects(&self) -> Vec<Subject> {
         let lines = self.lines().map(|(_, lines)| lines).unwrap_or_default();
-        lines.into_iter().map(|line| line.about).filter(|about| *about != Subject::Nothing).collect()
+        lines
+            .into_iter()
+            .map(|line| line.about)
+            .filter(|about| *about != Subject::Nothing)
+            .collect()
     }
 
     /// Subject of the selected line.
@@ -154,7 +158,9 @@ impl Screen {
         // A user who is typing must not confirm an action by accident.
         match self.over {
             Overlay::Nothing => self.over = Overlay::Text { title, text, scroll: 0, order },
-            _ => self.message = format!("{title}: the result is ready; repeat the command to see it"),
+            _ => {
+                self.message = format!("{title}: the result is ready; repeat the command to see it")
+            }
         }
     }
 
@@ -302,7 +308,9 @@ impl Screen {
             ('c', Subject::Failure { resource, node }) => {
                 OperatorAction::CleanUp { resource: Some(resource), node: Some(node) }
             }
-            ('c', Subject::Node(node)) => OperatorAction::CleanUp { resource: None, node: Some(node) },
+            ('c', Subject::Node(node)) => {
+                OperatorAction::CleanUp { resource: None, node: Some(node) }
+            }
             ('s', Subject::Node(node)) => {
                 OperatorAction::Standby { on: !node_is(&node, Node::is_standby), node }
             }
@@ -327,8 +335,10 @@ impl Screen {
     fn places(&self, resource: &str) -> Overlay {
         let nodes = self.status.iter().flat_map(|status| &status.nodes);
         let nodes = nodes.filter(|node| node.state.starts_with("online"));
-        let to =
-            |node: &Node| OperatorAction::Move { resource: resource.to_owned(), node: node.name.clone() };
+        let to = |node: &Node| OperatorAction::Move {
+            resource: resource.to_owned(),
+            node: node.name.clone(),
+        };
         let anywhere = OperatorAction::Clear { resource: resource.to_owned() };
         let orders = nodes.map(to).chain([anywhere]).collect();
         Overlay::Choice { title: format!("Choose a node for {resource}"), orders, selected: 0 }

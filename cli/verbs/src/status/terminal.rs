@@ -14,9 +14,9 @@ use ratatui::crossterm::event::{self, Event as Input, KeyEvent};
 use ratatui::layout::Size;
 
 use super::SETTLE;
-use super::answer::{UiResponse, UiRequest, answer};
+use super::answer::{UiRequest, UiResponse, answer};
 use super::draw::draw;
-use super::screen::{Screen, Effect};
+use super::screen::{Effect, Screen};
 
 /// Status refresh and reconnect interval.
 const PERIOD: Duration = Duration::from_secs(1);

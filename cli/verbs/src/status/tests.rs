@@ -19,11 +19,11 @@ use ratatui::style::Color;
 
 use super::answer::answer;
 use super::draw::draw;
-use super::screen::{Screen, Effect, wrapped};
+use super::screen::{Effect, Screen, wrapped};
 
 const SIZE: Size = Size { width: 80, height: 24 };
 
-fn folder() -> std::path::PathBuf {
+fn directory() -> std::path::PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/screens")
 }
 
@@ -37,7 +37,7 @@ struct User {
 impl User {
     fn new() -> User {
         let file = tempfile::NamedTempFile::new().unwrap();
-        fs::copy(folder().join("cluster.xml"), file.path()).unwrap();
+        fs::copy(directory().join("cluster.xml"), file.path()).unwrap();
         let cib = FileCib::open(file.path().to_str().unwrap(), Default::default()).unwrap();
         let screen = Screen::new(SIZE, false);
         let mut user = User { screen, cluster: Cluster::in_file(cib), _file: file };
@@ -104,7 +104,7 @@ fn picture(screen: &Screen) -> String {
 #[test]
 fn screens_match_snapshots() {
     let mut wrong = String::new();
-    for entry in fs::read_dir(folder()).unwrap() {
+    for entry in fs::read_dir(directory()).unwrap() {
         let path = entry.unwrap().path();
         if path.extension().is_none_or(|end| end != "txt") {
             continue;

@@ -14,7 +14,12 @@ use crate::{Effect, Fenced, Level, Message, Options, Subject};
 
 impl Dc {
     /// Requests the fencing that is due, subject to the rate limit.
-    pub(super) fn request_fences(&mut self, now: Instant, cluster: &Cluster, brake: &mut FenceLimiter) {
+    pub(super) fn request_fences(
+        &mut self,
+        now: Instant,
+        cluster: &Cluster,
+        brake: &mut FenceLimiter,
+    ) {
         for message in self.fences.brake(now, cluster, brake) {
             if let Message::Hold { to, remote, resource, reason } = &message {
                 let node = remote.as_deref().unwrap_or(cluster.name(*to));
@@ -72,8 +77,7 @@ impl Dc {
         self.record_fence(now, cluster, (guest, "off"), None);
         self.pending.unanswered(guest);
         self.broadcast(Message::GuestFenced { node: guest.to_owned() });
-        let text =
-            format!("guest node {guest} is down because its guest resource was stopped");
+        let text = format!("guest node {guest} is down because its guest resource was stopped");
         let subject = Subject::fence(guest, "off");
         self.effects.push_back(Effect::LogAbout(Level::Notice, text, subject));
     }
@@ -180,8 +184,11 @@ impl Dc {
             ]));
         }
         let (what, consequence) = match action {
-            "on" => ("unfenced", "resources that require unfencing will not start there until unfencing \
-                succeeds"),
+            "on" => (
+                "unfenced",
+                "resources that require unfencing will not start there until unfencing \
+                succeeds",
+            ),
             _ => ("fenced", "its resources will not be recovered until fencing succeeds"),
         };
         let reason = format!("node {target} could not be {what}: {error}");

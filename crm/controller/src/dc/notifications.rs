@@ -11,7 +11,7 @@ use crate::cluster::Cluster;
 use crate::history::History;
 use crate::post_notify::{PendingNotification, PostNotifications, followers, key};
 use crate::underway::operation;
-use crate::{Effect, Message, InFlightOperation};
+use crate::{Effect, InFlightOperation, Message};
 
 impl Dc {
     /// Takes over the notifications of the transition that is about to end.
@@ -27,10 +27,12 @@ impl Dc {
             followers: followers(&execution.transition, action),
         };
         let waiting = execution.owed_notifications().into_iter();
-        let waiting: Vec<PendingNotification> = waiting.map(|(action, after)| owed(action, after)).collect();
+        let waiting: Vec<PendingNotification> =
+            waiting.map(|(action, after)| owed(action, after)).collect();
         let sent = execution.running().filter(|action| key(action).is_some());
         let sent = sent.map(|action| owed(action, BTreeMap::new()));
-        let sent: Vec<PendingNotification> = sent.filter(|sent| self.pending.contains(&sent.tag)).collect();
+        let sent: Vec<PendingNotification> =
+            sent.filter(|sent| self.pending.contains(&sent.tag)).collect();
         waiting.into_iter().for_each(|owed| self.post_notifications.keep(owed));
         sent.into_iter().for_each(|sent| self.post_notifications.keep_in_flight(sent));
     }

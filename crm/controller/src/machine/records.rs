@@ -199,9 +199,10 @@ impl Controller {
             .collect();
         if !updates.is_empty() {
             self.effects.push_back(Effect::Cib(updates));
-            let reason =
-                format!("{resource} was found on a remote node and must be notified of the promoted \
-                    instances");
+            let reason = format!(
+                "{resource} was found on a remote node and must be notified of the promoted \
+                    instances"
+            );
             self.broadcast(Message::Replan { reason });
         }
     }

@@ -56,7 +56,8 @@ impl Controller {
     /// so nothing is started there in between.
     pub(super) fn remote_starts_in(&mut self, node: String, standby: bool) {
         let state = if standby { "in standby" } else { "online" };
-        let text = format!("remote node {node} starts {state}, as set by its PCMK_node_start_state");
+        let text =
+            format!("remote node {node} starts {state}, as set by its PCMK_node_start_state");
         self.log(Level::Notice, text);
         self.effects.push_back(Effect::Cib(vec![Update::RemoteStandby(node, standby)]));
     }
@@ -125,8 +126,7 @@ impl Controller {
                 let (action, timeout_ms) = ("stop".to_owned(), PROBE_TIMEOUT_MS);
                 let stop = Operation { action, timeout_ms, ..operation };
                 self.effects.push_back(order(None, crm_executor::Input::Execute(stop)));
-                return self
-                    .log(Level::Notice, format!("lost the connection to {node}: {reason}"));
+                return self.log(Level::Notice, format!("lost the connection to {node}: {reason}"));
             }
             let reason = format!("lost the connection to {node}: {reason}");
             self.effects.push_back(order(None, crm_executor::Input::Fail { operation, reason }));

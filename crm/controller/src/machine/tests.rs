@@ -71,7 +71,11 @@ impl Test {
     }
 
     /// Like `view`, with one member's in-flight operations.
-    fn view_with(&mut self, members: &[(u32, u64)], busy: (u32, &[InFlightOperation])) -> Vec<Effect> {
+    fn view_with(
+        &mut self,
+        members: &[(u32, u64)],
+        busy: (u32, &[InFlightOperation]),
+    ) -> Vec<Effect> {
         self.view += 1;
         let ids: Vec<NodeId> = members.iter().map(|(id, _)| NodeId(*id)).collect();
         let transitional_members = ids.iter().copied().filter(|_| self.nobody_new).collect();
@@ -279,8 +283,8 @@ fn granted_shutdown_survives_a_rewrite_of_node_states() {
     };
     transition.synapses[0].action.operation = "do_shutdown".into();
     test.handle(Input::Planned { plan, result: Ok(transition), input });
-    let effects =
-        test.handle(Input::CibChanged(CibChange { maintained_changed: true, ..CibChange::default() }));
+    let effects = test
+        .handle(Input::CibChanged(CibChange { maintained_changed: true, ..CibChange::default() }));
     for (node, leaving) in [("n3", true), ("n2", false)] {
         assert_eq!(presence(&effects, node), Some(Presence::Member { leaving }), "{effects:?}");
     }
@@ -342,7 +346,8 @@ fn only_the_first_of_consecutive_empty_plans_saves_its_input() {
 fn no_plan_is_made_from_a_cib_before_the_members_have_written_their_histories_again() {
     let mut test = Test::new(1);
     test.plan(&[]);
-    let changed = || Input::CibChanged(CibChange { maintained_changed: true, ..CibChange::default() });
+    let changed =
+        || Input::CibChanged(CibChange { maintained_changed: true, ..CibChange::default() });
     let mut effects = test.handle(changed());
     for node in [1, 2] {
         effects.extend(test.hear(node, Message::HistoryPublished { view: test.view }));

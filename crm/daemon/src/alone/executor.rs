@@ -164,7 +164,8 @@ impl StandaloneExecutor {
                     return reply(&answer, unknown(&call.resource));
                 };
                 let Call { resource, action, interval_ms, timeout_ms, start_delay_ms, .. } = *call;
-                let audience = Subscribers { only: call.only, changes: call.changes, code: code::OK };
+                let audience =
+                    Subscribers { only: call.only, changes: call.changes, code: code::OK };
                 self.audiences.insert((resource.clone(), action.clone(), interval_ms), audience);
                 reply(&answer, Response::Done);
                 let operation = Operation {

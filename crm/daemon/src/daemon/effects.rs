@@ -46,7 +46,7 @@ impl Driver for Daemon {
             let input = match files.save(&save) {
                 Ok(()) => Input::Persisted { version },
                 Err(error) => {
-                    let reason = format!("{}: {error}", files.folder().display());
+                    let reason = format!("{}: {error}", files.directory().display());
                     Input::NotPersisted { reason }
                 }
             };
@@ -71,9 +71,13 @@ impl Driver for Daemon {
         }
     }
 
-    fn save_start_params(&mut self, resource: &str, with: Option<StartedWith>) -> Result<(), String> {
-        let folder = self.started.folder().display();
-        self.started.keep(resource, with).map_err(|error| format!("{folder}: {error}"))
+    fn save_start_params(
+        &mut self,
+        resource: &str,
+        with: Option<StartedWith>,
+    ) -> Result<(), String> {
+        let directory = self.started.directory().display();
+        self.started.keep(resource, with).map_err(|error| format!("{directory}: {error}"))
     }
 
     fn save_attributes(&mut self, attributes: Vec<crm_attributes::Update>) {

@@ -16,7 +16,7 @@ use tokio::process::Command;
 use tokio::sync::oneshot;
 use tracing::warn;
 
-use super::peer::{Refusal, PeerResolver};
+use super::peer::{PeerResolver, Refusal};
 use crate::process;
 
 /// The subcommand that checks a password; its argument is the PAM service name.
@@ -38,7 +38,9 @@ pub(super) async fn check(
     let refused = |reason: String| (exit::INSUFFICIENT_PRIVILEGES, reason);
     let Login { user, password } = login;
     if [&user, &password].iter().any(|text| text.contains(['\n', '\0'])) {
-        return Err(refused("the user name or password contains a line break or a NUL character".to_owned()));
+        return Err(refused(
+            "the user name or password contains a line break or a NUL character".to_owned(),
+        ));
     }
     let (who, uid) = register.member(&user, from).await?;
     let mut command = Command::new("/proc/self/exe");

@@ -82,7 +82,11 @@ impl PeerResolver {
     }
 
     /// A member of the cluster's group who logs in from another host, and the user's id.
-    pub(super) async fn member(&self, user: &str, from: IpAddr) -> Result<(Requester, u32), Refusal> {
+    pub(super) async fn member(
+        &self,
+        user: &str,
+        from: IpAddr,
+    ) -> Result<(Requester, u32), Refusal> {
         let name = user.to_owned();
         // ACLs use the database's canonical name, but the database may accept other spellings.
         let look_up = move || {
@@ -270,7 +274,11 @@ mod tests {
     #[tokio::test]
     async fn impersonation_is_restricted_and_grants_no_privileges() {
         let register = PeerResolver::new();
-        let own = |user: &str| Requester { user: user.into(), client: "tool".into(), ..Requester::default() };
+        let own = |user: &str| Requester {
+            user: user.into(),
+            client: "tool".into(),
+            ..Requester::default()
+        };
         let act = async |user: &str, other: &str, groups: Option<&str>| {
             let groups = groups.map(|name| vec![name.to_owned()]);
             let who = register.on_behalf_of(&own(user), other.to_owned(), groups).await;

@@ -163,16 +163,22 @@ impl Acceptor {
         // Keepalive releases the slot of a client whose host is gone.
         let _ = socket2::SockRef::from(&stream).set_keepalive(true);
         let begun = timeout(LOGIN_TIME, self.begin(stream)).await;
-        let (mut stream, login) = match begun.unwrap_or_else(|_| Err("the client timed out".to_owned())) {
-            Ok(begun) => begun,
-            Err(reason) => {
-                debug!("refused a connection from {}: {reason}", from.ip());
-                return None;
-            }
-        };
+        let (mut stream, login) =
+            match begun.unwrap_or_else(|_| Err("the client timed out".to_owned())) {
+                Ok(begun) => begun,
+                Err(reason) => {
+                    debug!("refused a connection from {}: {reason}", from.ip());
+                    return None;
+                }
+            };
         let user = login.user.clone();
-        let known =
-            login::check(&self.ipc_context.register, &self.ipc_context.pam_service, login, from.ip()).await;
+        let known = login::check(
+            &self.ipc_context.register,
+            &self.ipc_context.pam_service,
+            login,
+            from.ip(),
+        )
+        .await;
         let (response, known) = match known {
             Ok(known) => {
                 info!("user {user} logged in from {}", from.ip());

@@ -10,7 +10,7 @@ use crm_settings::environment::LOG_MODE_MAX;
 use tracing::{info, warn};
 
 use super::output::Output;
-use crate::folder::Directory;
+use crate::directory::Directory;
 
 /// Interval for checking whether the file was rotated.
 const CHECKED_EVERY: Duration = Duration::from_secs(1);
@@ -99,8 +99,8 @@ fn open(path: &Path, mode: u32) -> io::Result<File> {
     std::fs::DirBuilder::new().recursive(true).mode(0o750).create(parent)?;
     let parent = parent.canonicalize()?;
     let own = nix::unistd::geteuid().as_raw();
-    for folder in parent.ancestors().skip(1) {
-        if ![0, own].contains(&folder.metadata()?.uid()) {
+    for directory in parent.ancestors().skip(1) {
+        if ![0, own].contains(&directory.metadata()?.uid()) {
             return Err(refused("another user could replace its directory"));
         }
     }

@@ -75,8 +75,9 @@ impl LogFilters {
     ) -> (LogFilters, Vec<String>) {
         let mut problems = Vec::new();
         if std::env::var_os(FILTER).is_some() && filter_of_user().is_none() {
-            problems
-                .push(format!("ignoring {FILTER}: expected a filter such as 'crm_daemon=debug,info'"));
+            problems.push(format!(
+                "ignoring {FILTER}: expected a filter such as 'crm_daemon=debug,info'"
+            ));
         }
         let debugs = environment.get("PCMK_debug").map(parse_bool);
         // The value may also name Pacemaker subsystems, which are not separate here.

@@ -79,7 +79,8 @@ impl LogBuffer {
     fn between(&self, (from_ms, to_ms): (u64, u64)) -> NodeLog {
         let mut log = NodeLog::default();
         if from_ms < self.since_ms {
-            let lacks = "its daemon started later, or older messages were dropped from its log buffer";
+            let lacks =
+                "its daemon started later, or older messages were dropped from its log buffer";
             log.lacks = Some(lacks.to_owned());
         }
         let mut told = 0;

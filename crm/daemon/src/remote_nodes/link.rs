@@ -95,9 +95,13 @@ impl Link {
     ) -> Result<Link, Failure> {
         let stream = TcpStream::connect((server, port)).await;
         let stream = stream.map_err(|error| Failure::Other(error.to_string()))?;
-        stage.send_replace("the remote node accepted the connection but did not start a TLS handshake");
+        stage.send_replace(
+            "the remote node accepted the connection but did not start a TLS handshake",
+        );
         let connection = Connection::connect(stream, access.clone(), MESSAGE_MAX).await?;
-        stage.send_replace("the remote node accepted the key but did not respond to the registration");
+        stage.send_replace(
+            "the remote node accepted the key but did not respond to the registration",
+        );
         let mut link = Link {
             node: node.to_owned(),
             connection,
@@ -128,7 +132,9 @@ impl Link {
             let answer = answer.map_err(|error| Failure::Foreign(error.to_string()))?;
             let Answer::Reply(Reply { result, body, .. }) = answer else { continue };
             let Body::Registered { token, protocol, start_state, .. } = body else {
-                return Err(Failure::Foreign("the remote node did not respond to the registration".to_owned()));
+                return Err(Failure::Foreign(
+                    "the remote node did not respond to the registration".to_owned(),
+                ));
             };
             let major = |version: &str| version.split('.').next().map(str::to_owned);
             if result < 0 || major(&protocol) != major(PROTOCOL) {

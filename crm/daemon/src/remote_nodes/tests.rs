@@ -12,25 +12,31 @@ use crate::ipc;
 
 const LIMIT: u32 = 1 << 20;
 
-fn environment(folder: &tempfile::TempDir, key: &str) -> Environment {
-    let file = folder.path().join(key);
+fn environment(directory: &tempfile::TempDir, key: &str) -> Environment {
+    let file = directory.path().join(key);
     std::fs::write(&file, key.repeat(64)).unwrap();
     let mut environment = Environment::default();
     environment.set("PCMK_authkey_location", &file.to_string_lossy());
     environment
 }
 
-fn access(folder: &tempfile::TempDir, key: &str) -> Access {
-    Access::new(&environment(folder, key))
+fn access(directory: &tempfile::TempDir, key: &str) -> Access {
+    Access::new(&environment(directory, key))
 }
 
-fn cluster(folder: &tempfile::TempDir) -> (RemoteNodes, queue::Receiver) {
+fn cluster(directory: &tempfile::TempDir) -> (RemoteNodes, queue::Receiver) {
     let (sender, receiver) = queue::channel();
     let errands = FileWorker::start(sender.clone()).unwrap();
-    let (_requests, remote) = ipc::listen(&folder.path().join("socket"), "login").unwrap();
+    let (_requests, remote) = ipc::listen(&directory.path().join("socket"), "login").unwrap();
     let secrets = Secrets::new(Path::new("/nowhere"));
     (
-        RemoteNodes::new(sender, &environment(folder, "ours"), secrets, errands, remote.ipc_context()),
+        RemoteNodes::new(
+            sender,
+            &environment(directory, "ours"),
+            secrets,
+            errands,
+            remote.ipc_context(),
+        ),
         receiver,
     )
 }
@@ -103,9 +109,9 @@ async fn next(receiver: &mut queue::Receiver) -> Input {
 
 #[tokio::test]
 async fn remote_agent_metadata_precedes_its_first_result() {
-    let folder = tempfile::tempdir().unwrap();
-    let (nodes, mut receiver) = cluster(&folder);
-    let (port, serves) = remote_node(access(&folder, "ours")).await;
+    let directory = tempfile::tempdir().unwrap();
+    let (nodes, mut receiver) = cluster(&directory);
+    let (port, serves) = remote_node(access(&directory, "ours")).await;
     let done = Outcome::done(code::OK);
     assert_eq!(nodes.act(&operation("far", "monitor", port)).await.code, code::NOT_RUNNING);
     assert_eq!(nodes.act(&operation("far", "start", port)).await, done);
@@ -124,9 +130,9 @@ async fn remote_agent_metadata_precedes_its_first_result() {
 
 #[tokio::test]
 async fn lost_connection_is_reported_once_and_fails_later_calls() {
-    let folder = tempfile::tempdir().unwrap();
-    let (nodes, mut receiver) = cluster(&folder);
-    let (port, _serves) = remote_node(access(&folder, "ours")).await;
+    let directory = tempfile::tempdir().unwrap();
+    let (nodes, mut receiver) = cluster(&directory);
+    let (port, _serves) = remote_node(access(&directory, "ours")).await;
     assert_eq!(nodes.act(&operation("far", "start", port)).await.code, code::OK);
     nodes.run("far", RunId(1), operation("web", "stop", 0));
     let lost = loop {
@@ -167,8 +173,8 @@ async fn registers(
 /// Versions with the same major number are compatible.
 #[tokio::test]
 async fn start_state_is_reported_unless_the_connection_migrates() {
-    let folder = tempfile::tempdir().unwrap();
-    let (nodes, mut receiver) = cluster(&folder);
+    let directory = tempfile::tempdir().unwrap();
+    let (nodes, mut receiver) = cluster(&directory);
     let cases = [
         ("start", "1.0", None),
         ("migrate_from", "1.2", Some("online")),
@@ -176,7 +182,7 @@ async fn start_state_is_reported_unless_the_connection_migrates() {
     ];
     for (action, version, state) in cases {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (port, access) = (listener.local_addr().unwrap().port(), access(&folder, "ours"));
+        let (port, access) = (listener.local_addr().unwrap().port(), access(&directory, "ours"));
         tokio::spawn(async move {
             registers(listener.accept().await.unwrap().0, access, version, state).await;
         });
@@ -202,9 +208,9 @@ async fn refusal<F: Future<Output = ()> + Send + 'static>(
 
 #[tokio::test]
 async fn failed_start_reports_the_peer_error() {
-    let folder = tempfile::tempdir().unwrap();
-    let (nodes, _receiver) = cluster(&folder);
-    let (ours, theirs) = (access(&folder, "ours"), access(&folder, "theirs"));
+    let directory = tempfile::tempdir().unwrap();
+    let (nodes, _receiver) = cluster(&directory);
+    let (ours, theirs) = (access(&directory, "ours"), access(&directory, "theirs"));
     let also_ours = ours.clone();
     let nobody = refusal(&nodes, |stream| async move { drop(stream) });
     let silent = refusal(&nodes, |mut stream| async move {
@@ -243,12 +249,12 @@ async fn failed_start_reports_the_peer_error() {
 
 #[tokio::test]
 async fn earlier_error_is_kept_if_a_retry_times_out() {
-    let folder = tempfile::tempdir().unwrap();
-    let (nodes, _receiver) = cluster(&folder);
+    let directory = tempfile::tempdir().unwrap();
+    let (nodes, _receiver) = cluster(&directory);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let start = Operation { timeout_ms: 4000, ..operation("far", "start", port) };
-    let ours = access(&folder, "ours");
+    let ours = access(&directory, "ours");
     // The next connection is never accepted.
     let once = async { registers(listener.accept().await.unwrap().0, ours, "0.9", None).await };
     let (outcome, ()) = tokio::join!(nodes.connect(&start), once);

@@ -46,7 +46,11 @@ struct Session {
 }
 
 impl Tools {
-    pub(super) fn new(node: &str, ipc_context: Arc<IpcContext>, outbound: mpsc::Sender<Proxied>) -> Tools {
+    pub(super) fn new(
+        node: &str,
+        ipc_context: Arc<IpcContext>,
+        outbound: mpsc::Sender<Proxied>,
+    ) -> Tools {
         let (sessions, errands) = Default::default();
         let turns = Arc::new(Semaphore::new(CONCURRENT_REQUESTS_MAX));
         Tools { node: node.to_owned(), ipc_context, outbound, turns, sessions, errands }
@@ -208,8 +212,10 @@ impl Caller {
         let requests = match Asked::read(message.root()) {
             Ok(Asked::Query { name, node }) => return self.values(name, node).await,
             Ok(Asked::Update { pattern: Some(pattern), .. }) => {
-                let reason = format!("updating attributes by pattern ('{pattern}') is not supported on \
-                    remote nodes");
+                let reason = format!(
+                    "updating attributes by pattern ('{pattern}') is not supported on \
+                    remote nodes"
+                );
                 return self.refuse(exit::USAGE, &reason).await;
             }
             Ok(Asked::Update { mut update, .. }) => {
@@ -318,7 +324,9 @@ impl Caller {
             }
             // A tool sends this before it requests fencing.
             Ok(Asked::Notify { .. }) | Err(_) => {
-                return self.hang_up("remote nodes can only view and clear the fencing history").await;
+                return self
+                    .hang_up("remote nodes can only view and clear the fencing history")
+                    .await;
             }
             Ok(Asked::History { call, target }) => (call, target, Request::FencingHistory),
             Ok(Asked::Forget { call, target }) => {

@@ -114,7 +114,8 @@ impl Tools {
             }
             Proxied::Destroy { session } => {
                 if let Some(question) = self.open.remove(&session) {
-                    let reason = "the cluster node closed the connection; the request may still take effect";
+                    let reason =
+                        "the cluster node closed the connection; the request may still take effect";
                     reply(&question.tool.answer, failed(exit::DISCONNECT, reason));
                 }
                 return Vec::new();

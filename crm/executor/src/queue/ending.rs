@@ -32,7 +32,8 @@ impl Executor {
         self.recurring.clear();
         for resource_queue in self.resource_queues.values_mut() {
             resource_queue.waiting.clear();
-            if let Some(run) = resource_queue.current.as_mut().and_then(|run| run.request_kill(now)) {
+            if let Some(run) = resource_queue.current.as_mut().and_then(|run| run.request_kill(now))
+            {
                 self.effects.push_back(Effect::Kill { run });
             }
         }

@@ -41,8 +41,11 @@ impl Node {
             return;
         }
         if let Some(who_may) = reserved_for(&who, &request) {
-            let reason = format!("user {} is not permitted to make this request: it is restricted to \
-                {who_may}", who.user);
+            let reason = format!(
+                "user {} is not permitted to make this request: it is restricted to \
+                {who_may}",
+                who.user
+            );
             return self.fail(id, exit::INSUFFICIENT_PRIVILEGES, &reason);
         }
         let request = self.with_known_names(request);
@@ -175,7 +178,8 @@ impl Node {
                 self.shut_down(now);
             }
             Request::Alone(_) => {
-                let reason = "this request is only for stand-alone daemons: in a cluster, change the CIB";
+                let reason =
+                    "this request is only for stand-alone daemons: in a cluster, change the CIB";
                 self.fail(id, exit::ERROR, reason);
             }
             Request::Cib { .. }

@@ -9,7 +9,7 @@ use crm_fencer::{Ready, State};
 use crm_history::Fact;
 use membership_base::Instant;
 
-use super::{Originator, Node};
+use super::{Node, Originator};
 use crate::question::refusal;
 use crate::{Effect, Exit, Message, cib, history};
 
@@ -303,7 +303,8 @@ impl Node {
                 self.fencer.handle(now, crm_fencer::Input::CheckPower { target, timeout_ms });
             }
             E::WithdrawFence { ticket: own } => {
-                let asked = |asker: &Originator| matches!(asker, Originator::Controller(t) if *t == own);
+                let asked =
+                    |asker: &Originator| matches!(asker, Originator::Controller(t) if *t == own);
                 // An earlier term of this node as DC may have used the same number.
                 let found = self.fence_tickets.iter().rev().find(|(_, asker)| asked(asker));
                 if let Some(ticket) = found.map(|(ticket, _)| *ticket) {

@@ -19,7 +19,8 @@ impl Node {
         if std::mem::replace(&mut self.ending, true) {
             return;
         }
-        let text = format!("{reason}: leaving the cluster immediately and stopping local resources");
+        let text =
+            format!("{reason}: leaving the cluster immediately and stopping local resources");
         self.effects.push_back(Effect::Log(Level::Error, text));
         self.effects.push_back(Effect::LeaveRing);
         // Resources on remote nodes keep running: the other members track them and take over the connections.
@@ -55,7 +56,8 @@ impl Node {
                 self.reply(id, response);
             }
             Input::Client { id, .. } | Input::Answered { id, .. } => {
-                let reason = "this node has left the cluster and is stopping its resources; see its log";
+                let reason =
+                    "this node has left the cluster and is stopping its resources; see its log";
                 self.fail(id, exit::DISCONNECT, reason);
             }
             _ => {}

@@ -48,12 +48,12 @@ impl Node {
             return self.show_if_complete(span);
         }
         if self.log_queries.len() >= QUERIES_MAX {
-            let reason =
-                "rate limit for log queries exceeded; try again in a few seconds";
+            let reason = "rate limit for log queries exceeded; try again in a few seconds";
             return self.fail(client, exit::BUSY, reason);
         }
         let until = now + RESPONSE_TIMEOUT;
-        self.log_queries.insert(span, LogQuery { clients: vec![client], until, told: BTreeMap::new() });
+        self.log_queries
+            .insert(span, LogQuery { clients: vec![client], until, told: BTreeMap::new() });
         // The local log is available even without a ring.
         self.effects.push_back(Effect::ReadLog { asker: self.setup.local, span });
         self.send(Message::Log(LogMessage::Ask(span)));

@@ -76,7 +76,14 @@ impl Pings {
 }
 
 impl Node {
-    pub(super) fn ping(&mut self, now: Instant, client: u64, who: Requester, name: String, ms: u64) {
+    pub(super) fn ping(
+        &mut self,
+        now: Instant,
+        client: u64,
+        who: Requester,
+        name: String,
+        ms: u64,
+    ) {
         let Some((&node, _)) = self.setup.nodes.iter().find(|(_, known)| **known == name) else {
             return self.fail(client, exit::NOSUCH, &format!("node {name} is not known"));
         };

@@ -88,7 +88,8 @@ impl Node {
     /// Handles a request to change a secret. Requires root and an encrypted ring.
     pub(super) fn store_secret(&mut self, now: Instant, client: u64, user: &str, change: Change) {
         if user != "root" {
-            let reason = format!("user {user} is not permitted to change secrets: root is required");
+            let reason =
+                format!("user {user} is not permitted to change secrets: root is required");
             return self.fail(client, exit::INSUFFICIENT_PRIVILEGES, &reason);
         }
         if !self.setup.encrypted {
@@ -123,11 +124,13 @@ impl Node {
             return Err(cib_store::OUTNUMBERED.to_owned());
         }
         if self.is_contested(now) {
-            let reason = "lost nodes may also have quorum: cannot change secrets until they are fenced";
+            let reason =
+                "lost nodes may also have quorum: cannot change secrets until they are fenced";
             return Err(reason.to_owned());
         }
         if !self.secrets.compared {
-            let reason = "the members are synchronizing their secrets after a membership change: try again";
+            let reason =
+                "the members are synchronizing their secrets after a membership change: try again";
             return Err(reason.to_owned());
         }
         Ok(())
@@ -347,7 +350,9 @@ impl Node {
         if !self.secrets.asked.get(&number).is_some_and(|asked| asked.waiting.is_empty()) {
             return;
         }
-        let Some(PendingChange { client, errors, .. }) = self.secrets.asked.remove(&number) else { return };
+        let Some(PendingChange { client, errors, .. }) = self.secrets.asked.remove(&number) else {
+            return;
+        };
         if errors.is_empty() {
             self.reply(client, Response::Done);
         } else {

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use cib_store::{ErrorKind, StoreError, Requester, unconfirmed};
+use cib_store::{ErrorKind, Requester, StoreError, unconfirmed};
 use crm_controller::Level;
 use membership_base::Instant;
 
-use super::{Originator, Node};
+use super::{Node, Originator};
 use crate::{Effect, cib};
 
 /// State of the change that awaits confirmation.
@@ -80,9 +80,7 @@ impl Node {
             Err(error) if matches!(error.kind, ErrorKind::NoSuchItem | ErrorKind::Overtaken) => {
                 return;
             }
-            Err(error) => {
-                (Level::Error, format!("{WHAT}, and the rollback was refused: {error}"))
-            }
+            Err(error) => (Level::Error, format!("{WHAT}, and the rollback was refused: {error}")),
         };
         self.effects.push_back(Effect::Log(level, text));
     }

@@ -102,8 +102,7 @@ impl Node {
             return Some(input);
         }
         if self.executor.runs_anything() {
-            let reason =
-                "this is a vote-only node (votes_only in corosync.conf), but resources are still running \
+            let reason = "this is a vote-only node (votes_only in corosync.conf), but resources are still running \
                  here";
             self.end(now, reason);
             self.handle_ending(now, input);
@@ -178,7 +177,8 @@ impl Node {
             self.voters.has_stopped(sender);
             self.forget_removed(now);
         } else if view >= self.view.id && nodes.contains(&self.setup.local) {
-            let text = "this node is now vote-only, as specified by the other members' corosync.conf";
+            let text =
+                "this node is now vote-only, as specified by the other members' corosync.conf";
             self.effects.push_back(Effect::Log(Level::Warning, text.to_owned()));
             let name = self.name().to_owned();
             self.voters.nodes.insert(self.setup.local, name);

@@ -124,8 +124,10 @@ impl Node {
             WatchdogOf::Armed(within) => within,
             // All nodes had a watchdog when the cluster was last complete.
             WatchdogOf::Unknown if cib_model::cluster_options(root, at).flag("have-watchdog") => {
-                own.ok_or("the target's watchdog timeout is unknown, and this node has no watchdog to \
-                    infer it from")?
+                own.ok_or(
+                    "the target's watchdog timeout is unknown, and this node has no watchdog to \
+                    infer it from",
+                )?
             }
             WatchdogOf::Unknown | WatchdogOf::None => {
                 return Err(format!(

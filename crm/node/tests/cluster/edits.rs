@@ -33,7 +33,8 @@ fn an_edited_digest_is_kept_but_an_edited_result_is_not() {
 #[test]
 fn attribute_edits_and_deletions_are_adopted() {
     let mut cluster = started();
-    let who = cib_store::Requester { user: "root".into(), client: "t".into(), ..Default::default() };
+    let who =
+        cib_store::Requester { user: "root".into(), client: "t".into(), ..Default::default() };
     let update = crm_attributes::Update::set("", "#digests-all", "old");
     let request = Request::UpdateAttributes(vec![update]);
     cluster.input(NodeId(3), Input::Client { id: 7, who, request });

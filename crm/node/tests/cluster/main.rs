@@ -22,7 +22,7 @@ use crm_api::secret::{Change, Place, Secret};
 use crm_api::{EventKind, Request, Response, exit};
 use crm_executor::Outcome;
 use crm_graph::{Action, ActionKind, Resource, Synapse, Transition};
-use crm_node::{Effect, Exit, Input, Node, SecretJob, SecretFiles, Setup};
+use crm_node::{Effect, Exit, Input, Node, SecretFiles, SecretJob, Setup};
 use membership_base::{Delivered, Instant, NodeId, PROTOCOL, View};
 
 type Planner = fn(&cib_xml::Doc, u32) -> Transition;
@@ -234,8 +234,7 @@ impl Cluster {
                 Effect::Secrets(SecretJob::Keep { .. } | SecretJob::Look { .. })
                     if self.disk_hangs == Some(id) => {}
                 Effect::Secrets(errand) => {
-                    if let SecretJob::Keep { change, .. } | SecretJob::Fill { change, .. } =
-                        &errand
+                    if let SecretJob::Keep { change, .. } | SecretJob::Fill { change, .. } = &errand
                     {
                         self.log.push(format!("{id}: keeps {change:?}"));
                     }
@@ -325,8 +324,11 @@ impl Cluster {
             target: cib_store::Target::Section("resources".into()),
             xml: format!("<resources>{resources}</resources>"),
         };
-        let who =
-            cib_store::Requester { user: "root".into(), client: "test".into(), ..Default::default() };
+        let who = cib_store::Requester {
+            user: "root".into(),
+            client: "test".into(),
+            ..Default::default()
+        };
         let request = Request::Cib { operation, force: false };
         self.input(NodeId(n), Input::Client { id: 1, who, request });
     }
@@ -499,8 +501,11 @@ fn rejoining_node_is_synced_once_it_has_caught_up() {
 }
 
 fn root(operation: cib_store::Operation) -> Input {
-    let who =
-        cib_store::Requester { user: "root".into(), client: "cibadmin".into(), ..Default::default() };
+    let who = cib_store::Requester {
+        user: "root".into(),
+        client: "cibadmin".into(),
+        ..Default::default()
+    };
     Input::Client { id: 1, who, request: Request::Cib { operation, force: true } }
 }
 
@@ -530,7 +535,8 @@ fn kept(cib: cib_xml::Node<'_>) -> Vec<String> {
 fn cluster_maintained_cib_sections_are_restored_after_removal() {
     use cib_store::{Operation, Target};
     let mut cluster = started();
-    let who = cib_store::Requester { user: "root".into(), client: "t".into(), ..Default::default() };
+    let who =
+        cib_store::Requester { user: "root".into(), client: "t".into(), ..Default::default() };
     let request = Request::UpdateAttributes(vec![crm_attributes::Update::set("", "ping", "100")]);
     cluster.input(NodeId(3), Input::Client { id: 7, who, request });
     cluster.run(300);
@@ -635,7 +641,8 @@ fn plans_and_history_follow_wall_clock_steps() {
 #[test]
 fn an_attribute_reaches_every_cib() {
     let mut cluster = started();
-    let who = cib_store::Requester { user: "root".into(), client: "t".into(), ..Default::default() };
+    let who =
+        cib_store::Requester { user: "root".into(), client: "t".into(), ..Default::default() };
     let request = Request::UpdateAttributes(vec![crm_attributes::Update::set("", "ping", "100")]);
     cluster.input(NodeId(3), Input::Client { id: 7, who, request });
     cluster.run(300);
@@ -650,7 +657,8 @@ fn an_attribute_reaches_every_cib() {
 fn hostile_name_removes_only_the_named_item() {
     let mut cluster = started();
     let update = |cluster: &mut Cluster, set: &str, change: crm_attributes::Change, until: u64| {
-        let who = cib_store::Requester { user: "root".into(), client: "t".into(), ..Default::default() };
+        let who =
+            cib_store::Requester { user: "root".into(), client: "t".into(), ..Default::default() };
         let set = Some(set.to_owned());
         let update =
             crm_attributes::Update { set, ..crm_attributes::Update::new("n3", "a", change) };
@@ -706,7 +714,8 @@ fn every_node_publishes_its_feature_set() {
 fn oversized_request_is_rejected_immediately() {
     let mut cluster = started();
     cluster.replies.clear();
-    let who = cib_store::Requester { user: "root".into(), client: "t".into(), ..Default::default() };
+    let who =
+        cib_store::Requester { user: "root".into(), client: "t".into(), ..Default::default() };
     let value = "x".repeat(crm_node::MESSAGE_MAX + 1);
     let request = Request::UpdateAttributes(vec![crm_attributes::Update::set("", "a", &value)]);
     cluster.input(NodeId(1), Input::Client { id: 7, who, request });
@@ -722,7 +731,8 @@ fn oversized_request_is_rejected_immediately() {
 #[test]
 fn empty_node_name_means_the_local_node_in_queries_and_updates() {
     let mut cluster = started();
-    let who = cib_store::Requester { user: "root".into(), client: "t".into(), ..Default::default() };
+    let who =
+        cib_store::Requester { user: "root".into(), client: "t".into(), ..Default::default() };
     let request = Request::UpdateAttributes(vec![crm_attributes::Update::set("", "ping", "100")]);
     cluster.input(NodeId(3), Input::Client { id: 7, who: who.clone(), request });
     cluster.run(300);
@@ -766,7 +776,8 @@ fn message_unsupported_by_a_member_is_ignored_and_not_awaited() {
 #[test]
 fn pending_replies_are_bounded() {
     let mut cluster = started();
-    let who = || cib_store::Requester { user: "root".into(), client: "t".into(), ..Default::default() };
+    let who =
+        || cib_store::Requester { user: "root".into(), client: "t".into(), ..Default::default() };
     cluster.replies.clear();
     for id in 0..20_000 {
         let request = Request::ClearAttributes { node: "n1".into(), prefix: "x".into() };
@@ -781,7 +792,8 @@ fn pending_replies_are_bounded() {
 #[test]
 fn injected_resource_failure_counts_as_a_failure() {
     let mut cluster = started();
-    let who = || cib_store::Requester { user: "root".into(), client: "t".into(), ..Default::default() };
+    let who =
+        || cib_store::Requester { user: "root".into(), client: "t".into(), ..Default::default() };
     let fail = |cluster: &mut Cluster, node: &str| {
         let request = Request::FailResource { node: node.into(), resource: "r".into() };
         cluster.input(NodeId(2), Input::Client { id: 7, who: who(), request });

@@ -149,7 +149,9 @@ pub(super) fn primary_text(plan: &Ordered, coloc: &Coloc) -> String {
         }
         (None, []) => format!("{id}, which is blocked"),
         (None, nodes) => format!("{id} (on {})", names(plan, nodes)),
-        (Some(role), []) => format!("{id} in the {role} role, which is not assigned to any instance"),
+        (Some(role), []) => {
+            format!("{id} in the {role} role, which is not assigned to any instance")
+        }
         (Some(role), nodes) => format!("{id} in the {role} role (on {})", names(plan, nodes)),
     }
 }

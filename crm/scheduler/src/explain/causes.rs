@@ -200,7 +200,8 @@ impl Causes<'_> {
         for node in plan.node_order.iter().rev() {
             for fact in facts::of_node(plan, rsc, *node) {
                 if fact.score.is_none_or(|s| s <= -INFINITY) && fact.change.is_some() {
-                    let text = format!("{}, {}", facts::configured(plan, rsc), fact.to_sentence(plan));
+                    let text =
+                        format!("{}, {}", facts::configured(plan, rsc), fact.to_sentence(plan));
                     self.add(text, fact.change);
                 }
             }

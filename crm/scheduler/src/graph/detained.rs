@@ -14,8 +14,11 @@ impl Graph<'_> {
         let all = (0..self.actions.len()).map(|at| ActionIx(at as u32));
         let leaving = all.filter(|action| self[*action].task == task::DO_SHUTDOWN);
         let reason = |action| {
-            let reasons: Vec<String> =
-                self.obstacles(action).into_iter().map(|rsc| self.stop_blocked_reason(rsc)).collect();
+            let reasons: Vec<String> = self
+                .obstacles(action)
+                .into_iter()
+                .map(|rsc| self.stop_blocked_reason(rsc))
+                .collect();
             let node = self[action].node.filter(|_| !reasons.is_empty())?;
             Some((self[node].name.clone(), reasons.join("; ").into()))
         };

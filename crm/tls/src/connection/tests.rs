@@ -15,8 +15,8 @@ async fn pair() -> (TcpStream, TcpStream) {
     (client.unwrap(), server.unwrap().0)
 }
 
-fn key(folder: &tempfile::TempDir, byte: u8, length: usize) -> PathBuf {
-    let file = folder.path().join(byte.to_string());
+fn key(directory: &tempfile::TempDir, byte: u8, length: usize) -> PathBuf {
+    let file = directory.path().join(byte.to_string());
     std::fs::write(&file, vec![byte; length]).unwrap();
     file
 }
@@ -51,8 +51,8 @@ async fn connected(
 
 #[tokio::test]
 async fn messages_of_any_size_arrive_with_a_4096_byte_key() {
-    let folder = tempfile::tempdir().unwrap();
-    let access = with_key(&key(&folder, 7, 4096), "");
+    let directory = tempfile::tempdir().unwrap();
+    let access = with_key(&key(&directory, 7, 4096), "");
     let (client, server) = connected(&access, &access).await;
     let (mut client, mut server) = (client.unwrap(), server.unwrap());
     let large = "x".repeat(3 << 20);
@@ -74,8 +74,8 @@ async fn messages_of_any_size_arrive_with_a_4096_byte_key() {
 
 #[tokio::test]
 async fn the_key_works_if_either_side_has_only_tls_1_2() {
-    let folder = tempfile::tempdir().unwrap();
-    let key = key(&folder, 7, 4096);
+    let directory = tempfile::tempdir().unwrap();
+    let key = key(&directory, 7, 4096);
     let (new, old) = (with_key(&key, ""), with_key(&key, "NORMAL:-VERS-TLS1.3"));
     for (client, server) in [(&new, &old), (&old, &new)] {
         let (client, server) = connected(client, server).await;
@@ -85,8 +85,8 @@ async fn the_key_works_if_either_side_has_only_tls_1_2() {
 
 #[tokio::test]
 async fn a_wrong_key_is_named_as_the_reason() {
-    let folder = tempfile::tempdir().unwrap();
-    let (ours, theirs) = (key(&folder, 1, 256), key(&folder, 2, 256));
+    let directory = tempfile::tempdir().unwrap();
+    let (ours, theirs) = (key(&directory, 1, 256), key(&directory, 2, 256));
     for priorities in ["NORMAL", "NORMAL:-VERS-TLS1.3"] {
         let client = with_key(&ours, priorities);
         let (client, server) = connected(&client, &with_key(&theirs, "")).await;
@@ -98,8 +98,8 @@ async fn a_wrong_key_is_named_as_the_reason() {
 
 #[tokio::test]
 async fn a_revoked_certificate_is_refused_by_either_side_even_with_the_key() {
-    let folder = tempfile::tempdir().unwrap();
-    let key = key(&folder, 7, 256);
+    let directory = tempfile::tempdir().unwrap();
+    let key = key(&directory, 7, 256);
     let [valid, revoked] = ["valid", "revoked"].map(|name| with_certificate(&key, name));
     let (client, server) = connected(&valid, &valid).await;
     assert_eq!((client.err(), server.err()), (None, None));
@@ -117,8 +117,8 @@ async fn a_revoked_certificate_is_refused_by_either_side_even_with_the_key() {
 
 #[tokio::test]
 async fn missing_credentials_are_reported_with_a_hint() {
-    let folder = tempfile::tempdir().unwrap();
-    let missing = with_key(&folder.path().join("none"), "");
+    let directory = tempfile::tempdir().unwrap();
+    let missing = with_key(&directory.path().join("none"), "");
     let (client, server) = connected(&missing, &missing).await;
     for failure in [client.err(), server.err()] {
         let failure = failure.expect("there is no key").to_string();
@@ -128,8 +128,8 @@ async fn missing_credentials_are_reported_with_a_hint() {
 
 #[tokio::test]
 async fn non_tls_peer_is_detected() {
-    let folder = tempfile::tempdir().unwrap();
-    let access = with_key(&key(&folder, 7, 256), "");
+    let directory = tempfile::tempdir().unwrap();
+    let access = with_key(&key(&directory, 7, 256), "");
     let (stream, mut peer) = pair().await;
     let speaks = async {
         let mut hello = [0; 64];
@@ -146,8 +146,8 @@ async fn non_tls_peer_is_detected() {
 
 #[tokio::test]
 async fn peer_that_does_not_read_is_disconnected() {
-    let folder = tempfile::tempdir().unwrap();
-    let access = with_key(&key(&folder, 7, 256), "");
+    let directory = tempfile::tempdir().unwrap();
+    let access = with_key(&key(&directory, 7, 256), "");
     let (client, server) = connected(&access, &access).await;
     let (mut client, _server) = (client.unwrap(), server.unwrap());
     let message = "x".repeat(WAITING_MAX / 2);

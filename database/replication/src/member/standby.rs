@@ -290,7 +290,8 @@ impl Member {
         let id = &self.policy.id;
         match election::outlook(record, reports) {
             _ if files.is_tainted => Next::Stuck(
-                "it or its upstream was promoted or started by hand, and it waits for a primary".to_owned(),
+                "it or its upstream was promoted or started by hand, and it waits for a primary"
+                    .to_owned(),
             ),
             Ok(_) => Next::Wait("it is not streaming: there is no primary".to_owned()),
             Err(obstacle) => Next::Wait(format!(

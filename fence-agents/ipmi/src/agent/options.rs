@@ -1,6 +1,6 @@
 //! Options from the command line or standard input, with the names of `fence_ipmilan`.
 
-use fence_agents_options::{RawOptions, Kind, Spec, join, spec};
+use fence_agents_options::{Kind, RawOptions, Spec, join, spec};
 
 use crate::crypto::CipherSuite;
 use crate::rakp::Privilege;

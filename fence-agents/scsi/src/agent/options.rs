@@ -141,7 +141,15 @@ const SPECS: &[Spec] = &[
     ),
     spec("sg_persist_path", None, "sg_persist-path", "path", Text, None, "Ignored"),
     spec("sg_turs_path", None, "sg_turs-path", "path", Text, None, "Ignored"),
-    spec("vgs_path", None, "vgs-path", "path", Text, Some("/sbin/vgs"), "Path of LVM's vgs program"),
+    spec(
+        "vgs_path",
+        None,
+        "vgs-path",
+        "path",
+        Text,
+        Some("/sbin/vgs"),
+        "Path of LVM's vgs program",
+    ),
 ];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

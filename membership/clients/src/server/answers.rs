@@ -102,7 +102,10 @@ impl Server {
             Request::Kill(node, reason) => {
                 let is_member = self.view.members.contains(&NodeId(node));
                 if is_member {
-                    warn!("process {} is terminating the daemon on node {node}: {reason}", client.peer.pid);
+                    warn!(
+                        "process {} is terminating the daemon on node {node}: {reason}",
+                        client.peer.pid
+                    );
                     self.groups.end(NodeId(node), reason);
                 }
                 response(if is_member { Ok(()) } else { Err(CS::NotExist) })
@@ -113,7 +116,11 @@ impl Server {
             }
             Request::AnswerShutdown(may) => {
                 let shutdown_request = self.shutdown_request.as_mut();
-                response(shutdown_request.map(|shutdown_request| shutdown_request.answered(id, may)).ok_or(CS::Access))
+                response(
+                    shutdown_request
+                        .map(|shutdown_request| shutdown_request.answered(id, may))
+                        .ok_or(CS::Access),
+                )
             }
             Request::Shutdown { flags } => return self.shutdown(id, flags),
             Request::Reload => {
@@ -227,7 +234,8 @@ impl Server {
             IMMEDIATE => Vec::new(),
             _ => self.matching_clients(|client| client.tracks_shutdown),
         };
-        let shutdown_request = ShutdownRequest::new(Instant::now(), id, flags, trackers.into_iter());
+        let shutdown_request =
+            ShutdownRequest::new(Instant::now(), id, flags, trackers.into_iter());
         let asked: Vec<ClientId> = shutdown_request.asked().copied().collect();
         self.notify_clients(&asked, &Event::Shutdown { flags });
         self.shutdown_request = Some(shutdown_request);
@@ -238,12 +246,19 @@ impl Server {
 
     /// Shuts down the daemon if all consulted clients agree.
     pub(super) fn finish_shutdown(&mut self) {
-        let verdict = self.shutdown_request.as_ref().and_then(|shutdown_request| shutdown_request.verdict(Instant::now()));
-        let (Some(may), Some(shutdown_request)) = (verdict, self.shutdown_request.take_if(|_| verdict.is_some()))
+        let verdict = self
+            .shutdown_request
+            .as_ref()
+            .and_then(|shutdown_request| shutdown_request.verdict(Instant::now()));
+        let (Some(may), Some(shutdown_request)) =
+            (verdict, self.shutdown_request.take_if(|_| verdict.is_some()))
         else {
             return;
         };
-        self.respond_deferred(shutdown_request.requester, &response(if may { Ok(()) } else { Err(CS::Busy) }));
+        self.respond_deferred(
+            shutdown_request.requester,
+            &response(if may { Ok(()) } else { Err(CS::Busy) }),
+        );
         if self.clients.get(&shutdown_request.requester).is_none_or(|client| client.has_ended) {
             return info!("shutdown cancelled: the requesting client disconnected");
         }

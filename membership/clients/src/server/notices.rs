@@ -49,7 +49,10 @@ fn ids(nodes: &[NodeId]) -> Vec<u32> {
 
 impl Server {
     /// The clients that match the predicate.
-    pub(super) fn matching_clients(&self, is_one: impl Fn(&crate::client::Client) -> bool) -> Vec<ClientId> {
+    pub(super) fn matching_clients(
+        &self,
+        is_one: impl Fn(&crate::client::Client) -> bool,
+    ) -> Vec<ClientId> {
         let all = self.clients.iter().filter(|(_, client)| is_one(client));
         all.map(|(id, _)| *id).collect()
     }
@@ -170,7 +173,10 @@ impl Server {
         let expected = status.quorum.expected_votes;
         let before = self.view.expected_votes.replace(expected);
         if before.is_some_and(|before| before != expected) {
-            self.notify_clients(&self.matching_clients(|client| client.tracks), &Event::ExpectedVotes(expected));
+            self.notify_clients(
+                &self.matching_clients(|client| client.tracks),
+                &Event::ExpectedVotes(expected),
+            );
         }
         let trackers = self.matching_clients(|client| client.tracks_keys);
         if trackers.is_empty() {

@@ -19,9 +19,11 @@ struct Fixture {
 impl Fixture {
     /// Creates `count` clients in one group, with all events drained.
     fn new(count: i32) -> Fixture {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let (sender, inbox) = crate::inbox::channel().unwrap();
-        let door = ClientListener::open(&folder.path().join("socket"), "".into(), sender.clone()).unwrap();
+        let door =
+            ClientListener::open(&directory.path().join("socket"), "".into(), sender.clone())
+                .unwrap();
         let server = Server::new(ME, Arc::default(), door, (sender, inbox), Box::new(drop));
         let mut fixture = Fixture { server: server.unwrap(), programs: Vec::new() };
         fixture.server.groups.view(RingId::default(), &[ME], &[ME]);

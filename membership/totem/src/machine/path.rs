@@ -85,7 +85,9 @@ impl PathSize {
 
     /// Records a ping reply.
     pub(crate) fn answered(&mut self, number: u64) {
-        if let Some(pending_probe) = self.pending_probe.take_if(|pending_probe| pending_probe.number == number) {
+        if let Some(pending_probe) =
+            self.pending_probe.take_if(|pending_probe| pending_probe.number == number)
+        {
             self.fits = pending_probe.size;
             self.fails.take_if(|(size, _)| *size <= pending_probe.size);
         }

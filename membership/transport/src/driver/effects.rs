@@ -34,9 +34,9 @@ impl Driver {
                     self.saved.ring_seq = ring_seq;
                     self.saver.save(self.saved);
                 }
-                Effect::Refused { .. } => tracing::error!(
-                    "the ring rejected a message although its queue was not full"
-                ),
+                Effect::Refused { .. } => {
+                    tracing::error!("the ring rejected a message although its queue was not full")
+                }
                 Effect::Gathering(reason) => {
                     tracing::info!(?reason, "forming a ring");
                     (self.sink)(Event::Gathering(reason));
@@ -145,7 +145,9 @@ impl Driver {
                 self.agreement.delivered(realtime::now(), delivered.sender, message);
                 self.agree();
             }
-            _ => tracing::error!(sender = %delivered.sender, "received a message of an unknown type"),
+            _ => {
+                tracing::error!(sender = %delivered.sender, "received a message of an unknown type")
+            }
         }
         self.pass();
     }

@@ -15,13 +15,13 @@ use std::thread;
 use std::time::Duration;
 
 use membership_base::NodeId;
-use membership_conf::agreement::{self, BUSY, Effect, Problem, Proposal, Secret, ConfigSummary};
+use membership_conf::agreement::{self, BUSY, ConfigSummary, Effect, Problem, Proposal, Secret};
 use membership_conf::{Change, Config, changes, differences, parse_named};
 use membership_quorum::Votequorum;
 use membership_totem::{Configuration, Input, KeyChange, Settings};
 
 use super::settings::{rules, settings};
-use super::{Driver, FOR_CONFIGURATION, DriverRequest};
+use super::{Driver, DriverRequest, FOR_CONFIGURATION};
 use crate::address::{self, PeerAddresses, Unresolved};
 use crate::keyfile::{self, Key};
 use crate::shared::{Event, Reload};
@@ -209,7 +209,10 @@ fn spawn_io(work: impl FnOnce() + Send + 'static) {
 
 impl Driver {
     fn reader(&self) -> Result<Reader, String> {
-        let file = self.config_file.clone().ok_or("this daemon was not started from a configuration file")?;
+        let file = self
+            .config_file
+            .clone()
+            .ok_or("this daemon was not started from a configuration file")?;
         let place = |s: &LinkSocket| Some((s.link, *self.places.get(&(self.me, s.link))?));
         let bound = self.sockets.iter().filter_map(place).collect();
         let (running, key) = (self.config.clone(), self.key.clone());
@@ -420,7 +423,10 @@ impl Driver {
                     self.checking = true;
                     let reader = self.reader();
                     self.spawn_read(move || {
-                        DriverRequest::Checked(number, Box::new(reader.and_then(|r| r.prepare(*proposal))))
+                        DriverRequest::Checked(
+                            number,
+                            Box::new(reader.and_then(|r| r.prepare(*proposal))),
+                        )
                     });
                 }
                 Effect::Adopt => self.adopt(),

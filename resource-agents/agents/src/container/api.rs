@@ -33,7 +33,12 @@ impl Socket {
         })
     }
 
-    fn exchange(&self, method: &str, target: &str, wait: Duration) -> std::io::Result<HttpResponse> {
+    fn exchange(
+        &self,
+        method: &str,
+        target: &str,
+        wait: Duration,
+    ) -> std::io::Result<HttpResponse> {
         let mut stream = UnixStream::connect(&self.path)?;
         stream.set_read_timeout(Some(wait + RESPONSE_TIMEOUT))?;
         stream.set_write_timeout(Some(RESPONSE_TIMEOUT))?;

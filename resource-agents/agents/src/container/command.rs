@@ -59,10 +59,10 @@ impl Command {
                 return Err(Failure::new(ExitCode::Configured, reason));
             }
         };
-        let folders = std::env::var_os("PATH").unwrap_or_default();
+        let directories = std::env::var_os("PATH").unwrap_or_default();
         for name in wanted {
-            let found = std::env::split_paths(&folders)
-                .map(|folder| folder.join(name))
+            let found = std::env::split_paths(&directories)
+                .map(|directory| directory.join(name))
                 .find(|path| path.is_file());
             if let Some(path) = found {
                 return Ok(Self { path });

@@ -13,7 +13,7 @@ use super::control::{self, Order, Status};
 use super::directory::Marker;
 use super::installation::Installation;
 use super::{cluster, processes};
-use crate::family::{self, ProcessTree, Process};
+use crate::family::{self, Process, ProcessTree};
 use crate::ocf::{self, Context, ExitCode, Failure};
 use crate::statefile::StateFile;
 
@@ -27,7 +27,9 @@ fn state_file(context: &Context) -> StateFile {
 }
 
 fn supervisor(context: &Context) -> Result<Option<ProcessTree>, Failure> {
-    Ok(state_file(context).read()?.and_then(|text| ProcessTree::from_record(&text, &family::boot_id())))
+    Ok(state_file(context)
+        .read()?
+        .and_then(|text| ProcessTree::from_record(&text, &family::boot_id())))
 }
 
 fn ask(context: &Context, order: &Order) -> Result<Status, Failure> {
@@ -61,8 +63,7 @@ pub(super) fn validate(context: &Context) -> Result<(), Failure> {
 pub(super) fn start(context: &Context) -> Result<(), Failure> {
     let meta = |name: &str| context.variable(&format!("OCF_RESKEY_CRM_meta_{name}"));
     if meta("promoted_max").or(meta("master_max")) != Some("1") || context.node().is_none() {
-        let reason =
-            "The resource must be in a promotable clone with promoted-max=1: see 'systole database create'";
+        let reason = "The resource must be in a promotable clone with promoted-max=1: see 'systole database create'";
         return Err(Failure::new(ExitCode::Configured, reason));
     }
     installed(&Config::of(context)?)?;
@@ -181,9 +182,7 @@ fn end(context: &Context, grace: Duration) -> Result<(), Failure> {
         }
         while let left @ [pid, ..] = &list()?[..] {
             if began.elapsed() >= context.timeout() {
-                return Err(Failure::generic(format!(
-                    "Process {pid} still exists after SIGKILL"
-                )));
+                return Err(Failure::generic(format!("Process {pid} still exists after SIGKILL")));
             }
             left.iter().for_each(|pid| processes::signal(*pid, Signal::SIGKILL));
             sleep(POLL);

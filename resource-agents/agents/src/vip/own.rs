@@ -69,7 +69,11 @@ pub fn node_address(ip: IpAddr, nic: Option<&str>) -> Option<String> {
 }
 
 /// Like [`node_address`], for an agent action.
-pub(super) fn reason(context: &Context, wanted: &AddressSpec, network: &mut Network) -> Option<String> {
+pub(super) fn reason(
+    context: &Context,
+    wanted: &AddressSpec,
+    network: &mut Network,
+) -> Option<String> {
     // A failover must not wait for DNS. The node that owns the address rejects it in its probe.
     let is_here = network.addresses.iter().any(|address| address.ip == wanted.ip);
     let resolve = is_here && !Record::of(context, wanted.ip).exists();
@@ -180,7 +184,8 @@ fn evidence(
         let contains = |to| route.prefix_len > 0 && same_network(to, ip, route.prefix_len);
         !is_own && is_direct && route.destination.is_some_and(contains)
     };
-    (!by_address && !routes().iter().any(leads_there)).then_some("the node's only address in that network")
+    (!by_address && !routes().iter().any(leads_there))
+        .then_some("the node's only address in that network")
 }
 
 #[cfg(test)]
@@ -204,7 +209,8 @@ mod tests {
     }
 
     fn is_own(found: &Address, nic: bool, others: &[&Address], routes: &[Route]) -> bool {
-        let wanted = AddressSpec { ip: found.ip, prefix_len: None, nic: nic.then(|| "eth0".into()) };
+        let wanted =
+            AddressSpec { ip: found.ip, prefix_len: None, nic: nic.then(|| "eth0".into()) };
         evidence(&wanted, found, &link(2, "eth0", true), others, || routes.to_vec()).is_some()
     }
 

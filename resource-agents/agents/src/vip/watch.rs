@@ -81,7 +81,9 @@ impl Watcher {
         thread::Builder::new().name("systole-links".to_owned()).spawn(move || {
             loop {
                 if let Err(error) = changes.wait() {
-                    return warn(&format!("detection of interface changes will be delayed: {error}"));
+                    return warn(&format!(
+                        "detection of interface changes will be delayed: {error}"
+                    ));
                 }
                 if !events.update_inbox(|inbox| inbox.network_changed = true) {
                     return;

@@ -127,7 +127,11 @@ impl Driver for Surroundings<'_> {
         self.world.trace(|| format!("{id} sets aside: {reason}"));
     }
 
-    fn save_start_params(&mut self, resource: &str, with: Option<StartedWith>) -> Result<(), String> {
+    fn save_start_params(
+        &mut self,
+        resource: &str,
+        with: Option<StartedWith>,
+    ) -> Result<(), String> {
         let host = self.world.host(self.id);
         match with {
             Some(_) if host.disk.full => return Err("no space left on device".to_owned()),

@@ -84,7 +84,9 @@ mod tests {
             }
         }
         assert_eq!(waits, [1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300, 300]);
-        for other in [ThrottleKey::new(IpAddr::from([10, 0, 0, 2]), "ann"), ThrottleKey::new(from, "bob")] {
+        for other in
+            [ThrottleKey::new(IpAddr::from([10, 0, 0, 2]), "ann"), ThrottleKey::new(from, "bob")]
+        {
             assert_eq!(throttle.attempt(&other, now), Ok(()), "others go on");
             throttle.forget(&other);
         }

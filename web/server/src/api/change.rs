@@ -14,7 +14,7 @@ use crm_api::Request;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoResponses, ToSchema};
 
-use super::input::{WriteOptions, RestoreOptions};
+use super::input::{RestoreOptions, WriteOptions};
 use crate::access::User;
 use crate::app::App;
 use crate::problem::Problem;
@@ -132,7 +132,9 @@ pub(super) fn check_version(write_options: &WriteOptions, cib: &Doc) -> anyhow::
                  {wanted}"
             );
             let problem = Problem::new(StatusCode::PRECONDITION_FAILED, text);
-            Err(problem.remedy("read the configuration again, and retry with the new version").into())
+            Err(problem
+                .remedy("read the configuration again, and retry with the new version")
+                .into())
         }
         _ => Ok(()),
     }
@@ -169,7 +171,12 @@ pub(super) fn restore(
 }
 
 /// Non-generic, so that it is compiled only once.
-async fn apply_plan(app: &App, user: &User, write_options: WriteOptions, plan: Plan) -> ChangeResponse {
+async fn apply_plan(
+    app: &App,
+    user: &User,
+    write_options: WriteOptions,
+    plan: Plan,
+) -> ChangeResponse {
     let has_full_access = app.daemon.has_full_access(&user.name).await?;
     let make = move |cluster: &mut Cluster, stops: &mut deletion::Stops| {
         for _ in 0..TRIES_MAX {
@@ -193,7 +200,9 @@ async fn apply_plan(app: &App, user: &User, write_options: WriteOptions, plan: P
                     _ => operation,
                 };
                 match cluster.ask(Request::Cib { operation, force: false }) {
-                    Err(error) if write_options.version.is_some() && is_outdated(&error) => continue,
+                    Err(error) if write_options.version.is_some() && is_outdated(&error) => {
+                        continue;
+                    }
                     result => result?,
                 };
             }
@@ -244,7 +253,11 @@ pub(super) async fn request(
 }
 
 /// The CIB after an operation, and the effects visible to the user.
-fn expected(before: &Doc, operation: &Operation, has_full_access: bool) -> anyhow::Result<(Doc, Preview)> {
+fn expected(
+    before: &Doc,
+    operation: &Operation,
+    has_full_access: bool,
+) -> anyhow::Result<(Doc, Preview)> {
     match has_full_access {
         true => predicted(before, operation),
         false => seen(before, operation),
@@ -263,8 +276,10 @@ fn predicted(before: &Doc, operation: &Operation) -> anyhow::Result<(Doc, Previe
 /// validates the whole CIB.
 fn seen(before: &Doc, operation: &Operation) -> anyhow::Result<(Doc, Preview)> {
     let after = change::after(before, operation).map_err(|error| {
-        let text = format!("this change requires parts of the configuration that the user cannot read: \
-            {error}");
+        let text = format!(
+            "this change requires parts of the configuration that the user cannot read: \
+            {error}"
+        );
         Problem::new(StatusCode::FORBIDDEN, text)
     })?;
     let changes = change::differences(before, &after);

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::change::{self, ChangeResponse, Outcome};
-use super::input::{Body, IfMatch, WriteOptions, Params, RestoreOptions, RestoringQuery};
+use super::input::{Body, IfMatch, Params, RestoreOptions, RestoringQuery, WriteOptions};
 use crate::access::User;
 use crate::app::App;
 use crate::problem::Problem;

@@ -274,7 +274,9 @@ async fn change(
     app: &App,
     user: &User,
     id: String,
-    work: impl FnOnce(&mut Cluster, &str, database::ProgressFn<'_>) -> anyhow::Result<()> + Send + 'static,
+    work: impl FnOnce(&mut Cluster, &str, database::ProgressFn<'_>) -> anyhow::Result<()>
+    + Send
+    + 'static,
 ) -> Result<Json<Changed>, Problem> {
     ensure_full_access(app, user).await?;
     let run = move |cluster: &mut Cluster| {

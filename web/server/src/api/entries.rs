@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::change::{self, ChangeResponse, Outcome};
-use super::input::{Body, IfMatch, WriteOptions, Params, reject_masked_secrets};
+use super::input::{Body, IfMatch, Params, WriteOptions, reject_masked_secrets};
 use super::shape;
 use crate::access::User;
 use crate::app::App;

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::change::{self, ChangeResponse, Changed, Outcome};
-use super::input::{Body, IfMatch, WriteOptions, Params};
+use super::input::{Body, IfMatch, Params, WriteOptions};
 use super::{ensure_full_access, shape};
 use crate::access::User;
 use crate::app::App;
@@ -91,7 +91,8 @@ pub(crate) async fn drills(
     user: User,
     Params(schedule): Params<Schedule>,
 ) -> Result<Json<Drills>, Problem> {
-    let latest = app.daemon.has_full_access(&user.name).await?.then(|| app.drills.progress()).flatten();
+    let latest =
+        app.daemon.has_full_access(&user.name).await?.then(|| app.drills.progress()).flatten();
     let every = schedule.every.unwrap_or(drill::EVERY_DAYS);
     let nodes =
         app.daemon.run(&user.name, move |cluster| shape(&drill::last(&cluster.cib()?, every)));

@@ -70,7 +70,8 @@ impl<S: Send + Sync> FromRequestParts<S> for WriteOptions {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<WriteOptions, Problem> {
-        let Params(write_options) = Params::<WriteOptions>::from_request_parts(parts, state).await?;
+        let Params(write_options) =
+            Params::<WriteOptions>::from_request_parts(parts, state).await?;
         Ok(WriteOptions { version: expected_version(parts), ..write_options })
     }
 }
@@ -106,7 +107,8 @@ impl<S: Send + Sync> FromRequestParts<S> for RestoreOptions {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<RestoreOptions, Problem> {
         let Params(query) = Params::<RestoringQuery>::from_request_parts(parts, state).await?;
-        let write_options = WriteOptions { dry_run: query.dry_run, version: expected_version(parts) };
+        let write_options =
+            WriteOptions { dry_run: query.dry_run, version: expected_version(parts) };
         Ok(RestoreOptions { write_options, resets_agent_state: query.reset_agent_state })
     }
 }

@@ -249,7 +249,9 @@ pub(crate) async fn update(
 ) -> ChangeResponse {
     change::make(&app, &user, write_options, move |_, cib| {
         let parameters = update.parameters.iter();
-        reject_masked_secrets(parameters.filter_map(|(name, value)| Some((&**name, value.as_deref()?))))?;
+        reject_masked_secrets(
+            parameters.filter_map(|(name, value)| Some((&**name, value.as_deref()?))),
+        )?;
         let mut steps = Vec::new();
         for (block, pairs) in
             [("instance_attributes", &update.parameters), ("meta_attributes", &update.meta)]
@@ -297,8 +299,12 @@ pub(crate) async fn act(
         }
         Order::Restart => return restart(&app, &user, id, write_options).await,
         Order::CleanUp { node } => return clean_up(&app, &user, id, node, write_options).await,
-        Order::Move { node } => return place(&app, &user, id, node, PlacementKind::Prefer, write_options).await,
-        Order::Ban { node } => return place(&app, &user, id, node, PlacementKind::Ban, write_options).await,
+        Order::Move { node } => {
+            return place(&app, &user, id, node, PlacementKind::Prefer, write_options).await;
+        }
+        Order::Ban { node } => {
+            return place(&app, &user, id, node, PlacementKind::Ban, write_options).await;
+        }
         Order::Clear => {
             let plan = move |_: &mut _, cib: &Doc| {
                 find(cib, &id)?;
@@ -328,7 +334,12 @@ async fn place(
     .await
 }
 
-async fn restart(app: &App, user: &User, id: String, write_options: WriteOptions) -> ChangeResponse {
+async fn restart(
+    app: &App,
+    user: &User,
+    id: String,
+    write_options: WriteOptions,
+) -> ChangeResponse {
     let done = app.daemon.run(&user.name, move |cluster| {
         let cib = change::read(cluster)?;
         find(&cib, &id)?;

@@ -89,7 +89,8 @@ pub(crate) async fn verify(
 ) -> Result<Json<Findings>, Problem> {
     let faults = faults.unwrap_or(0);
     if faults > 2 {
-        let text = format!("faults={faults}: at most two simultaneous node failures can be simulated");
+        let text =
+            format!("faults={faults}: at most two simultaneous node failures can be simulated");
         return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, text));
     }
     ensure_full_access(&app, &user).await?;

@@ -44,7 +44,9 @@ impl Client {
 fn read(status: u16, body: &[u8]) -> Result<Status, String> {
     if status == 200 {
         return serde_json::from_slice(body).map_err(|error| {
-            format!("cannot parse the response ({error}): is the server running a different release?")
+            format!(
+                "cannot parse the response ({error}): is the server running a different release?"
+            )
         });
     }
     let words = match serde_json::from_slice::<Problem>(body) {

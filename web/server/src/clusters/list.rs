@@ -86,7 +86,10 @@ impl Entry {
             _ => bail!("{name} is set more than once"),
         };
         let urls = all("url").into_iter().map(server).collect::<anyhow::Result<Vec<String>>>()?;
-        ensure!(!urls.is_empty(), "url is missing: specify the address of one of the cluster's web servers");
+        ensure!(
+            !urls.is_empty(),
+            "url is missing: specify the address of one of the cluster's web servers"
+        );
         ensure!(urls.len() <= SERVERS_MAX, "more than {SERVERS_MAX} servers are listed");
         let token_file = file("token_file")?.context(
             "token_file is missing: specify a file with a token from 'systole web token create' on that \
@@ -156,10 +159,7 @@ mod tests {
             (format!("[a]\n{files}"), "cluster a: url is missing"),
             ("[a]\nurl = https://a".to_owned(), "cluster a: token_file is missing"),
             ("[a]\nurl = https://a\ntoken_file = /t".to_owned(), "cluster a: ca_file is missing"),
-            (
-                format!("[a]\nurl = https://a\n{files}\n{files}"),
-                "token_file is set more than once",
-            ),
+            (format!("[a]\nurl = https://a\n{files}\n{files}"), "token_file is set more than once"),
             (format!("[a]\nurl = http://a\n{files}"), "in plain text"),
             (format!("[a]\nurl = https://me:secret@a\n{files}"), "the form https://HOST:PORT"),
             (format!("[a]\nurl = https://a/api\n{files}"), "the form https://HOST:PORT"),

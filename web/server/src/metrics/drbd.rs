@@ -119,7 +119,9 @@ fn status() -> Vec<Resource> {
         Ok(done) if done.status.success() => {
             let known = serde_json::from_slice::<Vec<Resource>>(&done.stdout);
             let mut all = known.unwrap_or_else(|error| {
-                tracing::warn!("cannot collect DRBD metrics: cannot parse the output of {PROGRAM}: {error}");
+                tracing::warn!(
+                    "cannot collect DRBD metrics: cannot parse the output of {PROGRAM}: {error}"
+                );
                 Vec::new()
             });
             find_split_brains(&mut all, Path::new(SPLIT_BRAINS));
@@ -137,11 +139,11 @@ fn status() -> Vec<Resource> {
     }
 }
 
-fn find_split_brains(all: &mut [Resource], folder: &Path) {
+fn find_split_brains(all: &mut [Resource], directory: &Path) {
     for rsc in all {
         for device in &mut rsc.devices {
             let file = format!("drbd-split-brain-detected-{}-{}", rsc.name, device.volume);
-            device.split_brain = folder.join(file).exists();
+            device.split_brain = directory.join(file).exists();
         }
     }
 }
@@ -178,9 +180,7 @@ fn devices(to: &mut Registry, all: &[Resource]) {
         ("ha_cluster_drbd_written", "KiB written to a volume", |d| d.written),
         ("ha_cluster_drbd_al_writes", "Updates of the activity log", |d| d.al_writes),
         ("ha_cluster_drbd_bm_writes", "Updates of the bitmap", |d| d.bm_writes),
-        ("ha_cluster_drbd_upper_pending", "Requests pending in DRBD", |d| {
-            d.upper_pending
-        }),
+        ("ha_cluster_drbd_upper_pending", "Requests pending in DRBD", |d| d.upper_pending),
         ("ha_cluster_drbd_lower_pending", "Requests pending on the backing device", |d| {
             d.lower_pending
         }),
@@ -211,9 +211,7 @@ fn connections(to: &mut Registry, all: &[Resource]) {
     many(to, "ha_cluster_drbd_connections", "DRBD connections; always 1", states);
     type Value = fn(&PeerDevice) -> f64;
     let values: [(&str, &str, Value); 5] = [
-        ("ha_cluster_drbd_connections_sync", "Percentage of data in sync", |d| {
-            d.percent_in_sync
-        }),
+        ("ha_cluster_drbd_connections_sync", "Percentage of data in sync", |d| d.percent_in_sync),
         ("ha_cluster_drbd_connections_received", "KiB received from the other node", |d| {
             d.received
         }),
@@ -244,9 +242,9 @@ pub(super) fn recorded() -> Vec<Resource> {
         [{"peer-node-id": 2, "peer-role": "Secondary", "peer_devices": [{"volume": 0,
         "peer-disk-state": "Inconsistent", "sent": 7, "percent-in-sync": 99.5}]}]}]"#;
     let mut all: Vec<Resource> = serde_json::from_str(status).expect("it is valid");
-    let folder = tempfile::tempdir().expect("a folder");
-    std::fs::write(folder.path().join("drbd-split-brain-detected-data-0"), "").expect("a file");
-    find_split_brains(&mut all, folder.path());
+    let directory = tempfile::tempdir().expect("a directory");
+    std::fs::write(directory.path().join("drbd-split-brain-detected-data-0"), "").expect("a file");
+    find_split_brains(&mut all, directory.path());
     all
 }
 

@@ -10,9 +10,9 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use serde::Deserialize;
 
-use super::frame::{PageError, Frame, ConsoleUser, render};
+use super::frame::{ConsoleUser, Frame, PageError, render};
 use crate::api::change::{ChangeResponse, Changed};
-use crate::api::input::{Body, WriteOptions, Params, RestoreOptions};
+use crate::api::input::{Body, Params, RestoreOptions, WriteOptions};
 use crate::api::{configuration, nodes, resources};
 use crate::app::App;
 use crate::problem::Problem;
@@ -77,7 +77,12 @@ impl ActionRequest {
         WriteOptions { dry_run: self.agreed.is_none(), version: self.agreed.clone() }
     }
 
-    fn respond(self, frame: Frame, plan: Plan, answer: ChangeResponse) -> Result<Response, PageError> {
+    fn respond(
+        self,
+        frame: Frame,
+        plan: Plan,
+        answer: ChangeResponse,
+    ) -> Result<Response, PageError> {
         let change = match answer {
             Ok((_, Json(change))) => change,
             Err(problem) if problem.code() == StatusCode::PRECONDITION_FAILED => {
@@ -129,10 +134,14 @@ pub(super) async fn resource(
     };
     let note = match &order {
         Order::Restart => "The resource is stopped completely, then started again.",
-        Order::Unmanage => "The resource stays in its current state, and the cluster does not stop or \
-            recover it.",
-        Order::Move { .. } => "The resource stays on that node until you let the cluster choose the node \
-            again.",
+        Order::Unmanage => {
+            "The resource stays in its current state, and the cluster does not stop or \
+            recover it."
+        }
+        Order::Move { .. } => {
+            "The resource stays on that node until you let the cluster choose the node \
+            again."
+        }
         Order::CleanUp { .. } => {
             "The cluster clears the failures, probes the current state, and retries the failed operations."
         }
@@ -140,7 +149,8 @@ pub(super) async fn resource(
     };
     let acts = matches!(order, Order::CleanUp { .. });
     let plan = Plan { title, note, back: format!("/resources/{id}"), acts };
-    let (frame, id, write_options) = (Frame::new(&app, &user, "overview"), Path(id), step.write_options());
+    let (frame, id, write_options) =
+        (Frame::new(&app, &user, "overview"), Path(id), step.write_options());
     let answer = resources::act(Shared(app), user, id, write_options, Body(order)).await;
     step.respond(frame, plan, answer)
 }
@@ -177,7 +187,8 @@ pub(super) async fn node(
         }
     };
     let plan = Plan { title, note, back: format!("/nodes/{name}"), acts: false };
-    let (frame, name, write_options) = (Frame::new(&app, &user, "overview"), Path(name), step.write_options());
+    let (frame, name, write_options) =
+        (Frame::new(&app, &user, "overview"), Path(name), step.write_options());
     let answer = nodes::act(Shared(app), user, name, write_options, Body(order)).await;
     step.respond(frame, plan, answer)
 }
@@ -192,7 +203,8 @@ pub(super) async fn undo(
     let title = format!("Undo the change {id}");
     let plan = Plan { title, note: "", back: "/history".to_owned(), acts: false };
     let frame = Frame::new(&app, &user, "history");
-    let restoring = RestoreOptions { write_options: step.write_options(), resets_agent_state: false };
+    let restoring =
+        RestoreOptions { write_options: step.write_options(), resets_agent_state: false };
     let answer = configuration::undo_change(Shared(app), user, Path(id), restoring).await;
     step.respond(frame, plan, answer)
 }

@@ -5,7 +5,7 @@ use axum::extract::State as Shared;
 use cli_operator::status::{self, Status, VOTES_ONLY};
 use cli_tools::dates::Date;
 
-use super::frame::{Frame, PageResult, ConsoleUser, render};
+use super::frame::{ConsoleUser, Frame, PageResult, render};
 use super::moment::Timestamp;
 use super::overview::{active, list, matters, verdict};
 use super::tone::Severity;
@@ -44,7 +44,12 @@ pub(super) async fn show(Shared(app): Shared<App>, ConsoleUser(user): ConsoleUse
         Ok(status) => Row::of(status.cluster.clone(), "/", &status, Date::now().epoch()),
         Err(problem) => Row {
             matters: vec![problem.to_string()],
-            ..Row::unknown("This cluster", "/", Severity::Bad, "The cluster is not responding on this node.")
+            ..Row::unknown(
+                "This cluster",
+                "/",
+                Severity::Bad,
+                "The cluster is not responding on this node.",
+            )
         },
     };
     let others = app.clusters.iter().map(|other: &RemoteCluster| {
@@ -82,10 +87,16 @@ impl Row {
             (Some((since_s, reason)), heard) => {
                 let text = format!("No response since {}.", Timestamp::of(since_s).exact);
                 let heard = heard.map(|heard| Timestamp::of(heard.at_s));
-                Row { matters: vec![reason], heard, ..Row::unknown(&name, url, Severity::Bad, &text) }
+                Row {
+                    matters: vec![reason],
+                    heard,
+                    ..Row::unknown(&name, url, Severity::Bad, &text)
+                }
             }
             (None, Some(heard)) => Row::of(name, url, &heard.status, heard.at_s),
-            (None, None) => Row::unknown(&name, url, Severity::Busy, "Waiting for the first response."),
+            (None, None) => {
+                Row::unknown(&name, url, Severity::Busy, "Waiting for the first response.")
+            }
         }
     }
 

@@ -7,7 +7,7 @@ use cli_operator::time;
 use crm_api::{LogLine, NodeLog};
 use crm_history::{Action, Entry, Outcome, Transition};
 
-use super::frame::{Frame, PageResult, ConsoleUser, render};
+use super::frame::{ConsoleUser, Frame, PageResult, render};
 use super::moment::duration;
 use super::tone::Severity;
 use crate::app::App;

@@ -9,13 +9,13 @@ use axum::extract::State as Shared;
 use cib_xml::{Doc, Node};
 
 use super::constraint;
-use super::frame::{Frame, PageResult, ConsoleUser, render};
+use super::frame::{ConsoleUser, Frame, PageResult, render};
 use super::moment::Timestamp;
 use super::overview::tone;
 use super::state::State;
 use super::tone::Severity;
 use crate::app::App;
-use layout::{Box, HEIGHT, Kind, Line, Diagram, WIDTH, place};
+use layout::{Box, Diagram, HEIGHT, Kind, Line, WIDTH, place};
 
 /// Maximum resources in the diagram.
 const DRAWN_MAX: usize = 200;

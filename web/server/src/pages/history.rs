@@ -7,7 +7,7 @@ use cli_operator::{fencing, time};
 use crm_history::{Action, Entry, Outcome, Transition};
 
 use super::action::After;
-use super::frame::{Frame, PageResult, ConsoleUser, render};
+use super::frame::{ConsoleUser, Frame, PageResult, render};
 use super::moment::{Timestamp, duration};
 use super::tone::Severity;
 use crate::api::configuration;
@@ -81,7 +81,8 @@ fn from_record(entry: Entry) -> Option<Event> {
             Event::new(absence.since_ms, Severity::Warning, absence.to_string(), Vec::new())
         }
         Entry::Gap { at_ms, lost } => {
-            let title = format!("{lost} entries were dropped here: too many events occurred at once");
+            let title =
+                format!("{lost} entries were dropped here: too many events occurred at once");
             Event::new(at_ms, Severity::Warning, title, Vec::new())
         }
     })

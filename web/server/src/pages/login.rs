@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use crm_api::Login;
 use serde::Deserialize;
 
-use super::frame::{PageError, Frame, PageResult, ConsoleUser, render};
+use super::frame::{ConsoleUser, Frame, PageError, PageResult, render};
 use crate::access;
 use crate::app::App;
 use crate::connections::Peer;

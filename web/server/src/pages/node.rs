@@ -8,7 +8,7 @@ use cli_operator::status::role;
 use crm_api::LinkHealth;
 
 use super::action::After;
-use super::frame::{Frame, PageResult, ConsoleUser, render};
+use super::frame::{ConsoleUser, Frame, PageResult, render};
 use super::moment::Timestamp;
 use super::rights::Rights;
 use super::state::State;

@@ -5,7 +5,7 @@ use axum::extract::State as Shared;
 use cli_operator::status::{self, Resource, Status};
 use crm_fencer::Ready;
 
-use super::frame::{Frame, PageResult, ConsoleUser, render};
+use super::frame::{ConsoleUser, Frame, PageResult, render};
 use super::moment::Timestamp;
 use super::state::State;
 use super::tone::Severity;

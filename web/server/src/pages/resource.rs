@@ -15,7 +15,7 @@ use crm_scheduler::overview::{Overview, RscView};
 
 use super::action::After;
 use super::constraint;
-use super::frame::{Frame, PageResult, ConsoleUser, render};
+use super::frame::{ConsoleUser, Frame, PageResult, render};
 use super::moment::{Timestamp, duration};
 use super::rights::Rights;
 use super::state::State;
@@ -233,9 +233,16 @@ fn failures(state: &State, id: &str) -> Vec<String> {
                 };
                 let last = match entry.last_failure {
                     0 => String::new(),
-                    at => format!(", most recently {} ago ({})", Timestamp::of(at).ago, Timestamp::of(at).exact),
+                    at => format!(
+                        ", most recently {} ago ({})",
+                        Timestamp::of(at).ago,
+                        Timestamp::of(at).exact
+                    ),
                 };
-                all.push((entry.last_failure, format!("The resource failed {times} on {node}{last}.")));
+                all.push((
+                    entry.last_failure,
+                    format!("The resource failed {times} on {node}{last}."),
+                ));
             }
         }
     }

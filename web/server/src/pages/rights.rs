@@ -28,7 +28,8 @@ impl Rights {
                 _ => Vec::new(),
             };
             // The user's own view of the CIB may not contain the ACLs.
-            let (cib, who) = (cluster.cib()?, Requester { user: name, groups, ..Requester::default() });
+            let (cib, who) =
+                (cluster.cib()?, Requester { user: name, groups, ..Requester::default() });
             let restricted = acl::required(&who) && acl::enabled(&cib);
             let access = restricted.then(|| acl::access(&cib, &who));
             Ok(Rights { who, cib, access })

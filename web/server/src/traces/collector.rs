@@ -63,7 +63,10 @@ impl Collector {
             );
         }
         let in_plain_text = collector.uri.scheme_str() == Some("http");
-        if in_plain_text && !collector.headers.is_empty() && !requests::is_loopback_uri(&collector.uri) {
+        if in_plain_text
+            && !collector.headers.is_empty()
+            && !requests::is_loopback_uri(&collector.uri)
+        {
             warn!("{ALL}HEADERS is sent to {} in plain text: use https", collector.address());
         }
         Ok(Some(collector))
@@ -156,12 +159,18 @@ fn check_response(status: u16, answer: &[u8]) -> Result<(), ExportError> {
             // A 64-bit number may be encoded as a string.
             let rejected = answer["partialSuccess"]["rejectedSpans"].to_string();
             match rejected.trim_matches('"').parse::<u64>() {
-                Ok(count @ 1..) => Err(ExportError::Refused(format!("the collector rejected {count} spans"))),
+                Ok(count @ 1..) => {
+                    Err(ExportError::Refused(format!("the collector rejected {count} spans")))
+                }
                 _ => Ok(()),
             }
         }
-        429 | 502..=504 => Err(ExportError::Later(format!("the collector responded with HTTP status {status}"))),
-        _ => Err(ExportError::Refused(format!("the collector responded with HTTP status {status}"))),
+        429 | 502..=504 => {
+            Err(ExportError::Later(format!("the collector responded with HTTP status {status}")))
+        }
+        _ => {
+            Err(ExportError::Refused(format!("the collector responded with HTTP status {status}")))
+        }
     }
 }
 

@@ -48,7 +48,7 @@ impl Service {
                 item.reject();
                 continue;
             };
-            let path = absolute(&project.folder, path);
+            let path = absolute(&project.directory, path);
             let is_optional = item.get("required").and_then(YamlNode::flag) == Some(false);
             let is_raw = item.get("format").inspect(|format| format.expect(&["raw"])).is_some();
             if Path::new(&path).try_exists().is_ok_and(|exists| !exists) {

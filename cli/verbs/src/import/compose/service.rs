@@ -137,7 +137,8 @@ impl Service {
     /// # Errors
     /// If the service cannot run in a cluster.
     pub(super) fn read(project: &Project, name: &str, part: &YamlNode) -> anyhow::Result<Service> {
-        let text = |key: &str| part.get(key).and_then(YamlNode::text).filter(|text| !text.is_empty());
+        let text =
+            |key: &str| part.get(key).and_then(YamlNode::text).filter(|text| !text.is_empty());
         let image = text("image").context(
             "it has no image; build one, push it to a registry that all nodes can reach, and set 'image'",
         )?;
@@ -217,8 +218,11 @@ impl Service {
         if ["ipc", "network_mode", "pid"].contains(&key) {
             let text = value.text().unwrap_or_default();
             let is_shared = text.starts_with("service:") || text.starts_with("container:");
-            ensure!(!is_shared, "its {key} is shared with another container, which may run on a different \
-                node");
+            ensure!(
+                !is_shared,
+                "its {key} is shared with another container, which may run on a different \
+                node"
+            );
         }
         if let Some(option) = find(&VALUES) {
             let text = value.text().filter(|text| !text.is_empty());
@@ -381,7 +385,7 @@ impl Service {
         };
         ensure!(!source.is_empty(), "the mount at {target} has no source");
         let mut source = match source.starts_with(['/', '.', '~']) || value("type") == "bind" {
-            true => absolute(&project.folder, source),
+            true => absolute(&project.directory, source),
             false => project.volumes.join(source).display().to_string(),
         };
         part.get("type").inspect(|kind| kind.expect(&["bind", "volume"]));
@@ -400,11 +404,14 @@ impl Service {
         let name = part.text().or_else(|| part.get("source")?.text()).unwrap_or_default();
         let Some(file) = project.files.get(&format!("{kind}.{name}")) else { return Ok(false) };
         project.variables.charge_bytes(file.len()).map_err(Fatal)?;
-        let folder = if kind == "secrets" { "/run/secrets/" } else { "/" };
+        let directory = if kind == "secrets" { "/run/secrets/" } else { "/" };
         let target = part.get("target").and_then(YamlNode::text).unwrap_or(name);
-        let target =
-            if target.starts_with('/') { target.to_owned() } else { format!("{folder}{target}") };
-        Ok(self.mount(absolute(&project.folder, file), &target, "ro"))
+        let target = if target.starts_with('/') {
+            target.to_owned()
+        } else {
+            format!("{directory}{target}")
+        };
+        Ok(self.mount(absolute(&project.directory, file), &target, "ro"))
     }
 
     fn mount(&mut self, source: String, target: &str, options: &str) -> bool {
@@ -417,11 +424,11 @@ impl Service {
 }
 
 /// Resolves a path in the Compose file, removing `.` and `..`.
-pub(super) fn absolute(folder: &Path, path: &str) -> String {
+pub(super) fn absolute(directory: &Path, path: &str) -> String {
     let mut out = PathBuf::new();
     let path = match path.strip_prefix("~/") {
         Some(rest) => Path::new(&std::env::var_os("HOME").unwrap_or_default()).join(rest),
-        None => folder.join(path),
+        None => directory.join(path),
     };
     for part in path.components() {
         match part {

@@ -5,12 +5,12 @@ use crate::import::testing::Imported;
 
 fn with_variables(
     text: &str,
-    folder: PathBuf,
+    directory: PathBuf,
     variables: Variables,
     options: &Options,
 ) -> anyhow::Result<ImportState> {
     let mut found = ImportState::without_cluster();
-    read_with(&mut found, text, folder, variables, options).map(|()| found)
+    read_with(&mut found, text, directory, variables, options).map(|()| found)
 }
 
 fn read(found: &mut ImportState, text: &str) -> anyhow::Result<()> {

@@ -65,8 +65,10 @@ impl Variables {
         reader.text(0, true).with_context(|| place.to_owned())?;
         for name in reader.missing {
             if self.missing.borrow_mut().insert(name.to_owned()) {
-                notes.push(format!("{place}: the variable {name} has no value; set it in a .env file in \
-                    the same directory"));
+                notes.push(format!(
+                    "{place}: the variable {name} has no value; set it in a .env file in \
+                    the same directory"
+                ));
             }
         }
         Ok(reader.out)
@@ -193,7 +195,8 @@ mod tests {
         ] {
             assert_eq!(interpolate(text, &mut notes).unwrap(), expected, "{text}");
         }
-        let expected = "line 3: the variable B has no value; set it in a .env file in the same directory";
+        let expected =
+            "line 3: the variable B has no value; set it in a .env file in the same directory";
         assert_eq!(notes, [expected]);
     }
 

@@ -116,7 +116,12 @@ fn qualified<'a>(word: &'a str, suffix: &str) -> (&'a str, String) {
 
 /// `a b ( c d ) [ e f ] g:promote`. Resources in parentheses are not sequential; in square brackets, only one
 /// is required. A new set also begins where the role or action changes.
-fn sets(found: &mut ImportState, constraint: NodeId, words: &[&str], suffix: &str) -> anyhow::Result<()> {
+fn sets(
+    found: &mut ImportState,
+    constraint: NodeId,
+    words: &[&str],
+    suffix: &str,
+) -> anyhow::Result<()> {
     let tokens = words.iter().flat_map(|word| {
         let (open, rest) = word.split_at(usize::from(word.starts_with(['(', '['])));
         let (name, close) = rest.split_at(rest.len() - usize::from(rest.ends_with([')', ']'])));

@@ -49,7 +49,11 @@ fn parts(found: &mut ImportState, words: &mut Words<'_>, element: NodeId) -> any
     Ok(())
 }
 
-fn operation(found: &mut ImportState, words: &mut Words<'_>, resource: NodeId) -> anyhow::Result<()> {
+fn operation(
+    found: &mut ImportState,
+    words: &mut Words<'_>,
+    resource: NodeId,
+) -> anyhow::Result<()> {
     let action = words.take_if(|word| !is_pair(word)).context("'op' has no action")?;
     let pairs = words.pairs()?;
     if action == "monitor" && value_of(&pairs, "interval").is_none() {

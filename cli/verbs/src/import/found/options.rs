@@ -133,7 +133,9 @@ impl ImportState {
         let Some(info) = &self.info else { return };
         for name in self.nodes.iter().collect::<BTreeSet<_>>() {
             if let Err(error) = node::id(&self.doc, info, name) {
-                self.notes.push(format!("the file refers to a node that is not in this cluster: {error:#}"));
+                self.notes.push(format!(
+                    "the file refers to a node that is not in this cluster: {error:#}"
+                ));
             }
         }
     }

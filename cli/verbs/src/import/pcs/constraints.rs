@@ -65,7 +65,10 @@ fn check(found: &ImportState, new: NodeId, flags: &Flags) -> anyhow::Result<()> 
         let outer = around.find(|node| matches!(node.name(), "clone" | "master" | "bundle"));
         if let Some(outer) = outer.filter(|_| !flags.force && new.name() != "rsc_ticket") {
             let name = outer.attr("id").unwrap_or_default();
-            bail!("{id} is part of the {} {name}; specify that resource instead, or add --force", outer.name());
+            bail!(
+                "{id} is part of the {} {name}; specify that resource instead, or add --force",
+                outer.name()
+            );
         }
     }
     if flags.force || new.attr("node").is_some() {
@@ -78,7 +81,10 @@ fn check(found: &ImportState, new: NodeId, flags: &Flags) -> anyhow::Result<()> 
         .find(|other| other.name() == new.name() && duplicate_key(*other) == own)
     {
         Some(other) => {
-            bail!("the constraint duplicates the constraint {}", other.attr("id").unwrap_or_default())
+            bail!(
+                "the constraint duplicates the constraint {}",
+                other.attr("id").unwrap_or_default()
+            )
         }
         None => Ok(()),
     }
@@ -184,14 +190,20 @@ fn preference(
         let old = found.doc.node(old);
         if !found.is_new(old.id()) && !old.attrs().eq(found.doc.node(new).attrs()) {
             let name = old.attr("id").unwrap_or_default();
-            found.note(&format!("the new constraint replaces the cluster's constraint {name}, as in pcs"));
+            found.note(&format!(
+                "the new constraint replaces the cluster's constraint {name}, as in pcs"
+            ));
         }
     }
     Ok(new)
 }
 
 /// Parses the arguments of `pcs constraint location RESOURCE rule`.
-fn rule(found: &mut ImportState, words: &mut Words<'_>, subject: (&str, &str)) -> anyhow::Result<NodeId> {
+fn rule(
+    found: &mut ImportState,
+    words: &mut Words<'_>,
+    subject: (&str, &str),
+) -> anyhow::Result<NodeId> {
     const CONSTRAINT_OPTIONS: [&str; 2] = ["constraint-id", "resource-discovery"];
     const RULE_OPTIONS: [&str; 4] = ["id", "role", "score", "score-attribute"];
     let options = words.take_while(|word| {

@@ -165,7 +165,8 @@ fn default_operations(
     agents: &mut Agents,
     only_monitor: bool,
 ) -> anyhow::Result<()> {
-    let has = |found: &ImportState, action: &str| operations_of(found, resource, action).next().is_some();
+    let has =
+        |found: &ImportState, action: &str| operations_of(found, resource, action).next().is_some();
     let Some(advised) = agents.advised(agent) else {
         if !has(found, "monitor") {
             let id = found.doc.node(resource).attr("id").unwrap_or_default().to_owned();
@@ -219,7 +220,10 @@ pub(super) fn update(found: &mut ImportState, words: &mut Words<'_>) -> anyhow::
     }
     let resource = found.resource(id)?;
     if matches!(resource.name(), "clone" | "master") {
-        ensure!(parts.operations.is_empty(), "a clone has no operations; specify the cloned resource");
+        ensure!(
+            parts.operations.is_empty(),
+            "a clone has no operations; specify the cloned resource"
+        );
         return found.update(
             resource.id(),
             "meta_attributes",

@@ -72,7 +72,8 @@ fn location(found: &mut ImportState, line: &Line) -> anyhow::Result<()> {
     let (mut who, mut own) = (text, vec![format!("id={id}")]);
     for (words, sign) in [(" prefers node '", ""), (" avoids node '", "-")] {
         if let Some((before, place)) = text.rsplit_once(words) {
-            let (node, score) = place.split_once("' with score ").context("the constraint has no score")?;
+            let (node, score) =
+                place.split_once("' with score ").context("the constraint has no score")?;
             who = before;
             own.extend([format!("node={node}"), format!("score={sign}{score}")]);
         }
@@ -219,7 +220,12 @@ fn sets_on_line(text: &str) -> anyhow::Result<Vec<Set>> {
 }
 
 /// `Set Constraint: ID` with `Resource Set: ID` below. The first result is the constraint itself.
-fn sets_below(found: &mut ImportState, kind: &str, id: &str, line: &Line) -> anyhow::Result<Vec<Set>> {
+fn sets_below(
+    found: &mut ImportState,
+    kind: &str,
+    id: &str,
+    line: &Line,
+) -> anyhow::Result<Vec<Set>> {
     let new = |id: &str| Set { attributes: vec![format!("id={id}")], members: Vec::new() };
     let mut sets = vec![new(id)];
     for part in &line.inner {

@@ -51,7 +51,9 @@ fn resource<'a>(found: &mut ImportState, line: &'a Line) -> anyhow::Result<&'a s
     let element = match kind {
         "Resource" => {
             let (class, name) = (about("class"), about("type"));
-            let (Some(class), Some(name)) = (class, name) else { bail!("the resource has no agent") };
+            let (Some(class), Some(name)) = (class, name) else {
+                bail!("the resource has no agent")
+            };
             let provider = about("provider").map(str::to_owned);
             let agent = Agent { class: class.to_owned(), provider, name: name.to_owned() };
             found.with_agent("primitive", id, &agent)?

@@ -15,8 +15,8 @@ fn read(text: &str) -> anyhow::Result<ImportState> {
 }
 
 fn file(name: &str) -> String {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/pcs");
-    fs::read_to_string(folder.join(name)).unwrap()
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/pcs");
+    fs::read_to_string(directory.join(name)).unwrap()
 }
 
 /// Flattens an element to one line per attribute and child. Order is kept only where significant.

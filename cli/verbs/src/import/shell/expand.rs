@@ -87,7 +87,10 @@ impl Variables {
                             ' ' | '\t' | '\n' => fields.extend(field.take()),
                             _ => field.get_or_insert_default().push(c),
                         }
-                        ensure!(fields.len() <= WORDS_MAX, "the command has more than {WORDS_MAX} words");
+                        ensure!(
+                            fields.len() <= WORDS_MAX,
+                            "the command has more than {WORDS_MAX} words"
+                        );
                     }
                 }
                 _ => field.get_or_insert_default().push_str(&value),
@@ -109,7 +112,10 @@ impl Variables {
         for (at, piece) in word.iter().enumerate() {
             let Piece::Bare(text) = piece else { continue };
             let is_list = text.contains(',') || text.contains("..");
-            ensure!(!(is_open && is_list), "braces that contain quotes or variables are not supported");
+            ensure!(
+                !(is_open && is_list),
+                "braces that contain quotes or variables are not supported"
+            );
             let Some((before, items, after)) = braces(text)? else {
                 is_open = text.rfind('{') > text.rfind('}');
                 let is_begun = is_open && text.rfind(',') > text.rfind('{') && at + 1 < word.len();
@@ -145,9 +151,7 @@ fn braces(text: &str) -> anyhow::Result<Option<(&str, Vec<String>, &str)>> {
         }
         ensure!(open.is_empty() && !inner.contains('{'), "nested braces are not supported");
         let items = match inner.split_once("..").filter(|_| !inner.contains(',')) {
-            Some((from, to)) => {
-                range(from, to).context("the range in braces is not supported")?
-            }
+            Some((from, to)) => range(from, to).context("the range in braces is not supported")?,
             None => inner.split(',').take(WORDS_MAX + 1).map(str::to_owned).collect(),
         };
         return Ok(Some((&text[..begin], items, &text[at + 1..])));

@@ -149,7 +149,10 @@ impl<'a> Lexer<'a> {
     /// Ends the current command, if there is one.
     fn end(&mut self, next: ControlOperator) -> anyhow::Result<()> {
         if !self.current.words.is_empty() || self.current.verbatim.is_some() {
-            ensure!(self.done.len() < COMMANDS_MAX, "the script has more than {COMMANDS_MAX} commands");
+            ensure!(
+                self.done.len() < COMMANDS_MAX,
+                "the script has more than {COMMANDS_MAX} commands"
+            );
             self.done.push(std::mem::take(&mut self.current));
             self.current.joint = next;
         } else if next != ControlOperator::Sequence {
@@ -230,7 +233,8 @@ impl<'a> Lexer<'a> {
                 });
             }
             "<" if bare(&target) != Some("/dev/null") => {
-                self.current.problem = Some("'<' redirects input from a file or begins a placeholder");
+                self.current.problem =
+                    Some("'<' redirects input from a file or begins a placeholder");
             }
             _ => {}
         }

@@ -412,7 +412,8 @@ fn nothing_is_done_on_a_remote_node_while_its_connection_changes() {
     let stop = action("stop", "far", ("db", "x", "y"));
     let mut pending = crate::pending::PendingOperations::default();
     let mut begin = |action: &Action| {
-        let what = InFlightOperation::of_action(action, "1:1:0:dc".into()).expect("it is an operation");
+        let what =
+            InFlightOperation::of_action(action, "1:1:0:dc".into()).expect("it is an operation");
         pending.begin(NOW, NodeId(1), what, NOW, 1);
         pending.clone()
     };

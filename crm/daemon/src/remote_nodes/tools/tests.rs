@@ -27,8 +27,8 @@ fn fenced(target: &str) -> Record {
 
 #[tokio::test]
 async fn pacemaker_tools_can_read_the_fencing_history() {
-    let folder = tempfile::tempdir().unwrap();
-    let (mut requests, remote) = ipc::listen(&folder.path().join("socket"), "login").unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let (mut requests, remote) = ipc::listen(&directory.path().join("socket"), "login").unwrap();
     let (outbound, mut answers) = mpsc::channel(1);
     let mut tools = Tools::new("far", remote.ipc_context(), outbound);
     let (session, service) = ("s".to_owned(), fencer::SERVICE.to_owned());

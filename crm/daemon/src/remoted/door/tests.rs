@@ -24,8 +24,8 @@ async fn crowd(door: SocketAddr) -> Vec<TcpStream> {
 
 #[tokio::test]
 async fn garbage_connections_do_not_lock_out_the_cluster() {
-    let folder = tempfile::tempdir().unwrap();
-    let key = folder.path().join("authkey");
+    let directory = tempfile::tempdir().unwrap();
+    let key = directory.path().join("authkey");
     std::fs::write(&key, "the key of this test").unwrap();
     let mut environment = Environment::default();
     environment.set("PCMK_authkey_location", &key.to_string_lossy());

@@ -54,7 +54,10 @@ fn secrets_stay_out_of_messages() {
     let given = "ip=x\npassword=hunter2\npasword=hunter2\nhexadecimal_kg=6162\n";
     let shown = format!("{:?}", lines(given));
     assert!(!shown.contains("hunter2") && !shown.contains("97"), "{shown}");
-    assert_eq!(RawOptions::from_lines(SPECS, given).warnings(), ["ignoring unknown option \"pasword\""]);
+    assert_eq!(
+        RawOptions::from_lines(SPECS, given).warnings(),
+        ["ignoring unknown option \"pasword\""]
+    );
     let error = refusal("ip=x\nhexadecimal_kg=hunter2");
     assert!(!error.contains("hunter2"));
 }

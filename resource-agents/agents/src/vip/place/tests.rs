@@ -62,7 +62,8 @@ fn check(ip: &str, nic: Option<&str>, bits: Option<u8>, expected: Result<&str, &
         route(3, "172.16.7.0/24", None),
         route(3, "203.0.113.0/24", Some("10.1.0.254")),
     ];
-    let wanted = AddressSpec { ip: ip.parse().unwrap(), prefix_len: bits, nic: nic.map(Into::into) };
+    let wanted =
+        AddressSpec { ip: ip.parse().unwrap(), prefix_len: bits, nic: nic.map(Into::into) };
     let found = find(&wanted, &links, &addresses, &routes)
         .map(|place| format!("{}/{}", place.link.name, place.prefix_len));
     match expected {

@@ -96,8 +96,8 @@ mod tests {
         let inside = dir.path().join("inside");
         fs::create_dir(&inside).unwrap();
         symlink(&victim, inside.join("file")).unwrap();
-        let folder = Directory::open(&inside).unwrap();
-        folder.create("file").unwrap().write_all(b"new").unwrap();
+        let directory = Directory::open(&inside).unwrap();
+        directory.create("file").unwrap().write_all(b"new").unwrap();
         assert_eq!(fs::read_to_string(&victim).unwrap(), "untouched");
         assert_eq!(fs::read_to_string(inside.join("file")).unwrap(), "new");
         symlink(&inside, dir.path().join("link")).unwrap();
