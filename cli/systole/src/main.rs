@@ -8,7 +8,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use cli_tools::print::{complain, exit_status, print};
+use admin_base::print::{complain, exit_status, print};
 use cli_verbs::BinaryCommand;
 
 fn main() -> ExitCode {

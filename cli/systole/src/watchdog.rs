@@ -1,7 +1,7 @@
 //! `fence_watchdog` as a program, for tools that query its metadata. The cluster performs the fencing actions
 //! itself, since only it knows whether a lost node's watchdog has fired.
 
-use cli_tools::print::{complain, exit_status, print};
+use admin_base::print::{complain, exit_status, print};
 use fence_agents_options::Kind::{Switch, Text};
 use fence_agents_options::{Agent, RawOptions, Spec, metadata, spec, usage};
 

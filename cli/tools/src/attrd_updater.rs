@@ -6,12 +6,12 @@ use crm_api::{Request, Response};
 use crm_attributes::{Change, Dampening, Update};
 use crm_ipc::ATTRIBUTES;
 use regex::Regex;
+use admin_base::error::ToolError;
+use admin_base::exit;
+use admin_base::live::request_component;
+use admin_base::nvattrs;
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
-use crate::error::ToolError;
-use crate::exit;
-use crate::live::request_component;
-use crate::nvattrs;
 use crate::output::{Element, Out};
 
 pub(crate) const OPTIONS: &[Opt] = &[

@@ -3,13 +3,13 @@
 use cib_store::acl::{Access, access};
 use cib_store::{Operation, StoreError, Target};
 use cib_xml::{Doc, Node, Style, digest};
+use admin_base::cib::Cib;
+use admin_base::connect::connect;
+use admin_base::error::ToolError;
+use admin_base::exit;
+use admin_base::input;
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
-use crate::cib::Cib;
-use crate::connect::connect;
-use crate::error::ToolError;
-use crate::exit;
-use crate::input;
 use crate::output::{Element, Out};
 
 pub(crate) const OPTIONS: &[Opt] = &[
@@ -119,7 +119,7 @@ fn perform(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
         }
     }
     let op = operation(given, command)?;
-    crate::live::set_time_limit(given)?;
+    crate::common::set_time_limit(given)?;
     let mut cib = connect().map_err(|e| {
         if !e.detail.is_empty() {
             complain!("{}", e.detail);
@@ -212,7 +212,7 @@ fn print_empty(given: &ParsedArgs, out: &mut Out) -> i32 {
 }
 
 fn print_digest(given: &ParsedArgs, out: &mut Out, command: &str) -> Result<i32, ToolError> {
-    let text = input::xml_argument(given)?;
+    let text = crate::common::xml_argument(given)?;
     let Some(text) = text else {
         return Err(ToolError::new(exit::USAGE, "Please supply XML to process with -X, -x, or -p"));
     };
@@ -241,7 +241,7 @@ fn operation(given: &ParsedArgs, command: &str) -> Result<Operation, ToolError> 
         Some(_) => Target::XPath(given.get("xpath").unwrap_or_default().into()),
         None => Target::Whole,
     };
-    let text = input::xml_argument(given)?;
+    let text = crate::common::xml_argument(given)?;
     let xml = || {
         let text = text.clone().ok_or(ToolError::new(
             exit::DATAERR,
@@ -281,7 +281,7 @@ fn operation(given: &ParsedArgs, command: &str) -> Result<Operation, ToolError> 
 fn show_access(given: &ParsedArgs, out: &mut Out, user: &str) -> Result<i32, ToolError> {
     let mut cib = connect().map_err(|e| ToolError::new(e.exit_code(), e.kind.text()))?;
     let doc = cib.read()?;
-    let rights = access(&doc, &crate::cib::user_named(user));
+    let rights = access(&doc, &admin_base::cib::user_named(user));
     let style = match given.get("show-access").unwrap_or("auto") {
         "auto" if std::io::IsTerminal::is_terminal(&std::io::stdout()) => "color",
         "auto" => "text",

@@ -6,13 +6,13 @@ use std::io::IsTerminal;
 
 use crm_api::secret::{Change, MARK, Place, Secret};
 use crm_api::{Request, Response};
+use admin_base::error::ToolError;
+use admin_base::exit;
+use admin_base::live::ask;
+use admin_base::secrets;
 
 use crate::args::{self, Opt, ParsedArgs, flag};
-use crate::error::ToolError;
-use crate::exit;
-use crate::live::ask;
 use crate::output::Out;
-use crate::secrets;
 
 pub(crate) const OPTIONS: &[Opt] = &[flag("no-cib", 'C', "Do not read or write the CIB")];
 
@@ -174,7 +174,7 @@ impl SecretContext<'_> {
 /// The value from standard input, without the line break.
 fn read_value() -> Result<String, ToolError> {
     if std::io::stdin().is_terminal() && std::io::stderr().is_terminal() {
-        crate::print::complain(format_args!("Enter value: "));
+        admin_base::print::complain(format_args!("Enter value: "));
     }
     let mut line = String::new();
     let failed =

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use crm_api::{Request, Response};
 use membership_api::{self as api, Library};
+use admin_base::error::ToolError;
+use admin_base::exit;
+use admin_base::live::request_as_self as ask;
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::corosync::finish;
-use crate::error::ToolError;
-use crate::exit;
 use crate::libraries::Connection;
-use crate::live::request_as_self as ask;
 use crate::output::Out;
 
 pub(crate) const OPTIONS: &[Opt] = &[

@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use crm_api::{Membership, Request, Response};
 use membership_base::NodeId;
+use admin_base::error::ToolError;
+use admin_base::exit;
+use admin_base::live::request_as_self as ask;
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
-use crate::error::ToolError;
-use crate::exit;
-use crate::live::request_as_self as ask;
 use crate::output::Out;
 
 pub(crate) fn finish(result: Result<i32, ToolError>, out: &mut Out) -> i32 {
@@ -106,7 +106,7 @@ fn quorum_once(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
         let quorate = if all.quorate { "Yes" } else { "No" };
         let blocked = if all.quorate { "" } else { "Activity blocked" };
         out.line("Quorum information\n------------------");
-        let now = cib_model::ctime_text(crate::dates::Date::now().time());
+        let now = cib_model::ctime_text(admin_base::dates::Date::now().time());
         out.line(&format!("Date:             {now}"));
         out.line("Quorum provider:  corosync_votequorum");
         out.line(&format!("Nodes:            {}", all.members.len()));

@@ -1,10 +1,10 @@
 //! `corosync-cpgtool`: the process groups of programs that use `libcpg`.
 
 use membership_api::{Address, Library, Node, Request, Response};
+use admin_base::error::ToolError;
+use admin_base::exit;
 
 use crate::args::{Opt, ParsedArgs, flag, value};
-use crate::error::ToolError;
-use crate::exit;
 use crate::libraries::Connection;
 use crate::output::Out;
 

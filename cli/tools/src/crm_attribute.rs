@@ -2,14 +2,14 @@
 
 use cib_store::ErrorKind;
 use regex::Regex;
+use admin_base::cib::{Cib, env};
+use admin_base::connect::connect;
+use admin_base::error::ToolError;
+use admin_base::exit;
+use admin_base::live;
+use admin_base::nvattrs::{self, Failure, Pair, Place};
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
-use crate::cib::{Cib, env};
-use crate::connect::connect;
-use crate::error::ToolError;
-use crate::exit;
-use crate::live;
-use crate::nvattrs::{self, Failure, Pair, Place};
 use crate::output::{Element, Out};
 
 pub(crate) const OPTIONS: &[Opt] = &[

@@ -2,11 +2,11 @@
 
 use cib_xml::patch::{self, PatchError, Positions};
 use cib_xml::{Doc, Style};
+use admin_base::error::ToolError;
+use admin_base::exit;
+use admin_base::input;
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
-use crate::error::ToolError;
-use crate::exit;
-use crate::input;
 use crate::output::{Element, Out};
 
 pub(crate) const OPTIONS: &[Opt] = &[

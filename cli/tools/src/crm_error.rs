@@ -1,9 +1,9 @@
 //! `crm_error`: explains error codes.
 
 use nix::errno::Errno;
+use admin_base::exit::{self, EXITS, LEGACY, RETURNS};
 
 use crate::args::{Opt, ParsedArgs, flag};
-use crate::exit::{self, EXITS, LEGACY, RETURNS};
 use crate::output::{Element, Out};
 
 pub(crate) const OPTIONS: &[Opt] = &[

@@ -1,10 +1,11 @@
 //! `crm_failcount`: reads and clears the fail count of a resource on a node.
 
+use admin_base::connect::connect;
+use admin_base::error::ToolError;
+use admin_base::exit;
+use admin_base::nvattrs::{self, Place};
+
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
-use crate::connect::connect;
-use crate::error::ToolError;
-use crate::exit;
-use crate::nvattrs::{self, Place};
 use crate::output::Out;
 
 pub(crate) const OPTIONS: &[Opt] = &[

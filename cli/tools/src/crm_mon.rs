@@ -6,13 +6,13 @@ mod notify;
 use crm_api::{Request, Response};
 use crm_fencer::Ready;
 use notify::Notify;
+use admin_base::cib::{Cib, FileCib, user};
+use admin_base::connect::connect;
+use admin_base::error::ToolError;
+use admin_base::exit;
+use admin_base::live::ask;
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
-use crate::cib::{Cib, FileCib, user};
-use crate::connect::connect;
-use crate::error::ToolError;
-use crate::exit;
-use crate::live::ask;
 use crate::output::{Format, Out};
 use crate::show::{Cluster, Fencing, Report, Section, Show};
 
@@ -266,7 +266,7 @@ fn watch(
     let ms = given.get("interval").map_or(5000, |i| cib_model::parse_interval_ms(Some(i))).max(100);
     out.page.refresh_s = Some(ms.div_ceil(1000));
     // A background process keeps running while the cluster is down, and reports that.
-    let alone = crate::cib::env(BACKGROUND).is_some();
+    let alone = admin_base::cib::env(BACKGROUND).is_some();
     loop {
         let live = match show_once(given, out, show, choice) {
             Err(ToolError { text, .. }) if alone => {

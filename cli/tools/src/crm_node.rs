@@ -2,12 +2,12 @@
 
 use cib_store::Operation;
 use crm_api::{Request, Response};
+use admin_base::connect::connect;
+use admin_base::error::ToolError;
+use admin_base::exit;
+use admin_base::live::ask;
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
-use crate::connect::connect;
-use crate::error::ToolError;
-use crate::exit;
-use crate::live::ask;
 use crate::output::{Element, Out};
 
 pub(crate) const OPTIONS: &[Opt] = &[

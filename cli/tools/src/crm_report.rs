@@ -15,12 +15,12 @@ use cib_xml::{Doc, Style};
 use crm_settings::environment::{self, Environment};
 use regex::Regex;
 use text_files::SETTINGS_MAX;
+use admin_base::connect::connect;
+use admin_base::dates::Date;
+use admin_base::error::ToolError;
+use admin_base::exit;
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
-use crate::connect::connect;
-use crate::dates::Date;
-use crate::error::ToolError;
-use crate::exit;
 use crate::output::Out;
 
 pub(crate) const OPTIONS: &[Opt] = &[
@@ -109,7 +109,7 @@ fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     ))?;
     // Other users must neither read it nor replace its contents.
     io(&target, fs::DirBuilder::new().mode(0o700).create(&target))?;
-    let local = crate::nvattrs::local_node();
+    let local = admin_base::nvattrs::local_node();
     report.collect(&target.join(&local))?;
     for node in report.others(&local) {
         if !report.fetch(&node, &target) {
@@ -214,7 +214,7 @@ impl Report<'_> {
             io(&path, file.write_all(self.clean(text).as_bytes()))
         };
         let saved =
-            || crate::input::read_file(Path::new(SAVED_CIB)).ok().and_then(|t| Doc::parse(&t).ok());
+            || admin_base::input::read_file(Path::new(SAVED_CIB)).ok().and_then(|t| Doc::parse(&t).ok());
         let live = connect().and_then(|mut cib| cib.read()).ok();
         let source = if live.is_some() { "the running cluster" } else { "the saved file" };
         if let Some(mut doc) = live.or_else(saved) {
@@ -262,7 +262,7 @@ impl Report<'_> {
             let wanted = changed.is_ok_and(|at| self.from <= at && at <= self.to);
             let text = match path.extension().and_then(|e| e.to_str()) {
                 _ if !wanted => None,
-                Some("bz2" | "xml") => crate::input::read_file(&path).ok(),
+                Some("bz2" | "xml") => admin_base::input::read_file(&path).ok(),
                 _ => None,
             };
             // A file that cannot be read cannot be checked for secrets, so it is left out.

@@ -16,12 +16,12 @@ pub(crate) use report::hash;
 use cib_store::{Operation, StoreError};
 use cib_xml::{Doc, Node, Style};
 use crm_scheduler::overview::RscView;
+use admin_base::cib::{Cib, FileCib};
+use admin_base::connect::connect;
+use admin_base::error::ToolError;
+use admin_base::exit;
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
-use crate::cib::{Cib, FileCib};
-use crate::connect::connect;
-use crate::error::ToolError;
-use crate::exit;
 use crate::output::{Element, Out};
 use crate::show::{Cluster, Filter, Show};
 
@@ -214,7 +214,7 @@ impl CommandContext<'_> {
         if instances.len() < 2 {
             return None;
         }
-        let name = self.node_name().unwrap_or_else(crate::nvattrs::local_node);
+        let name = self.node_name().unwrap_or_else(admin_base::nvattrs::local_node);
         let is_there = |node: &usize| self.cluster.node(*node).name.eq_ignore_ascii_case(&name);
         instances.iter().copied().find(|ix| self.cluster.rsc(*ix).nodes.iter().any(is_there))
     }
@@ -353,7 +353,7 @@ fn open(
     };
     let file = given.get("xml-file");
     let mut cib: Box<dyn Cib> = match file {
-        Some(path) => Box::new(FileCib::open(path, crate::cib::user()).map_err(|e| {
+        Some(path) => Box::new(FileCib::open(path, admin_base::cib::user()).map_err(|e| {
             ToolError::new(exit::CONFIG, format!("Could not read {path}: {}", e.detail))
         })?),
         None => connected()?,

@@ -3,13 +3,13 @@
 use std::cmp::Ordering;
 
 use cib_xml::{Doc, Node};
+use admin_base::connect::connect;
+use admin_base::dates::{Date, Duration};
+use admin_base::error::ToolError;
+use admin_base::exit;
+use admin_base::input;
 
 use crate::args::{Opt, ParsedArgs, flag, value};
-use crate::connect::connect;
-use crate::dates::{Date, Duration};
-use crate::error::ToolError;
-use crate::exit;
-use crate::input;
 use crate::output::{Element, Out};
 
 pub(crate) const OPTIONS: &[Opt] = &[
@@ -85,7 +85,7 @@ fn log(text: &str, error: &cib_xml::ParseError) {
     let mark = format!("{}^", " ".repeat(column.saturating_sub(1)));
     let what = format!("Entity: line {line}: parser error : {reason}");
     for part in [what.as_str(), source, &mark] {
-        crate::log::error("parse", "crm_rule", &format!("XML Error: {part}"));
+        admin_base::log::error("parse", "crm_rule", &format!("XML Error: {part}"));
     }
 }
 

@@ -5,13 +5,13 @@ use std::path::Path;
 use cib_store::{Operation, Target};
 use cib_xml::patch::{self, Positions};
 use cib_xml::{Doc, Style};
+use admin_base::cib::{Cib, env, shadow_file, write_file};
+use admin_base::connect::connect_real;
+use admin_base::error::ToolError;
+use admin_base::exit;
+use admin_base::input;
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
-use crate::cib::{Cib, env, shadow_file, write_file};
-use crate::connect::connect_real;
-use crate::error::ToolError;
-use crate::exit;
-use crate::input;
 use crate::output::{Element, Out};
 use crate::patch_text;
 

@@ -13,19 +13,18 @@ use cib_store::StoreError;
 use cib_xml::{Doc, Style};
 use crm_scheduler::overview::Present;
 use crm_scheduler::{Change, Note, Plan, PlanFlags, schedule_present};
+use admin_base::cib;
+use admin_base::connect::connect;
+use admin_base::error::ToolError;
+use admin_base::exit;
+use admin_base::input;
+use admin_base::log::{self, Level};
+use state::State;
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
-use crate::cib;
-use crate::connect::connect;
-use crate::error::ToolError;
-use crate::exit;
-use crate::input;
-use crate::log::{self, Level};
 use crate::output::{Element, Out};
 use crate::schema;
 use crate::show::{Cluster, Filter, Report, Section, Show};
-
-use state::State;
 
 pub use course::{SimulationResult, simulate};
 
@@ -158,7 +157,7 @@ impl Session<'_> {
 
     /// The state that the simulation changes.
     fn input(&mut self) -> Result<Doc, ToolError> {
-        match input::xml_argument(self.given)?.filter(|_| !self.given.has("live-check")) {
+        match crate::common::xml_argument(self.given)?.filter(|_| !self.given.has("live-check")) {
             Some(text) => {
                 let mut doc = input::parse(&text, "the state")?;
                 drop(text);
@@ -214,7 +213,7 @@ impl Session<'_> {
 
     /// The simulated time: as requested, as recorded in the state, or now.
     fn effective_time(&mut self, doc: &Doc, say: bool) -> Result<Time, ToolError> {
-        let clock = crate::dates::Date::now().time();
+        let clock = admin_base::dates::Date::now().time();
         if let Some(text) = self.given.get("set-datetime") {
             let Some(time) = Time::parse(text, Some(clock)) else {
                 return Err(ToolError::new(exit::USAGE, format!("Invalid time '{text}'")));
@@ -224,7 +223,7 @@ impl Session<'_> {
         }
         let recorded = doc.root().attr("execution-date").and_then(scan_int);
         let Some(seconds) = recorded else { return Ok(clock) };
-        let time = crate::dates::Date::local(seconds).time();
+        let time = admin_base::dates::Date::local(seconds).time();
         self.info(say, &format!("Using the original execution date of: {}", time.text()));
         Ok(time)
     }

@@ -1,10 +1,11 @@
 //! `crm_standby`: `crm_attribute` for the node attribute `standby`.
 
+use admin_base::connect::connect;
+use admin_base::exit;
+use admin_base::nvattrs::{self, Place};
+
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
-use crate::connect::connect;
 use crate::crm_attribute::as_attribute;
-use crate::exit;
-use crate::nvattrs::{self, Place};
 use crate::output::Out;
 
 pub(crate) const OPTIONS: &[Opt] = &[

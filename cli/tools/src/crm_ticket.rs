@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use cib_store::StoreError;
 use cib_xml::{Doc, Style};
+use admin_base::cib::Cib;
+use admin_base::connect::connect;
+use admin_base::error::ToolError;
+use admin_base::exit;
+use admin_base::tickets;
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
-use crate::cib::Cib;
-use crate::connect::connect;
-use crate::error::ToolError;
-use crate::exit;
 use crate::output::{Element, Out};
-use crate::tickets;
 
 pub(crate) const OPTIONS: &[Opt] = &[
     flag("info", 'l', "Print tickets"),
@@ -75,7 +75,7 @@ fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
         ToolError::new(e.exit_code(), format!("Could not connect to the CIB: {}", e.kind.text()))
     })?;
     let doc = match given.get("xml-file") {
-        Some(path) => crate::input::parse(&crate::input::read_text(path)?, path)?,
+        Some(path) => admin_base::input::parse(&admin_base::input::read_text(path)?, path)?,
         None => cib.read().map_err(|e| {
             ToolError::new(e.exit_code(), format!("Could not get local CIB: {}", e.kind.text()))
         })?,

@@ -7,14 +7,14 @@ use cib_model::Model;
 use cib_schema::{Dropped, Step};
 use cib_xml::{Doc, Style};
 use crm_scheduler::{PlanFlags, schedule_model};
+use admin_base::cib::write_file;
+use admin_base::connect::connect;
+use admin_base::dates::Date;
+use admin_base::error::ToolError;
+use admin_base::exit;
+use admin_base::log::Level;
 
 use crate::args::{Opt, ParsedArgs, flag, value};
-use crate::cib::write_file;
-use crate::connect::connect;
-use crate::dates::Date;
-use crate::error::ToolError;
-use crate::exit;
-use crate::log::Level;
 use crate::output::Out;
 
 pub(crate) const OPTIONS: &[Opt] = &[
@@ -46,7 +46,7 @@ fn load(given: &ParsedArgs) -> Result<Doc, ToolError> {
         ToolError::new(exit::DATAERR, format!("Verification failed: Unable to parse CIB XML: {e}"))
     };
     let read = |path: &str| -> Result<Doc, ToolError> {
-        let text = crate::input::read_text(path).map_err(|ToolError { exit: code, text }| {
+        let text = admin_base::input::read_text(path).map_err(|ToolError { exit: code, text }| {
             ToolError::new(code, format!("Verification failed: {text}"))
         })?;
         Doc::parse(&text).map_err(unreadable)
@@ -55,7 +55,7 @@ fn load(given: &ParsedArgs) -> Result<Doc, ToolError> {
         return read(path);
     }
     if let Some(text) = given.get("xml-text") {
-        return Doc::parse(&crate::input::argument(text)?).map_err(unreadable);
+        return Doc::parse(&admin_base::input::argument(text)?).map_err(unreadable);
     }
     if given.has("xml-pipe") {
         return read("-");
@@ -130,7 +130,7 @@ fn verify_and_report(doc: Doc, out: &mut Out) -> i32 {
     }
     if found.blind_faith && !out.quiet {
         let text = "Blind faith: not fencing unseen nodes";
-        crate::log::write("unpack_config", "unpack", Level::Warning, out.verbose, text);
+        admin_base::log::write("unpack_config", "unpack", Level::Warning, out.verbose, text);
     }
     if found.errors > 0 {
         found.lines.push((true, "CIB did not pass schema validation".into()));
@@ -146,10 +146,10 @@ fn check(mut doc: Doc) -> Findings {
         found.errors += 1;
         return found;
     }
-    crate::input::complete(&mut doc);
+    admin_base::input::complete(&mut doc);
     let invalid = cib_model::invalid_values(doc.root());
     found.idle = cib_model::without_effect(doc.root(), None);
-    found.idle = crate::messages::added(&invalid, found.idle);
+    found.idle = admin_base::messages::added(&invalid, found.idle);
     let problems = cib_schema::validate_strictly(&doc);
     for problem in &problems {
         found.error(&problem.to_string());

@@ -4,13 +4,13 @@ use std::time::{Duration, Instant};
 
 use cib_model::RemoteNode;
 use crm_api::{Info, Pong, Request, Response};
+use admin_base::connect::connect;
+use admin_base::dates::Date;
+use admin_base::error::ToolError;
+use admin_base::exit;
+use admin_base::live::ask;
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
-use crate::connect::connect;
-use crate::dates::Date;
-use crate::error::ToolError;
-use crate::exit;
-use crate::live::ask;
 use crate::output::{Element, Out};
 use crate::show::Cluster;
 
@@ -38,7 +38,7 @@ pub(crate) const OPTIONS: &[Opt] = &[
 ];
 
 pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
-    let done = crate::live::set_time_limit(given).and_then(|()| perform(given, out));
+    let done = crate::common::set_time_limit(given).and_then(|()| perform(given, out));
     out.status(done.map(|()| exit::OK))
 }
 
@@ -115,7 +115,7 @@ fn ping(given: &ParsedArgs, choose: impl Fn(&Info) -> Option<String>) -> Result<
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
         let reason = match choose(&info()?) {
-            Some(node) => match crate::client::connect().and_then(|mut c| c.ping(&node, left)) {
+            Some(node) => match admin_base::client::connect().and_then(|mut c| c.ping(&node, left)) {
                 Ok(pong) => return Ok(pong),
                 Err(error) if matches!(error.exit_code(), exit::TIMEOUT | crm_api::exit::BUSY) => {
                     error.to_string()
@@ -193,7 +193,7 @@ fn derived_state(node: &str, info: &Info) -> Result<&'static str, ToolError> {
     if info.dc.as_deref() != Some(node) {
         return Ok("S_NOT_DC");
     }
-    let cluster = crate::live::connect().and_then(|mut cib| Cluster::load(cib.as_mut()));
+    let cluster = admin_base::live::connect().and_then(|mut cib| Cluster::load(cib.as_mut()));
     let cluster = cluster.map_err(|e| ToolError::new(e.exit_code(), e.kind.text().to_string()))?;
     Ok(if cluster.is_busy() { "S_TRANSITION_ENGINE" } else { "S_IDLE" })
 }

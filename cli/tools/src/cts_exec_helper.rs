@@ -7,11 +7,11 @@ use std::time::Duration;
 use crm_api::alone::{Agent, Answer, Call, Command, Event, EventKind, Status};
 use crm_api::{Request, Response};
 use crm_ipc::{Client, EXECUTOR, Error};
+use admin_base::agents;
+use admin_base::error::ToolError;
+use admin_base::exit;
 
-use crate::agents;
 use crate::args::{Opt, ParsedArgs, flag, value};
-use crate::error::ToolError;
-use crate::exit;
 use crate::output::Out;
 use crate::show::Cluster;
 
@@ -161,7 +161,7 @@ fn command(call: &str, given: &ParsedArgs, timeout_ms: u64) -> Result<Command, T
 }
 
 fn configured_params(id: &str) -> Result<Vec<(String, String)>, ToolError> {
-    let cluster = Cluster::load(crate::connect::connect()?.as_mut())?;
+    let cluster = Cluster::load(admin_base::connect::connect()?.as_mut())?;
     let unknown = || ToolError::new(exit::INVALID_PARAM, format!("Resource '{id}' not found"));
     Ok(crate::crm_resource::agent_params(&cluster, cluster.find(id).ok_or_else(unknown)?, None))
 }

@@ -2,10 +2,10 @@
 
 use cib_model::{FENCE_DEVICE, OPTIONS, OptionDef, Part};
 use crm_api::Request;
+use admin_base::exit;
+use admin_base::live::ask;
 
 use crate::args::{self, Opt, ParsedArgs, flag, value};
-use crate::exit;
-use crate::live::ask;
 use crate::output::{Element, Out, RELEASE};
 
 pub(crate) const DAEMON_OPTIONS: &[Opt] =

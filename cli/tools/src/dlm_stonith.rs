@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use crm_api::{Info, Request, Response};
 use crm_fencer::{Record, State};
+use admin_base::error::ToolError;
+use admin_base::exit;
+use admin_base::input::read_text;
+use admin_base::live::ask;
 
 use crate::args::ParsedArgs;
-use crate::error::ToolError;
-use crate::exit;
-use crate::input::read_text;
-use crate::live::ask;
 use crate::output::Out;
 
 /// Grace period without activity on the node before requesting a fence. The cluster usually fences by itself:

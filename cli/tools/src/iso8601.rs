@@ -1,8 +1,9 @@
 //! `iso8601`: shows dates, durations and periods.
 
+use admin_base::dates::{Date, Duration, parse_period};
+use admin_base::exit;
+
 use crate::args::{Opt, ParsedArgs, flag, value};
-use crate::dates::{Date, Duration, parse_period};
-use crate::exit;
 use crate::output::{Element, Out};
 
 pub(crate) const OPTIONS: &[Opt] = &[

@@ -5,8 +5,9 @@ use std::io::{Read, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
+use admin_base::exit;
+
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
-use crate::exit;
 use crate::output::Out;
 
 pub(crate) const OPTIONS: &[Opt] = &[

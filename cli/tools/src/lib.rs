@@ -7,22 +7,15 @@
 
 /// Prints a line on the standard error.
 macro_rules! complain {
-    ($($part:tt)*) => { $crate::print::complain(format_args!("{}\n", format_args!($($part)*))) };
+    ($($part:tt)*) => { admin_base::print::complain(format_args!("{}\n", format_args!($($part)*))) };
 }
 
-pub mod addresses;
-pub mod agent_state;
-pub mod agents;
 pub mod args;
 mod attrd_updater;
-pub mod checks;
-mod child;
-pub mod cib;
 mod cibadmin;
 mod cibsecret;
-pub mod client;
 mod cmapctl;
-mod connect;
+mod common;
 mod corosync;
 mod cpgtool;
 mod crm_attribute;
@@ -43,40 +36,26 @@ mod crm_verify;
 mod crmadmin;
 mod cts_exec_helper;
 mod daemons;
-pub mod dates;
 mod devices;
 mod dlm_stonith;
-pub mod error;
-pub mod exit;
-pub mod fence_targets;
 mod html;
-pub mod input;
 mod iso8601;
 mod keygen;
 mod libraries;
-mod live;
-pub mod log;
-pub mod messages;
-pub mod nvattrs;
 pub mod options;
 pub mod output;
 pub mod patch_text;
-pub mod pause;
-pub mod preference;
-pub mod print;
 mod qdevice;
 mod schema;
-mod secrets;
 mod show;
 mod stonith_admin;
-pub mod tickets;
 
 pub use crm_report::COLLECTED;
 pub use crm_simulate::{SimulationResult, simulate};
 pub use crm_verify::verify;
 pub use daemons::{Alone, Remote, alone, remote};
-pub use devices::answers;
 
+use admin_base::{error, exit, print};
 use args::{Opt, ParsedArgs};
 use output::Out;
 

@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use membership_api::frame::{self, HEAD, Kind, OTHERS_MAX, padded};
 use membership_api::{CS, Hello, Library, PROTOCOL, Request, Response, SOCKET};
-
-use crate::error::ToolError;
-use crate::exit;
+use admin_base::error::ToolError;
+use admin_base::exit;
 
 /// Response timeout.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -8,12 +8,12 @@ use std::io::Write;
 
 use cib_xml::{escape_text, open_tag};
 use text_base::{escaped, single_line};
+use admin_base::error::ToolError;
+use admin_base::exit::exit_text;
+use admin_base::print::for_stdout;
 
 use crate::args::{ParsedArgs, quoted};
-use crate::error::ToolError;
-use crate::exit::exit_text;
 use crate::html::Page;
-use crate::print::for_stdout;
 
 /// The version of the XML schema that the results follow.
 pub const API_VERSION: &str = "2.38";

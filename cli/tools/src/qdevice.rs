@@ -5,8 +5,9 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
+use admin_base::exit;
+
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
-use crate::exit;
 use crate::output::Out;
 
 /// Response timeout.

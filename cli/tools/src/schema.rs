@@ -2,9 +2,9 @@
 
 use cib_schema::{Dropped, Problem, Schema, Step, UpgradeError};
 use cib_xml::Doc;
+use admin_base::exit;
+use admin_base::log::{self, Level};
 
-use crate::exit;
-use crate::log::{self, Level};
 use crate::output::Out;
 
 /// The Pacemaker function name under which upgrades are logged.

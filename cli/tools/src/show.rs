@@ -14,9 +14,8 @@ use cib_xml::Doc;
 use crm_graph::ActionKind;
 use crm_scheduler::overview::{NodeSort, NodeView, Overview, Present, RscView, overview};
 use crm_scheduler::{PlanFlags, schedule_model};
-
-use crate::cib::Cib;
-use crate::dates::Date;
+use admin_base::cib::Cib;
+use admin_base::dates::Date;
 
 pub(crate) use fencing::Fencing;
 pub(crate) use ops::status_text;
@@ -153,7 +152,7 @@ impl Cluster {
 
     fn new(doc: Arc<Doc>, model: Arc<Model>, view: Overview) -> Cluster {
         for (_, text) in view.problems.iter().filter(|(error, _)| *error) {
-            crate::log::error("unpack", "unpack", text);
+            admin_base::log::error("unpack", "unpack", text);
         }
         Cluster { doc, model, view }
     }

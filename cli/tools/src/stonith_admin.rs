@@ -4,13 +4,13 @@ use crm_api::alone::Command;
 use crm_api::{Request, Response};
 use crm_fencer::{Record, State};
 use crm_ipc::FENCER;
+use admin_base::dates::Date;
+use admin_base::error::ToolError;
+use admin_base::exit;
+use admin_base::live::{request_component, request_standalone};
 
 use crate::args::{Opt, ParsedArgs, flag, value};
-use crate::dates::Date;
 use crate::devices;
-use crate::error::ToolError;
-use crate::exit;
-use crate::live::{request_component, request_standalone};
 use crate::output::{Element, Out};
 use crate::show::{Fencing, time_text};
 

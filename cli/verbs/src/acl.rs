@@ -1,7 +1,7 @@
 //! `systole acl`: access control lists.
 
 use clap::Subcommand;
-use cli_operator::property;
+use admin_ops::property;
 
 use crate::objects;
 use crate::session::Session;

@@ -1,7 +1,7 @@
 //! The option `--reset-agent-state` of the verbs that restore a configuration.
 
 use cib_xml::Doc;
-use cli_operator::agent_state;
+use admin_ops::agent_state;
 
 /// Handling of the state that resource agents store in the configuration.
 #[derive(clap::Args)]

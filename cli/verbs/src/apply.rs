@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use anyhow::{Context, Error, bail, ensure};
 use cib_store::{ErrorKind, Version, unconfirmed};
 use cib_xml::Doc;
-use cli_operator::change::with_file;
-use cli_operator::edit::{delete, difference, refusal};
-use cli_operator::resource::placement::end_of;
-use cli_operator::{disruption, text};
-use cli_tools::exit;
+use admin_ops::change::with_file;
+use admin_ops::edit::{delete, difference, refusal};
+use admin_ops::resource::placement::end_of;
+use admin_ops::{disruption, text};
+use admin_base::exit;
 
 use crate::agent_state::AgentState;
 use crate::cib::{parse, read};
@@ -104,7 +104,7 @@ fn preview_and_change(
         preview.tell(session.json);
         return Ok(0);
     }
-    let wrong = cli_operator::change::schema_problems(after);
+    let wrong = admin_ops::change::schema_problems(after);
     if !wrong.is_empty() {
         return Err(refusal(exit::CONFIG, format!("nothing was changed: {}", wrong.join("; "))));
     }
@@ -163,7 +163,7 @@ pub(crate) fn confirm(session: &mut Session) -> anyhow::Result<()> {
 /// Prompts for confirmation. Anything but yes means no.
 pub(crate) fn prompt_yes_no(question: &str) -> anyhow::Result<bool> {
     out!("{question} [y/N] ");
-    if cli_tools::print::stdout_is_closed() {
+    if admin_base::print::stdout_is_closed() {
         return Ok(false); // nobody has seen the question
     }
     let mut answer = String::new();

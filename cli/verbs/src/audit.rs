@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use cli_operator::audit::{audit, read_conf};
-use cli_operator::settings::CONF;
+use admin_ops::audit::{audit, read_conf};
+use admin_ops::settings::CONF;
 use crm_api::exit;
 use crm_fencer::{Finding, Severity};
 

@@ -3,9 +3,9 @@
 use cib_model::{META, OPTIONS};
 use cib_xml::Doc;
 use clap::{ArgAction, Command};
-use cli_operator::agents::{described, named};
-use cli_operator::{entry, object};
-use cli_tools::agents::{all, other};
+use admin_ops::agents::{described, named};
+use admin_ops::{entry, object};
+use admin_base::agents::{all, other};
 
 /// Completion candidates after `words`, possibly none. Without a CIB, names from the CIB are omitted.
 pub(crate) fn after(command: &Command, words: &[String], cib: Option<&Doc>) -> Vec<String> {

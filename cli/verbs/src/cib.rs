@@ -7,10 +7,10 @@ use cib_store::{Operation, Target};
 use cib_xml::patch::{self, Positions};
 use cib_xml::{Doc, Node, Style};
 use clap::Subcommand;
-use cli_operator::change;
-use cli_operator::edit::refusal;
-use cli_tools::exit;
-use cli_tools::print::print_data;
+use admin_ops::change;
+use admin_ops::edit::refusal;
+use admin_base::exit;
+use admin_base::print::print_data;
 use serde_json::{Value, json};
 
 use crate::agent_state::AgentState;
@@ -229,7 +229,7 @@ fn edit(session: &mut Session) -> anyhow::Result<()> {
 
 /// Reads a file; `-` is standard input.
 pub(crate) fn read(file: &Path) -> anyhow::Result<String> {
-    Ok(cli_tools::input::read(file)?)
+    Ok(admin_base::input::read(file)?)
 }
 
 /// Parses locally, so that malformed XML is reported with its position.

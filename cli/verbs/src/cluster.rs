@@ -19,8 +19,8 @@ use std::path::PathBuf;
 
 use anyhow::bail;
 use clap::Subcommand;
-use cli_operator::disruption;
-use cli_operator::verify::Findings;
+use admin_ops::disruption;
+use admin_ops::verify::Findings;
 use crm_api::{Request, Response};
 use serde::Serialize;
 

@@ -14,9 +14,9 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::ensure;
-use cli_operator::time;
-use cli_tools::dates::Date;
-use cli_tools::print::stdout_is_closed;
+use admin_ops::time;
+use admin_base::dates::Date;
+use admin_base::print::stdout_is_closed;
 use crm_scheduler::{PlanFlags, schedule};
 use serde::Serialize;
 

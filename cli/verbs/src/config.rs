@@ -4,7 +4,7 @@ use std::io::IsTerminal;
 
 use anyhow::anyhow;
 use clap::Subcommand;
-use cli_operator::{addition, text};
+use admin_ops::{addition, text};
 
 use crate::apply::{ConfirmOptions, change_cib};
 use crate::editor::Draft;
@@ -93,7 +93,7 @@ fn prompt_edit_again(error: &anyhow::Error) -> anyhow::Result<bool> {
     if !std::io::stdin().is_terminal() {
         return Ok(false);
     }
-    cli_tools::print::complain(format_args!("{error:#}\nEdit it again? [Y/n] "));
+    admin_base::print::complain(format_args!("{error:#}\nEdit it again? [Y/n] "));
     let mut answer = String::new();
     let is_answered = std::io::stdin().read_line(&mut answer)? > 0;
     Ok(is_answered && !matches!(answer.trim(), "n" | "N" | "no"))

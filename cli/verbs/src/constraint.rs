@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use cib_xml::{Doc, Style};
 use clap::{Args, Subcommand, ValueEnum};
-use cli_operator::edit::{each, free_id};
-use cli_operator::resource::find;
-use cli_operator::{constraint, edit, object, relations, text};
+use admin_ops::edit::{each, free_id};
+use admin_ops::resource::find;
+use admin_ops::{constraint, edit, object, relations, text};
 use crm_api::exit;
 use serde::Serialize;
 

@@ -17,15 +17,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use cli_hosts::{BmcSettings, Config, HostConfig, Hosts};
-use cli_operator::{advice, now_ms};
+use admin_ops::{advice, now_ms};
 use crm_api::{Event, Request, Response};
 use crm_ipc::Client;
 use fence_agents_ipmi::{CipherSuite, Secret};
+use steps::Steps;
+use work::WorkDir;
 
 use crate::session::Session;
 use crate::status;
-use steps::Steps;
-use work::WorkDir;
 
 const NODES: [&str; 3] = ["alpha", "beta", "gamma"];
 const CLIENT: &str = "client";

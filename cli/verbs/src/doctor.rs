@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use cli_operator::settings::CONF;
+use admin_ops::settings::CONF;
 use crm_api::exit;
 use crm_fencer::Severity;
 use membership_conf::{Config, Node};
@@ -118,7 +118,7 @@ pub fn run(args: &Args, json: bool, probes: &Probes) -> i32 {
         true => print_json(&found),
         false => out!("{}", text(&found)),
     }
-    cli_tools::print::exit_status(match found.first().map(|finding| finding.severity) {
+    admin_base::print::exit_status(match found.first().map(|finding| finding.severity) {
         None => exit::OK,
         Some(Severity::Warning) => exit::DEGRADED,
         Some(Severity::Error) => exit::ERROR,

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use cib_xml::{Doc, Style};
 use clap::ArgMatches;
 use clap::error::ErrorKind;
-use cli_operator::{property, resource};
-use cli_tools::agents::Agent;
-use cli_tools::checks::{self, Agents};
+use admin_ops::{property, resource};
+use admin_base::agents::Agent;
+use admin_base::checks::{self, Agents};
 use cli_tools::{TABLE, args};
 
 use crate::command;

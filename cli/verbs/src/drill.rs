@@ -4,8 +4,8 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
-use cli_operator::drill::{self, ProgressMessage};
-use cli_tools::dates::Date;
+use admin_ops::drill::{self, ProgressMessage};
+use admin_base::dates::Date;
 use crm_api::exit;
 
 use crate::apply::prompt_yes_no;

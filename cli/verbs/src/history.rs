@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use anyhow::Context;
 use cib_xml::patch::{self, Positions};
 use clap::Subcommand;
-use cli_operator::changes::words;
+use admin_ops::changes::words;
 use serde_json::json;
 
 use crate::history::record::Record;

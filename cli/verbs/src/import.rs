@@ -26,13 +26,13 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use cib_xml::Style;
 use clap::ValueEnum;
+use agents::Agents;
+use found::ImportState;
 
 use crate::apply::{ConfirmOptions, change_cib};
 use crate::cib::as_json;
 use crate::session::Session;
 use crate::{print_json, warn};
-use agents::Agents;
-use found::ImportState;
 
 /// Adds the contents of the file to the configuration, after previewing the effects. A definition replaces
 /// the one with the same name; pcs and crm commands behave as in those tools. Exit status: 0 imported or
@@ -145,7 +145,7 @@ pub(crate) fn print(args: &Args, json: bool) -> anyhow::Result<()> {
         print_json(&as_json(cib.root()));
     } else {
         found.steps.iter().for_each(|step| complain!("next step: {step}"));
-        cli_tools::print::print_data(&(cib.root().to_xml(Style::Pretty) + "\n"));
+        admin_base::print::print_data(&(cib.root().to_xml(Style::Pretty) + "\n"));
     }
     Ok(())
 }

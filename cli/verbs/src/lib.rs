@@ -8,7 +8,7 @@
 
 /// Prints to standard output; the reader may close it at any time.
 macro_rules! out {
-    ($($part:tt)*) => { cli_tools::print::print(format_args!($($part)*)) };
+    ($($part:tt)*) => { admin_base::print::print(format_args!($($part)*)) };
 }
 
 /// Prints a line to standard output.
@@ -19,7 +19,7 @@ macro_rules! outln {
 /// Prints a line to standard error.
 macro_rules! complain {
     ($($part:tt)*) => {
-        cli_tools::print::complain(format_args!("{}\n", format_args!($($part)*)))
+        admin_base::print::complain(format_args!("{}\n", format_args!($($part)*)))
     };
 }
 
@@ -451,7 +451,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<i32, BinaryComman
     let status = result.unwrap_or_else(|error| {
         fail(&text_of(&error), status_of(&error).unwrap_or(crm_api::exit::ERROR), cli.json)
     });
-    Ok(cli_tools::print::exit_status(status))
+    Ok(admin_base::print::exit_status(status))
 }
 
 /// The exit status attached to an error.
@@ -462,7 +462,7 @@ fn status_of(error: &anyhow::Error) -> Option<i32> {
 
 /// Attaches an exit status to an error, unless it already has one.
 fn with_status(error: anyhow::Error, status: i32) -> anyhow::Error {
-    cli_operator::edit::refusal(status_of(&error).unwrap_or(status), text_of(&error))
+    admin_ops::edit::refusal(status_of(&error).unwrap_or(status), text_of(&error))
 }
 
 /// Formats an error chain. Some errors already include their cause.
@@ -545,7 +545,7 @@ pub fn report_keygen(file: &Path, made: Result<(), String>, json: bool) -> i32 {
     let file = file.display().to_string();
     let text = format!("wrote {file}: copy it to the same path on every node");
     print_done(json, "created", &[&file], &text);
-    cli_tools::print::exit_status(crm_api::exit::OK)
+    admin_base::print::exit_status(crm_api::exit::OK)
 }
 
 fn warn(json: bool, text: &str) {

@@ -1,7 +1,7 @@
 //! `systole membership`: connectivity between the nodes.
 
-use cli_operator::status::VOTES_ONLY;
-use cli_operator::{absence, time};
+use admin_ops::status::VOTES_ONLY;
+use admin_ops::{absence, time};
 use crm_api::{LinkHealth, Membership, PeerHealth};
 
 use crate::print_json;
@@ -116,7 +116,7 @@ fn seconds(ms: u64) -> String {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use cli_operator::status::failed_links;
+    use admin_ops::status::failed_links;
     use crm_api::RingHealth;
 
     use super::*;

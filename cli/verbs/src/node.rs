@@ -3,9 +3,9 @@
 use anyhow::{Context, bail};
 use cib_model::is_true;
 use clap::Subcommand;
-use cli_operator::edit::{each, pair, pairs_of, refusal};
-use cli_operator::status::view_of;
-use cli_operator::{node, object};
+use admin_ops::edit::{each, pair, pairs_of, refusal};
+use admin_ops::status::view_of;
+use admin_ops::{node, object};
 use crm_api::{Request, exit};
 use serde::Serialize;
 

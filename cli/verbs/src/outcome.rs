@@ -5,7 +5,7 @@ pub(crate) const CHANGES_PENDING: i32 = 10;
 /// The user has declined.
 pub(crate) const DECLINED: i32 = 11;
 /// A change would fail or have no effect, and was not forced.
-pub(crate) const UNSAFE: i32 = cli_tools::exit::UNSAFE;
+pub(crate) const UNSAFE: i32 = admin_base::exit::UNSAFE;
 
 /// Descriptions of the exit statuses. The manual has the same list.
 pub(crate) const STATUSES: [(i32, &str); 16] = [

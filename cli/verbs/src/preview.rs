@@ -1,9 +1,9 @@
 //! Preview of a configuration change.
 
 use cib_xml::Doc;
-use cli_operator::change::{differences, effects};
-use cli_operator::disruption::objections;
-use cli_operator::{advice, deletion};
+use admin_ops::change::{differences, effects};
+use admin_ops::disruption::objections;
+use admin_ops::{advice, deletion};
 use serde::Serialize;
 
 use crate::print_json;

@@ -1,7 +1,7 @@
 //! `systole property`: the cluster's options.
 
 use clap::Subcommand;
-use cli_operator::property;
+use admin_ops::property;
 
 use crate::session::Session;
 use crate::{print_pairs, settings};

@@ -90,7 +90,7 @@ fn exit_code_surface_is_compatible() {
     }
     surface.add(&format!("systole {}", outcome::CHANGES_PENDING), "dry run found changes");
     surface.add(&format!("systole {}", outcome::DECLINED), "declined");
-    for (code, name, _) in cli_tools::exit::EXITS {
+    for (code, name, _) in admin_base::exit::EXITS {
         surface.add(&format!("tools {name}"), code.to_string());
     }
     check("exit-codes", &surface);

@@ -8,15 +8,15 @@ use anyhow::ensure;
 use cib_store::Operation;
 use cib_xml::Style;
 use clap::{Args, Subcommand, ValueEnum};
-use cli_operator::edit::{each, pairs_of};
-use cli_operator::object;
-use cli_operator::property::set_defaults;
-use cli_operator::relations::{self, fail_counts};
-use cli_operator::resource::{
+use admin_ops::edit::{each, pairs_of};
+use admin_ops::object;
+use admin_ops::property::set_defaults;
+use admin_ops::relations::{self, fail_counts};
+use admin_ops::resource::{
     self, Place, PlacementKind, executor_names, find, hold, is_stopped, placement, rolling,
 };
-use cli_operator::status::view_of;
-use cli_operator::time;
+use admin_ops::status::view_of;
+use admin_ops::time;
 use crm_scheduler::overview::RscView;
 
 use crate::session::Session;
@@ -351,7 +351,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
             let found = find(&cib, &id)?;
             match session.json {
                 true => print_json(&crate::cib::as_json(found)),
-                false => cli_tools::print::print_data(&found.to_xml(Style::Pretty)),
+                false => admin_base::print::print_data(&found.to_xml(Style::Pretty)),
             }
             Ok(())
         }

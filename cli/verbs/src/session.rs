@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use cib_store::{ErrorKind, Operation, StoreError};
 use cib_xml::Doc;
-use cli_operator::disruption::DisruptionPolicy;
-use cli_operator::edit::{refusal, refused};
-use cli_operator::{Cluster, advice, change, deletion, settle};
-use cli_tools::checks;
-use cli_tools::cib::FileCib;
-use cli_tools::exit;
+use admin_ops::disruption::DisruptionPolicy;
+use admin_ops::edit::{refusal, refused};
+use admin_ops::{Cluster, advice, change, deletion, settle};
+use admin_base::checks;
+use admin_base::cib::FileCib;
+use admin_base::exit;
 use crm_api::Request;
 use crm_ipc::Client;
 
@@ -62,17 +62,17 @@ impl DerefMut for Session {
 impl Session {
     /// Connects to the running cluster.
     pub(crate) fn connect(json: bool) -> anyhow::Result<Session> {
-        Ok(Session::over(cli_tools::client::connect()?, json))
+        Ok(Session::over(admin_base::client::connect()?, json))
     }
 
     /// Opens the CIB file given on the command line or in the environment, or else the running cluster.
     pub(crate) fn open(options: &Options) -> anyhow::Result<Session> {
-        let path = options.file.clone().or_else(cli_tools::cib::local_path);
-        let path = path.or_else(|| cli_tools::cib::env("CIB_file").map(Into::into));
+        let path = options.file.clone().or_else(admin_base::cib::local_path);
+        let path = path.or_else(|| admin_base::cib::env("CIB_file").map(Into::into));
         let mut cluster = match &path {
-            None => Cluster::over(cli_tools::client::connect()?),
+            None => Cluster::over(admin_base::client::connect()?),
             Some(path) => {
-                let file = FileCib::open(&path.to_string_lossy(), cli_tools::cib::user());
+                let file = FileCib::open(&path.to_string_lossy(), admin_base::cib::user());
                 let what = || format!("cannot read the CIB in {}", path.display());
                 Cluster::in_file(
                     file.map_err(|e| refusal(exit::DATAERR, e.detail)).with_context(what)?,

@@ -11,9 +11,9 @@ mod tests;
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use cli_operator::edit::refusal;
-use cli_operator::status::{self, Status};
-use cli_tools::exit;
+use admin_ops::edit::refusal;
+use admin_ops::status::{self, Status};
+use admin_base::exit;
 use crm_api::{EventKind, Request, Response};
 
 use crate::print_json;
@@ -38,7 +38,7 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<()> {
         return Err(refusal(exit::USAGE, reason));
     }
     let has_terminal = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
-    let can_draw = cli_tools::cib::env("TERM").is_some_and(|name| name != "dumb");
+    let can_draw = admin_base::cib::env("TERM").is_some_and(|name| name != "dumb");
     match has_terminal && can_draw && !session.json {
         true => terminal::run(),
         false => print_again_and_again(session),
@@ -52,10 +52,10 @@ fn print_again_and_again(session: &mut Session) -> anyhow::Result<()> {
     loop {
         if !session.json {
             // Clear the screen and go to its top (ECMA-48, ED and CUP).
-            cli_tools::print::print_with_controls("\x1b[2J\x1b[H");
+            admin_base::print::print_with_controls("\x1b[2J\x1b[H");
         }
         show(session)?;
-        if cli_tools::print::stdout_is_closed() {
+        if admin_base::print::stdout_is_closed() {
             return Ok(());
         }
         loop {

@@ -4,9 +4,9 @@ use anyhow::{bail, ensure};
 use cib_model::FenceAgent;
 use cib_xml::{Doc, Node, quoted};
 use clap::Subcommand;
-use cli_operator::agents::named;
-use cli_operator::resource::{self, find, primitive};
-use cli_operator::{edit, fencing, node, object, time};
+use admin_ops::agents::named;
+use admin_ops::resource::{self, find, primitive};
+use admin_ops::{edit, fencing, node, object, time};
 use crm_api::{Request, Response};
 
 use crate::session::Session;

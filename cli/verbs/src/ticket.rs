@@ -3,7 +3,7 @@
 use std::io::IsTerminal;
 
 use clap::{Args, Subcommand};
-use cli_operator::edit::refusal;
+use admin_ops::edit::refusal;
 use serde_json::json;
 
 use crate::outcome::UNSAFE;

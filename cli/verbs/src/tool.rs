@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::Context;
 use cib_xml::{Doc, Node};
-use cli_operator::edit::refusal;
+use admin_ops::edit::refusal;
 
 use crate::cib::as_json;
 use crate::options::Options;

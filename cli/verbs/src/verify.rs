@@ -1,8 +1,8 @@
 //! `systole verify`: finds configuration errors and failures that the cluster would not survive.
 
 use anyhow::ensure;
-use cli_operator::verify::Findings;
-use cli_operator::{faults, settings};
+use admin_ops::verify::Findings;
+use admin_ops::{faults, settings};
 use crm_api::exit;
 
 use crate::print_json;

@@ -182,7 +182,8 @@ fn the_controller_does_not_link_the_policy_engine() {
 #[test]
 fn agents_and_tools_do_not_link_the_daemon() {
     check("rule 6", |name, used| {
-        let outside = name.starts_with("cli-")
+        let outside = name.starts_with("admin-")
+            || name.starts_with("cli-")
             || name.starts_with("web-")
             || name.starts_with("fence-agents-")
             || name.starts_with("resource-agents-");

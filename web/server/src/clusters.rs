@@ -13,10 +13,9 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::Context;
-use cli_operator::status::Status;
-use cli_tools::dates::Date;
+use admin_ops::status::Status;
+use admin_base::dates::Date;
 use tracing::{info, warn};
-
 use client::Client;
 use list::Entry;
 

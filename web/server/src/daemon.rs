@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use cib_store::{Requester, acl};
-use cli_operator::Cluster;
+use admin_ops::Cluster;
 use crm_api::Request;
 use crm_ipc::Client;
 use nix::unistd::{Group, User};

@@ -1,12 +1,12 @@
-//! Drills ([`cli_operator::drill`]), which take minutes and therefore run in the background.
+//! Drills ([`admin_ops::drill`]), which take minutes and therefore run in the background.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{Builder, JoinHandle};
 
 use axum::http::StatusCode;
-use cli_operator::Cluster;
-use cli_operator::disruption::DisruptionPolicy;
-use cli_operator::drill::{self, DrillTimings, ProgressMessage};
+use admin_ops::Cluster;
+use admin_ops::disruption::DisruptionPolicy;
+use admin_ops::drill::{self, DrillTimings, ProgressMessage};
 use crm_ipc::Client;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

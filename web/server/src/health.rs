@@ -9,7 +9,7 @@ use axum::http::StatusCode;
 use axum::routing::get;
 use axum::{Json, Router};
 use cib_model::{ResourceKind, Role};
-use cli_operator::status::{role, view_of};
+use admin_ops::status::{role, view_of};
 use crm_api::Info;
 use crm_scheduler::overview::{Overview, RscView};
 use serde::{Deserialize, Serialize};

@@ -2,7 +2,7 @@
 //!
 //! It runs as an unprivileged process and reaches the daemon only through its socket ([`daemon`]). Each
 //! request impersonates the logged-in user ([`access`]), so the CIB's ACLs determine what that user may see
-//! and change. Queries and actions reuse the code of the `systole` verbs (`cli/operator`).
+//! and change. Queries and actions reuse the code of the `systole` verbs (`admin/ops`).
 //!
 //! ```text
 //! connections ── router ──┬── pages     HTML for browsers
@@ -21,7 +21,7 @@
 //! - `user: access::User` for the logged-in user, or `Result<access::User, Problem>` to redirect other
 //!   visitors to the login form. Forms need no CSRF token, because the extractor rejects cross-site requests;
 //! - `State(app): State<App>`, whose `app.daemon.run(&user.name, |cluster| …)` runs the functions of
-//!   `cli_operator`, for example `cli_operator::status::of`. The [`api`] functions that return the same data
+//!   `admin_ops`, for example `admin_ops::status::of`. The [`api`] functions that return the same data
 //!   as JSON can also be called;
 //! - `access::log_in` and `access::log_out` to start and end a session from a form.
 //!
@@ -59,8 +59,8 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::{CommandFactory, Parser};
-use cli_operator::time;
-use cli_tools::print::print;
+use admin_ops::time;
+use admin_base::print::print;
 use settings::{Cli, Command, Verb};
 use tracing::info;
 

@@ -20,9 +20,9 @@ use axum::routing::get;
 use cib_model::{Model, ResourceKind, Role};
 use cib_store::Version;
 use cib_xml::Doc;
-use cli_operator::Cluster;
-use cli_operator::status::role;
-use cli_tools::dates::Date;
+use admin_ops::Cluster;
+use admin_ops::status::role;
+use admin_base::dates::Date;
 use crm_api::{Info, Membership, Request, Response};
 use crm_fencer::{Readiness, Ready, State};
 use crm_history::{Absence, Transition};
@@ -31,6 +31,8 @@ use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
+use statistics::Statistics;
+use timings::Timings;
 
 use crate::access::{Access, User};
 use crate::app::App;
@@ -39,8 +41,6 @@ use crate::daemon::Daemon;
 use crate::problem::Problem;
 use crate::record;
 use crate::traces::Traces;
-use statistics::Statistics;
-use timings::Timings;
 
 /// Cache lifetime of the values.
 const AGE: Duration = Duration::from_secs(1);

@@ -1,6 +1,6 @@
 //! This node's history of changes, transitions and outages, and the logs of all members.
 
-use cli_operator::Cluster;
+use admin_ops::Cluster;
 use crm_api::{NodeLog, Request, Response};
 use crm_history::{Entry, Transition};
 

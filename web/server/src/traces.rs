@@ -13,17 +13,17 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use cli_operator::{Cluster, absence, now_ms};
+use admin_ops::{Cluster, absence, now_ms};
 use crm_api::EventKind;
 use crm_history::{Absence, Outcome, Transition};
 use crm_ipc::Client;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 use tracing::{debug, info, warn};
+use collector::ExportError;
 
 use crate::feed::connect;
 use crate::record;
-use collector::ExportError;
 
 pub(crate) use collector::Collector;
 

@@ -4,9 +4,10 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use admin_base::error::ToolError;
+use admin_base::exit;
+
 use crate::args::ParsedArgs;
-use crate::error::ToolError;
-use crate::exit;
 
 /// The default pid file.
 const PID_FILE: &str = "/tmp/ClusterMon.pid";

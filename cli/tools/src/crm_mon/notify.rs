@@ -32,7 +32,7 @@ impl Notify {
     }
 
     fn until_disconnected(&self) -> Result<(), crm_ipc::Error> {
-        let mut client = crate::client::connect()?;
+        let mut client = admin_base::client::connect()?;
         client.ask(&Request::Subscribe)?;
         loop {
             if let Response::Event(event) = client.receive()?
@@ -67,7 +67,7 @@ fn event_environment(event: &Event, fencing: bool) -> Option<Vec<(&'static str, 
                 ("monitor", 8) => 8,
                 _ => 0,
             };
-            let words = crate::exit::exit_text(*code);
+            let words = admin_base::exit::exit_text(*code);
             let desc = if reason.is_empty() { text(words) } else { text(reason) };
             Some(vec![
                 ("node", text(node)),

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use admin_base::agents::{self, Agent, ocf, providers};
+use admin_base::error::ToolError;
+use admin_base::exit;
+
 use super::usage;
-use crate::agents::{self, Agent, ocf, providers};
 use crate::args::ParsedArgs;
-use crate::error::ToolError;
-use crate::exit;
 use crate::output::{Element, Out};
 
 /// Lists the installed agents.

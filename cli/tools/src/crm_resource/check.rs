@@ -1,9 +1,9 @@
 //! Diagnoses why a resource is stopped or misplaced.
 
 use cib_model::Role;
+use admin_base::error::ToolError;
 
 use super::CommandContext;
-use crate::error::ToolError;
 use crate::output::{Element, Out};
 use crate::show::{Cluster, meta};
 

@@ -4,9 +4,9 @@ use std::collections::HashSet;
 
 use cib_model::{Role, readable_score};
 use crm_scheduler::overview::ColocationView;
+use admin_base::error::ToolError;
 
 use super::CommandContext;
-use crate::error::ToolError;
 use crate::output::{Element, Out};
 use crate::show::Cluster;
 

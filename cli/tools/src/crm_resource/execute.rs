@@ -7,14 +7,14 @@ use std::time::Duration;
 use cib_model::{Attrs, ResourceKind, RuleInput};
 use crm_scheduler::overview::RscView;
 use text_base::{escaped, shortened};
+use admin_base::agents::Agent;
+use admin_base::child;
+use admin_base::dates::Date;
+use admin_base::error::ToolError;
+use admin_base::exit;
 
 use super::{CommandContext, agent_name, usage};
-use crate::agents::Agent;
 use crate::args::ParsedArgs;
-use crate::child;
-use crate::dates::Date;
-use crate::error::ToolError;
-use crate::exit;
 use crate::output::{Element, Out};
 use crate::show::Cluster;
 
@@ -176,7 +176,7 @@ pub(super) fn configured(
 ) -> Result<(), ToolError> {
     let at = target(command, work)?;
     let rsc = work.cluster.rsc(at);
-    let node = work.node_name().unwrap_or_else(crate::nvattrs::local_node);
+    let node = work.node_name().unwrap_or_else(admin_base::nvattrs::local_node);
     let configured = configured_timeout(work, rsc, action(command));
     let text = |value: &Option<cib_model::Str>| value.as_ref().map(|v| v.to_string());
     let call = Call {
@@ -206,7 +206,7 @@ pub(super) fn given(command: &str, given: &ParsedArgs, out: &mut Out) -> Result<
         class,
         provider,
         kind: kind.to_string(),
-        node: crate::nvattrs::local_node(),
+        node: admin_base::nvattrs::local_node(),
         params: pairs(given.all("option").into_iter())?,
         overrides: overrides(command, given)?,
         check_level: check_level(command, given)?,
@@ -259,11 +259,11 @@ impl Call {
             .envs(self.check_level.map(|level| ("OCF_CHECK_LEVEL", level.to_string())))
             .envs((out.verbose > 1).then_some(("OCF_TRACE_RA", "1")));
         // Without this, the agents' shell library only writes its messages to a terminal.
-        if crate::cib::env("OCF_TRACE_FILE").is_none() {
+        if admin_base::cib::env("OCF_TRACE_FILE").is_none() {
             agent.env("OCF_TRACE_FILE", "/dev/stderr");
         }
         let params = self.params.iter().chain(&self.overrides).cloned().collect();
-        for (name, value) in crate::secrets::fill_in(name, params)? {
+        for (name, value) in admin_base::secrets::fill_in(name, params)? {
             agent.env(format!("OCF_RESKEY_{name}"), value);
         }
         out.flush();

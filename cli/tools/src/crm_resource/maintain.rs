@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use crm_api::Request;
 use crm_ipc::idle::{self, Waited};
+use admin_base::error::ToolError;
+use admin_base::exit;
+use admin_base::live;
 
 use super::{CommandContext, agent_name, check, refused};
-use crate::error::ToolError;
-use crate::exit;
-use crate::live;
 use crate::output::Out;
 use crate::show::Cluster;
 

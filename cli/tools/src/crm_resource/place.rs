@@ -3,14 +3,14 @@
 use cib_model::{ResourceKind, Role};
 use cib_store::Operation;
 use cib_xml::{Doc, Style, quoted};
+use admin_base::cib::{deleting, merging};
+use admin_base::dates::{Date, Duration};
+use admin_base::error::ToolError;
+use admin_base::exit;
+use admin_base::preference::{self, Preference};
 
 use super::{CommandContext, usage};
-use crate::cib::{deleting, merging};
-use crate::dates::{Date, Duration};
-use crate::error::ToolError;
-use crate::exit;
 use crate::output::Out;
-use crate::preference::{self, Preference};
 
 /// The constraint's expiry time, if any.
 fn lifetime(work: &CommandContext<'_>, out: &mut Out) -> Result<Option<String>, ToolError> {

@@ -2,11 +2,11 @@
 
 use cib_model::{ResourceKind, Role};
 use cib_xml::{Doc, Node, Style};
+use admin_base::dates::Date;
+use admin_base::error::ToolError;
+use admin_base::exit;
 
 use super::CommandContext;
-use crate::dates::Date;
-use crate::error::ToolError;
-use crate::exit;
 use crate::output::{Element, Out};
 use crate::show::{Cluster, Filter, Show, status_text, time_text};
 

@@ -7,14 +7,14 @@ use cib_model::ResourceKind;
 use cib_store::{ErrorKind, Operation};
 use cib_xml::{Doc, Node, Style, quoted};
 use nix::sys::signal::{SigSet, Signal};
+use admin_base::cib::merging;
+use admin_base::error::ToolError;
+use admin_base::exit;
+use admin_base::pause::{Pause, append, end_after, members};
 
 use super::maintain::{no_cluster, primitives, timeout, wait};
 use super::{CommandContext, refused};
-use crate::cib::merging;
-use crate::error::ToolError;
-use crate::exit;
 use crate::output::Out;
-use crate::pause::{Pause, append, end_after, members};
 use crate::show::Cluster;
 
 /// Number of active instances per primitive.
@@ -175,7 +175,7 @@ fn release_on_signal(release: Release) -> Result<(), ToolError> {
         // The lock is kept until the exit, so that no stop begins after this.
         let mut steps = release.lock().unwrap_or_else(PoisonError::into_inner);
         let steps = std::mem::take(&mut *steps);
-        if let Err(error) = crate::live::connect().and_then(|mut cib| cib.apply_all(steps, false)) {
+        if let Err(error) = admin_base::live::connect().and_then(|mut cib| cib.apply_all(steps, false)) {
             complain!("crm_resource: interrupted, and the resource may stay stopped: {error}");
         }
         std::process::exit(128 + signal as i32);
@@ -206,7 +206,7 @@ mod tests {
 
     use super::*;
     use crate::args::ParsedArgs;
-    use crate::cib::FileCib;
+    use admin_base::cib::FileCib;
 
     /// A group whose members have their own roles, and a clone, all running.
     fn cib() -> String {

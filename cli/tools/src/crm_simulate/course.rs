@@ -6,12 +6,12 @@ use cib_xml::Doc;
 use crm_graph::ActionKind;
 use crm_scheduler::overview::Overview;
 use crm_scheduler::{Change, PlanFlags, schedule_present};
+use admin_base::error::ToolError;
+use admin_base::exit;
 
 use super::state::State;
 use super::{OPTIONS, Session};
 use crate::args;
-use crate::error::ToolError;
-use crate::exit;
 use crate::output::Out;
 
 /// Maximum number of transitions; a fence or failure causes a second one. Actions remaining after the last

@@ -1,11 +1,11 @@
 //! Injects events into a simulation.
 
+use admin_base::error::ToolError;
+use admin_base::exit;
+
 use super::Session;
 use super::state::{Record, State};
 use crate::args::ParsedArgs;
-use crate::error::ToolError;
-use crate::exit;
-
 use crate::output::Element;
 use crate::show::Cluster;
 
@@ -233,7 +233,7 @@ impl Session<'_> {
         if rc == 0 || (rc == 7 && interval_ms == 0) {
             return;
         }
-        let now = crate::dates::Date::now().epoch().to_string();
+        let now = admin_base::dates::Date::now().epoch().to_string();
         let id = state.doc.node(entry).attr("id").unwrap_or_default().to_string();
         let of = format!("{resource}#{task}_{interval_ms}");
         let count = format!("fail-count-{of}");

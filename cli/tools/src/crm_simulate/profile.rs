@@ -6,11 +6,11 @@ use std::time::Instant;
 use cib_model::Model;
 use cib_xml::Doc;
 use crm_scheduler::schedule_model;
+use admin_base::error::ToolError;
+use admin_base::exit;
+use admin_base::input;
 
 use super::Session;
-use crate::error::ToolError;
-use crate::exit;
-use crate::input;
 use crate::output::Element;
 
 impl Session<'_> {

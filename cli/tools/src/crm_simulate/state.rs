@@ -226,7 +226,7 @@ impl State {
             _ => vec![format!("{resource}_last_0")],
         };
         let tag = format!("{call}:-1:{target_rc}:xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx");
-        let seconds = crate::dates::Date::now().epoch().to_string();
+        let seconds = admin_base::dates::Date::now().epoch().to_string();
         for id in ids {
             let op = match find(doc, history, |c| c.attr("id") == Some(&id)) {
                 Some(found) => found,

@@ -3,9 +3,9 @@
 //! Source: crm_mon(8), "--fence-history".
 
 use crm_fencer::{Record, State};
+use admin_base::dates::Date;
 
 use super::{Report, Section};
-use crate::dates::Date;
 use crate::output::{Element, Out};
 
 /// Fencing operations with the times of their last change: pending ones first, then the latest.

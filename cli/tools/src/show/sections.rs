@@ -80,8 +80,8 @@ impl Sections<'_> {
             list.open().item(&format!("Current DC: {text}"));
         }
         if report.has(Section::Times) {
-            let now = time_text(crate::dates::Date::now().epoch());
-            let on = crate::live::local_name().map(|n| format!(" on {n}")).unwrap_or_default();
+            let now = time_text(admin_base::dates::Date::now().epoch());
+            let on = admin_base::live::local_name().map(|n| format!(" on {n}")).unwrap_or_default();
             list.open().item(&format!("Last updated: {now}{on}"));
             let part = |name: &str, word: &str| {
                 cluster.cib_attr(name).map(|v| format!("{word}{v}")).unwrap_or_default()

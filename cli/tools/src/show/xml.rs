@@ -71,9 +71,9 @@ impl Cluster {
             });
         }
         if report.has(Section::Times) {
-            let now = time_text(crate::dates::Date::now().epoch());
+            let now = time_text(admin_base::dates::Date::now().epoch());
             let update = Element::new("last_update").attr("time", now);
-            out.push(update.maybe("origin", crate::live::local_name()));
+            out.push(update.maybe("origin", admin_base::live::local_name()));
             let get = |name: &str| self.cib_attr(name).unwrap_or("").to_string();
             out.push(
                 Element::new("last_change")
@@ -416,7 +416,7 @@ impl Cluster {
                 .attr("status", status_text(op.status));
             if let Some(at) = op.last_rc_change().filter(|t| *t > 0) {
                 element = element
-                    .attr("last-rc-change", crate::dates::Date::local(at).text(true))
+                    .attr("last-rc-change", admin_base::dates::Date::local(at).text(true))
                     .maybe("queued", op.queue_time())
                     .maybe("exec", op.exec_time())
                     .attr("interval", op.interval_ms)

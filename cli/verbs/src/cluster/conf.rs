@@ -4,8 +4,8 @@ use std::fmt::Write;
 use std::ops::Range;
 
 use anyhow::{Context, bail, ensure};
-use cli_operator::edit::refusal;
-use cli_tools::exit;
+use admin_ops::edit::refusal;
+use admin_base::exit;
 use membership_conf::{Config, Node, parse_named};
 
 use super::host;

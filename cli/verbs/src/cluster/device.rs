@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::ensure;
 use clap::{Args, Subcommand};
-use cli_operator::edit::{no_such, pair, refusal};
-use cli_operator::settings::CONF;
-use cli_tools::checks::hint;
+use admin_ops::edit::{no_such, pair, refusal};
+use admin_ops::settings::CONF;
+use admin_base::checks::hint;
 use membership_conf::{Config, KEYS};
 
 use super::conf::{self, DEVICE, DeviceOption, HEURISTICS};
@@ -135,7 +135,7 @@ fn section_of(name: &str, is_heuristics: bool) -> anyhow::Result<&'static str> {
         None => {
             let hint = hint(name, known().map(|key| key.name));
             let reason = format!("a witness has no option '{name}'{hint}; see corosync-qdevice(8)");
-            Err(refusal(cli_tools::exit::USAGE, reason))
+            Err(refusal(admin_base::exit::USAGE, reason))
         }
     }
 }

@@ -11,12 +11,12 @@ use anyhow::{Context, anyhow, ensure};
 use cib_model::is_secret_name;
 use cib_store::Operation;
 use cib_xml::{Doc, Style};
-use cli_operator::agents::named;
-use cli_operator::resource::find;
-use cli_operator::{change, edit};
-use cli_tools::dates::Date;
-use cli_tools::fence_targets::newly_shared;
-use cli_tools::input::read_file;
+use admin_ops::agents::named;
+use admin_ops::resource::find;
+use admin_ops::{change, edit};
+use admin_base::dates::Date;
+use admin_base::fence_targets::newly_shared;
+use admin_base::input::read_file;
 use crm_fencer::Configuration;
 use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
 
@@ -118,7 +118,7 @@ impl Device {
         session.check(&before, Some(&after))?;
         let known = Configuration::from(cib_model::fencing(after.root(), Date::now().time()));
         let device = known.devices.get(&self.id()).context("the resource is not a fence device")?;
-        cli_tools::answers(device, DEVICE_TEST_TIMEOUT)
+        admin_base::devices::answers(device, DEVICE_TEST_TIMEOUT)
             .map_err(|why| anyhow!("the device does not respond: {why}"))
     }
 }
@@ -244,7 +244,7 @@ fn question(
         Some(answer) => format!(" [{answer}]"),
         None => String::new(),
     };
-    cli_tools::print::complain(format_args!("  {about}{shown}: "));
+    admin_base::print::complain(format_args!("  {about}{shown}: "));
     let line = if secret { read_hidden()? } else { read_line()? };
     let answer = match line.trim() {
         "" => default.cloned().unwrap_or_default(),

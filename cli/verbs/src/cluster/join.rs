@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
-use cli_operator::settings::CONF;
+use admin_ops::settings::CONF;
 use membership_conf::{Config, Node, parse_named};
 
 use super::invitation::{Channel, Grant, Token};

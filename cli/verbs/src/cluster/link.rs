@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use cli_operator::settings::CONF;
+use admin_ops::settings::CONF;
 
 use super::conf::{self, NewNode};
 use super::{local, reload};

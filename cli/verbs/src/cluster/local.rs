@@ -9,9 +9,9 @@ use std::process::Command;
 
 use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
-use cli_operator::edit::refusal;
-use cli_operator::settings::CONF;
-use cli_tools::exit;
+use admin_ops::edit::refusal;
+use admin_ops::settings::CONF;
+use admin_base::exit;
 use membership_conf::{Config, Node, parse_named};
 use serde::Serialize;
 

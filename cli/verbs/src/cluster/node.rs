@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
-use cli_operator::node::shutdown;
-use cli_operator::settings::CONF;
-use cli_operator::status::view_of;
+use admin_ops::node::shutdown;
+use admin_ops::settings::CONF;
+use admin_ops::status::view_of;
 use crm_api::Request;
 
 use super::conf::{self, NewNode};

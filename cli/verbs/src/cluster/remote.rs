@@ -8,10 +8,10 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use cib_xml::{Doc, Node};
 use clap::Args;
-use cli_operator::edit::{KINDS, pairs_of, unknown};
-use cli_operator::resource::{self, Place, find, resources};
-use cli_operator::status::view_of;
-use cli_operator::{change, settle};
+use admin_ops::edit::{KINDS, pairs_of, unknown};
+use admin_ops::resource::{self, Place, find, resources};
+use admin_ops::status::view_of;
+use admin_ops::{change, settle};
 use crm_settings::environment::Environment;
 
 use super::invitation::{Channel, Grant};

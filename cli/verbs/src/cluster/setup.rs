@@ -13,9 +13,9 @@ use anyhow::{Context, bail, ensure};
 use cib_store::Operation;
 use cib_xml::Doc;
 use clap::Args;
-use cli_operator::property::set_defaults;
-use cli_operator::settings::CONF;
-use cli_operator::status;
+use admin_ops::property::set_defaults;
+use admin_ops::settings::CONF;
+use admin_ops::status;
 use crm_api::{Request, Response};
 use crm_fencer::{Readiness, Ready};
 use membership_conf::{Config, parse_named};
@@ -456,7 +456,7 @@ fn offer_drills(session: &mut Session, own: &str) -> anyhow::Result<()> {
     if session.json || !std::io::stdin().is_terminal() {
         return Ok(());
     }
-    let last = cli_operator::drill::last(&session.cib()?, cli_operator::drill::EVERY_DAYS);
+    let last = admin_ops::drill::last(&session.cib()?, admin_ops::drill::EVERY_DAYS);
     let due = last.into_iter().filter(|last| last.overdue && last.node != own);
     let due: Vec<String> = due.map(|last| last.node).collect();
     if due.is_empty()
@@ -468,7 +468,7 @@ fn offer_drills(session: &mut Session, own: &str) -> anyhow::Result<()> {
         return Ok(());
     }
     for node in &due {
-        drill::confirmed(session, node, cli_operator::drill::DEFAULT_TIMEOUT)?;
+        drill::confirmed(session, node, admin_ops::drill::DEFAULT_TIMEOUT)?;
     }
     outln!("To test this node, run on another node:\n  systole stonith drill {own}");
     Ok(())
@@ -477,7 +477,7 @@ fn offer_drills(session: &mut Session, own: &str) -> anyhow::Result<()> {
 #[cfg(test)]
 mod tests {
     use cib_xml::Style;
-    use cli_operator::change::after;
+    use admin_ops::change::after;
 
     use super::*;
 

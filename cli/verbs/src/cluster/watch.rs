@@ -1,13 +1,13 @@
 //! `systole cluster watch`: streams cluster events.
 
-use cli_operator::time;
+use admin_ops::time;
 use crm_api::{CibChanges, EventKind, Request, Response};
 
 use crate::session::Session;
 
 pub(super) fn run(session: &mut Session) -> anyhow::Result<()> {
     session.ask(Request::Subscribe)?;
-    while !cli_tools::print::stdout_is_closed() {
+    while !admin_base::print::stdout_is_closed() {
         if let Response::Event(event) = session.receive()? {
             if session.json {
                 outln!("{}", serde_json::to_string(&event)?);

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use anyhow::Context;
-use cli_operator::epoch_ms;
+use admin_ops::epoch_ms;
 
 /// A file older than this is assumed to be completely written.
 const WRITE_GRACE_PERIOD: Duration = Duration::from_secs(1);

@@ -110,7 +110,7 @@ impl Demo {
         self.wait(&format!("{primary} to stream"), |demo| {
             let Ok(client) = demo.client_of(survivor) else { return false };
             let status =
-                cli_operator::database::status(&mut cli_operator::Cluster::over(client), "pg");
+                admin_ops::database::status(&mut admin_ops::Cluster::over(client), "pg");
             status
                 .is_ok_and(|status| status.instances.iter().filter(|i| i.synchronous).count() == 2)
         })?;

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use cib_model::{Model, ResourceDef, WATCHDOG_AGENT};
 use cib_xml::Doc;
-use cli_operator::advice;
-use cli_tools::agents::Agent;
-use cli_tools::dates::Date;
+use admin_ops::advice;
+use admin_base::agents::Agent;
+use admin_base::dates::Date;
 use crm_fencer::{Configuration, Device};
 use crm_settings::environment::Environment;
 use fence_agents_sbd::disks_named;
@@ -188,7 +188,7 @@ fn unable(agent: &Agent, resource: &ResourceDef) -> Option<(String, String)> {
 
 /// Returns the device and the reason if it does not respond.
 fn silent(device: &Device) -> Option<(String, String)> {
-    Some((device.id.clone(), cli_tools::answers(device, DEVICE_TEST_TIMEOUT).err()?))
+    Some((device.id.clone(), admin_base::devices::answers(device, DEVICE_TEST_TIMEOUT).err()?))
 }
 
 /// Whether a command succeeds. The service that it queries may hang.

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, bail};
 use cib_xml::Doc;
-use cli_operator::changes::words;
-use cli_operator::time;
-use cli_tools::dates::Date;
+use admin_ops::changes::words;
+use admin_ops::time;
+use admin_base::dates::Date;
 use crm_history::{Change, Entry, Outcome, Transition};
 
 use crate::history::record::Record;

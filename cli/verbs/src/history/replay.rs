@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::bail;
 use cib_model::{Model, Time};
 use cib_xml::Doc;
-use cli_tools::dates::Date;
+use admin_base::dates::Date;
 use crm_graph::ActionKind;
 use crm_history::{Entry, Transition};
 use crm_scheduler::explain::{action_lines, effects, explain_plan};

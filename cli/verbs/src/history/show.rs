@@ -1,8 +1,8 @@
 //! `systole history show`: one entry in detail.
 
 use cib_xml::Doc;
-use cli_operator::changes::details;
-use cli_operator::time;
+use admin_ops::changes::details;
+use admin_ops::time;
 use crm_history::{Action, Change, Entry, Transition};
 use serde_json::{Value, json};
 

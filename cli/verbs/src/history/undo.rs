@@ -1,7 +1,7 @@
 //! `systole history undo`: reverts one change.
 
 use anyhow::{Context, bail};
-use cli_operator::undo::undone;
+use admin_ops::undo::undone;
 use crm_history::Entry;
 
 use crate::agent_state::AgentState;

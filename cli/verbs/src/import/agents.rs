@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use cib_xml::Doc;
-use cli_operator::agents::named;
-use cli_tools::agents::{self, Agent};
+use admin_ops::agents::named;
+use admin_base::agents::{self, Agent};
 
 use super::words::one_of;
 

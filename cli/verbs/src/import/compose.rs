@@ -18,13 +18,13 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, anyhow, ensure};
 use cib_xml::{Node, NodeId};
 use clap::ValueEnum;
-use cli_operator::edit::xml_id;
+use admin_ops::edit::xml_id;
+use service::Service;
+use variables::{Values, Variables};
 
 use super::file;
 use super::found::{ImportState, REPLICAS_MAX};
 use super::yaml::{self, YamlNode};
-use service::Service;
-use variables::{Values, Variables};
 
 /// Private directory for container environment and command files.
 const ENVIRONMENT: &str = "/etc/systole/compose";

@@ -239,7 +239,7 @@ impl Reader<'_> {
                         "primitive",
                         "property",
                     ];
-                    let hint = cli_tools::checks::hint(other, common.into_iter());
+                    let hint = admin_base::checks::hint(other, common.into_iter());
                     ensure!(hint.is_empty(), "unknown statement{hint}");
                     bail!(
                         "this statement is not supported; use the equivalent 'systole' command, or \

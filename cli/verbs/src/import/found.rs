@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use cib_xml::{Doc, Node, NodeId};
-use cli_operator::edit::{KINDS, pair, xml_id};
+use admin_ops::edit::{KINDS, pair, xml_id};
 use crm_api::Info;
 
 use super::words::{WORDS_MAX, Words, one_of, shown};

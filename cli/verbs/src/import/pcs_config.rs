@@ -14,10 +14,10 @@ use std::slice::from_ref;
 
 use anyhow::{Context, bail};
 use cib_xml::NodeId;
-use cli_operator::text::for_shell;
+use admin_ops::text::for_shell;
+use lines::{Line, pairs};
 
 use super::found::{ImportState, role};
-use lines::{Line, pairs};
 
 /// Section headers that are always present, and resource lines from 'pcs resource config'.
 const MARKS: [&str; 8] = [

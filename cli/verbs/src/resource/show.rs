@@ -1,8 +1,8 @@
 //! Resource listings.
 
-use cli_operator::entry::agent;
-use cli_operator::relations;
-use cli_operator::resource::{KINDS, resources};
+use admin_ops::entry::agent;
+use admin_ops::relations;
+use admin_ops::resource::{KINDS, resources};
 use serde::Serialize;
 
 use crate::session::Session;

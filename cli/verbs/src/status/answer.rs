@@ -1,7 +1,7 @@
 //! Requests from the terminal UI to the cluster.
 
-use cli_operator::Cluster;
-use cli_operator::order::{ActionPreview, OperatorAction};
+use admin_ops::Cluster;
+use admin_ops::order::{ActionPreview, OperatorAction};
 
 use crate::explain;
 

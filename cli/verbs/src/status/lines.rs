@@ -1,7 +1,7 @@
 //! The status as lines of text, each tagged with its subject.
 
-use cli_operator::approximate_duration;
-use cli_operator::status::{LOST, Node, Resource, Status, VOTES_ONLY};
+use admin_ops::approximate_duration;
+use admin_ops::status::{LOST, Node, Resource, Status, VOTES_ONLY};
 use crm_fencer::Ready;
 
 /// The subject of a line.

@@ -1,7 +1,7 @@
 //! Screen state and key handling, independent of the terminal, the cluster and the clock.
 
-use cli_operator::order::{ActionPreview, OperatorAction};
-use cli_operator::status::{Node, Resource, Status};
+use admin_ops::order::{ActionPreview, OperatorAction};
+use admin_ops::status::{Node, Resource, Status};
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::layout::Size;
 

@@ -5,9 +5,9 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use cli_operator::status::{self, Status};
-use cli_operator::{Cluster, now_ms, time};
-use cli_tools::{cib, client};
+use admin_ops::status::{self, Status};
+use admin_ops::{Cluster, now_ms, time};
+use admin_base::{cib, client};
 use crm_api::{EventKind, Request, Response};
 use nix::sys::signal::{SigSet, Signal, raise};
 use ratatui::crossterm::event::{self, Event as Input, KeyEvent};

@@ -7,9 +7,9 @@
 use std::fs;
 use std::path::Path;
 
-use cli_operator::Cluster;
-use cli_operator::status;
-use cli_tools::cib::FileCib;
+use admin_ops::Cluster;
+use admin_ops::status;
+use admin_base::cib::FileCib;
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::buffer::Buffer;
@@ -174,7 +174,7 @@ fn response_does_not_steal_focus_while_typing() {
 fn action_is_rejected_if_configuration_changed_since_preview() {
     let mut user = User::new();
     "/ a l p h a Enter M".split(' ').for_each(|word| user.follow(word));
-    let other = cli_operator::order::OperatorAction::Standby { node: "beta".to_owned(), on: true };
+    let other = admin_ops::order::OperatorAction::Standby { node: "beta".to_owned(), on: true };
     let prospect = other.predict(&mut user.cluster).unwrap();
     other.execute(&mut user.cluster, &prospect).unwrap();
     user.press(KeyCode::Char('y'));

@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use cli_operator::agents;
+use admin_ops::agents;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::extract::{Path, State};
-use cli_operator::node;
+use admin_ops::node;
 use crm_api::Request;
 
 use super::change::{self, ChangeResponse, Outcome};

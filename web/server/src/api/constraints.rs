@@ -6,7 +6,7 @@ use axum::Json;
 use axum::extract::{Path, State};
 use cib_store::Operation;
 use cib_xml::{Doc, Style};
-use cli_operator::{constraint, edit};
+use admin_ops::{constraint, edit};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

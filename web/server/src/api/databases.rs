@@ -8,10 +8,10 @@ use std::net::IpAddr;
 
 use axum::Json;
 use axum::extract::{Path, State};
-use cli_operator::disruption::DisruptionPolicy;
-use cli_operator::edit::refusal;
-use cli_operator::{Cluster, database};
-use cli_tools::exit;
+use admin_ops::disruption::DisruptionPolicy;
+use admin_ops::edit::refusal;
+use admin_ops::{Cluster, database};
+use admin_base::exit;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

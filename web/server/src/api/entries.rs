@@ -7,7 +7,7 @@ use axum::extract::{Path, State};
 use cib_model::{HIDDEN, is_secret_name};
 use cib_store::Operation;
 use cib_xml::{Doc, Node, NodeId};
-use cli_operator::{addition, edit, object, text};
+use admin_ops::{addition, edit, object, text};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -160,7 +160,7 @@ pub(crate) async fn delete(
 
 #[cfg(test)]
 mod tests {
-    use cli_operator::change::after;
+    use admin_ops::change::after;
 
     use super::*;
     use crate::recorded;

@@ -6,8 +6,8 @@ use axum::Json;
 use axum::extract::State;
 use cib_store::Operation;
 use cib_xml::Doc;
-use cli_operator::settings::CONF;
-use cli_operator::{Cluster, audit, drill, node};
+use admin_ops::settings::CONF;
+use admin_ops::{Cluster, audit, drill, node};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 

@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::{Path, State};
 use cib_store::Operation;
 use cib_xml::Doc;
-use cli_operator::{Cluster, absence, fencing, node, status};
+use admin_ops::{Cluster, absence, fencing, node, status};
 use crm_api::{Request, Response};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -2,8 +2,8 @@
 
 use axum::Json;
 use axum::extract::{Path, State};
-use cli_operator::relations;
-use cli_operator::status::view_of;
+use admin_ops::relations;
+use admin_ops::status::view_of;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

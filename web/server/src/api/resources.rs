@@ -7,10 +7,10 @@ use axum::Json;
 use axum::extract::{Path, State};
 use cib_store::Operation;
 use cib_xml::{Doc, Node};
-use cli_operator::disruption::DisruptionPolicy;
-use cli_operator::edit::{pairs_of, shown_pairs_of};
-use cli_operator::entry;
-use cli_operator::resource::{self, KINDS, Place, PlacementKind, find};
+use admin_ops::disruption::DisruptionPolicy;
+use admin_ops::edit::{pairs_of, shown_pairs_of};
+use admin_ops::entry;
+use admin_ops::resource::{self, KINDS, Place, PlacementKind, find};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -201,7 +201,7 @@ pub(crate) async fn show(
     Path(id): Path<String>,
 ) -> Result<Json<Configured>, Problem> {
     let found =
-        move |cluster: &mut cli_operator::Cluster| Ok(configured(find(&cluster.cib()?, &id)?));
+        move |cluster: &mut admin_ops::Cluster| Ok(configured(find(&cluster.cib()?, &id)?));
     app.daemon.run(&user.name, found).await.map(Json)
 }
 
@@ -474,7 +474,7 @@ pub(crate) async fn explain(
     super::input::Params(question): super::input::Params<ExplainQuery>,
 ) -> Result<Json<Explanation>, Problem> {
     let explained = app.daemon.run(&user.name, move |cluster| {
-        shape(&cli_operator::explain::of(cluster.cib()?, &id, question.node.as_deref())?)
+        shape(&admin_ops::explain::of(cluster.cib()?, &id, question.node.as_deref())?)
     });
     explained.await.map(Json)
 }

@@ -3,8 +3,8 @@
 use axum::Json;
 use axum::extract::State;
 use cib_xml::Doc;
-use cli_operator::edit::pairs_of;
-use cli_operator::resource;
+use admin_ops::edit::pairs_of;
+use admin_ops::resource;
 use crm_api::secret::MARK;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -44,7 +44,7 @@ pub(crate) async fn list(State(app): State<App>, user: User) -> Result<Json<Vec<
 
 #[cfg(test)]
 mod tests {
-    use cli_operator::change::after;
+    use admin_ops::change::after;
 
     use super::*;
     use crate::recorded;

@@ -150,6 +150,6 @@ pub(crate) async fn status(State(app): State<App>, user: User) -> Result<Json<St
 
 /// The cluster status for a user.
 pub(crate) async fn of(app: &App, user: &User) -> Result<Status, Problem> {
-    let work = |cluster: &mut _| shape(&cli_operator::status::of(cluster)?);
+    let work = |cluster: &mut _| shape(&admin_ops::status::of(cluster)?);
     app.daemon.run(&user.name, work).await
 }

@@ -7,8 +7,8 @@ use axum::Json;
 use axum::extract::{Path, State};
 use cib_store::Operation;
 use cib_xml::Doc;
-use cli_operator::edit::no_such;
-use cli_tools::tickets;
+use admin_ops::edit::no_such;
+use admin_base::tickets;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -120,7 +120,7 @@ pub(crate) async fn delete(
 
 #[cfg(test)]
 mod tests {
-    use cli_operator::change::after;
+    use admin_ops::change::after;
 
     use super::*;
     use crate::recorded;

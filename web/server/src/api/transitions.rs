@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::extract::{Path, State};
-use cli_operator::edit::no_such;
+use admin_ops::edit::no_such;
 use crm_history::Entry;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

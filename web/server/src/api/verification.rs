@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use cli_operator::{faults, settings, verify};
+use admin_ops::{faults, settings, verify};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use utoipa::{IntoParams, ToSchema};
@@ -115,7 +115,7 @@ pub(crate) async fn verify(
 
 #[cfg(test)]
 mod tests {
-    use cli_operator::faults::{Finding, Outcome, Report};
+    use admin_ops::faults::{Finding, Outcome, Report};
 
     use super::*;
 

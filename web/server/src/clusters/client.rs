@@ -1,7 +1,7 @@
 //! Requests to the web servers of another cluster.
 
 use anyhow::Context;
-use cli_operator::status::Status;
+use admin_ops::status::Status;
 use ureq::{Agent, Error};
 
 use super::list::Entry;

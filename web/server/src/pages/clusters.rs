@@ -2,8 +2,8 @@
 
 use askama::Template;
 use axum::extract::State as Shared;
-use cli_operator::status::{self, Status, VOTES_ONLY};
-use cli_tools::dates::Date;
+use admin_ops::status::{self, Status, VOTES_ONLY};
+use admin_base::dates::Date;
 
 use super::frame::{ConsoleUser, Frame, PageResult, render};
 use super::moment::Timestamp;

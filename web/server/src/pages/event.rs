@@ -3,7 +3,7 @@
 use askama::Template;
 use axum::extract::{Path, State as Shared};
 use axum::http::StatusCode;
-use cli_operator::time;
+use admin_ops::time;
 use crm_api::{LogLine, NodeLog};
 use crm_history::{Action, Entry, Outcome, Transition};
 

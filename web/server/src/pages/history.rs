@@ -3,7 +3,7 @@
 use askama::Template;
 use axum::extract::{Query, State as Shared};
 use axum::http::StatusCode;
-use cli_operator::{fencing, time};
+use admin_ops::{fencing, time};
 use crm_history::{Action, Entry, Outcome, Transition};
 
 use super::action::After;

@@ -4,7 +4,7 @@ use askama::Template;
 use axum::extract::{Path, Query, State as Shared};
 use axum::http::StatusCode;
 use cib_model::{HIDDEN, is_secret_name};
-use cli_operator::status::role;
+use admin_ops::status::role;
 use crm_api::LinkHealth;
 
 use super::action::After;

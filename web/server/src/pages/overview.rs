@@ -2,7 +2,7 @@
 
 use askama::Template;
 use axum::extract::State as Shared;
-use cli_operator::status::{self, Resource, Status};
+use admin_ops::status::{self, Resource, Status};
 use crm_fencer::Ready;
 
 use super::frame::{ConsoleUser, Frame, PageResult, render};
@@ -96,7 +96,7 @@ pub(super) async fn show(Shared(app): Shared<App>, ConsoleUser(user): ConsoleUse
 }
 
 fn nodes(state: &State) -> Vec<Node> {
-    let node = |node: &cli_operator::status::Node| {
+    let node = |node: &admin_ops::status::Node| {
         let (links, links_tone) = match state.links(&node.name) {
             Some((up, all)) if up == all => (format!("{up} of {all} up"), Severity::Good),
             Some((0, all)) => (format!("0 of {all} up"), Severity::Bad),
@@ -310,7 +310,7 @@ mod tests {
     }
 
     fn status(resources: Vec<Resource>) -> Status {
-        let node = |name: &str| cli_operator::status::Node {
+        let node = |name: &str| admin_ops::status::Node {
             name: name.to_owned(),
             state: "online".to_owned(),
             dc: name == "node1",

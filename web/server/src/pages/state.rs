@@ -2,8 +2,8 @@
 
 use cib_model::parse_op_key;
 use cib_xml::Doc;
-use cli_operator::Cluster;
-use cli_operator::status::{self, Status};
+use admin_ops::Cluster;
+use admin_ops::status::{self, Status};
 use crm_api::{Membership, Request, Response};
 use crm_scheduler::overview::Overview;
 

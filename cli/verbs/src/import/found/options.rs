@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cib_xml::{Doc, Node, NodeId};
-use cli_operator::change::{CLUSTER_MAINTAINED_OPTIONS, after};
-use cli_operator::edit::{pair, pairs_of};
-use cli_operator::{node, property};
+use admin_ops::change::{CLUSTER_MAINTAINED_OPTIONS, after};
+use admin_ops::edit::{pair, pairs_of};
+use admin_ops::{node, property};
 
 use super::ImportState;
 use crate::import::words::name_of;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, ensure};
 use cib_xml::{Node, NodeId};
-use cli_operator::edit::KINDS;
-use cli_tools::agents::Agent;
+use admin_ops::edit::KINDS;
+use admin_base::agents::Agent;
 
 use super::{ImportState, members};
 use crate::import::words::{name_of, shown, value_of};
@@ -93,7 +93,7 @@ impl ImportState {
             pairs.iter().cloned().partition(|text| OPERATION.contains(&name_of(text)));
         // Unknown names become operation parameters, which would hide a typo.
         for name in further.iter().map(|text| name_of(text)) {
-            let hint = cli_tools::checks::hint(name, OPERATION.iter().copied());
+            let hint = admin_base::checks::hint(name, OPERATION.iter().copied());
             ensure!(hint.is_empty(), "an operation has no option '{name}'{hint}");
         }
         self.set_written(op, &own)?;

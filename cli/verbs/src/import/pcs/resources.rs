@@ -3,7 +3,7 @@
 use anyhow::{Context, bail, ensure};
 use cib_model::parse_interval_ms;
 use cib_xml::{Node, NodeId};
-use cli_tools::agents::Agent;
+use admin_base::agents::Agent;
 
 use super::flags::Flags;
 use crate::import::agents::{Agents, Operations};

@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 use cib_xml::{Node, NodeId};
-use cli_operator::entry;
+use admin_ops::entry;
 
 use crate::import::found::ImportState;
 use crate::import::words::{Hash, Words, split};

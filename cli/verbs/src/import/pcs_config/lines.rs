@@ -1,7 +1,7 @@
 //! Lexical structure of pcs output: indentation, words and quoting.
 
 use anyhow::{Context, ensure};
-use cli_operator::edit::pair;
+use admin_ops::edit::pair;
 
 /// Maximum nesting depth. Without nested rules, pcs needs eight levels.
 const DEPTH_MAX: usize = 32;

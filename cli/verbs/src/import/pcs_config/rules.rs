@@ -2,7 +2,7 @@
 
 use anyhow::{bail, ensure};
 use cib_xml::{Node, NodeId};
-use cli_operator::entry;
+use admin_ops::entry;
 
 use super::lines::{Line, id_at_end, value};
 use super::{attributes, split};

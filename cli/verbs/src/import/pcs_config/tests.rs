@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use cib_xml::{Doc, Node, NodeId, Style};
-use cli_operator::change::schema_problems;
+use admin_ops::change::schema_problems;
 
 use crate::import::found::ImportState;
 

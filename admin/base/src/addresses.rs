@@ -1,0 +1,200 @@
+//! Detects resources whose IP address belongs to a node or to another resource. Stopping such a resource
+//! would remove the address from its owner.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use cib_xml::{Doc, Node};
+
+pub use resource_agents_agents::node_address;
+
+/// Returns the reason if an address, with its configured interface, belongs to a node; see [`node_address`].
+pub type NodeAddresses<'a> = &'a dyn Fn(IpAddr, Option<&str>) -> Option<String>;
+
+/// Agents that add an address to an interface: provider, name, and the parameter with the address.
+const AGENTS: [(&str, &str, &str); 4] = [
+    ("systole", "vip", "ip"),
+    ("heartbeat", "IPaddr2", "ip"),
+    ("heartbeat", "IPaddr", "ip"),
+    ("heartbeat", "IPv6addr", "ipv6addr"),
+];
+
+/// An address of a resource.
+#[derive(Clone, Copy)]
+struct Claim<'a> {
+    resource: &'a str,
+    nic: Option<&'a str>,
+    /// The address is meant to be on several nodes at once.
+    is_cloned: bool,
+}
+
+/// Address conflicts in a configuration, one sentence each.
+pub fn problems(doc: &Doc, node_addresses: NodeAddresses<'_>) -> Vec<String> {
+    new_problems(&Doc::new("cib"), doc, node_addresses)
+}
+
+/// Adds the conflicts that a change introduces on this host, unless an agent has already reported them.
+pub fn add_new_problems(found: &mut Vec<String>, before: &Doc, after: &Doc) {
+    let mut new = new_problems(before, after, &node_address);
+    new.retain(|text| !found.contains(text));
+    found.extend(new);
+}
+
+/// Conflicts of addresses that resources have in `after` but not in `before`.
+pub fn new_problems(before: &Doc, after: &Doc, node_addresses: NodeAddresses<'_>) -> Vec<String> {
+    let old = claims(before);
+    let mut found = Vec::new();
+    for (ip, all) in claims(after) {
+        let is_old = |claim: &Claim<'_>| {
+            old.get(&ip).is_some_and(|old| old.iter().any(|old| old.resource == claim.resource))
+        };
+        let (mut earlier, new): (Vec<_>, Vec<_>) = all.into_iter().partition(is_old);
+        for claim in new {
+            let id = claim.resource;
+            // A link-local address is only unique on its link.
+            let is_per_link = matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
+            let conflicts = |other: &&Claim<'_>| {
+                let is_shared = other.is_cloned && claim.is_cloned;
+                !is_shared && (!is_per_link || other.nic == claim.nic)
+            };
+            if let Some(reason) = node_addresses(ip, claim.nic) {
+                found.push(format!("resource {id}: {reason}"));
+            } else if let Some(Claim { resource, .. }) = earlier.iter().find(conflicts) {
+                found.push(format!(
+                    "resource {id}: {ip} is already the address of resource {resource}; stopping \
+                     one of them would remove it from the other, so choose another address"
+                ));
+            }
+            earlier.push(claim);
+        }
+    }
+    found
+}
+
+fn claims(doc: &Doc) -> BTreeMap<IpAddr, Vec<Claim<'_>>> {
+    let mut claims: BTreeMap<IpAddr, Vec<Claim<'_>>> = BTreeMap::new();
+    let Some(resources) = cib_model::section(doc.root(), "resources") else { return claims };
+    let is_referable =
+        |n: &Node<'_>| ["template", "instance_attributes", "nvpair"].contains(&n.name());
+    let has_references =
+        resources.descendants().any(|n| n.attr("id-ref").or(n.attr("template")).is_some());
+    let referable = resources.descendants().filter(|n| has_references && is_referable(n));
+    let by_id: BTreeMap<&str, Node<'_>> =
+        referable.filter_map(|n| Some((n.attr("id")?, n))).collect();
+    for top in resources.children() {
+        let is_cloned = matches!(top.name(), "clone" | "master" | "bundle");
+        for element in top.descendants() {
+            let Some(resource) = element.attr("id") else { continue };
+            let (ips, nic) = match element.name() {
+                "primitive" => of_primitive(element, &by_id),
+                "bundle" => (of_bundle(element), None),
+                _ => continue,
+            };
+            let is_cloned = is_cloned && element.name() != "bundle";
+            for ip in ips {
+                let all = claims.entry(ip).or_default();
+                if all.last().is_none_or(|last| last.resource != resource) {
+                    all.push(Claim { resource, nic, is_cloned });
+                }
+            }
+        }
+    }
+    claims
+}
+
+/// A primitive's addresses, of which rules select one, and its interface.
+fn of_primitive<'a>(
+    primitive: Node<'a>,
+    by_id: &BTreeMap<&str, Node<'a>>,
+) -> (Vec<IpAddr>, Option<&'a str>) {
+    let named = |node: Node<'a>, attribute| by_id.get(node.attr(attribute)?).copied();
+    let sources = [Some(primitive), named(primitive, "template")];
+    let attribute = |name| sources.iter().flatten().find_map(|source| source.attr(name));
+    let agent = (attribute("provider"), attribute("type"));
+    let known = AGENTS.iter().find(|(provider, name, _)| agent == (Some(*provider), Some(*name)));
+    let Some((.., parameter)) = known else { return (Vec::new(), None) };
+    let values = |wanted: &str| -> Vec<&'a str> {
+        let of = |source: &Node<'a>| -> Vec<&'a str> {
+            let blocks = source.children_named("instance_attributes");
+            let pairs = blocks.flat_map(|block| named(block, "id-ref").unwrap_or(block).children());
+            let value = |pair: Node<'a>| {
+                let target = named(pair, "id-ref").unwrap_or(pair);
+                let name = pair.attr("name").or(target.attr("name"));
+                target.attr("value").filter(|_| name == Some(wanted))
+            };
+            pairs.filter_map(value).collect()
+        };
+        sources.iter().flatten().map(of).find(|values| !values.is_empty()).unwrap_or_default()
+    };
+    let ips = values(parameter).into_iter().filter_map(|text| text.trim().parse().ok());
+    (ips.collect(), values("nic").first().copied())
+}
+
+/// Replicas get consecutive IPv4 addresses.
+fn of_bundle(bundle: Node<'_>) -> Vec<IpAddr> {
+    const REPLICAS_MAX: u32 = 1024;
+    let first = bundle.child("network").and_then(|network| network.attr("ip-range-start"));
+    let Some(Ok(IpAddr::V4(first))) = first.map(str::parse) else { return Vec::new() };
+    let number = |name| bundle.children().find_map(|runtime| runtime.attr(name)?.parse().ok());
+    let replicas: u32 = number("replicas").or(number("promoted-max")).unwrap_or(1);
+    let all = (0..replicas.min(REPLICAS_MAX)).filter_map(|n| u32::from(first).checked_add(n));
+    all.map(|ip| IpAddr::V4(ip.into())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cib(resources: &[&str]) -> Doc {
+        let resources = resources.concat();
+        let xml =
+            format!("<cib><configuration><resources>{resources}</resources></configuration></cib>");
+        Doc::parse(&xml).unwrap()
+    }
+
+    fn vip(id: &str, ip: &str) -> String {
+        format!(
+            "<primitive id='{id}' class='ocf' provider='systole' type='vip'><instance_attributes \
+             id='{id}-p'><nvpair id='{id}-ip' name='ip' value='{ip}'/></instance_attributes></primitive>"
+        )
+    }
+
+    fn found(before: &[&str], after: &[&str]) -> Vec<String> {
+        let nodes =
+            |ip: IpAddr, _: Option<&str>| (ip.to_string() == "10.0.0.2").then(|| "own".into());
+        new_problems(&cib(before), &cib(after), &nodes)
+    }
+
+    #[test]
+    fn a_nodes_address_is_refused_for_every_address_agent() {
+        let native = vip("oops", "10.0.0.2");
+        let stock = native.replace("systole", "heartbeat").replace("'vip'", "'IPaddr2'");
+        assert_eq!(found(&[], &[&native]), ["resource oops: own"]);
+        assert_eq!(found(&[], &[&stock]), ["resource oops: own"]);
+        assert_eq!(found(&[], &[&native.replace("'vip'", "'dummy'")]), [""; 0]);
+        assert_eq!(found(&[&native], &[&native]), [""; 0], "it does not block other changes");
+    }
+
+    #[test]
+    fn a_second_resource_with_an_address_is_refused() {
+        let (first, four) = (vip("first", "fd00::1"), vip("first", "10.0.0.11"));
+        let template = vip("t", "fd00::1").replace("primitive", "template");
+        let by_reference = "<primitive id='new' class='ocf' provider='systole' type='vip'>\
+                            <instance_attributes id-ref='first-p'/></primitive>";
+        let bundle =
+            "<bundle id='new'><podman replicas='2'/><network ip-range-start='10.0.0.10'/></bundle>";
+        for (old, new) in [
+            (&first, vip("new", " FD00:0::1")),
+            (&first, format!("<group id='g'>{}</group>", vip("new", "fd00::1"))),
+            (&first, format!("{template}<primitive id='new' template='t'/>")),
+            (&first, by_reference.to_owned()),
+            (&four, bundle.to_owned()),
+        ] {
+            let found = found(&[old], &[&new, old]);
+            assert!(found.len() == 1 && found[0].starts_with("resource new: "), "{new}: {found:?}");
+            assert!(found[0].contains("already the address of resource first"), "{found:?}");
+        }
+        assert_eq!(found(&[&first], &[&vip("renamed", "fd00::1")]), [""; 0]);
+        assert_eq!(found(&[&first], &[&first, &vip("new", "fd00::2")]), [""; 0]);
+    }
+}

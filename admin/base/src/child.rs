@@ -1,0 +1,94 @@
+//! Runs a program with a timeout, and collects its output.
+
+use std::io::{self, Read};
+use std::os::fd::AsFd;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, ExitStatus, Stdio};
+use std::time::{Duration, Instant};
+
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
+
+/// Maximum bytes kept per stream.
+const OUTPUT_MAX: usize = 16 << 20;
+/// Maximum pipe capacity.
+const READ_MAX: u64 = 1 << 20;
+const POLL: Duration = Duration::from_millis(5);
+
+/// The result of a program run.
+pub struct ChildOutput {
+    /// `None` if it was killed after the timeout.
+    pub status: Option<ExitStatus>,
+    pub stdout: String,
+    pub stderr: String,
+}
+
+struct Stream<R> {
+    pipe: R,
+    bytes: Vec<u8>,
+}
+
+impl<R: Read + AsFd> Stream<R> {
+    fn new(pipe: Option<R>) -> io::Result<Self> {
+        let pipe = pipe.ok_or(io::ErrorKind::BrokenPipe)?;
+        fcntl(&pipe, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
+        Ok(Stream { pipe, bytes: Vec::new() })
+    }
+
+    fn drain(&mut self) {
+        // An error means that no more data is available yet; data read before it is kept.
+        let _ = self.pipe.by_ref().take(READ_MAX).read_to_end(&mut self.bytes);
+        self.bytes.truncate(OUTPUT_MAX);
+    }
+
+    fn text(&self) -> String {
+        String::from_utf8_lossy(&self.bytes).into_owned()
+    }
+}
+
+/// Runs `command`, and kills its process group after `timeout`. Does not wait for EOF, because a daemon
+/// started by the program may keep the pipes open.
+pub fn run(command: &mut Command, timeout: Duration) -> io::Result<ChildOutput> {
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.process_group(0).spawn()?;
+    let mut stdout = Stream::new(child.stdout.take())?;
+    let mut stderr = Stream::new(child.stderr.take())?;
+    let since = Instant::now();
+    let status = loop {
+        let status = child.try_wait()?;
+        stdout.drain();
+        stderr.drain();
+        if status.is_some() {
+            break status;
+        }
+        if since.elapsed() >= timeout {
+            killpg(Pid::from_raw(child.id().cast_signed()), Signal::SIGKILL)?;
+            break None;
+        }
+        std::thread::sleep(POLL);
+    };
+    Ok(ChildOutput { status, stdout: stdout.text(), stderr: stderr.text() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn shell(script: &str, timeout: Duration) -> ChildOutput {
+        run(Command::new("sh").args(["-c", script]), timeout).unwrap()
+    }
+
+    #[test]
+    fn a_program_is_killed_after_its_timeout() {
+        assert_eq!(shell("sleep 600", Duration::from_millis(10)).status, None);
+    }
+
+    #[test]
+    fn a_daemon_that_keeps_the_pipes_open_is_not_awaited() {
+        let ended = shell("sleep 600 & echo $!; echo no >&2; exit 3", Duration::from_secs(600));
+        let daemon = Pid::from_raw(ended.stdout.trim().parse().unwrap());
+        nix::sys::signal::kill(daemon, Signal::SIGKILL).unwrap();
+        assert_eq!((ended.status.unwrap().code(), &*ended.stderr), (Some(3), "no\n"));
+    }
+}

@@ -1,0 +1,36 @@
+//! The lower half of the administration layer: access to a live or stored CIB, the agents on this machine,
+//! checks of a configuration, and exit codes.
+//!
+//! `admin/ops` builds the operator's commands on this crate. No front end is a dependency of either.
+
+#![forbid(unsafe_code)]
+#![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))]
+
+/// Prints a line on the standard error.
+macro_rules! complain {
+    ($($part:tt)*) => { $crate::print::complain(format_args!("{}\n", format_args!($($part)*))) };
+}
+
+pub mod addresses;
+pub mod agent_state;
+pub mod agents;
+pub mod checks;
+pub mod child;
+pub mod cib;
+pub mod client;
+pub mod connect;
+pub mod dates;
+pub mod devices;
+pub mod error;
+pub mod exit;
+pub mod fence_targets;
+pub mod input;
+pub mod live;
+pub mod log;
+pub mod messages;
+pub mod nvattrs;
+pub mod pause;
+pub mod preference;
+pub mod print;
+pub mod secrets;
+pub mod tickets;

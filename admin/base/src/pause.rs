@@ -1,0 +1,108 @@
+//! Keeps a resource stopped during a restart.
+//!
+//! A pause uses its own elements, so user settings are untouched. It also expires, so the resource starts
+//! again even if the restarting program is killed.
+
+use std::time::Duration;
+
+use cib_store::{Operation, Target};
+use cib_xml::{Doc, Node, NodeId, Style, quoted};
+
+use crate::dates::Date;
+use crate::nvattrs::sanitize;
+
+/// The operations that begin and end a pause.
+#[derive(Clone, Debug)]
+pub struct Pause {
+    /// Stops the resource.
+    pub begin: Operation,
+    /// Lets the resource start again.
+    pub end: Operation,
+}
+
+/// The time `timeout` from now, in rule format.
+pub fn end_after(timeout: Duration) -> String {
+    let seconds = i64::try_from(timeout.as_secs()).unwrap_or(i64::MAX);
+    Date::local(Date::now().epoch().saturating_add(seconds)).text(true)
+}
+
+/// The id of the constraint of [`Pause::on_node`].
+pub fn ban_id(clone: &str, node: &str) -> String {
+    sanitize(&format!("cli-restart-{clone}-on-{node}")).replace(':', ".")
+}
+
+/// The resources directly inside a resource.
+pub fn members(resource: Node<'_>) -> impl Iterator<Item = Node<'_>> {
+    resource.children().filter(|child| matches!(child.name(), "primitive" | "group"))
+}
+
+impl Pause {
+    /// Stops a resource until `end`.
+    pub fn of(resource: Node<'_>, end: &str) -> Pause {
+        let mut doc = Doc::new(resource.name());
+        let mut tests = Vec::new();
+        // A member's own target-role takes precedence over its group's or clone's.
+        let mut left = vec![(resource, doc.root_id())];
+        while let Some((resource, at)) = left.pop() {
+            let id = resource.attr("id").unwrap_or_default();
+            doc.set_attr(at, "id", id);
+            let own = format!("{id}-restart");
+            let part = |name: &str| format!("{own}-{name}");
+            let block =
+                append(&mut doc, at, "meta_attributes", &[("id", &own), ("score", "INFINITY")]);
+            let rule = append(&mut doc, block, "rule", &[("id", &part("rule"))]);
+            until(&mut doc, rule, &part("end"), end);
+            let role = [("id", &*part("role")), ("name", "target-role"), ("value", "Stopped")];
+            append(&mut doc, block, "nvpair", &role);
+            tests.push(format!("@id={}", quoted(&own)));
+            left.extend(members(resource).map(|one| (one, doc.append_element(at, one.name()))));
+        }
+        let xpath =
+            format!("/cib/configuration/resources//meta_attributes[{}]", tests.join(" or "));
+        Pause { begin: modify("resources", &doc, false), end: Operation::DeleteAll { xpath } }
+    }
+
+    /// Keeps a clone or bundle off a node until `end`.
+    pub fn on_node(clone: &str, node: &str, end: &str) -> Pause {
+        let id = ban_id(clone, node);
+        let part = |name: &str| format!("{id}-{name}");
+        let mut doc = Doc::new("rsc_location");
+        let root = doc.root_id();
+        doc.set_attr(root, "id", &id);
+        doc.set_attr(root, "rsc", clone);
+        let rule = [("id", &*part("rule")), ("score", "-INFINITY"), ("boolean-op", "and")];
+        let rule = append(&mut doc, root, "rule", &rule);
+        let own = [
+            ("id", &*part("node")),
+            ("attribute", "#uname"),
+            ("operation", "eq"),
+            ("value", node),
+            ("type", "string"),
+        ];
+        append(&mut doc, rule, "expression", &own);
+        until(&mut doc, rule, &part("end"), end);
+        let xpath = format!("/cib/configuration/constraints/*[@id={}]", quoted(&id));
+        Pause { begin: modify("constraints", &doc, true), end: Operation::DeleteAll { xpath } }
+    }
+}
+
+fn modify(section: &str, element: &Doc, allow_create: bool) -> Operation {
+    let (target, xml) = (Target::Section(section.into()), element.root().to_xml(Style::Compact));
+    Operation::Modify { target, xml, allow_create, score: false }
+}
+
+fn until(doc: &mut Doc, rule: NodeId, id: &str, end: &str) {
+    append(doc, rule, "date_expression", &[("id", id), ("operation", "lt"), ("end", end)]);
+}
+
+/// Adds an element with these attributes.
+pub fn append(
+    doc: &mut Doc,
+    parent: NodeId,
+    name: &str,
+    attributes: &[(&str, &str)],
+) -> NodeId {
+    let element = doc.append_element(parent, name);
+    attributes.iter().for_each(|(name, value)| doc.set_attr(element, name, value));
+    element
+}

@@ -1,0 +1,94 @@
+//! The secrets that are stored on this machine.
+
+use std::path::{Path, PathBuf};
+
+use crm_api::secret::{MARK, Place, Secret};
+
+use crate::error::ToolError;
+use crate::exit;
+
+const STATE_DIR: &str = "/var/lib/pacemaker";
+const SECRETS_DIR: &str = "/var/lib/pacemaker/lrm/secrets";
+
+fn check_format() -> Result<(), ToolError> {
+    let checked = crm_stored::STATE.check(Path::new(STATE_DIR));
+    checked.map_err(|error| ToolError::new(exit::OSFILE, error.to_string()))
+}
+
+pub fn exists(place: &Place) -> bool {
+    place.files(Path::new(SECRETS_DIR)).0.exists()
+}
+
+/// Reads a locally stored secret.
+///
+/// # Errors
+/// If the secret is missing or has been modified.
+pub fn read(place: &Place) -> Result<Secret, ToolError> {
+    check_format()?;
+    let (value, sign) = place.files(Path::new(SECRETS_DIR));
+    let text = |path: &PathBuf| {
+        let failed = |e| {
+            ToolError::new(
+                exit::OSFILE,
+                format!("{place} has no secret on this node: {}: {e}", path.display()),
+            )
+        };
+        std::fs::read_to_string(path).map_err(failed)
+    };
+    let (value, sign) = (text(&value)?, text(&sign)?);
+    Secret::open(&value, &sign)
+        .map_err(|e| ToolError::new(exit::DIGEST, format!("the secret of {place}: {e}")))
+}
+
+/// All secrets, by resource and parameter.
+///
+/// # Errors
+/// If one cannot be read, or was changed.
+pub fn all() -> Result<Vec<(Place, Secret)>, ToolError> {
+    check_format()?;
+    let directory = Path::new(SECRETS_DIR);
+    let mut all = Vec::new();
+    for resource in names_in(directory)? {
+        for parameter in names_in(&directory.join(&resource))? {
+            let place =
+                Place::new(&resource, &parameter).map_err(|e| ToolError::new(exit::DATAERR, e))?;
+            let secret = read(&place)?;
+            all.push((place, secret));
+        }
+    }
+    Ok(all)
+}
+
+fn names_in(path: &Path) -> Result<Vec<String>, ToolError> {
+    let failed =
+        |e: std::io::Error| ToolError::new(exit::OSFILE, format!("{}: {e}", path.display()));
+    let mut names = Vec::new();
+    match std::fs::read_dir(path) {
+        Err(e) if e.kind() == std::io::ErrorKind::NotFound => {}
+        Err(e) => return Err(failed(e)),
+        Ok(entries) => {
+            for entry in entries {
+                let name = entry.map_err(failed)?.file_name();
+                names.push(name.to_string_lossy().into_owned());
+            }
+        }
+    }
+    names.retain(|name| !name.starts_with('.') && !name.ends_with(".sign"));
+    names.sort();
+    Ok(names)
+}
+
+/// The parameters of a resource, with its secrets filled in.
+pub fn fill_in(
+    resource: &str,
+    params: Vec<(String, String)>,
+) -> Result<Vec<(String, String)>, ToolError> {
+    let fill = |(name, value): (String, String)| {
+        if value != MARK {
+            return Ok((name, value));
+        }
+        let place = Place::new(resource, &name).map_err(|e| ToolError::new(exit::CONFIG, e))?;
+        Ok((name, read(&place)?.expose().to_string()))
+    };
+    params.into_iter().map(fill).collect()
+}

@@ -1,0 +1,144 @@
+//! Whether every node can be fenced, according to the configuration and the last verification.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cib_model::{Block, FenceAgent, Model, NodeType, ResourceDef};
+use cib_xml::Doc;
+use admin_base::agents::Agent;
+use admin_base::dates::Date;
+use crm_fencer::{Configuration, Finding, Host, Readiness, Ready, Severity, Site};
+use membership_conf::Config;
+
+use crate::{Cluster, advice};
+
+const PRIORITY_DELAY: &str = "priority-fencing-delay";
+
+/// Returns the findings, most severe first. Without `conf`, node addresses are unknown.
+///
+/// # Errors
+/// As [`Cluster::ask`].
+pub fn audit(cluster: &mut Cluster, conf: Option<&Config>) -> anyhow::Result<Vec<Finding>> {
+    let (cib, readiness) = (cluster.cib()?, cluster.readiness()?);
+    let mut found = found(cib, conf);
+    found.extend(readiness.iter().filter_map(failing));
+    found.sort_by_key(|finding| finding.severity);
+    Ok(found)
+}
+
+/// Reports fencing that currently fails, regardless of the configuration.
+fn failing(readiness: &Readiness) -> Option<Finding> {
+    let (severity, what) = match readiness.state {
+        Ready::No => (Severity::Error, "cannot be fenced at the moment"),
+        Ready::Reduced => (Severity::Warning, "cannot be fenced by every device from every node"),
+        Ready::Yes | Ready::Unknown => return None,
+    };
+    let problems: Vec<String> = readiness.problems.iter().map(ToString::to_string).collect();
+    Some(Finding {
+        severity,
+        what: format!("node {} {what}", readiness.node),
+        why: problems.join("; "),
+        remedy:
+            "check the device's power, network and parameters, then verify with 'systole stonith \
+            readiness'"
+                .to_owned(),
+    })
+}
+
+/// Reads a `corosync.conf`.
+///
+/// # Errors
+/// If the file is unreadable or invalid.
+pub fn read_conf(path: &Path) -> anyhow::Result<Config> {
+    let text = text_files::read(path)?;
+    Ok(membership_conf::parse_named(&path.display().to_string(), &text)?)
+}
+
+fn found(cib: Doc, conf: Option<&Config>) -> Vec<Finding> {
+    let now = Date::now().time();
+    let config = Configuration::from(cib_model::fencing(cib.root(), now));
+    let names = config.devices.values().map(|device| device.agent.as_str());
+    let agents: BTreeMap<String, FenceAgent> =
+        names.filter_map(|name| Some((name.to_owned(), metadata(name)?))).collect();
+    let model = Model::from_doc(&Arc::new(cib), now);
+    crm_fencer::audit(&config, &agents, &site(&model, conf))
+}
+
+/// A fence agent's metadata, if it is installed locally.
+fn metadata(name: &str) -> Option<FenceAgent> {
+    let agent = Agent { class: "stonith".to_owned(), provider: None, name: name.to_owned() };
+    FenceAgent::from_metadata(&agent.metadata().ok()?)
+}
+
+fn site(model: &Model, conf: Option<&Config>) -> Site {
+    let addresses = |id: &str| {
+        let mut nodes = conf.into_iter().flat_map(|conf| &conf.nodes);
+        let node = nodes.find(|node| node.id.to_string() == id);
+        node.map(|node| node.addresses.values().cloned().collect()).unwrap_or_default()
+    };
+    let nodes = model.nodes.iter().filter(|node| node.kind == Some(NodeType::Member));
+    let address = |name: &str, def: &cib_model::ResourceDef| {
+        let address = advice::value(&def.params.0, name)?;
+        Some((def.id.to_string(), address.to_owned()))
+    };
+    let resources = advice::primitives(model).into_iter();
+    let resources = resources.filter(|def| def.class.as_deref() != Some("stonith"));
+    let duration = |name| Duration::from_millis(u64::from(model.options.duration_ms(name)));
+    Site {
+        remote_nodes: model.resource_nodes.iter().map(|name| name.to_string()).collect(),
+        nodes: nodes
+            .map(|node| Host { name: node.name.to_string(), addresses: addresses(&node.id) })
+            .collect(),
+        two_node: conf.is_some_and(|conf| conf.quorum.two_node),
+        wait_for_all: conf.is_none_or(|conf| conf.quorum.wait_for_all),
+        enabled: model.options.flag("fencing-enabled"),
+        timeout: duration("fencing-timeout"),
+        priority_delay: model.options.raw(PRIORITY_DELAY).map(|_| duration(PRIORITY_DELAY)),
+        has_priorities: is_priority(&model.rsc_defaults.0) || has_priority(&model.resources),
+        served: resources.filter_map(|def| address("ip", def)).collect(),
+    }
+}
+
+fn is_priority(meta: &[Block]) -> bool {
+    advice::value(meta, "priority").is_some_and(|value| value != "0")
+}
+
+fn has_priority(defs: &[Arc<ResourceDef>]) -> bool {
+    defs.iter().any(|def| is_priority(&def.meta.0) || has_priority(&def.children))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn audit_uses_node_and_resource_addresses() {
+        let xml = "<cib><configuration><crm_config><cluster_property_set id=\"o\"><nvpair id=\"o-p\" \
+            name=\"priority-fencing-delay\" value=\"0\"/></cluster_property_set></crm_config>\
+            <nodes><node id=\"1\" uname=\"a\"/><node id=\"2\" uname=\"b\"/></nodes>\
+            <resources><primitive id=\"vip\" class=\"ocf\" provider=\"systole\" type=\"vip\">\
+            <instance_attributes id=\"v\"><nvpair id=\"v-i\" name=\"ip\" value=\"10.0.0.9\"/>\
+            </instance_attributes></primitive></resources>\
+            <constraints/></configuration></cib>";
+        let model =
+            |xml: &str| Model::from_doc(&Arc::new(Doc::parse(xml).unwrap()), Date::now().time());
+        let conf = membership_conf::parse(
+            "totem {\n crypto_cipher: none\n crypto_hash: none\n}\nquorum {\n provider: \
+             corosync_votequorum\n two_node: 1\n}\nnodelist {\n node {\n nodeid: 1\n name: a\n \
+             ring0_addr: 10.0.0.1\n }\n node {\n nodeid: 2\n name: b\n ring0_addr: 10.0.0.2\n \
+             ring1_addr: 10.1.0.2\n }\n}\n",
+        );
+        let important = "<meta_attributes id=\"m\"><nvpair id=\"m-p\" name=\"priority\" \
+            value=\"10\"/></meta_attributes></primitive>";
+        let important = xml.replace("</primitive>", important);
+        assert!(super::site(&model(&important), None).has_priorities);
+        let site = site(&model(xml), Some(&conf.unwrap()));
+        assert_eq!(site.nodes[1].addresses, ["10.0.0.2", "10.1.0.2"]);
+        assert!(site.two_node && site.wait_for_all && site.enabled);
+        assert_eq!(site.served, [("vip".to_owned(), "10.0.0.9".to_owned())]);
+        assert_eq!(site.timeout, Duration::from_secs(60));
+        assert_eq!((site.priority_delay, site.has_priorities), (Some(Duration::ZERO), false));
+    }
+}

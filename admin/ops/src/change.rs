@@ -1,0 +1,248 @@
+//! Previews the effects of a configuration change.
+
+use anyhow::{Context as _, bail};
+use cib_store::{Context, ErrorKind, Operation, Requester, StoreError, Version, unconfirmed};
+use cib_xml::patch::{self, Positions};
+use cib_xml::{Doc, Node, NodeId};
+use admin_base::agent_state::marks;
+use admin_base::checks::{Agents, new_problems};
+use crm_scheduler::{PlanFlags, explain, schedule_model};
+
+use crate::advice;
+use crate::changes::words;
+use crate::model_of;
+
+/// Options that the cluster maintains; a file need not contain them.
+pub const CLUSTER_MAINTAINED_OPTIONS: [&str; 4] =
+    ["have-watchdog", "dc-version", "cluster-infrastructure", "cluster-name"];
+
+/// The predicted effects of a change.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Preview {
+    /// Configuration changes, one per line; empty if there are none.
+    pub changes: Vec<String>,
+    /// The resulting cluster actions.
+    pub effects: Vec<String>,
+    /// Non-fatal problems that the change introduces.
+    pub warnings: Vec<String>,
+}
+
+/// The CIB after an operation.
+///
+/// # Errors
+/// If the operation cannot be applied.
+pub fn after(before: &Doc, operation: &Operation) -> Result<Doc, StoreError> {
+    let who = Requester { user: "root".to_owned(), ..Requester::default() };
+    let mut after = before.clone();
+    cib_store::apply(&mut after, operation, &Context::of(&who))?;
+    Ok(after)
+}
+
+/// Previews the change from `before` to `after`.
+///
+/// # Errors
+/// If `after` is invalid, or part of it would fail or have no effect.
+pub fn preview(before: &Doc, after: &Doc, agents: &dyn Agents) -> anyhow::Result<Preview> {
+    let changes = differences(before, after);
+    if changes.is_empty() {
+        return Ok(Preview::default());
+    }
+    let mut wrong = schema_problems(after);
+    wrong.extend(new_problems(before, after, agents));
+    if !wrong.is_empty() {
+        bail!("nothing was changed: {}", wrong.join("; "));
+    }
+    Ok(Preview { changes, effects: effects(after), warnings: advice::new(before, after) })
+}
+
+/// The differences in `after`, one per line, excluding the version.
+pub fn differences(before: &Doc, after: &Doc) -> Vec<String> {
+    let mut after = after.clone();
+    Version::of(before).write(&mut after);
+    let patch = patch::make(before, &after, Positions::Ignore);
+    patch.as_ref().map_or_else(Vec::new, words)
+}
+
+/// Makes the operation conditional: it is rejected if the CIB, including its status, has changed since
+/// `before`.
+pub fn only_after(before: &Doc, operation: Operation) -> Operation {
+    let Version { admin_epoch, epoch, num_updates } = Version::of(before);
+    let next = epoch + 1;
+    // An empty patchset that applies to exactly one version.
+    let xml = format!(
+        "<diff format=\"2\"><version><source admin_epoch=\"{admin_epoch}\" epoch=\"{epoch}\" \
+         num_updates=\"{num_updates}\"/><target admin_epoch=\"{admin_epoch}\" epoch=\"{next}\" \
+         num_updates=\"0\"/></version></diff>"
+    );
+    let mut steps = vec![Operation::Patch { xml }];
+    match operation {
+        Operation::Transaction(more) => steps.extend(more),
+        one => steps.push(one),
+    }
+    Operation::Transaction(steps)
+}
+
+/// Whether the error is a version conflict from [`only_after`].
+pub fn is_outdated(error: &anyhow::Error) -> bool {
+    let code = error.downcast_ref::<crm_ipc::Error>().map(crm_ipc::Error::exit_code);
+    code == Some(ErrorKind::OldData.exit_code())
+}
+
+/// A CIB's schema violations.
+pub fn schema_problems(doc: &Doc) -> Vec<String> {
+    cib_schema::validate(doc).iter().map(ToString::to_string).collect()
+}
+
+/// The CIB that results from applying `file`.
+///
+/// # Errors
+/// If the file has no configuration.
+pub fn with_file(live: &Doc, file: &Doc) -> anyhow::Result<Doc> {
+    let root = file.root();
+    let wanted = match root.name() {
+        "cib" => root.child("configuration").context("the file has no <configuration>")?,
+        "configuration" => root,
+        other => bail!("the root element is <{other}>, not <cib> or <configuration>"),
+    };
+    let mut doc = live.clone();
+    let configuration =
+        doc.root().child("configuration").context("the CIB has no <configuration>")?.id();
+    for section in wanted.children() {
+        let old = doc.node(configuration).child(section.name()).map(Node::id);
+        let new = doc.copy_detached(section);
+        let before = old.and_then(|old| doc.node(old).next_sibling()).map(Node::id);
+        if let Some(old) = old {
+            doc.detach(old);
+        }
+        doc.attach(configuration, new, before);
+        if section.name() == "crm_config" {
+            keep_maintained_options(&mut doc, live, new);
+            keep_unconfirmed(&mut doc, live, new);
+        }
+    }
+    marks::copy_missing_marks(&mut doc, live);
+    Ok(doc)
+}
+
+/// Keeps the live state of a change that awaits confirmation; the file may be older.
+fn keep_unconfirmed(doc: &mut Doc, live: &Doc, new: NodeId) {
+    let old = doc.node(new).children().find(|element| unconfirmed::is_holder(*element));
+    let (old, next) = (old.map(Node::id), old.and_then(Node::next_sibling).map(Node::id));
+    if let Some(old) = old {
+        doc.detach(old);
+    }
+    if let Some(holder) = unconfirmed::holder(live) {
+        let copy = doc.copy_detached(holder);
+        doc.attach(new, copy, next);
+    }
+}
+
+/// Keeps options that the cluster maintains and that the file does not set.
+fn keep_maintained_options(doc: &mut Doc, live: &Doc, new: NodeId) {
+    let sets = cib_model::section(live.root(), "crm_config");
+    for set in sets.into_iter().flat_map(|c| c.children_named("cluster_property_set")) {
+        let said = |name| doc.node(new).descendants().any(|n| n.attr("name") == Some(name));
+        let pairs = set.children_named("nvpair").filter(|pair| {
+            pair.attr("name")
+                .is_some_and(|name| CLUSTER_MAINTAINED_OPTIONS.contains(&name) && !said(name))
+        });
+        let pairs: Vec<Node<'_>> = pairs.collect();
+        if pairs.is_empty() {
+            continue;
+        }
+        let found = doc.node(new).children().find(|s| s.attr("id") == set.attr("id"));
+        let into = match found.map(Node::id) {
+            Some(found) => found,
+            None => {
+                let copy = doc.copy_shallow(set);
+                doc.attach(new, copy, None);
+                copy
+            }
+        };
+        // Insert them first, as the cluster does.
+        let first = doc.node(into).children().next().map(Node::id);
+        for pair in pairs {
+            let copy = doc.copy_detached(pair);
+            doc.attach(into, copy, first);
+        }
+    }
+}
+
+/// The actions that the cluster would take for the CIB `after`.
+pub fn effects(after: &Doc) -> Vec<String> {
+    let (model, now) = model_of(after.clone());
+    let plan = schedule_model(model, now, PlanFlags::for_live_cluster(), 0);
+    explain::effects(&plan)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LIVE: &str = "<cib epoch=\"3\"><configuration><crm_config><cluster_property_set id=\"o\">\
+        <nvpair id=\"o-dc\" name=\"dc-version\" value=\"1\"/><nvpair id=\"o-s\" \
+        name=\"stonith-enabled\" value=\"false\"/></cluster_property_set></crm_config><nodes/>\
+        <resources><primitive id=\"a\" class=\"ocf\" provider=\"x\" type=\"y\"/></resources>\
+        <constraints/></configuration><status/></cib>";
+
+    fn changes(file: &str) -> Vec<String> {
+        let live = Doc::parse(LIVE).unwrap();
+        let after = with_file(&live, &Doc::parse(file).unwrap()).unwrap();
+        let patch = patch::make(&live, &after, Positions::Ignore);
+        patch.as_ref().map_or_else(Vec::new, words)
+    }
+
+    #[test]
+    fn conditional_change_requires_expected_version() {
+        let live = Doc::parse(
+            &LIVE.replace("epoch=\"3\"", "admin_epoch=\"0\" epoch=\"3\" num_updates=\"7\""),
+        )
+        .unwrap();
+        let xpath = "//primitive[@id='a']".to_owned();
+        let operation = only_after(&live, Operation::DeleteAll { xpath });
+        let done = after(&live, &operation).unwrap();
+        assert!(done.xpath("//primitive").unwrap().is_empty());
+        assert_eq!(Version::of(&done).config(), (0, 4));
+        assert_eq!(differences(&live, &done), ["- resources/primitive[@id='a']"]);
+        for (name, value) in [("epoch", "4"), ("num_updates", "8")] {
+            let mut later = live.clone();
+            later.set_attr(live.root_id(), name, value);
+            let refused = after(&later, &operation).unwrap_err();
+            assert_eq!(refused.exit_code(), ErrorKind::OldData.exit_code(), "{refused}");
+        }
+    }
+
+    #[test]
+    fn an_existing_state_is_not_a_change() {
+        assert!(changes(LIVE).is_empty());
+        assert!(changes("<configuration/>").is_empty());
+        let same = "<configuration><crm_config><cluster_property_set id=\"o\"><nvpair id=\"o-s\" \
+                    name=\"stonith-enabled\" value=\"false\"/></cluster_property_set></crm_config>\
+                    </configuration>";
+        assert!(changes(same).is_empty(), "{:?}", changes(same));
+    }
+
+    #[test]
+    fn applying_a_file_preserves_confirmation_state() {
+        let text = LIVE.replace("epoch=\"3\"", "admin_epoch=\"0\" epoch=\"3\" num_updates=\"7\"");
+        let live = Doc::parse(&text).unwrap();
+        let after = Doc::parse(&text.replace("type=\"y\"", "type=\"z\"")).unwrap();
+        let waits = unconfirmed::change(&live, &after, "2030-01-01 00:00:00Z").unwrap();
+        let mut waiting = live.clone();
+        let who = Requester::default();
+        cib_store::apply(&mut waiting, &waits, &Context::of(&who)).unwrap();
+        assert!(unconfirmed::holder(&with_file(&waiting, &live).unwrap()).is_some());
+        assert!(unconfirmed::holder(&with_file(&live, &waiting).unwrap()).is_none());
+        assert_eq!(differences(&waiting, &with_file(&waiting, &waiting).unwrap()), [""; 0]);
+    }
+
+    #[test]
+    fn file_replaces_section() {
+        let told = changes(
+            "<configuration><resources><primitive id=\"b\" class=\"ocf\" provider=\"x\" \
+             type=\"y\"/></resources></configuration>",
+        );
+        assert_eq!(told, ["- resources/primitive[@id='a']", "+ primitive b in resources"]);
+        assert!(with_file(&Doc::parse(LIVE).unwrap(), &Doc::parse("<x/>").unwrap()).is_err());
+    }
+}

@@ -1,0 +1,189 @@
+//! The cluster connection and common queries.
+
+mod file;
+mod roles;
+
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use cib_store::{Operation, Target};
+use cib_xml::Doc;
+use admin_base::cib::FileCib;
+use crm_api::{Idle, Info, Membership, Request, Response, exit};
+use crm_fencer::Readiness;
+use crm_ipc::{Client, Error};
+
+/// A connection to a node's daemon, or a CIB file in place of a cluster.
+pub struct Cluster {
+    source: Source,
+    /// If set, write requests are rejected with this reason.
+    frozen: Option<&'static str>,
+}
+
+enum Source {
+    Daemon(Client),
+    File(Box<FileCib>),
+}
+
+impl Cluster {
+    pub fn over(client: Client) -> Cluster {
+        Cluster { source: Source::Daemon(client), frozen: None }
+    }
+
+    /// Uses a CIB file. Requests that need a running cluster are rejected.
+    pub fn in_file(file: FileCib) -> Cluster {
+        Cluster { source: Source::File(Box::new(file)), frozen: None }
+    }
+
+    /// Whether this is a running cluster.
+    pub fn is_live(&self) -> bool {
+        matches!(self.source, Source::Daemon(_))
+    }
+
+    /// Requires a running cluster.
+    ///
+    /// # Errors
+    /// If the target is a CIB file.
+    pub fn ensure_live(&self) -> anyhow::Result<()> {
+        match self.is_live() {
+            true => Ok(()),
+            false => Err(file::no_cluster().into()),
+        }
+    }
+
+    /// Rejects all further write requests with this reason.
+    pub fn freeze(&mut self, reason: &'static str) {
+        self.frozen = Some(reason);
+    }
+
+    /// Sends a request and waits for the response.
+    ///
+    /// # Errors
+    /// A [`crm_ipc::Error`] if the daemon does not respond, or rejects the request.
+    pub fn ask(&mut self, mut request: Request) -> anyhow::Result<Response> {
+        if let Request::Cib { operation, .. } = &mut request
+            && let Some(renamed) = roles::with_former_names(operation)
+            && self.cib().is_ok_and(|cib| roles::are_former(&cib))
+        {
+            *operation = renamed;
+        }
+        Ok(self.answer(&request)?)
+    }
+
+    fn answer(&mut self, request: &Request) -> Result<Response, Error> {
+        if let Some(reason) = self.frozen.filter(|_| !is_read_only(request)) {
+            return Err(Error::Failed { code: exit::USAGE, reason: reason.to_owned() });
+        }
+        match &mut self.source {
+            Source::Daemon(client) => client.ask(request),
+            Source::File(cib) => file::answer(cib, request),
+        }
+    }
+
+    /// Sends a request; `None` if the user lacks permission or the information is unavailable.
+    ///
+    /// # Errors
+    /// As [`Cluster::ask`].
+    pub fn request_if_allowed(&mut self, request: Request) -> anyhow::Result<Option<Response>> {
+        match self.answer(&request) {
+            Err(Error::Failed { code: exit::INSUFFICIENT_PRIVILEGES, .. }) => Ok(None),
+            Err(_) if !self.is_live() => Ok(None),
+            answer => Ok(Some(answer?)),
+        }
+    }
+
+    /// The next event, after [`Request::Subscribe`].
+    ///
+    /// # Errors
+    /// If the connection breaks.
+    pub fn receive(&mut self) -> anyhow::Result<Response> {
+        match &mut self.source {
+            Source::Daemon(client) => Ok(client.receive()?),
+            Source::File(_) => Err(file::no_cluster().into()),
+        }
+    }
+
+    /// The state of the node and its cluster.
+    ///
+    /// # Errors
+    /// As [`Cluster::ask`].
+    pub fn info(&mut self) -> anyhow::Result<Info> {
+        match self.ask(Request::Info)? {
+            Response::Info(info) => Ok(*info),
+            other => bail!("unexpected response from the daemon: {other:?}"),
+        }
+    }
+
+    /// See [`Client::await_idle`]. A file has no DC to wait for.
+    pub(crate) fn await_idle(&mut self, timeout: Duration) -> Result<Idle, Error> {
+        match &mut self.source {
+            Source::Daemon(client) => client.await_idle(timeout),
+            Source::File(_) => Ok(Idle::Reached),
+        }
+    }
+
+    /// Members, votes and links, as the node sees them.
+    ///
+    /// # Errors
+    /// As [`Cluster::ask`].
+    pub fn membership(&mut self) -> anyhow::Result<Membership> {
+        match self.ask(Request::Membership)? {
+            Response::Membership(ring) => Ok(*ring),
+            other => bail!("unexpected response from the daemon: {other:?}"),
+        }
+    }
+
+    /// Whether each member can be fenced by the others; empty if this is not verified.
+    ///
+    /// # Errors
+    /// As [`Cluster::ask`].
+    pub fn readiness(&mut self) -> anyhow::Result<Vec<Readiness>> {
+        match self.ask(Request::Readiness)? {
+            Response::Readiness(all) => Ok(all),
+            other => bail!("unexpected response from the daemon: {other:?}"),
+        }
+    }
+
+    /// The whole CIB, filtered by the user's permissions.
+    ///
+    /// # Errors
+    /// As [`Cluster::ask`].
+    pub fn cib(&mut self) -> anyhow::Result<Doc> {
+        self.query(Operation::query_all())
+    }
+
+    /// The CIB root element only, with the version and last author.
+    ///
+    /// # Errors
+    /// As [`Cluster::ask`].
+    pub fn cib_root(&mut self) -> anyhow::Result<Doc> {
+        self.query(Operation::Query { target: Target::Whole, no_children: true, paths: false })
+    }
+
+    fn query(&mut self, operation: Operation) -> anyhow::Result<Doc> {
+        match self.ask(Request::Cib { operation, force: false })? {
+            Response::Cib(Some(xml)) => Doc::parse(&xml).context("the CIB cannot be read"),
+            other => bail!("unexpected response from the daemon: {other:?}"),
+        }
+    }
+}
+
+/// Whether a request is read-only.
+fn is_read_only(request: &Request) -> bool {
+    match request {
+        Request::Cib { operation, .. } => operation.is_query(),
+        Request::QueryAttributes { .. }
+        | Request::FencingHistory
+        | Request::FencingDevices { .. }
+        | Request::Info
+        | Request::Membership
+        | Request::Cmap { .. }
+        | Request::Subscribe
+        | Request::Absences
+        | Request::ActFor { .. }
+        | Request::Readiness
+        | Request::History { .. }
+        | Request::Log { .. } => true,
+        _ => false,
+    }
+}

@@ -1,0 +1,322 @@
+//! Stops resources before a change deletes them.
+//!
+//! The cluster also stops deleted resources, but by then their order constraints and notifications are gone,
+//! and agents such as PAF cannot read their own configuration. A stop that fails for these reasons causes the
+//! node to be fenced.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use cib_model::is_true;
+use cib_store::Operation;
+use cib_xml::{Doc, Node};
+use admin_base::dates::Date;
+use admin_base::exit;
+use crm_api::{Idle, Request};
+use crm_attributes::{Change, Update};
+use crm_scheduler::DELETING;
+use crm_scheduler::overview::{Overview, RscView};
+
+use crate::change::after;
+use crate::disruption::{self, DisruptionPolicy};
+use crate::edit::{KINDS, refusal};
+use crate::status::view_of;
+use crate::{Cluster, node};
+
+/// Timeout for the stops. The stop requests expire after it, even if the command is killed.
+const STOP_TIMEOUT: Duration = Duration::from_secs(600);
+/// Maximum interval between checks for whether the resources have stopped.
+const POLL: Duration = Duration::from_millis(500);
+
+/// Like [`disruption::change`], but first stops the resources to be deleted, unless the change is forced.
+///
+/// # Errors
+/// Also any error from [`Stops::prepare`].
+pub fn change(
+    cluster: &mut Cluster,
+    cib: Doc,
+    consent: DisruptionPolicy,
+    plan: &mut dyn FnMut(&Doc) -> anyhow::Result<Operation>,
+) -> anyhow::Result<Doc> {
+    if matches!(consent, DisruptionPolicy::Forced) || !cluster.is_live() {
+        return disruption::change(cluster, cib, consent, plan);
+    }
+    with_stops(cluster, |cluster, stops| {
+        let operation = plan(&cib)?;
+        // If the change is invalid, the cluster reports the error.
+        if let Ok(next) = after(&cib, &operation)
+            && stops.prepare(cluster, &cib, &next)?
+        {
+            let stopped = cluster.cib()?;
+            return disruption::change(cluster, stopped, consent, plan).map(|_| cib);
+        }
+        let mut first = Some(operation);
+        let plan = &mut |cib: &Doc| first.take().map_or_else(|| plan(cib), Ok);
+        disruption::change(cluster, cib, consent, plan)
+    })
+}
+
+/// Runs `work`, then withdraws its stop requests: resources that were not deleted start again.
+///
+/// # Errors
+/// Any error from `work`.
+pub fn with_stops<T>(
+    cluster: &mut Cluster,
+    work: impl FnOnce(&mut Cluster, &mut Stops) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    let mut stops = Stops(BTreeSet::new());
+    let result = work(cluster, &mut stops);
+    if !stops.0.is_empty() {
+        // Ignore failure: the requests expire anyway, and the result of `work` takes priority.
+        let _ = cluster.ask(Request::UpdateAttributes(updates(&stops.0, &Change::Delete)));
+    }
+    result
+}
+
+/// The resources that are being kept stopped.
+pub struct Stops(BTreeSet<String>);
+
+impl Stops {
+    /// Stops the resources from [`stopped_first`] and waits for them. Returns whether there were any.
+    ///
+    /// # Errors
+    /// On timeout, if stopping them violates a hold or disruption limit, or if the change deletes a resource
+    /// that cannot be stopped.
+    pub fn prepare(
+        &mut self,
+        cluster: &mut Cluster,
+        before: &Doc,
+        after: &Doc,
+    ) -> anyhow::Result<bool> {
+        let deleted = deleted(before, after);
+        if deleted.is_empty() {
+            return Ok(false);
+        }
+        let view = view_of(before.clone());
+        ensure_stoppable(before, &view, &deleted)?;
+        let ids = needing_stop(before, &view, &deleted);
+        if ids.is_empty() {
+            return Ok(false);
+        }
+        let until = Date::now().epoch().saturating_add_unsigned(STOP_TIMEOUT.as_secs());
+        let updates = updates(&ids, &Change::Set(until.to_string()));
+        let info = cluster.info()?;
+        if let Ok(recorded) = node::recorded(before, &info, &info.name, &updates) {
+            let stopping = self::after(before, &recorded).map_err(crate::edit::refused)?;
+            disruption::ensure_none(before, &stopping)?;
+        }
+        // Without permission to write node attributes, delete directly, as cibadmin does.
+        if cluster.request_if_allowed(Request::UpdateAttributes(updates))?.is_none() {
+            return Ok(false);
+        }
+        self.0.extend(ids.iter().cloned());
+        let cib = wait_until_stopped(cluster, &ids)?;
+        ensure_stoppable(&cib, &view_of(cib.clone()), &deleted)?;
+        Ok(true)
+    }
+}
+
+/// The top-level resources to stop before the change: active ones being deleted that have several members,
+/// are promotable, use notifications, or are ordered relative to each other.
+pub fn stopped_first(before: &Doc, after: &Doc) -> BTreeSet<String> {
+    let deleted = deleted(before, after);
+    if deleted.is_empty() {
+        return BTreeSet::new();
+    }
+    needing_stop(before, &view_of(before.clone()), &deleted)
+}
+
+/// The preview warning about [`stopped_first`].
+pub fn warning(before: &Doc, after: &Doc) -> Option<String> {
+    let ids = Vec::from_iter(stopped_first(before, after)).join(", ");
+    (!ids.is_empty()).then(|| {
+        format!("the deletion first stops {ids}, which temporarily stops all dependent resources")
+    })
+}
+
+fn updates(ids: &BTreeSet<String>, change: &Change) -> Vec<Update> {
+    ids.iter().map(|id| Update::new("", &format!("{DELETING}{id}"), change.clone())).collect()
+}
+
+/// The ids of a resource and of its members.
+fn parts(resource: Node<'_>) -> impl Iterator<Item = &str> {
+    resource.descendants().filter(|part| KINDS.contains(&part.name())).filter_map(|p| p.attr("id"))
+}
+
+/// Top-level resources that are deleted entirely. Members of a dissolved group or clone keep running.
+fn deleted<'a>(before: &'a Doc, after: &Doc) -> Vec<Node<'a>> {
+    let section = |cib: &'a Doc| cib_model::section(cib.root(), "resources");
+    let kept = cib_model::section(after.root(), "resources");
+    let kept: BTreeSet<&str> = kept.into_iter().flat_map(parts).collect();
+    let all = section(before).into_iter().flat_map(Node::children);
+    all.filter(|top| KINDS.contains(&top.name()) && !parts(*top).any(|id| kept.contains(id)))
+        .collect()
+}
+
+/// The primitives and instances of a top-level resource.
+fn instances<'a>(view: &'a Overview, id: &str) -> Vec<&'a RscView> {
+    let top = view.top.iter().map(|at| &view.resources[*at]).filter(|rsc| &*rsc.id == id);
+    let (mut left, mut found): (Vec<&RscView>, _) = (top.collect(), Vec::new());
+    while let Some(rsc) = left.pop() {
+        left.extend(rsc.children.iter().map(|at| &view.resources[*at]));
+        found.extend(rsc.children.is_empty().then_some(rsc));
+    }
+    found
+}
+
+/// Whether any part of the resource is running and the cluster may stop it.
+fn is_running(view: &Overview, id: &str) -> bool {
+    instances(view, id).iter().any(|rsc| rsc.managed && !rsc.nodes.is_empty())
+}
+
+fn needing_stop(cib: &Doc, view: &Overview, deleted: &[Node<'_>]) -> BTreeSet<String> {
+    let (mut ids, mut top_of) = (BTreeSet::new(), BTreeMap::new());
+    for top in deleted {
+        let Some(id) = top.attr("id").filter(|id| is_running(view, id)) else { continue };
+        top_of.extend(parts(*top).map(|part| (part, id)));
+        let has = |rsc: &&RscView, wanted: &str| {
+            rsc.meta.iter().any(|(name, value)| &**name == wanted && is_true(Some(value)))
+        };
+        let is_replicated = |rsc: &&RscView| has(rsc, "promotable") || has(rsc, "notify");
+        let primitives = top.descendants().filter(|part| part.name() == "primitive").count();
+        if primitives > 1 || top.name() == "bundle" || instances(view, id).iter().any(is_replicated)
+        {
+            ids.insert(id.to_owned());
+        }
+    }
+    let constraints = cib_model::section(cib.root(), "constraints");
+    for order in constraints.into_iter().flat_map(|all| all.children_named("rsc_order")) {
+        let members = order.descendants().filter(|element| element.name() == "resource_ref");
+        let named = members.map(|member| member.attr("id"));
+        let named = named.chain([order.attr("first"), order.attr("then")]).flatten();
+        let tops: BTreeSet<&str> = named.filter_map(|id| top_of.get(id).copied()).collect();
+        if tops.len() > 1 {
+            ids.extend(tops.into_iter().map(str::to_owned));
+        }
+    }
+    ids
+}
+
+/// A deleted resource loses `on-fail=block`, so a failed stop would cause fencing.
+fn ensure_stoppable(cib: &Doc, view: &Overview, deleted: &[Node<'_>]) -> anyhow::Result<()> {
+    if !cib_model::cluster_options(cib.root(), Date::now().time()).flag("fencing-enabled") {
+        return Ok(());
+    }
+    let all = deleted.iter().filter_map(|top| top.attr("id")).flat_map(|id| instances(view, id));
+    let mut stuck = all.filter(|rsc| rsc.blocked && rsc.failed && !rsc.maintenance);
+    let Some((rsc, at)) = stuck.find_map(|rsc| Some((rsc, *rsc.nodes.first()?))) else {
+        return Ok(());
+    };
+    let (id, node) = (&rsc.shown_id, &view.nodes[at].name);
+    let reason = format!(
+        "nothing was deleted: {id} failed on {node} and is blocked, and deleting it could get that node \
+         fenced; stop it manually and run 'systole resource cleanup {id}' first, or use --force"
+    );
+    Err(refusal(exit::UNSAFE, reason))
+}
+
+/// Also returns if the cluster does not stop them, as under a DC of release 0.1.0.
+fn wait_until_stopped(cluster: &mut Cluster, ids: &BTreeSet<String>) -> anyhow::Result<Doc> {
+    let since = Instant::now();
+    loop {
+        let idle = cluster.await_idle(POLL)?;
+        let cib = cluster.cib()?;
+        let view = view_of(cib.clone());
+        let mut running = ids.iter().filter(|id| is_running(&view, id));
+        let (Some(id), Idle::Busy(why)) = (running.next(), idle) else { return Ok(cib) };
+        if since.elapsed() + 2 * POLL >= STOP_TIMEOUT {
+            let reason = format!(
+                "nothing was deleted: {id} did not stop within {} s ({why}); stop it with 'systole \
+                 resource disable {id} --wait=SECONDS' first, or use --force",
+                STOP_TIMEOUT.as_secs()
+            );
+            return Err(refusal(exit::TIMEOUT, reason));
+        }
+        // The daemon may immediately reply that it is busy.
+        std::thread::sleep(POLL / 10);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn primitive(id: &str) -> String {
+        format!("<primitive id='{id}' class='ocf' provider='x' type='y'/>")
+    }
+
+    /// All primitives but `idle` run on one node. The stop of `stuck` has failed.
+    fn cib(fencing: bool) -> Doc {
+        let [disk, app, db, cache, ip, web, idle] =
+            ["disk", "app", "db", "cache", "ip", "web", "idle"].map(primitive);
+        let history = ["disk", "app", "db", "cache", "ip", "web", "stuck"].map(|id| {
+            let (action, code) = if id == "stuck" { ("stop", 1) } else { ("start", 0) };
+            format!(
+                "<lrm_resource id='{id}' class='ocf' provider='x' type='y'><lrm_rsc_op \
+                 id='{id}_last_0' operation_key='{id}_{action}_0' operation='{action}' call-id='1' \
+                 rc-code='{code}' op-status='0' interval='0' transition-key='1:1:0:x'/></lrm_resource>"
+            )
+        });
+        let xml = format!(
+            "<cib validate-with='pacemaker-4.0' admin_epoch='0' epoch='1' num_updates='0' \
+             have-quorum='1'><configuration><crm_config><cluster_property_set id='o'><nvpair id='f' \
+             name='stonith-enabled' value='{fencing}'/></cluster_property_set></crm_config><nodes><node \
+             id='1' uname='n1'/></nodes><resources><group id='shop'>{disk}{app}</group><clone id='dbs'>\
+             <meta_attributes id='m'><nvpair id='p' name='promotable' value='true'/></meta_attributes>\
+             {db}</clone><clone id='caches'>{cache}</clone>{ip}{web}{idle}<primitive id='stuck' \
+             class='ocf' provider='x' type='y'><operations><op id='s' name='stop' interval='0' \
+             on-fail='block'/></operations></primitive><primitive id='power' class='stonith' type='z'/>\
+             </resources><constraints><rsc_order id='o1' first='ip' then='web'/><rsc_order id='o2' \
+             first='ip' then='idle'/></constraints></configuration><status><node_state id='1' \
+             uname='n1' in_ccm='true' crmd='online' join='member' expected='member'><lrm>\
+             <lrm_resources>{}</lrm_resources></lrm></node_state></status></cib>",
+            history.concat()
+        );
+        Doc::parse(&xml).unwrap()
+    }
+
+    fn without(cib: &Doc, ids: &[&str]) -> Doc {
+        let mut rest = cib.clone();
+        let resources = cib_model::section(cib.root(), "resources").unwrap();
+        ids.iter().for_each(|id| rest.detach(resources.find_id(id).unwrap().id()));
+        rest
+    }
+
+    #[test]
+    fn resources_are_stopped_first_if_their_definitions_matter_for_the_stop() {
+        let before = cib(true);
+        for (deleted, expected) in [
+            (&["shop"][..], &["shop"][..]),
+            (&["dbs"], &["dbs"]),
+            (&["ip", "web"], &["ip", "web"]),
+            (&["ip"], &[]),
+            (&["disk"], &[]),
+            (&["caches", "web"], &[]),
+            (&["ip", "idle"], &[]),
+        ] {
+            let found = stopped_first(&before, &without(&before, deleted));
+            assert_eq!(Vec::from_iter(found), expected, "{deleted:?}");
+        }
+    }
+
+    #[test]
+    fn a_renamed_group_is_not_deleted() {
+        let before = cib(true);
+        let mut renamed = before.clone();
+        renamed.set_attr(before.root().find_id("shop").unwrap().id(), "id", "store");
+        assert!(stopped_first(&before, &renamed).is_empty());
+    }
+
+    #[test]
+    fn a_blocked_resource_is_not_deleted_if_that_would_fence_its_node() {
+        let check = |fencing: bool, id: &str| {
+            let before = cib(fencing);
+            let deleted = deleted(&before, &without(&before, &[id]));
+            ensure_stoppable(&before, &view_of(before.clone()), &deleted)
+        };
+        let error = check(true, "stuck").unwrap_err().to_string();
+        assert!(error.contains("stuck has failed on n1"), "{error}");
+        check(false, "stuck").unwrap();
+        check(true, "shop").unwrap();
+    }
+}

@@ -1,0 +1,192 @@
+//! Helpers for building CIB changes.
+
+use anyhow::{anyhow, bail};
+use cib_model::{HIDDEN, is_secret_name};
+use cib_store::{Operation, StoreError, Target};
+use cib_xml::patch::{self, Positions};
+use cib_xml::{Doc, Node, NodeId, Style};
+use admin_base::checks::hint;
+use crm_api::exit;
+
+use crate::change::after;
+
+pub use admin_base::checks::KINDS;
+
+/// Maximum number of existing names listed in an error.
+const NAMES_MAX: usize = 30;
+
+/// A not-found error, with the matching exit status.
+pub fn no_such(reason: impl Into<String>) -> anyhow::Error {
+    refusal(exit::NOSUCH, reason)
+}
+
+/// An error for an unknown name; `known` lists the existing names.
+pub fn unknown(what: &str, name: &str, known: &[&str]) -> anyhow::Error {
+    let hint = hint(name, known.iter().copied());
+    let remedy = match known {
+        _ if !hint.is_empty() => hint,
+        [] => "; none are defined".to_owned(),
+        known if known.len() > NAMES_MAX => {
+            let more = known.len() - NAMES_MAX;
+            format!("; available: {} and {more} more", known[..NAMES_MAX].join(", "))
+        }
+        known => format!("; available: {}", known.join(", ")),
+    };
+    no_such(format!("{what} '{name}' does not exist{remedy}"))
+}
+
+/// An error with its exit status.
+pub fn refusal(code: i32, reason: impl Into<String>) -> anyhow::Error {
+    crm_ipc::Error::Failed { code, reason: reason.into() }.into()
+}
+
+/// Converts a store error, keeping its exit status.
+pub fn refused(error: StoreError) -> anyhow::Error {
+    refusal(error.exit_code(), error.to_string())
+}
+
+/// Builds a version-independent operation from the changes that `edit` makes to a CIB.
+///
+/// # Errors
+/// Any error from `edit`.
+pub fn change(
+    cib: &Doc,
+    edit: impl FnOnce(&mut Doc) -> anyhow::Result<()>,
+) -> anyhow::Result<Operation> {
+    let mut after = cib.clone();
+    edit(&mut after)?;
+    Ok(difference(cib, &after))
+}
+
+/// A version-independent operation that turns `before` into `after`.
+pub fn difference(before: &Doc, after: &Doc) -> Operation {
+    let Some(mut patchset) = patch::make(before, after, Positions::Ignore) else {
+        return Operation::Transaction(Vec::new());
+    };
+    if let Some(version) = patchset.root().child("version").map(Node::id) {
+        patchset.detach(version);
+    }
+    Operation::Patch { xml: patchset.root().to_xml(Style::Compact) }
+}
+
+/// Combines several changes into one; each is planned on the result of the previous ones.
+///
+/// # Errors
+/// If any change is invalid.
+pub fn each<T>(
+    cib: &Doc,
+    items: &[T],
+    plan: impl Fn(&Doc, &T) -> anyhow::Result<Operation>,
+) -> anyhow::Result<Operation> {
+    let (mut cib, mut steps) = (cib.clone(), Vec::new());
+    for item in items {
+        let operation = plan(&cib, item)?;
+        cib = after(&cib, &operation).map_err(refused)?;
+        match operation {
+            Operation::Transaction(more) => steps.extend(more),
+            one => steps.push(one),
+        }
+    }
+    Ok(Operation::Transaction(steps))
+}
+
+/// An operation that adds `element` to a section; it fails if the id is taken.
+pub fn create(section: &str, element: &Doc) -> Operation {
+    let target = Target::Section(section.to_owned());
+    Operation::Create { target, xml: element.root().to_xml(Style::Compact) }
+}
+
+/// An operation that deletes the matches of `xpath`.
+///
+/// # Errors
+/// If nothing matches; `what` names the missing object.
+pub fn delete(cib: &Doc, xpath: &str, what: &str) -> anyhow::Result<Operation> {
+    let found = cib.xpath(xpath).map_err(|e| anyhow!("{e}"))?;
+    if found.is_empty() {
+        return Err(no_such(format!("there is no {what}")));
+    }
+    Ok(Operation::DeleteAll { xpath: xpath.to_owned() })
+}
+
+/// An operation that merges `element` into a section.
+pub fn merge(section: &str, element: &Doc) -> Operation {
+    Operation::Modify {
+        target: Target::Section(section.to_owned()),
+        xml: element.root().to_xml(Style::Compact),
+        allow_create: true,
+        score: false,
+    }
+}
+
+/// Parses `name=value`.
+///
+/// # Errors
+/// If `text` does not have that form.
+pub fn pair(text: &str) -> anyhow::Result<(&str, &str)> {
+    match text.split_once('=') {
+        Some((name, value)) if !name.is_empty() => Ok((name, value)),
+        _ => bail!("'{text}' is not of the form NAME=VALUE"),
+    }
+}
+
+/// Adds a block of name-value pairs under `parent`, with ids derived from `prefix`.
+///
+/// # Errors
+/// If an item is not a `name=value` pair.
+pub fn add_pairs(
+    doc: &mut Doc,
+    parent: NodeId,
+    block: &str,
+    prefix: &str,
+    pairs: &[String],
+) -> anyhow::Result<()> {
+    if pairs.is_empty() {
+        return Ok(());
+    }
+    let element = doc.append_element(parent, block);
+    doc.set_attr(element, "id", &format!("{prefix}-{block}"));
+    fill(doc, element, pairs)
+}
+
+/// Adds name-value pairs to a block, with ids derived from the block's.
+///
+/// # Errors
+/// If an item is not a `name=value` pair.
+pub fn fill(doc: &mut Doc, block: NodeId, pairs: &[String]) -> anyhow::Result<()> {
+    let set = doc.node(block).attr("id").unwrap_or_default().to_owned();
+    for text in pairs {
+        let (name, value) = pair(text)?;
+        let nvpair = doc.append_element(block, "nvpair");
+        doc.set_attr(nvpair, "id", &xml_id(&format!("{set}-{name}")));
+        doc.set_attr(nvpair, "name", name);
+        doc.set_attr(nvpair, "value", value);
+    }
+    Ok(())
+}
+
+/// Replaces characters that are invalid in an XML id.
+pub fn xml_id(text: &str) -> String {
+    text.chars().map(|c| if c.is_alphanumeric() || "-_.".contains(c) { c } else { '.' }).collect()
+}
+
+/// An unused id derived from `stem`.
+pub fn free_id(cib: &Doc, stem: &str) -> String {
+    let mut names = std::iter::once(stem.to_owned()).chain((2..).map(|n| format!("{stem}-{n}")));
+    // The range is unbounded, so a free id exists.
+    names.find(|name| cib.root().find_id(name).is_none()).unwrap_or_default()
+}
+
+/// The name-value pairs of all blocks called `block` under `parent`.
+pub fn pairs_of(parent: Node<'_>, block: &str) -> Vec<(String, String)> {
+    let pairs = parent.children_named(block).flat_map(|b| b.children_named("nvpair"));
+    pairs.filter_map(|p| Some((p.attr("name")?.to_owned(), p.attr("value")?.to_owned()))).collect()
+}
+
+/// As [`pairs_of`], without the values of secrets.
+pub fn shown_pairs_of(parent: Node<'_>, block: &str) -> Vec<(String, String)> {
+    let mut pairs = pairs_of(parent, block);
+    for (_, value) in pairs.iter_mut().filter(|(name, _)| is_secret_name(name)) {
+        HIDDEN.clone_into(value);
+    }
+    pairs
+}

@@ -1,0 +1,611 @@
+//! Changes to resources, groups and clones.
+
+mod arrange;
+pub mod hold;
+pub mod placement;
+pub mod rolling;
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, bail, ensure};
+use cib_store::{Operation, Target};
+use cib_xml::{Doc, Node, NodeId, Style, path_of, quoted};
+use admin_base::pause::{Pause, end_after};
+use crm_api::{Info, Request};
+use crm_scheduler::overview::{Overview, RscView};
+
+use crate::disruption::{self, DisruptionPolicy};
+pub use crate::edit::KINDS;
+use crate::edit::{self, add_pairs, free_id, merge, pair, unknown, xml_id};
+use crate::{Cluster, entry, status};
+pub(crate) use arrange::forget;
+pub use arrange::{ungroup, unwrap};
+
+/// The `resources` section.
+pub fn resources(cib: &Doc) -> Option<Node<'_>> {
+    cib_model::section(cib.root(), "resources")
+}
+
+/// Finds the resource `id`.
+///
+/// # Errors
+/// If it does not exist; the error lists the existing resources.
+pub fn find<'a>(cib: &'a Doc, id: &str) -> anyhow::Result<Node<'a>> {
+    let all = || {
+        let all = resources(cib).into_iter().flat_map(|r| r.descendants());
+        all.filter(|n| KINDS.contains(&n.name()))
+    };
+    if let Some(found) = all().find(|n| n.attr("id") == Some(id)) {
+        return Ok(found);
+    }
+    let names: Vec<&str> = all().filter_map(|n| n.attr("id")).collect();
+    Err(unknown("resource", id, &names))
+}
+
+/// The names of a resource or its descendants in the executors and the operation history. Includes deleted
+/// resources that are still tracked.
+pub fn executor_names(view: &Overview, id: &str) -> BTreeSet<String> {
+    fn add(view: &Overview, rsc: &RscView, names: &mut BTreeSet<String>) {
+        if rsc.children.is_empty() {
+            let own = if rsc.unique { &rsc.id } else { &rsc.def.id };
+            names.insert(rsc.history_id.as_deref().unwrap_or(own).to_owned());
+        }
+        rsc.children.iter().for_each(|ix| add(view, &view.resources[*ix], names));
+    }
+    let mut names = BTreeSet::new();
+    let named = |rsc: &&RscView| *rsc.id == *id || *rsc.shown_id == *id || *rsc.def.id == *id;
+    view.resources.iter().filter(named).for_each(|rsc| add(view, rsc, &mut names));
+    names
+}
+
+/// Builds a `<primitive>` from tokens: parameters `NAME=VALUE`, then any number of `op ACTION NAME=VALUE …`,
+/// `meta NAME=VALUE …` and `utilization NAME=VALUE …`. Without operations, it gets a 10-second monitor.
+///
+/// # Errors
+/// If the agent name or a token is invalid.
+pub fn primitive(id: &str, agent: &str, words: &[String], disabled: bool) -> anyhow::Result<Doc> {
+    let mut all = vec![id.to_owned(), agent.to_owned()];
+    all.extend_from_slice(words);
+    if !words.iter().any(|word| word == "op") {
+        all.extend(["op", "monitor", "interval=10s"].map(str::to_owned));
+    }
+    let mut new = entry::element("primitive", &all)?;
+    if disabled {
+        let (root, role) = (new.root_id(), ["meta", "target-role=Stopped"].map(str::to_owned));
+        entry::change(&mut new, "resources", root, &role, entry::update)?;
+    }
+    Ok(new)
+}
+
+/// The parent of a new resource.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Place<'a> {
+    /// At the top level.
+    Alone,
+    /// At the end of this group, which is created if it does not exist.
+    Group(&'a str),
+    /// Into the containers of this bundle.
+    Bundle(&'a str),
+    /// Into a clone.
+    Clone,
+    /// Into a promotable clone.
+    Promotable,
+}
+
+/// Builds the operation that creates a resource from [`primitive`].
+///
+/// # Errors
+/// If the resource already exists.
+pub fn create(cib: &Doc, new: &Doc, place: Place<'_>) -> anyhow::Result<Operation> {
+    let id = new.root().attr("id").unwrap_or_default();
+    match place {
+        Place::Alone => Ok(edit::create("resources", new)),
+        Place::Clone => Ok(edit::create("resources", &in_new_clone(new, false)?)),
+        Place::Promotable => Ok(edit::create("resources", &in_new_clone(new, true)?)),
+        Place::Group(_) | Place::Bundle(_) if find(cib, id).is_ok() => {
+            bail!("resource '{id}' already exists");
+        }
+        Place::Group(group) => Ok(merge("resources", &inside("group", group, new))),
+        Place::Bundle(bundle) => {
+            let known = find(cib, bundle)?;
+            if known.name() != "bundle" {
+                bail!("'{bundle}' is not a bundle");
+            }
+            if let Some(inner) = known.child("primitive").and_then(|inner| inner.attr("id")) {
+                bail!("the bundle {bundle} already has a resource: {inner}");
+            }
+            let network = known.child("network");
+            let has = |name| network.is_some_and(|network| network.attr(name).is_some());
+            if !has("ip-range-start") && !has("control-port") {
+                bail!(
+                    "the cluster could not reach a resource inside {bundle}, and would stop its containers: \
+                     give the bundle an ip-range-start or a control-port first"
+                );
+            }
+            Ok(merge("resources", &inside("bundle", bundle, new)))
+        }
+    }
+}
+
+/// Wraps a resource in an element.
+fn inside(kind: &str, id: &str, inner: &Doc) -> Doc {
+    let mut element = Doc::new(kind);
+    let root = element.root_id();
+    element.set_attr(root, "id", id);
+    element.append_copy(root, inner.root());
+    element
+}
+
+/// Wraps a new primitive in a clone, which takes the options that have no effect on a primitive.
+fn in_new_clone(new: &Doc, promotable: bool) -> anyhow::Result<Doc> {
+    let is_for_clone = |name: &str| {
+        cib_model::CLONE_META
+            .iter()
+            .any(|option| option.name == name || option.former == Some(name))
+    };
+    let (mut inner, mut pairs) = (new.clone(), Vec::new());
+    for block in new.root().children_named("meta_attributes") {
+        let (moved, kept): (Vec<_>, Vec<_>) =
+            block.children().partition(|pair| pair.attr("name").is_some_and(is_for_clone));
+        for pair in &moved {
+            let [name, value] = ["name", "value"].map(|key| pair.attr(key).unwrap_or_default());
+            // `--promotable` sets that option itself.
+            pairs.extend((!promotable || name != "promotable").then(|| format!("{name}={value}")));
+            inner.detach(pair.id());
+        }
+        if kept.is_empty() && !moved.is_empty() {
+            inner.detach(block.id());
+        }
+    }
+    wrapped(inner.root(), &pairs, promotable)
+}
+
+/// Wraps `inner` in a clone.
+fn wrapped(inner: Node<'_>, pairs: &[String], promotable: bool) -> anyhow::Result<Doc> {
+    let id = format!("{}-clone", inner.attr("id").unwrap_or_default());
+    let mut doc = Doc::new("clone");
+    let root = doc.root_id();
+    doc.set_attr(root, "id", &id);
+    doc.append_copy(root, inner);
+    let mut pairs = pairs.to_vec();
+    if promotable {
+        pairs.push("promotable=true".to_owned());
+    }
+    add_pairs(&mut doc, root, "meta_attributes", &id, &pairs)?;
+    Ok(doc)
+}
+
+/// Replaces a resource by another element, in one operation.
+fn replace_by(old: &[&str], new: &Doc) -> Operation {
+    let mut operations = Vec::new();
+    for id in old {
+        let xpath = format!("/cib/configuration/resources//*[@id={}]", quoted(id));
+        operations.push(Operation::DeleteAll { xpath });
+    }
+    operations.push(merge("resources", new));
+    Operation::Transaction(operations)
+}
+
+/// Builds the operation that clones a resource or group.
+///
+/// # Errors
+/// If the resource does not exist, or is part of another one.
+pub fn wrap(cib: &Doc, id: &str, pairs: &[String], promotable: bool) -> anyhow::Result<Operation> {
+    let inner = find(cib, id)?;
+    if inner.parent().is_some_and(|p| p.name() != "resources") {
+        bail!(
+            "{id} is already part of {}",
+            inner.parent().and_then(|p| p.attr("id")).unwrap_or("something")
+        );
+    }
+    Ok(replace_by(&[id], &wrapped(inner, pairs, promotable)?))
+}
+
+/// Builds the operation that puts primitives into a group.
+///
+/// # Errors
+/// If a resource does not exist or is not a primitive.
+pub fn group(cib: &Doc, group: &str, ids: &[String]) -> anyhow::Result<Operation> {
+    let mut doc = Doc::new("group");
+    let root = doc.root_id();
+    doc.set_attr(root, "id", group);
+    for id in ids {
+        let element = find(cib, id)?;
+        if element.name() != "primitive" {
+            bail!("{id} is a {}: only primitives can be in a group", element.name());
+        }
+        doc.append_copy(root, element);
+    }
+    let old: Vec<&str> = ids.iter().map(String::as_str).collect();
+    Ok(replace_by(&old, &doc))
+}
+
+/// Builds the operation that deletes a resource and all constraints on it.
+///
+/// # Errors
+/// If the resource does not exist, or is a fence device used by a fencing level.
+pub fn delete(cib: &Doc, id: &str) -> anyhow::Result<Operation> {
+    let element = find(cib, id)?;
+    // Deleting the last member also deletes its group or clone.
+    let mut top = element;
+    while let Some(parent) = top.parent().filter(|p| KINDS.contains(&p.name())) {
+        if parent.children().filter(|c| KINDS.contains(&c.name())).count() > 1 {
+            break;
+        }
+        top = parent;
+    }
+    let gone = top.descendants().filter(|n| KINDS.contains(&n.name()));
+    let gone: Vec<&str> = gone.filter_map(|n| n.attr("id")).collect();
+    gone.iter().try_for_each(|id| ensure_unused(cib, id))?;
+    edit::change(cib, |doc| {
+        gone.iter().for_each(|id| forget(doc, id));
+        doc.detach(top.id());
+        Ok(())
+    })
+}
+
+/// Rejects deleting a fence device used by a level: that level would then fail, unnoticed until the node must
+/// be fenced.
+fn ensure_unused(cib: &Doc, id: &str) -> anyhow::Result<()> {
+    let levels = cib_model::section(cib.root(), "fencing-topology");
+    let mut levels = levels.into_iter().flat_map(|all| all.children_named("fencing-level"));
+    let names = |level: &Node<'_>| {
+        level.attr("devices").is_some_and(|all| all.split(',').any(|device| device.trim() == id))
+    };
+    let Some(level) = levels.find(names) else { return Ok(()) };
+    let attr = |name| level.attr(name).unwrap_or_default();
+    let target = ["target", "target-pattern", "target-value"].map(attr).concat();
+    bail!(
+        "{id} is in level {} of {target}: delete that level first, with 'systole stonith level delete' or \
+         'systole edit'",
+        attr("index")
+    )
+}
+
+/// Updates a resource's name-value pairs in place, or adds them to its first block; an empty value removes a
+/// pair. Blocks with a rule are untouched, as they apply only to some nodes or times.
+///
+/// Returns `None` if there is nothing to change.
+///
+/// # Errors
+/// If there is no such resource, or an item of `pairs` is malformed.
+pub fn set(
+    cib: &Doc,
+    id: &str,
+    block: &str,
+    pairs: &[String],
+) -> anyhow::Result<Option<Operation>> {
+    let element = find(cib, id)?;
+    let is_plain = |own: &Node<'_>| own.child("rule").is_none() && own.attr("id").is_some();
+    let blocks: Vec<Node<'_>> = element.children_named(block).filter(is_plain).collect();
+    let first = blocks.first().and_then(|own| own.attr("id")).map(str::to_owned);
+    let first = first.unwrap_or_else(|| free_id(cib, &format!("{id}-{block}")));
+    let mut operations = Vec::new();
+    for text in pairs {
+        let (name, value) = pair(text)?;
+        let all = blocks.iter().flat_map(|own| own.children_named("nvpair"));
+        let there: Vec<Node<'_>> = all.filter(|pair| pair.attr("name") == Some(name)).collect();
+        if value.is_empty() {
+            let delete = |pair| Operation::DeleteAll { xpath: path_of(pair) };
+            operations.extend(there.into_iter().map(delete));
+            continue;
+        }
+        let places = there.iter();
+        let places = places.filter_map(|pair| Some([pair.parent()?.attr("id")?, pair.attr("id")?]));
+        let mut places: Vec<[&str; 2]> = places.collect();
+        let own = free_id(cib, &xml_id(&format!("{first}-{name}")));
+        if places.is_empty() {
+            places.push([&first, &own]);
+        }
+        for [holder, own] in places {
+            let mut doc = Doc::new(element.name());
+            let root = doc.root_id();
+            doc.set_attr(root, "id", id);
+            let holder = append(&mut doc, root, block, &[("id", holder)]);
+            append(&mut doc, holder, "nvpair", &[("id", own), ("name", name), ("value", value)]);
+            operations.push(extend(&doc));
+        }
+    }
+    Ok((!operations.is_empty()).then_some(Operation::Transaction(operations)))
+}
+
+/// Adds an element with these attributes.
+fn append(doc: &mut Doc, parent: NodeId, name: &str, attributes: &[(&str, &str)]) -> NodeId {
+    let element = doc.append_element(parent, name);
+    attributes.iter().for_each(|(name, value)| doc.set_attr(element, name, value));
+    element
+}
+
+/// An operation that merges `element` into the resource with its id.
+fn extend(element: &Doc) -> Operation {
+    Operation::Modify {
+        target: Target::Section("resources".to_owned()),
+        xml: element.root().to_xml(Style::Compact),
+        allow_create: false,
+        score: false,
+    }
+}
+
+/// The kind of a manual placement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PlacementKind {
+    /// Prefer the node.
+    Prefer,
+    /// Ban the resource from the node.
+    Ban,
+}
+
+/// Builds the operation that creates a `move` or `ban` constraint. It uses the same id as `crm_resource`, so
+/// that any tool's `clear` finds it.
+///
+/// # Errors
+/// If there is no such resource or node.
+pub fn place(
+    cib: &Doc,
+    info: &Info,
+    id: &str,
+    node: &str,
+    placement_kind: PlacementKind,
+) -> anyhow::Result<Operation> {
+    placement::place(
+        cib,
+        info,
+        id,
+        &placement::PlacementRequest { placement_kind, node, promoted: false, end: None },
+    )
+}
+
+/// Builds the operation that removes the `move` and `ban` constraints.
+///
+/// # Errors
+/// If there are none.
+pub fn clear(cib: &Doc, id: &str) -> anyhow::Result<Operation> {
+    let xpath = format!(
+        "/cib/configuration/constraints/rsc_location[@rsc={}][starts-with(@id,'cli-')]",
+        quoted(id)
+    );
+    let what =
+        format!("constraint created by 'move' or 'ban' for {id}; see 'systole constraint list'");
+    edit::delete(cib, &xpath, &what)
+}
+
+/// Clears failures and reprobes the given resources (default: all), on one node or all.
+///
+/// # Errors
+/// If there is no such resource, or the cluster rejects the request.
+pub fn clean_up(
+    cluster: &mut Cluster,
+    ids: impl IntoIterator<Item = impl AsRef<str>>,
+    node: Option<String>,
+) -> anyhow::Result<()> {
+    let mut ids = ids.into_iter().peekable();
+    if ids.peek().is_none() {
+        cluster.ask(Request::ForgetResource { node, resource: None })?;
+        return Ok(());
+    }
+    let cib = cluster.cib()?;
+    let view = status::view_of(cib.clone());
+    let mut names = BTreeSet::new();
+    // Validate all names before changing anything.
+    for id in ids {
+        let own = executor_names(&view, id.as_ref());
+        if own.is_empty() {
+            find(&cib, id.as_ref())?;
+        }
+        names.extend(own);
+    }
+    names.into_iter().try_for_each(|name| {
+        let (node, resource) = (node.clone(), Some(name));
+        cluster.ask(Request::ForgetResource { node, resource }).map(|_| ())
+    })
+}
+
+/// Poll interval while a restart waits for the stop.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Maximum attempts to release a stopped resource immediately.
+const TRIES: u32 = 20;
+
+/// Stops a resource and starts it again once it has stopped. It starts again after `max_wait` at the latest,
+/// even if this process or its node is lost.
+///
+/// # Errors
+/// If the resource is not running or not managed, the restart is too disruptive, or the stop times out.
+pub fn restart(
+    cluster: &mut Cluster,
+    id: &str,
+    max_wait: Duration,
+    consent: DisruptionPolicy,
+) -> anyhow::Result<()> {
+    let cib = cluster.cib()?;
+    find(&cib, id)?;
+    ensure_restartable(&cib, id)?;
+    cluster.ensure_live()?;
+    let (mut end, mut resume) = (String::new(), Operation::Transaction(Vec::new()));
+    disruption::change(cluster, cib, consent, &mut |cib| {
+        // Another restart may have begun during the wait.
+        ensure_restartable(cib, id)?;
+        end = end_after(max_wait);
+        let pause = Pause::of(find(cib, id)?, &end);
+        resume = pause.end;
+        Ok(pause.begin)
+    })?;
+    let stopped = release(cluster, &resume, max_wait, |cib| active(cib, id).is_none())
+        .with_context(|| format!("{id} cannot be started before {end}"))?;
+    ensure!(
+        stopped,
+        "{id} did not stop within {} s; it is allowed to start again",
+        max_wait.as_secs()
+    );
+    Ok(())
+}
+
+fn ask(cluster: &mut Cluster, operation: Operation) -> anyhow::Result<()> {
+    cluster.ask(Request::Cib { operation, force: false }).map(drop)
+}
+
+/// The resource, if any of it is active.
+fn active(cib: Doc, id: &str) -> Option<RscView> {
+    let view = status::view_of(cib);
+    let mut own = view.resources.into_iter().filter(|rsc| *rsc.id == *id || *rsc.def.id == *id);
+    own.find(|rsc| rsc.partly_active)
+}
+
+/// Rejects restarting a stopped or unmanaged resource.
+fn ensure_restartable(cib: &Doc, id: &str) -> anyhow::Result<()> {
+    match active(cib.clone(), id) {
+        None => bail!("{id} is not running, so it cannot be restarted"),
+        Some(rsc) if !rsc.managed => bail!("{id} is not managed, so it cannot be restarted"),
+        Some(rsc) if is_stopped(&rsc) => {
+            bail!("{id} is being stopped, or another restart is in progress: wait for it to finish")
+        }
+        Some(_) => Ok(()),
+    }
+}
+
+/// Waits up to `max_wait` for a resource to stop, then deletes the settings that keep it stopped. Returns
+/// whether it stopped.
+fn release(
+    cluster: &mut Cluster,
+    resume: &Operation,
+    max_wait: Duration,
+    is_stopped: impl Fn(Doc) -> bool,
+) -> anyhow::Result<bool> {
+    let since = Instant::now();
+    let stopped = loop {
+        if cluster.cib().is_ok_and(&is_stopped) {
+            break true;
+        }
+        if since.elapsed() >= max_wait {
+            break false;
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    };
+    let mut tries = 1;
+    while let Err(error) = ask(cluster, resume.clone()) {
+        if tries >= TRIES {
+            return Err(error);
+        }
+        tries += 1;
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    Ok(stopped)
+}
+
+/// Whether the configuration keeps the resource stopped.
+pub fn is_stopped(rsc: &RscView) -> bool {
+    let is_so = |value: &str| value.eq_ignore_ascii_case("stopped");
+    rsc.meta.iter().any(|(name, value)| &**name == "target-role" && is_so(value))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::change;
+
+    #[test]
+    fn builds_primitive_from_tokens() {
+        let words: Vec<String> =
+            "ip=10.0.0.1 op monitor interval=1s timeout=5s meta migration-threshold=3"
+                .split(' ')
+                .map(str::to_owned)
+                .collect();
+        let doc = primitive("vip", "ocf:systole:vip", &words, false).unwrap();
+        assert_eq!(
+            doc.root().to_xml(Style::Compact),
+            "<primitive id=\"vip\" class=\"ocf\" provider=\"systole\" type=\"vip\">\
+             <instance_attributes id=\"vip-instance_attributes\"><nvpair \
+             id=\"vip-instance_attributes-ip\" name=\"ip\" value=\"10.0.0.1\"/>\
+             </instance_attributes><meta_attributes id=\"vip-meta_attributes\"><nvpair \
+             id=\"vip-meta_attributes-migration-threshold\" name=\"migration-threshold\" \
+             value=\"3\"/></meta_attributes><operations><op id=\"vip-monitor-1s\" \
+             name=\"monitor\" interval=\"1s\" timeout=\"5s\"/></operations></primitive>"
+        );
+    }
+
+    #[test]
+    fn cleanup_uses_executor_names_of_all_members() {
+        let primitive =
+            |id: &str| format!("<primitive id=\"{id}\" class=\"ocf\" provider=\"t\" type=\"x\"/>");
+        let clone = |id, unique, inner: String| {
+            format!(
+                "<clone id=\"{id}\"><meta_attributes id=\"{id}-m\"><nvpair id=\"{id}-n\" \
+                 name=\"globally-unique\" value=\"{unique}\"/></meta_attributes>{inner}</clone>"
+            )
+        };
+        let group = |id, members: [&str; 2]| {
+            format!("<group id=\"{id}\">{}</group>", members.map(primitive).concat())
+        };
+        let node = |id| format!("<node id=\"{id}\" uname=\"n{id}\"/>");
+        let state = |id| {
+            format!(
+                "<node_state id=\"{id}\" uname=\"n{id}\" in_ccm=\"true\" crmd=\"online\" \
+                 join=\"member\" expected=\"member\"/>"
+            )
+        };
+        let resources = [
+            primitive("p"),
+            group("g", ["a", "b"]),
+            clone("c", "false", group("h", ["d", "e"])),
+            clone("u", "true", primitive("f")),
+        ];
+        let xml = format!(
+            "<cib crm_feature_set=\"3.19.0\" validate-with=\"pacemaker-3.9\" epoch=\"1\" \
+             num_updates=\"0\" admin_epoch=\"0\" have-quorum=\"1\"><configuration><crm_config/>\
+             <nodes>{}</nodes><resources>{}</resources><constraints/></configuration>\
+             <status>{}</status></cib>",
+            ["1", "2"].map(node).concat(),
+            resources.concat(),
+            ["1", "2"].map(state).concat(),
+        );
+        let view = status::view_of(Doc::parse(&xml).unwrap());
+        for (id, expected) in [
+            ("p", &["p"][..]),
+            ("g", &["a", "b"]),
+            ("a", &["a"]),
+            ("c", &["d", "e"]),
+            ("h", &["d", "e"]),
+            ("d", &["d"]),
+            ("u", &["f:0", "f:1"]),
+            ("f", &["f:0", "f:1"]),
+            ("f:1", &["f:1"]),
+            ("nothing", &[]),
+        ] {
+            let names: Vec<String> = executor_names(&view, id).into_iter().collect();
+            assert_eq!(names, expected, "{id}");
+        }
+    }
+
+    #[test]
+    fn restart_stop_expires_and_preserves_target_role() {
+        let cib = Doc::parse(
+            "<cib validate-with=\"pacemaker-4.0\" admin_epoch=\"0\" epoch=\"1\" num_updates=\"0\">\
+             <configuration><crm_config/><nodes/><resources><primitive id=\"db\" class=\"ocf\" \
+             provider=\"t\" type=\"x\"><meta_attributes id=\"m\"><nvpair id=\"n\" name=\"target-role\" \
+             value=\"Started\"/></meta_attributes></primitive></resources><constraints/></configuration>\
+             <status/></cib>",
+        );
+        let cib = cib.unwrap();
+        let stopped = |end: &str| {
+            let after =
+                change::after(&cib, &Pause::of(find(&cib, "db").unwrap(), end).begin).unwrap();
+            assert_eq!(change::schema_problems(&after), [""; 0]);
+            assert!(after.root().find_id("n").is_some_and(|n| n.attr("value") == Some("Started")));
+            is_stopped(&status::view_of(after).resources[0])
+        };
+        assert!(stopped("9999-01-01 00:00:00Z"));
+        assert!(!stopped("2000-01-01 00:00:00Z"));
+    }
+
+    #[test]
+    fn errors_name_the_invalid_token() {
+        for (agent, words, expected) in [
+            ("ocf:a", vec![], "is not a valid agent name"),
+            ("Dummy", vec!["ip".to_owned()], "'ip' is not of the form"),
+            ("Dummy", vec!["op".to_owned()], "followed by an action"),
+        ] {
+            let error = primitive("r", agent, &words, false).unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! Manual resource placement: move and ban.
+
+use anyhow::{Context, bail};
+use cib_model::{Role, parse_interval_ms};
+use cib_store::Operation;
+use cib_xml::{Doc, Node};
+use admin_base::dates::{Date, Duration};
+use admin_base::preference::{Preference, role};
+use crm_api::{Info, exit};
+use crm_scheduler::overview::Overview;
+
+use super::{PlacementKind, find};
+use crate::edit::{change, refusal};
+use crate::node;
+
+/// A requested placement.
+#[derive(Clone, Copy, Debug)]
+pub struct PlacementRequest<'a> {
+    /// Whether to prefer or ban the node.
+    pub placement_kind: PlacementKind,
+    pub node: &'a str,
+    /// Whether only the promoted instance is affected.
+    pub promoted: bool,
+    /// Expiry time, if any.
+    pub end: Option<&'a str>,
+}
+
+/// Builds the operation that creates the constraint, replacing an earlier one.
+///
+/// # Errors
+/// If there is no such resource or node.
+pub fn place(
+    cib: &Doc,
+    info: &Info,
+    id: &str,
+    wanted: &PlacementRequest<'_>,
+) -> anyhow::Result<Operation> {
+    find(cib, id)?;
+    let PlacementRequest { placement_kind, node, promoted, end } = *wanted;
+    let node = &node::spelling(cib, info, node);
+    node::id(cib, info, node)?;
+    let ban = placement_kind == PlacementKind::Ban;
+    let preference = Preference { ban, rsc: id, node, role: role(cib, promoted), end };
+    let new = Doc::parse(&preference.to_xml())?;
+    let mut gone = vec![format!("cli-ban-{id}-on-{node}")];
+    gone.extend((!ban).then(|| format!("cli-prefer-{id}")));
+    change(cib, |cib| {
+        let constraints = cib_model::section(cib.root(), "constraints");
+        let constraints = constraints.context("the CIB has no constraints")?.id();
+        let old = cib.node(constraints).children();
+        let old = old.filter(|old| gone.iter().any(|gone| old.attr("id") == Some(gone)));
+        let old: Vec<_> = old.map(|old| old.id()).collect();
+        old.into_iter().for_each(|old| cib.detach(old));
+        new.root()
+            .children()
+            .for_each(|location: Node<'_>| _ = cib.append_copy(constraints, location));
+        Ok(())
+    })
+}
+
+/// Prevents repeated moves from banning a resource from every node.
+///
+/// # Errors
+/// If the resource is already banned from a node.
+pub fn ensure_free(cib: &Doc, id: &str) -> anyhow::Result<()> {
+    let now = Date::now().epoch();
+    let is_over = |ban: &Node<'_>| {
+        let mut ends = ban.descendants().filter_map(|part| Date::parse(part.attr("end")?));
+        ends.any(|end| end.epoch() <= now)
+    };
+    let constraints = cib_model::section(cib.root(), "constraints");
+    let all = constraints.into_iter().flat_map(|constraints| constraints.children());
+    let mut own = all.filter(|ban| ban.attr("rsc") == Some(id) && !is_over(ban));
+    let prefix = format!("cli-ban-{id}-on-");
+    match own.find_map(|ban| ban.attr("id")?.strip_prefix(&*prefix)) {
+        Some(node) => bail!(
+            "{id} is still banned from {node}: specify a destination node, or run 'systole resource clear \
+             {id}' first"
+        ),
+        None => Ok(()),
+    }
+}
+
+/// The node that a resource must leave if none is specified.
+///
+/// # Errors
+/// If the resource is not active on exactly one node.
+pub fn present(view: &Overview, id: &str, promoted: bool) -> anyhow::Result<String> {
+    let own = view.resources.iter().find(|rsc| *rsc.shown_id == *id || *rsc.def.id == *id);
+    let own = own.with_context(|| format!("no status is available for {id}"))?;
+    let mut parts = vec![own];
+    let mut nodes = Vec::new();
+    while let Some(rsc) = parts.pop() {
+        parts.extend(rsc.children.iter().map(|ix| &view.resources[*ix]));
+        if rsc.children.is_empty() && (!promoted || rsc.role == Role::Promoted) {
+            nodes.extend(rsc.nodes.iter().map(|ix| view.nodes[*ix].name.to_string()));
+        }
+    }
+    nodes.sort();
+    nodes.dedup();
+    match &nodes[..] {
+        [node] => Ok(node.clone()),
+        [] => bail!("{id} is not running: specify a node"),
+        _ => Err(refusal(
+            exit::USAGE,
+            format!("{id} is active on {}: specify one of these nodes", nodes.join(", ")),
+        )),
+    }
+}
+
+/// The end of a period starting now, in CIB format.
+///
+/// # Errors
+/// As [`after`].
+pub fn end_of(period: &str) -> anyhow::Result<String> {
+    after(period).map(|end| end.text(true))
+}
+
+/// The end of a period starting now.
+///
+/// # Errors
+/// If `period` is not a duration such as `30m` or `PT30M`.
+pub fn after(period: &str) -> anyhow::Result<Date> {
+    let now = Date::now();
+    if let Some(duration) = Duration::parse(period) {
+        return Ok(now.plus(duration, 1));
+    }
+    if let Some(how) = cib_model::misread_duration(period) {
+        return Err(refusal(exit::USAGE, format!("'{period}' {how}")));
+    }
+    let seconds = i64::from(parse_interval_ms(Some(period)) / 1000);
+    if seconds == 0 {
+        let reason = format!("'{period}' is not a valid duration; use 30m, 2h or PT30M");
+        return Err(refusal(exit::USAGE, reason));
+    }
+    Ok(Date::local(now.epoch() + seconds))
+}

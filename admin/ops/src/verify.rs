@@ -1,0 +1,31 @@
+//! Validates a configuration.
+
+use cib_xml::Doc;
+use admin_base::addresses;
+use serde::Serialize;
+
+use crate::faults::Report;
+
+/// Validation results.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Findings {
+    /// Problems that make the configuration invalid.
+    pub errors: Vec<String>,
+    /// Ineffective or surprising settings.
+    pub warnings: Vec<String>,
+    /// Results of the fault simulation, if it was run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub faults: Option<Report>,
+}
+
+impl Findings {
+    /// Validates a CIB, and adds the given findings about this node's files.
+    pub fn of(cib: Doc, of_files: Vec<String>) -> Findings {
+        let addresses = addresses::problems(&cib, &addresses::node_address);
+        let (errors, warnings): (Vec<_>, Vec<_>) =
+            cli_tools::verify(cib).into_iter().partition(|(is_error, _)| *is_error);
+        let texts = |found: Vec<(bool, String)>| found.into_iter().map(|(_, text)| text);
+        let warnings = texts(warnings).chain(of_files).collect();
+        Findings { errors: texts(errors).chain(addresses).collect(), warnings, faults: None }
+    }
+}
