@@ -1,10 +1,10 @@
 #!/bin/sh
 # Begins the first process of a guest that shares two disks over iSCSI with itself. On the kernel's command
-# line, `folder` names a folder that outlives the guest, with the program and its configuration, and
+# line, `directory` names a directory that outlives the guest, with the program and its configuration, and
 # `packages` is where the lab's packages are unpacked.
 mount -t proc proc /proc
 argument() { tr ' ' '\n' </proc/cmdline | sed -n "s/^$1=//p"; }
-folder=$(argument folder)
+directory=$(argument directory)
 packages=$(argument packages)
 
 if [ ! -e /inside ]; then
@@ -15,24 +15,24 @@ if [ ! -e /inside ]; then
     mount -t overlay new -o lowerdir=/,upperdir=/run/upper,workdir=/run/work /run/root
     cd /run/root || exit
     touch inside
-    cp "$packages/open-iscsi/sbin/iscsistart" "$folder/systole" usr/sbin
+    cp "$packages/open-iscsi/sbin/iscsistart" "$directory/systole" usr/sbin
     cp -a "$packages/libisns0/usr/lib" "$packages/libopeniscsiusr/usr/lib" usr
     cp -r "$packages/fence-agents/usr/share/fence" usr/share
-    for name in $("$folder/systole" --tool-names | grep -v '^fence_'); do
+    for name in $("$directory/systole" --tool-names | grep -v '^fence_'); do
         ln -sf systole "usr/sbin/$name"
     done
     mkdir -p lib/modules etc/target/pr etc/target/alua etc/corosync srv/data
     ln -sfn /usr/lib/uml/modules/* lib/modules
-    [ ! -e "$folder/volume" ] || install -D "$folder/volume" usr/lib/ocf/resource.d/lab/volume
-    cp "$folder/corosync.conf" etc/corosync
+    [ ! -e "$directory/volume" ] || install -D "$directory/volume" usr/lib/ocf/resource.d/lab/volume
+    cp "$directory/corosync.conf" etc/corosync
     mount -t proc new proc
     mount -t sysfs new sys
     mount -t devtmpfs new dev
     mount -t tmpfs new run
     mount -t tmpfs new tmp
-    mkdir -p ".$folder"
-    mount --bind "$folder" ".$folder"
-    exec chroot . "$folder/init"
+    mkdir -p ".$directory"
+    mount --bind "$directory" ".$directory"
+    exec chroot . "$directory/init"
 fi
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin
 say() { echo "[$(cut -d' ' -f1 /proc/uptime)] $*"; }

@@ -25,7 +25,7 @@ END
 /usr/lib/systemd/systemd-udevd --daemon
 udevadm trigger --action=add
 udevadm settle
-multipathd -d -v2 >"$folder/multipathd.log" 2>&1 &
+multipathd -d -v2 >"$directory/multipathd.log" 2>&1 &
 while [ ! -b /dev/mapper/mpatha ]; do sleep 0.3; done
 multipath -ll
 sg_persist --out --register-ignore --param-sark=0x2 /dev/sde
@@ -36,7 +36,7 @@ for place in /var/lib/pacemaker /var/lib/corosync /var/log; do
     mount -t tmpfs new "$place"
 done
 cp "$packages/fence-agents/usr/sbin/fence_mpath" /usr/sbin
-systole daemon >"$folder/alpha.log" 2>&1 &
+systole daemon >"$directory/alpha.log" 2>&1 &
 while ! systole cluster status >/dev/null 2>&1; do sleep 0.3; done
 systole --force stonith create disks fence_mpath devices=/dev/mapper/mpatha \
     pcmk_host_argument=key "pcmk_host_map=alpha:1;beta:2" meta provides=unfencing

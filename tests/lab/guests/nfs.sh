@@ -1,6 +1,6 @@
 #!/bin/sh
 # The first process of a guest with Debian's NFS server and systemd. It does what the manual says, and tries the
-# server as a client. On the kernel's command line, `folder` names a folder that outlives the guest, and `packages`
+# server as a client. On the kernel's command line, `directory` names a directory that outlives the guest, and `packages`
 # is where the lab's packages are unpacked. The guest's disk is that of the recipe.
 say() { echo "[$(cut -d' ' -f1 /proc/uptime)] $*"; }
 if [ $$ = 1 ] && [ ! -e /inside ]; then
@@ -21,8 +21,8 @@ if [ $$ = 1 ] && [ ! -e /inside ]; then
     done
     mkdir -p lib/modules etc/corosync etc/nfs.conf.d
     ln -sfn /usr/lib/uml/modules/* lib/modules
-    ln -s "$folder/systole" usr/sbin/systole
-    cp "$folder/corosync.conf" etc/corosync
+    ln -s "$directory/systole" usr/sbin/systole
+    cp "$directory/corosync.conf" etc/corosync
     # What the packages do when they are installed.
     touch etc/exports
     cp usr/share/nfs-common/conffiles/*.conf etc
@@ -35,9 +35,9 @@ DefaultDependencies=no
 Wants=rpcbind.socket
 After=rpcbind.socket
 [Service]
-Environment=folder=$folder
-ExecStart=/bin/sh $folder/init
-StandardOutput=file:$folder/story
+Environment=directory=$directory
+ExecStart=/bin/sh $directory/init
+StandardOutput=file:$directory/story
 StandardError=inherit
 END
     mount -t proc new proc
@@ -45,8 +45,8 @@ END
     mount -t devtmpfs new dev
     mount -t tmpfs new run
     mount -t tmpfs new tmp
-    mkdir -p ".$folder"
-    mount --bind "$folder" ".$folder"
+    mkdir -p ".$directory"
+    mount --bind "$directory" ".$directory"
     exec chroot . /usr/bin/env SYSTEMD_GENERATOR_PATH=/run/none SYSTEMD_LOG_TARGET=null \
         /lib/systemd/systemd --system --unit=story.service --show-status=no
 fi
@@ -72,12 +72,12 @@ ip link set eth1 up
 mkdir -p /dev/disk/by-id /var/lib/pacemaker/cib
 ln -s /dev/ubda /dev/disk/by-id/wwn-0x6001405b
 mkfs.ext4 -q /dev/ubda
-sh -exc "$(cat "$folder/prepare")"
+sh -exc "$(cat "$directory/prepare")"
 # For the server, root on a client is nobody in particular.
 mount /dev/ubda /srv/nfs && chmod 1777 /srv/nfs/share && umount /srv/nfs
-cp "$folder/cib.xml" /var/lib/pacemaker/cib
+cp "$directory/cib.xml" /var/lib/pacemaker/cib
 say "the disk is prepared"
-systole daemon >"$folder/log" 2>&1 &
+systole daemon >"$directory/log" 2>&1 &
 
 until mount -t nfs 10.77.0.102:/srv/nfs/share /mnt 2>/dev/null; do sleep 1; done
 echo "from a client" >/mnt/file

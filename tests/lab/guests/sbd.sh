@@ -1,9 +1,9 @@
 #!/bin/sh
-# The first process of a guest that is fenced by a message on its second disk. `folder` on the kernel's
-# command line names a folder that outlives the guest, with the program.
+# The first process of a guest that is fenced by a message on its second disk. `directory` on the kernel's
+# command line names a directory that outlives the guest, with the program.
 mount -t proc proc /proc
-folder=$(tr ' ' '\n' </proc/cmdline | sed -n 's/^folder=//p')
-if [ -e "$folder/ready" ]; then
+directory=$(tr ' ' '\n' </proc/cmdline | sed -n 's/^directory=//p')
+if [ -e "$directory/ready" ]; then
     echo "the host was reset"
     exec poweroff -f
 fi
@@ -19,13 +19,13 @@ SBD_DEVICE=/dev/ubda
 SBD_WATCHDOG_DEV=/dev/watchdog1
 END
 
-"$folder/systole" daemon --config "$folder/corosync.conf" 2>&1 &
+"$directory/systole" daemon --config "$directory/corosync.conf" 2>&1 &
 for _ in 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15; do
     sleep 1
-    "$folder/systole" status >/dev/null 2>&1 && break
+    "$directory/systole" status >/dev/null 2>&1 && break
 done
 sleep 2
-touch "$folder/ready"
+touch "$directory/ready"
 sleep 40
 echo "nothing has reset the host"
 poweroff -f

@@ -1,5 +1,5 @@
 # Two hosts, alpha and beta, share the disks. Each has a network, mounts, a name and an iSCSI initiator of its
-# own. alpha can be cut off from the network, and keeps its path to the disks then. Their logs are in the folder.
+# own. alpha can be cut off from the network, and keeps its path to the disks then. Their logs are in the directory.
 #
 # On the kernel's command line, the hosts in `debian` have Debian's fence agents. With `until=fenced` the guest
 # ends before alpha returns, and with `paths=2` beta has two paths to the first disk, one of which fails.
@@ -38,7 +38,7 @@ boot() {
     agent=
     case ,$(argument debian), in *,"$1",*) agent=$packages/fence-agents/usr/sbin/fence_scsi ;; esac
     nsenter --net="/run/netns/$1" unshare -m -u sh /tmp/boot "$1" "$2" "$3" "$agent" \
-        >"$folder/$1.log" 2>&1 &
+        >"$directory/$1.log" 2>&1 &
     echo $! >"/tmp/$1.pid"
 }
 on() {
@@ -49,7 +49,7 @@ on() {
 has_mounted() { grep -q /srv/data "/proc/$(cat "/tmp/$1.pid")/mountinfo"; }
 keys() { sg_persist --in --read-keys "/dev/sd$1" | grep -o '0x[0-9a-f]\{8\}$' | sort; }
 has_keys() { [ "$(keys "$1" | wc -w)" = "$2" ]; }
-logged() { grep -q "$2" "$folder/$1.log"; }
+logged() { grep -q "$2" "$directory/$1.log"; }
 
 ip link add switch up type bridge
 number=0
@@ -65,7 +65,7 @@ done
 boot alpha "8 0" "8 16"
 boot beta "$first_of_beta" "8 48"
 wait_until "the cluster has quorum" logged beta "with quorum"
-on beta cibadmin --replace --xml-file "$folder/cib.xml"
+on beta cibadmin --replace --xml-file "$directory/cib.xml"
 on beta systole stonith create scsi fence_scsi devices=/dev/shared/first "pcmk_host_list=alpha beta"
 wait_until "alpha has mounted the disk" has_mounted alpha
 echo "registered at that time:" $(cat /tmp/keys-alpha)
@@ -97,7 +97,7 @@ done
 ip link set alpha master switch
 wait_until "alpha has left" logged alpha "the daemon has ended with 100"
 has_mounted alpha || say "alpha has let go of the disk"
-on alpha systole daemon >>"$folder/alpha.log" 2>&1 &
+on alpha systole daemon >>"$directory/alpha.log" 2>&1 &
 wait_until "alpha has mounted the disk again" has_mounted alpha
 echo "registered now:" $(cat /tmp/keys-alpha)
 on alpha cat /srv/data/file

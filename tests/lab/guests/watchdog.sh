@@ -1,16 +1,16 @@
 #!/bin/sh
-# The first process of a guest whose daemon feeds a watchdog. On the kernel's command line, `folder` names a
-# folder that outlives the guest, with the program, and `packages` is where the lab's packages are unpacked.
+# The first process of a guest whose daemon feeds a watchdog. On the kernel's command line, `directory` names a
+# directory that outlives the guest, with the program, and `packages` is where the lab's packages are unpacked.
 # With `crash=yes`, the guest shows how a host ends itself.
 mount -t proc proc /proc
 argument() { tr ' ' '\n' </proc/cmdline | sed -n "s/^$1=//p"; }
-folder=$(argument folder)
+directory=$(argument directory)
 packages=$(argument packages)
-if [ -e "$folder/hung" ]; then
+if [ -e "$directory/hung" ]; then
     echo "the watchdog has restarted the host"
     exec poweroff -f
 fi
-if [ -e "$folder/crashed" ]; then
+if [ -e "$directory/crashed" ]; then
     echo "the host has started again"
     exec poweroff -f
 fi
@@ -26,7 +26,7 @@ SBD_WATCHDOG_DEV=/dev/watchdog1
 SBD_WATCHDOG_TIMEOUT=3
 END
 start() {
-    "$folder/systole" daemon --config "$folder/corosync.conf" 2>&1 &
+    "$directory/systole" daemon --config "$directory/corosync.conf" 2>&1 &
     daemon=$!
 }
 
@@ -37,7 +37,7 @@ if [ "$(argument crash)" = yes ]; then
     echo "the daemon crashes"
     kill -KILL $daemon
     wait $daemon
-    touch "$folder/crashed"
+    touch "$directory/crashed"
     start
     # All programs are killed a moment before the host is off, and so is the first of these.
     sleep 20
@@ -47,23 +47,23 @@ if [ "$(argument crash)" = yes ]; then
 fi
 
 start
-until "$folder/systole" property list 2>/dev/null | grep -q have-watchdog=true; do sleep 0.2; done
+until "$directory/systole" property list 2>/dev/null | grep -q have-watchdog=true; do sleep 0.2; done
 # For longer than the watchdog's timeout.
 sleep 4
 # `pcs` has Debian's `sbd` look for watchdogs. That of User-Mode Linux itself is hidden.
 mount --bind /dev/null /dev/watchdog
-mkdir -p "$folder/sbin"
-cat >"$folder/sbin/sbd" <<END
+mkdir -p "$directory/sbin"
+cat >"$directory/sbin/sbd" <<END
 #!/bin/sh
 export LD_LIBRARY_PATH=$(echo "$packages"/lib*/usr/lib/x86_64-linux-gnu | tr ' ' :)
 exec $packages/sbd/usr/sbin/sbd "\$@"
 END
-chmod +x "$folder/sbin/sbd"
-mount --bind "$folder/sbin" /usr/sbin
+chmod +x "$directory/sbin/sbd"
+mount --bind "$directory/sbin" /usr/sbin
 PYTHONPATH=$packages/pcs/usr/lib/python3/dist-packages \
     /usr/bin/python3 -B "$packages/pcs/usr/sbin/pcs" stonith sbd watchdog list 2>&1
 umount /usr/sbin
-"$folder/systole" property list 2>&1
+"$directory/systole" property list 2>&1
 kill $daemon
 wait $daemon
 sleep 5
@@ -71,8 +71,8 @@ echo "the host lives without the daemon"
 
 start
 # It answers only once it has armed the watchdog.
-until "$folder/systole" status >/dev/null 2>&1; do sleep 0.2; done
-touch "$folder/hung"
+until "$directory/systole" status >/dev/null 2>&1; do sleep 0.2; done
+touch "$directory/hung"
 kill -STOP $daemon
 sleep 20
 echo "nothing has restarted the host"
