@@ -283,8 +283,8 @@ mod tests {
         refused("ocf:t:vip", &[IP, ("cuont", "3")], "", "did you mean 'count'?");
         refused("ocf:t:vip", &[], "", "the parameter 'ip' is required");
         refused("ocf:t:vip", &[IP, ("count", "many")], "", "count=many is not an integer");
-        refused("ocf:t:vip", &[IP, ("nodad", "perhaps")], "", "neither true nor false");
-        refused("ocf:t:vip", &[IP, ("mode", "c")], "", "mode=c is none of a, b");
+        refused("ocf:t:vip", &[IP, ("nodad", "perhaps")], "", "is not a boolean (true or false)");
+        refused("ocf:t:vip", &[IP, ("mode", "c")], "", "mode=c is not one of a, b");
         refused("ocf:t:vip", &[("ip", "10.0.0.1/16")], "", "ip=10.0.0.1/16 is not an address");
         let fence = "stonith:fence_t";
         refused(fence, &[IP, ("pcmk_hostlist", "a")], "", "did you mean 'pcmk_host_list'?");

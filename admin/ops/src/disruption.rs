@@ -197,7 +197,7 @@ mod tests {
             ensure_none(&before, &after(&before, &operation).unwrap())
         };
         let refused = standby(&text, "a").unwrap_err();
-        assert!(refused.to_string().contains("0 instances of db would go on running"), "{refused}");
+        assert!(refused.to_string().contains("0 instances of db would remain running"), "{refused}");
         let code = refused.downcast_ref::<crm_ipc::Error>().map(crm_ipc::Error::exit_code);
         assert_eq!(code, Some(exit::UNSAFE));
         standby(&text, "b").unwrap();

@@ -200,7 +200,7 @@ mod tests {
                     transition-key=\"2:2:0:a\" transition-magic=\"-1:193;2:2:0:a\"/>";
         assert_eq!(left(unmanaged, ""), ["db (not managed)"]);
         assert_eq!(left("", ""), ["db (not stopped yet)"]);
-        assert_eq!(left("", stop), ["db (its stop is under way)"]);
+        assert_eq!(left("", stop), ["db (stop in progress)"]);
     }
 
     #[test]

@@ -572,9 +572,9 @@ mod tests {
         let stopped = || cib(DB, &["start", "stop"]);
         let wish = "id=\"cli-prefer-db\" rsc=\"db\" score=\"INFINITY\"";
         assert_eq!(told(started(), wish), ["kept on a by a move"]);
-        assert_eq!(told(stopped(), wish), ["a move wants it on a"]);
+        assert_eq!(told(stopped(), wish), ["move to a requested"]);
         let ban = "id=\"cli-ban-db-on-a\" rsc=\"db\" score=\"-INFINITY\"";
-        assert_eq!(told(started(), ban), ["a ban wants it off a"]);
+        assert_eq!(told(started(), ban), ["banned from a, but still active there"]);
         assert_eq!(told(stopped(), ban), ["kept off a by a ban"]);
         let configured = "id=\"location-db-a\" rsc=\"db\" score=\"INFINITY\"";
         assert!(told(started(), configured).is_empty(), "that is how it is configured");
@@ -582,11 +582,11 @@ mod tests {
         let unpromoted = || cib(&promotable(""), &["start"]);
         let promoted = || cib(&promotable(""), &["start", "promote"]);
         let wish = "id=\"cli-prefer-c\" rsc=\"c\" role=\"Promoted\" score=\"INFINITY\"";
-        assert_eq!(told(unpromoted(), wish), ["a move wants it promoted on a"]);
+        assert_eq!(told(unpromoted(), wish), ["promotion on a requested by a move"]);
         assert_eq!(told(promoted(), wish), ["kept promoted on a by a move"]);
         let ban = "id=\"cli-ban-c-on-a\" rsc=\"c\" role=\"Promoted\" score=\"-INFINITY\"";
         assert_eq!(told(unpromoted(), ban), ["kept from being promoted on a by a ban"]);
-        assert_eq!(told(promoted(), ban), ["a ban wants it unpromoted on a"]);
+        assert_eq!(told(promoted(), ban), ["banned from promotion on a, but still promoted there"]);
     }
 
     #[test]
@@ -652,7 +652,7 @@ mod tests {
         };
         let failed = told(true, None, &[unfencing("failed")]);
         assert!(
-            failed.contains("a could not be unfenced: no key; it is being retried"),
+            failed.contains("a could not be unfenced: no key; the operation is being retried"),
             "{failed}"
         );
         assert!(told(true, None, &[unfencing("pending")]).contains("a is being unfenced."));
@@ -672,11 +672,11 @@ mod tests {
         let change = unconfirmed::change(&cib("old"), &cib("new"), "1970-01-01 01:00:00Z").unwrap();
         let waits = crate::change::after(&cib("old"), &change).unwrap();
         assert_eq!(waiting(&cib("old"), 0), None);
-        assert!(waiting(&waits, 3475).unwrap().contains("taken back in 2 min 5 s"));
+        assert!(waiting(&waits, 3475).unwrap().contains("rolled back in 2 min 5 s"));
         assert!(waiting(&waits, 3600).unwrap().contains("as soon as there is a DC"));
         let text = waits.root().to_xml(cib_xml::Style::Compact);
         let changed = Doc::parse(&text.replace("type=\"new\"", "type=\"newer\"")).unwrap();
-        assert!(waiting(&changed, 3600).unwrap().contains("cannot be taken back"));
+        assert!(waiting(&changed, 3600).unwrap().contains("cannot be rolled back"));
     }
 
     #[test]

@@ -64,8 +64,8 @@ fn a_text_that_was_not_edited_changes_nothing() {
 
 #[test]
 fn rejects_partial_configuration() {
-    refused("", "the text names no node");
-    refused("primitive a ocf:t:x", "the text names no node");
+    refused("", "the input defines no nodes");
+    refused("primitive a ocf:t:x", "the input defines no nodes");
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn errors_include_line_number() {
 primitive a ocf:t:x
 
 primitve b ocf:t:x",
-        "line 4: 'primitve' is not a kind",
+        "line 4: unknown object type 'primitve'",
     );
     refused("primitive a ocf:t:x op monitor itnerval=5s", "did you mean 'interval'?");
     refused(
@@ -129,10 +129,10 @@ primitve b ocf:t:x",
     );
     refused("primitive a ocf:t:x\nprimitive a ocf:t:y", "line 2: 'a' already exists");
     refused("group g a", "line 1: resource 'a' does not exist");
-    refused("group g h\ngroup h g", "is inside of itself");
+    refused("group g h\ngroup h g", "contains itself");
     refused("node gamma standby=on", "node 'gamma' does not exist");
     refused("primitive a ocf:t:x text='one\ntwo", "line 1: unterminated quoted string");
-    refused("  op monitor", "line 1: it begins with a blank");
+    refused("  op monitor", "line 1: the line is indented");
     refused("location l a rule pingd less 1", "'pingd less' is not a condition");
-    refused("xml resources\n  <primitive", "not an XML element");
+    refused("xml resources\n  <primitive", "invalid XML element");
 }

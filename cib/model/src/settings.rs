@@ -490,7 +490,7 @@ mod tests {
         let found = of(&options(&[("cluster-ipc-limit", "9")]), None);
         assert_eq!(found.len(), 1, "{found:?}");
         assert!(found[0].starts_with("cluster-ipc-limit in the cluster options has no"));
-        assert!(found[0].contains("limits for waiting messages"), "{found:?}");
+        assert!(found[0].contains("message queue limits"), "{found:?}");
         let typo = of(&options(&[("stonith-enabeld", "false")]), None);
         assert!(typo[0].ends_with("there is no such option"), "{typo:?}");
     }

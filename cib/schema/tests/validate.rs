@@ -74,7 +74,7 @@ fn problems_include_expected_values() {
     check(
         "resources",
         r#"<template id="t" class="systemd" type="x"/><primitive id="a" template="t"/><primitive id="a" template="t"/>"#,
-        "id \"a\" is used already, see line 3",
+        "id \"a\" is already in use, see line 3",
     );
     check(
         "constraints",

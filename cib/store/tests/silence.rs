@@ -80,7 +80,7 @@ fn missing_member_state_is_logged_and_requested_again() {
     let [Effect::Warning(text), Effect::Broadcast(Message::State(_))] = &effects[..] else {
         panic!("{effects:?}")
     };
-    assert!(text.contains("node 3 has not said in 5 s"), "{text}");
+    assert!(text.contains("node 3 has not reported its CIB version in 5 s"), "{text}");
     assert!(store.poll_timeout().is_some_and(|next| next > due));
     store.handle(due, Input::Delivered { sender: NodeId(3), message: own });
     assert!(store.is_synced());

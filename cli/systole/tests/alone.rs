@@ -74,7 +74,7 @@ fn tools_list_all_built_in_agents() {
 
 #[test]
 fn missing_agent_error_includes_remedy() {
-    refuses("resource agents nonsense", "the classes are ocf");
+    refuses("resource agents nonsense", "valid classes are ocf");
     refuses("resource agents ocf:nobody", "the OCF providers are");
     refuses("resource describe ocf:systole:vpi", "did you mean ocf:systole:vip?");
     refuses("resource describe a:b:c", "is not a valid agent name");

@@ -29,9 +29,9 @@ fn doctor_finds_missing_prerequisites() {
     assert_eq!(done.status.code(), Some(1), "{}", String::from_utf8_lossy(&done.stderr));
     let found: Vec<serde_json::Value> = serde_json::from_slice(&done.stdout).unwrap();
     for part in [
-        "127.0.0.1 means this host only",
-        "pacemaker-99.0, which this release does not know",
-        "the fence device bmc does not answer",
+        "127.0.0.1 is a loopback address",
+        "pacemaker-99.0, which this release does not support",
+        "the fence device bmc does not respond",
         "the BMC's address is missing",
         "/etc/multipath.conf has no reservation_key",
         "db cannot run here: the agent ocf:nobody:nothing is not installed",

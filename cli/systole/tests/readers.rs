@@ -55,5 +55,5 @@ fn results_that_cannot_be_written_are_an_error() {
     let done = systole("completion bash").stdout(full()).output().unwrap();
     let stderr = String::from_utf8(done.stderr).unwrap();
     assert_eq!(done.status.code(), Some(1), "{stderr}");
-    assert!(stderr.contains("the results cannot be written"), "{stderr}");
+    assert!(stderr.contains("cannot write the output"), "{stderr}");
 }

@@ -427,7 +427,7 @@ mod tests {
         std::fs::write(&path, "first line\nsecond line\nthird line\n").expect("it is written");
         assert_eq!(end_of(&path, 100).expect("a log"), "first line\nsecond line\nthird line\n");
         let end = end_of(&path, 15).expect("a log");
-        assert_eq!(end, "[19 bytes before this are left out]\nthird line\n");
+        assert_eq!(end, "[19 earlier bytes omitted]\nthird line\n");
         assert!(end_of(Path::new("/dev/null"), 15).is_err());
     }
 

@@ -92,7 +92,7 @@ mod tests {
         let kept = std::fs::read(&path).unwrap();
         std::fs::remove_file(&path).unwrap();
         assert_eq!((made.len(), mode & 0o7777), (1024, 0o400));
-        assert!(again.contains("exists already"), "{again}");
+        assert!(again.contains("already exists"), "{again}");
         assert_eq!(made, kept);
     }
 

@@ -365,14 +365,14 @@ mod tests {
         assert_eq!(examine(&by_watchdogs()), []);
         let (severity, what) = only(Facts { has_external_device: true, ..by_watchdogs() });
         assert_eq!(severity, Severity::Warning);
-        assert!(what.starts_with("only watchdogs fence"), "{what}");
+        assert!(what.starts_with("watchdogs are the only fencing method"), "{what}");
     }
 
     #[test]
     fn address_must_be_reachable_by_peers() {
         let of = |link: Link| only(Facts { links: vec![link], ..fine() }).1;
-        assert!(of(on("127.0.1.1")).contains("means this host only"));
-        assert!(of(Link { ips: vec![], ..on("::1") }).contains("has no address"));
+        assert!(of(on("127.0.1.1")).contains("is a loopback address"));
+        assert!(of(Link { ips: vec![], ..on("::1") }).contains("cannot be resolved"));
         assert!(of(Link { is_ours: false, ..on("192.0.2.1") }).contains("not an address of"));
         assert!(of(Link { taken: true, ..on("192.0.2.1") }).contains("uses UDP port 5405"));
     }
@@ -406,11 +406,11 @@ mod tests {
             found.map(|Finding { what, remedy, .. }| format!("{what}; {remedy}"))
         };
         assert_eq!([of(1, false), of(1, true), of(0, true)], [None, None, None]);
-        assert!(of(0, false).unwrap().contains("a path to /dev/sdb that has failed"));
+        assert!(of(0, false).unwrap().contains("a failed path to /dev/sdb"));
         let start = "/dev/sdb is only one of 2 paths to its disk: if this path fails, fencing loses access to the disk; ";
         assert!(of(2, false).unwrap().starts_with(&format!("{start}install multipath-tools")));
         assert!(
-            of(2, true).unwrap().starts_with(&format!("{start}name the device in /dev/mapper"))
+            of(2, true).unwrap().starts_with(&format!("{start}use the /dev/mapper device"))
         );
     }
 

@@ -165,7 +165,7 @@ mod tests {
             ..Membership::default()
         };
         let failed = failed_links(&ring);
-        assert!(failed[0].starts_with("Link 2 from this node to node2 (10.0.2.2) does not work"));
+        assert!(failed[0].starts_with("Link 2 from this node to node2 (10.0.2.2) is down"));
         assert_eq!(failed.len(), 1);
         assert_eq!(
             lines(&ring),
@@ -176,8 +176,8 @@ mod tests {
                 "    2 node2                member, votes only",
                 "        link 0 (10.0.0.2): up, 0.25 ms round trip, 1.5 % loss, MTU 1450",
                 "        link 1 (10.0.1.2): up, 0.25 ms round trip, 1.5 % loss, MTU 1450, \
-                 in reserve",
-                "        link 2 (10.0.2.2): does NOT work",
+                 backup",
+                "        link 2 (10.0.2.2): DOWN",
                 "    3 node3                member, suspected for 1.2 s",
                 "    4 node4                not a member, lost for 1.2 s",
                 "    5 node5                NOT a member: its release is incompatible with this node's; \

@@ -106,7 +106,7 @@ mod tests {
         let of = |name: &str| details(&find(name)[0]);
         let text = of("cluster-ipc-limit");
         assert!(text.starts_with("cluster-ipc-limit (cluster option)\n"), "{text}");
-        assert!(text.contains("\n  Without effect: the limits"), "{text}");
+        assert!(text.contains("\n  Without effect: the message queue limits"), "{text}");
         assert!(of("no-quorum-policy").contains("\n  In effect: read by the scheduler\n"));
         assert!(of("totem.token").contains("Unit: milliseconds\n  Default: 3000"));
     }
@@ -117,8 +117,8 @@ mod tests {
         let of = |name: &str| details(options.iter().find(|s| s.name.ends_with(name)).unwrap());
         assert!(of("--listen").contains("In effect: read by the tool"));
         assert!(of("--tls").contains("Without effect: the executor is local"));
-        let count = format!("{} in force, 2 without effect", options.len() - 2);
-        assert!(list(&options).ends_with(&format!("In all: {count}\n")));
+        let count = format!("{} in effect, 2 without effect", options.len() - 2);
+        assert!(list(&options).ends_with(&format!("Total: {count}\n")));
         let everything = list(&named(None));
         for line in ["\ncluster option: ", "\n  crm_mon --one-shot ", "\n  TOOL --help "] {
             assert_eq!(everything.matches(line).count(), 1, "{line}");

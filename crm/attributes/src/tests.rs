@@ -204,7 +204,7 @@ fn diverged_replicas_log_an_error_and_converge() {
     members.update(&["n2"], "n1", "a", "2");
     let errors = members.view(2, &[&all]);
     assert_eq!(errors.len(), 1, "{errors:?}");
-    assert!(errors[0].contains("attributes of n1 are not the same here"), "{errors:?}");
+    assert!(errors[0].contains("attributes of n1 differs from"), "{errors:?}");
     members.same(&all);
     assert_eq!(members.0["n2"].get("n1", "a"), Some("1"), "as its own node has it");
     assert_eq!(members.view(3, &[&all]), Vec::<String>::new());
@@ -244,7 +244,7 @@ fn buffered_changes_are_bounded_if_a_member_never_sends_its_values() {
         }
     }
     assert_eq!(errors.len(), 1, "{errors:?}");
-    assert!(errors[0].contains("have come from n1, n2,"), "{errors:?}");
+    assert!(errors[0].contains("were received from n1, n2,"), "{errors:?}");
     assert!(attributes.merge.is_none());
 }
 

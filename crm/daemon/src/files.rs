@@ -575,7 +575,7 @@ mod tests {
         assert!(files.finish().is_err());
         let loaded = files.load().unwrap();
         assert_eq!(epoch(&loaded), "2");
-        assert!(loaded.warnings[0].contains("cannot be moved"), "{:?}", loaded.warnings);
+        assert!(loaded.warnings[0].contains("cannot checkpoint"), "{:?}", loaded.warnings);
         fs::remove_dir(&obstacle).unwrap();
         let loaded = files.load().unwrap();
         assert_eq!((epoch(&loaded), loaded.warnings.len()), ("2", 0));

@@ -203,7 +203,7 @@ mod tests {
                 Err(String::new())
             });
             let failed = failed.await.err().unwrap();
-            assert!(failed.reason.contains("not ended within"), "{}", failed.reason);
+            assert!(failed.reason.contains("did not finish within"), "{}", failed.reason);
             assert!(failed.input.is_some());
         }
         let refused = planner.plan(cib(), NOW, |_, _| Err(String::new())).await.err().unwrap();

@@ -141,7 +141,7 @@ mod tests {
                         before.clone().into_iter().chain(started).chain([stop]).collect();
                     let reported = last(&calls);
                     assert_eq!((reported.status, reported.code), (Status::Done, code::OK));
-                    assert!(reported.reason.starts_with("nothing of r runs"), "{reported:?}");
+                    assert!(reported.reason.starts_with("r is not running"), "{reported:?}");
                 }
             }
         }

@@ -71,7 +71,7 @@ mod tests {
             "systemd:../x",
         ] {
             let flaw = flaw(spec).unwrap_or_else(|| panic!("{spec}"));
-            assert!(flaw.contains("is not a possible name"), "{flaw}");
+            assert!(flaw.contains("is not a valid name"), "{flaw}");
         }
         for spec in [
             "ocf:heartbeat:IPaddr2",

@@ -658,7 +658,7 @@ mod tests {
             let effects = drain(&mut executor);
             let [Effect::Report(report)] = &effects[..] else { panic!("{effects:?}") };
             assert_eq!(report.outcome.code, code);
-            assert!(report.outcome.reason.contains("cannot be an agent"), "{report:?}");
+            assert!(report.outcome.reason.contains("is not a valid agent"), "{report:?}");
         }
     }
 

@@ -85,7 +85,7 @@ mod tests {
     #[test]
     fn outage_is_formatted_as_a_sentence() {
         let mut absence = Absence { node: "n3".to_owned(), since_ms: 10_000, ..Absence::default() };
-        assert_eq!(absence.to_string(), "n3 went missing; it is not back yet");
+        assert_eq!(absence.to_string(), "n3 went missing; it has not rejoined yet");
         absence.given_up =
             Some(DeclaredLost { at_ms: 10_620, by: "n1".to_owned(), reason: Reason::PowerOff });
         absence.fenced_ms = Some(11_250);
@@ -93,9 +93,9 @@ mod tests {
         assert_eq!(
             absence.to_string(),
             "n3 went missing; n1 declared it lost after 0.6 s, because its fence device reported that it \
-             was off; its fence was confirmed after 1.2 s; it was back after 85.0 s"
+             was off; fencing was confirmed after 1.2 s; it rejoined after 85.0 s"
         );
         let stopped = Absence { announced: true, given_up: None, fenced_ms: None, ..absence };
-        assert_eq!(stopped.to_string(), "n3 was shut down; it was back after 85.0 s");
+        assert_eq!(stopped.to_string(), "n3 was shut down; it rejoined after 85.0 s");
     }
 }

@@ -351,7 +351,7 @@ mod tests {
         client.wait_for(Some(Duration::from_millis(1))).unwrap();
         let error = client.receive().unwrap_err();
         assert_eq!(error.exit_code(), exit::TIMEOUT);
-        assert!(error.to_string().contains("has not answered within"), "{error}");
+        assert!(error.to_string().contains("did not respond within"), "{error}");
         assert!(matches!(client.ask(&Request::Info), Err(Error::Broken(_))), "no answer is late");
     }
 

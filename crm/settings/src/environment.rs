@@ -366,7 +366,7 @@ mod tests {
         let told = found.without_effect();
         assert_eq!(told.len(), 2, "{told:?}");
         assert!(told[0].starts_with("PCMK_logfiel ") && told[0].ends_with("no such variable"));
-        assert!(told[1].starts_with("SBD_OPTS ") && told[1].ends_with("the disks itself"));
+        assert!(told[1].starts_with("SBD_OPTS ") && told[1].ends_with("the SBD disks itself"));
     }
 
     #[test]

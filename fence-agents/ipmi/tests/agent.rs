@@ -42,7 +42,7 @@ fn failures_report_reason_and_leave_power_unchanged() {
         assert!(!err.contains(password), "{err}");
     };
     refused("ADMIN", "wrong-one", "", "wrong password");
-    refused("nobody", "secret", "", "does not know the user");
+    refused("nobody", "secret", "", "does not exist on the BMC");
     refused("viewer", "look-only", "", "insufficient privilege");
     refused("viewer", "look-only", "privlvl=user\n", "insufficient privilege");
     refused("ADMIN", "secret", "target=0x20\n", "bridging");
@@ -59,7 +59,7 @@ fn faulty_bmcs_never_report_success() {
     for (fault, reason) in [
         (BmcFault::Lying, "the power is still on"),
         (BmcFault::Failing, "unspecified error"),
-        (BmcFault::Frozen, "no answer from the BMC"),
+        (BmcFault::Frozen, "no response from the BMC"),
     ] {
         bmc.handle().set_fault(fault);
         let (code, out, err) = agent(&options);

@@ -60,10 +60,10 @@ fn accepts_messages_only_from_the_target() {
     let longer = [&MESSAGE[..], &[0]].concat();
     for (from, message, expected) in [
         ("127.0.0.3", &MESSAGE[..], (0, "Success: 127.0.0.3 is writing a crash dump")),
-        ("127.0.0.4", &MESSAGE, (1, "127.0.0.4 has said so, which is not known as an address")),
-        ("127.0.0.3", &MESSAGE[..7], (1, "has not said within 0.5 s")),
-        ("127.0.0.3", &longer, (1, "has not said within 0.5 s")),
-        ("127.0.0.3", &[0; 8], (1, "has not said within 0.5 s")),
+        ("127.0.0.4", &MESSAGE, (1, "arrived from 127.0.0.4, which is not a known address")),
+        ("127.0.0.3", &MESSAGE[..7], (1, "no crash dump notification from 127.0.0.3 within 0.5 s")),
+        ("127.0.0.3", &longer, (1, "no crash dump notification from 127.0.0.3 within 0.5 s")),
+        ("127.0.0.3", &[0; 8], (1, "no crash dump notification from 127.0.0.3 within 0.5 s")),
     ] {
         let port = free_port();
         let timeout = if expected.0 == 0 { 60.0 } else { 0.5 };

@@ -135,13 +135,13 @@ mod tests {
         assert_eq!(choose(&one, None).unwrap(), "/Systems/1");
         assert_eq!(choose(&one, Some("node1")).unwrap(), "/Systems/1");
         let error = super::choose(&one, Some("2"), true).unwrap_err().to_string();
-        assert!(error.ends_with("They are /Systems/1"), "a blade is gone: {error}");
+        assert!(error.ends_with("Available systems: /Systems/1"), "a blade is gone: {error}");
         let two = systems(&["1", "2"]);
         assert_eq!(choose(&two, Some("2")).unwrap(), "/Systems/2");
         assert_eq!(choose(&two, Some("/Systems/2")).unwrap(), "/Systems/2");
         for plug in [None, Some("node1"), Some("Systems")] {
             let error = choose(&two, plug).unwrap_err().to_string();
-            assert!(error.ends_with("They are /Systems/1, /Systems/2"), "{error}");
+            assert!(error.ends_with("Available systems: /Systems/1, /Systems/2"), "{error}");
         }
         let mut part = one;
         part["Members@odata.nextLink"] = json!("/Systems?skip=1");

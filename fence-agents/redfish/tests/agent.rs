@@ -66,13 +66,13 @@ fn off_on_reboot_status_monitor() {
 fn fences_only_the_named_system() {
     let bmc = Bmc::start();
     bmc.state().systems = vec!["1", "2"];
-    fails(&bmc, "action=off\nplug=node1\n", "not clear which system behind this BMC");
+    fails(&bmc, "action=off\nplug=node1\n", "cannot determine which system of this BMC");
     assert_eq!(agent(&bmc, "action=monitor\n").0, 0, "the BMC answers, whichever is meant");
     assert_eq!(agent(&bmc, "action=off\nplug=2\n").0, 0);
     assert_eq!(agent(&bmc, "action=on\nplug=node1\nsystems_uri=/redfish/v1/Systems/1\n").0, 0);
     // A removed blade must not cause its neighbour to be fenced.
     bmc.state().systems = vec!["2"];
-    fails(&bmc, "action=off\nplug=1\nnodename=node1\n", "not clear which system");
+    fails(&bmc, "action=off\nplug=1\nnodename=node1\n", "cannot determine which system");
     assert_eq!(bmc.state().commands, ["2 ForceOff", "1 On"]);
 }
 
@@ -114,11 +114,11 @@ fn faulty_bmc_never_reports_success() {
     for (fault, reason) in [
         (Fault::Lying, "the power is still on"),
         (Fault::Refusing, "status 400: The chassis is locked"),
-        (Fault::Hanging, "no answer from BMC"),
-        (Fault::Slow, "no answer from BMC"),
+        (Fault::Hanging, "no response from BMC"),
+        (Fault::Slow, "no response from BMC"),
         (Fault::Endless, "the body exceeds 1024 KiB"),
         (Fault::Garbage, "is not valid"),
-        (Fault::Circle, "redirects more than"),
+        (Fault::Circle, "more than 3 redirects"),
         (Fault::Busy(100), "HTTP status 503"),
     ] {
         bmc.state().fault = fault;
@@ -212,7 +212,7 @@ fn password_is_never_sent_to_another_host() {
         format!("http://127.0.0.1:{}/", bmc.port),
     ] {
         bmc.state().fault = Fault::Elsewhere(to);
-        fails(&bmc, "action=off\n", "would get the password");
+        fails(&bmc, "action=off\n", "avoid disclosing the password");
     }
     assert_eq!(other.state().requests, 0);
     // Redirects within the BMC are followed.

@@ -250,7 +250,7 @@ mod tests {
     fn distinguishes_hung_path_from_failed_path() {
         assert_eq!(answered(0, DRIVER_SENSE), Ok(()));
         let reason = |host, driver| answered(host, driver).unwrap_err();
-        assert!(reason(HOST_TIMED_OUT, 6).contains("has not answered in time"));
+        assert!(reason(HOST_TIMED_OUT, 6).contains("the command timed out"));
         assert!(reason(1, 0).contains("host status 0x1"));
         assert!(reason(0, 6).contains("driver status 0x6"));
     }

@@ -178,7 +178,7 @@ fn reports_member_whose_check_times_out() {
     assert!(!late.checked(1, None), "too late");
     members.run(&[]);
     let answer = members.answer.expect("an answer").expect_err("a refusal");
-    assert!(answer.starts_with("Some(2): it could not read"), "{answer}");
+    assert!(answer.starts_with("Some(2): reading the configuration files timed out"), "{answer}");
 }
 
 #[test]

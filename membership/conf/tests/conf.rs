@@ -89,7 +89,7 @@ fn log_levels_per_destination_and_subsystem() {
     assert_eq!(logging.subsystems, [quorum, (Subsystem::Ring, levels([Debug; 3]))]);
     let other = good(&text.replace("TOTEM", "WD"));
     assert_eq!(other.logging.subsystems, [quorum]);
-    let is_named = |text: String| text.ends_with("nothing is logged under the name WD");
+    let is_named = |text: String| text.ends_with("no subsystem logs under the name WD");
     assert!(other.warnings.iter().map(ToString::to_string).any(is_named), "{:?}", other.warnings);
 }
 
@@ -166,7 +166,7 @@ fn no_warning_for_keys_without_effect_that_tools_write_into_every_file() {
             + "system {\nallow_knet_handle_fallback: yes\n}\n"),
     );
     assert_eq!(c.warnings, []);
-    assert!(bad(&with_totem("config_version: new")).contains("is not a number from 0"));
+    assert!(bad(&with_totem("config_version: new")).contains("is not a non-negative number"));
 }
 
 #[test]
@@ -217,18 +217,18 @@ fn reports_all_invalid_values_with_line_and_remedy() {
          4294967295; use, for example, `token: 1000`\n\
          corosync.conf:3: totem.crypto_cipher: \"rot13\" is not one of none, aes256, aes192, \
          aes128, 3des; use, for example, `crypto_cipher: none`\n\
-         corosync.conf:4: totem.heartbeat_suspect: a node would be suspected after 60 ms although \
-         its heartbeats come every 50 ms; make heartbeat_suspect at least twice \
-         heartbeat_interval, better five times"
+         corosync.conf:4: totem.heartbeat_suspect: a node would be suspected after 60 ms, but \
+         heartbeats are sent only every 50 ms; set heartbeat_suspect to at least twice \
+         heartbeat_interval, preferably five times"
     );
     let node =
         "nodelist {\nnode {\nring0_addr: a\nnodeid: 1\n}\nnode {\nring0_addr: a\nnodeid: 1\n}\n}";
     assert_eq!(
         bad(node),
         "corosync.conf:6: nodelist.node.nodeid: 1 is already used by the node in line 2; give \
-         every node its own number\n\
+         every node a unique id\n\
          corosync.conf:6: nodelist.node.ring0_addr: a is already used by the node in line 2; give \
-         every node its own address"
+         every node a unique address"
     );
     assert!(bad("").starts_with("corosync.conf:1: nodelist: no node is configured"));
     assert!(bad("totem {").contains("corosync.conf:1: totem: the section is not closed"));
@@ -390,7 +390,7 @@ fn a_quorum_device_that_cannot_work_is_refused() {
         ("model: net", "model: net\n votes: 2", "`algorithm: ffsplit` needs 1"),
         ("model: net", "model: net\n master_wins: 1", "would disagree"),
         ("tie_breaker: 2", "tie_breaker: 7", "id of a configured node"),
-        ("exec_ping: /bin/", "exec_ping: ", "not given by its full path"),
+        ("exec_ping: /bin/", "exec_ping: ", "path is not absolute"),
         ("exec_ping", "interval: 2000\n#", "0 commands"),
     ] {
         let text = bad(&with_device(&DEVICE.replacen(old, new, 1)));

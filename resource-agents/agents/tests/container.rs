@@ -182,7 +182,7 @@ fn lives_and_dies(runtime: &'static str) {
     assert_eq!(place.agent("monitor", check).0, 0);
     run("exec web-0 touch /bad");
     let (code, reason) = place.agent("monitor", check);
-    assert!(code == 1 && reason.contains("monitor_cmd ended with 1"), "{reason}");
+    assert!(code == 1 && reason.contains("monitor_cmd exited with 1"), "{reason}");
     assert_eq!(place.agent("stop", check).0, 0);
 
     let reuse = "OCF_RESKEY_reuse=true";

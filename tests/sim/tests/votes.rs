@@ -62,7 +62,7 @@ fn one_of_two_nodes_keeps_quorum_with_a_vote_only_node() {
     let wrong = wrong(
         "votes-only node3\n",
         "at 0s on node3 set maintenance-mode=true
-         at 1s expect refused only votes
+         at 1s expect refused vote-only node
          at 1s on node1 move db to node2
          at 5s expect db on node2
          at 5s power off node2
@@ -187,8 +187,8 @@ fn with_lingering_votes_nodes_do_not_rely_on_the_peers_watchdog() {
         "with watchdogs
          at 120s expect node1 quorate
          at 120s expect node2 quorate
-         at 120s expect said node node1 may have quorum as well, so its watchdog need not restart it
-         at 120s expect said node node2 may have quorum as well, so its watchdog need not restart it
+         at 120s expect said node node1 may also have quorum, so its watchdog is not guaranteed to restart it
+         at 120s expect said node node2 may also have quorum, so its watchdog is not guaranteed to restart it
          at 120s expect vip on node1
          at 120s expect db on node1
          at 120s expect temp on node2

@@ -236,8 +236,8 @@ mod tests {
             reads(&utf16("\u{feff}Büro 𝄞\r\n", order), "Büro 𝄞\n");
             reads(&utf16("a=ü\n", order), "a=ü\n");
         }
-        refuses(b"\xff\xfea\0\n\0\0\xd8b\0", "line 2: it is not valid UTF-16");
-        refuses(b"\xff\xfea\0b", "line 1: it is not valid UTF-16");
+        refuses(b"\xff\xfea\0\n\0\0\xd8b\0", "line 2: the input is not valid UTF-16");
+        refuses(b"\xff\xfea\0b", "line 1: the input is not valid UTF-16");
         refuses(b"\xff\xfe\0\0a\0\0\0", "line 1: UTF-32 is not supported");
     }
 
@@ -252,7 +252,7 @@ mod tests {
             refuses(&[b"# \xfc\n", line].concat(), "line 2: the byte 0xfc is not UTF-8");
         }
         refuses(b"<a><!-- \xfc -->\n # <b c='\xfc'/></a>", "line 2: the byte 0xfc");
-        refuses(b"a\nb\0", "line 2: it has a NUL character");
+        refuses(b"a\nb\0", "line 2: the input contains a NUL character");
     }
 
     #[test]

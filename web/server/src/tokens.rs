@@ -168,6 +168,6 @@ mod tests {
         let id = tool.all().unwrap()[0].id.clone();
         tool.revoke(&id).unwrap();
         assert_eq!(server.user(&text), None);
-        assert!(tool.revoke(&id).unwrap_err().to_string().contains("no token"));
+        assert!(tool.revoke(&id).unwrap_err().to_string().contains("does not exist"));
     }
 }

@@ -34,7 +34,7 @@ impl Server {
         let mut log = BufReader::new(process.stderr.take().unwrap());
         let address = log.by_ref().lines().find_map(|line| {
             let line = line.unwrap();
-            let (_, address) = line.split_once("listening at http://")?;
+            let (_, address) = line.split_once("listening on http://")?;
             Some(address.to_owned())
         });
         Server { process, address: address.expect("it says where it listens"), _log: log }

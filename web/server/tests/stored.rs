@@ -55,7 +55,7 @@ impl Process {
         let address = BufReader::new(process.0.stderr.as_mut().unwrap()).lines().find_map(|line| {
             let line = line.unwrap();
             log += &line;
-            Some(line.split_once("listening at http://")?.1.to_owned())
+            Some(line.split_once("listening on http://")?.1.to_owned())
         });
         (process, address.ok_or(log))
     }

@@ -176,7 +176,7 @@ mod tests {
         let with =
             |system: &str| Survey { is_empty: false, system: Some(system.to_owned()), ..good() };
         assert_eq!(found(with("1"), Some(&with("1"))), "");
-        assert!(found(with("2"), Some(&with("1"))).contains("has other data"));
+        assert!(found(with("2"), Some(&with("1"))).contains("contains other data"));
         assert!(found(with("1"), None).contains("--adopt /d"));
     }
 }

@@ -155,7 +155,7 @@ mod tests {
         for op in [steps(400), names] {
             let refused = change("ann", &op).unwrap_err();
             assert_eq!(refused.kind, ErrorKind::TimedOut);
-            assert!(refused.detail.contains("takes too long"), "{refused}");
+            assert!(refused.detail.contains("is too expensive"), "{refused}");
             assert_eq!(change("root", &op), Ok(()));
         }
     }

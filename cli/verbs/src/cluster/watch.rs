@@ -86,7 +86,7 @@ mod tests {
         let changes =
             |more| CibChanges { version: "0.5.0".into(), elements: elements.clone(), more };
         let text = |changes| text(&EventKind::CibChanged(changes));
-        assert_eq!(text(None), "The CIB has changed");
+        assert_eq!(text(None), "The CIB changed");
         let two = "The CIB changed to 0.5.0: create /cib/a, delete /cib/b";
         assert_eq!(text(Some(changes(0))), two);
         assert_eq!(text(Some(changes(3))), format!("{two}, and 3 more"));

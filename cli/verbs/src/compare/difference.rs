@@ -148,7 +148,7 @@ mod tests {
             lines,
             [
                 "only Pacemaker: r_start_0 on b; in Systole's plan, r is stopped and will start on a.",
-                "only Pacemaker: stonith-b-reboot on b; in Systole's plan, nothing requires it",
+                "only Pacemaker: stonith-b-reboot on b; in Systole's plan, the action is not required",
                 "only Systole: r_start_0 on a; it should be running but is not",
             ]
         );

@@ -179,7 +179,7 @@ fn action_is_rejected_if_configuration_changed_since_preview() {
     other.execute(&mut user.cluster, &prospect).unwrap();
     user.press(KeyCode::Char('y'));
     let shown = picture(&user.screen);
-    assert!(shown.contains("the configuration has changed in the meantime"), "{shown}");
+    assert!(shown.contains("the configuration has changed since the preview"), "{shown}");
     assert!(!status::of(&mut user.cluster).unwrap().nodes[0].is_in_maintenance());
 }
 

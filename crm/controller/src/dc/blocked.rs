@@ -99,7 +99,7 @@ mod tests {
         assert_eq!(reason(&[&[], &[1]]), None);
         assert_eq!(
             reason(&[&[], &[1, 9], &[2]]).unwrap(),
-            "r9_start_0 on n1 cannot be carried out, which leaves undone: r2_start_0 on n1, \
+            "r9_start_0 on n1 cannot be executed, which blocks: r2_start_0 on n1, \
              r3_start_0 on n1"
         );
         let cycle = reason(&[&[2], &[1], &[2], &[2], &[2]]).unwrap();

@@ -364,7 +364,7 @@ fn blocked_resource_is_recorded_in_the_history() {
     test.run("monitor", code::OK);
     test.run("stop", code::ERROR);
     let (to, resource) = (NodeId(2), "db".to_owned());
-    let reason = "n2 is not fenced for it".to_owned();
+    let reason = "n2 is not fenced for this failure".to_owned();
     let effects = test.hear(1, Message::Hold { to, remote: None, resource, reason });
     let [Effect::Cib(updates), ..] = &effects[..] else { panic!("{effects:?}") };
     let [Update::History(_, resources)] = &updates[..] else { panic!("{updates:?}") };
@@ -372,7 +372,7 @@ fn blocked_resource_is_recorded_in_the_history() {
     assert_eq!(records.len(), 2, "the last operation, and the last failure");
     for record in records {
         let reason = record.result.as_ref().map(|result| result.reason.as_str());
-        assert_eq!(reason, Some("it failed; n2 is not fenced for it"));
+        assert_eq!(reason, Some("it failed; n2 is not fenced for this failure"));
         assert!(record.fence_held);
     }
     let replan = |effect: &Effect| matches!(effect, Effect::Broadcast(Message::Replan { .. }));

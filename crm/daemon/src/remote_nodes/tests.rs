@@ -145,12 +145,12 @@ async fn lost_connection_is_reported_once_and_fails_later_calls() {
     let suspect = next(&mut receiver).await;
     assert!(matches!(suspect, Input::CheckNow(Suspect::Resource(name)) if name == "far"));
     let outcome = nodes.act(&operation("far", "monitor", port)).await;
-    assert!(outcome.code == code::ERROR && outcome.reason.contains("is lost"), "{outcome:?}");
+    assert!(outcome.code == code::ERROR && outcome.reason.contains("lost the connection"), "{outcome:?}");
     nodes.run("far", RunId(2), operation("web", "monitor", 0));
     let Input::RemoteFinished { run: RunId(2), outcome, .. } = next(&mut receiver).await else {
         panic!("a call without a connection has a result")
     };
-    assert!(outcome.reason.contains("the connection to far is lost"), "{outcome:?}");
+    assert!(outcome.reason.contains("lost the connection to far"), "{outcome:?}");
 }
 
 /// A remote node that answers only the registration, with this version and start state.
@@ -235,12 +235,12 @@ async fn failed_start_reports_the_peer_error() {
     let told = tokio::join!(nobody, silent, noise, other_key, garbage, newer);
     let told = [told.0, told.1, told.2, told.3, told.4, told.5];
     let expected = [
-        "has closed the connection during the TLS handshake",
-        "does not begin with TLS",
-        "does not speak the protocol of this cluster",
+        "closed the connection during the TLS handshake",
+        "did not start a TLS handshake",
+        "does not use this cluster's protocol",
         "authkey is the same on both",
         "a message that is not XML",
-        "its version 2.0 of the protocol does not work with",
+        "protocol version 2.0 is incompatible with",
     ];
     for (told, expected) in told.iter().zip(expected) {
         assert!(told.contains(expected), "{told}");
@@ -258,5 +258,5 @@ async fn earlier_error_is_kept_if_a_retry_times_out() {
     // The next connection is never accepted.
     let once = async { registers(listener.accept().await.unwrap().0, ours, "0.9", None).await };
     let (outcome, ()) = tokio::join!(nodes.connect(&start), once);
-    assert!(outcome.reason.contains("its version 0.9 of the protocol"), "{outcome:?}");
+    assert!(outcome.reason.contains("protocol version 0.9"), "{outcome:?}");
 }

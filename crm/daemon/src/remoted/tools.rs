@@ -257,13 +257,13 @@ mod tests {
         };
         let (messages, mut answers) = ask(&mut tools, false);
         tools.receive(Proxied::Destroy { session: session(&messages) });
-        assert!(reason(&mut answers).contains("has ended the connection"));
+        assert!(reason(&mut answers).contains("closed the connection"));
         let (_, mut answers) = ask(&mut tools, false);
         tools.server_changed();
-        assert!(reason(&mut answers).contains("has changed"));
+        assert!(reason(&mut answers).contains("cluster changed"));
         let (_, mut answers) = ask(&mut tools, true);
         let due = tools.poll_timeout().unwrap();
         assert!(matches!(tools.expire(due)[..], [Proxied::Destroy { .. }]));
-        assert!(reason(&mut answers).contains("does not answer"));
+        assert!(reason(&mut answers).contains("did not respond"));
     }
 }

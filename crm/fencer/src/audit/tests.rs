@@ -89,7 +89,7 @@ fn crash_dump_listener_does_not_count_as_fencing() {
         &site(&["a"]),
     );
     assert_eq!(found[0].what, "node a cannot be fenced");
-    assert!(found[0].why.contains("level of its own"), "{found:?}");
+    assert!(found[0].why.contains("separate fencing level"), "{found:?}");
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn reports_a_device_or_network_as_single_point_of_failure() {
     let device = "Warning: the failure of a single device is enough to make a node unfenceable";
     check(&devices("10.1.0.1", "10.1.0.1"), &site, &[network, device]);
     let found = audit(&config(&devices("10.0.0.7", "10.0.0.8")), &BTreeMap::new(), &site);
-    assert!(found[0].why.contains("carries all messages of the cluster"), "{found:?}");
+    assert!(found[0].why.contains("carries all cluster traffic"), "{found:?}");
 }
 
 #[test]

@@ -80,7 +80,7 @@ fn failed_list_action_is_reported() {
     bench.settle(|_, _| Err("login refused".into()));
     let who: Vec<&str> = bench.log.iter().map(|line| &line[..2]).collect();
     assert_eq!(who, ["n1", "n1", "n1", "n2"]);
-    assert!(failure(&bench).contains("d on n2: it does not list"), "{}", failure(&bench));
+    assert!(failure(&bench).contains("d on n2: fence agent action 'list' failed"), "{}", failure(&bench));
     assert!(failure(&bench).contains("login refused"));
 }
 
@@ -342,7 +342,7 @@ fn level_with_a_missing_device_is_reported() {
          <fencing-level id='l' target='n3' index='1' devices='d,gone'/></fencing-topology>",
         device("d", "pcmk_host_list=n3")
     ));
-    let expected = "fencing level 1 of node n3 is not used: there is no fence device gone";
+    let expected = "fencing level 1 of node n3 is not used: the fence device gone does not exist";
     let flaws = config.flaws();
     assert!(flaws.len() == 1 && flaws[0].starts_with(expected), "{flaws:?}");
     let mut bench = Bench::new(&["n1"], &config);

@@ -34,7 +34,7 @@ fn a_node_that_writes_a_crash_dump_is_fenced_and_keeps_its_power() {
     assert_eq!(used(&bench), ["n1 dump"]);
     assert_eq!(bench.ended[0].1.state, State::Done);
     let told =
-        bench.said.iter().any(|line| line.starts_with("n3 writes a crash dump, as dump has"));
+        bench.said.iter().any(|line| line.starts_with("n3 is writing a crash dump, as reported by dump"));
     assert!(told, "{:?}", bench.said);
 }
 
@@ -58,7 +58,7 @@ fn dump_listener_is_skipped_for_a_member() {
     bench.settle(|_, _| Err("it is broken".into()));
     assert!(!used(&bench).iter().any(|used| used.contains("dump")), "{:?}", bench.log);
     let State::Failed(why) = &bench.ended[0].1.state else { panic!("{:?}", bench.ended) };
-    assert!(why.contains("dump is not used") && why.contains("a member"), "{why}");
+    assert!(why.contains("skipping dump") && why.contains("a cluster member"), "{why}");
 }
 
 #[test]

@@ -127,7 +127,7 @@ fn a_missing_node_that_returns_during_an_attempt_is_not_fenced_by_another_one() 
     drive(Input::View(["n1", "n2", "n3"].map(str::to_owned).to_vec()));
     let result = Err("no answer".to_owned().into());
     let (again, ended) = drive(Input::Finished { run: runs[0], result });
-    assert_eq!((again.len(), ended), (0, Some(State::Failed("it has returned".into()))));
+    assert_eq!((again.len(), ended), (0, Some(State::Failed("the node has rejoined".into()))));
 }
 
 #[test]

@@ -158,7 +158,7 @@ fn nodes_with_the_same_bmc_are_not_ready_although_the_second_level_works() {
 #[test]
 fn a_bmc_with_another_system_uuid_is_not_ready() {
     for (address, reason) in
-        [("b.example", "it is the BMC of node b"), ("f", "reports the system UUID")]
+        [("b.example", "the device is the BMC of node b"), ("f", "reports the system UUID")]
     {
         let mut bench = cluster(ABC, ["a", "b", address], "");
         assert_eq!(verify(&mut bench, true), [Ready::Yes, Ready::Yes, Ready::No]);

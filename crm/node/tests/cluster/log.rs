@@ -48,7 +48,7 @@ fn unresponsive_member_is_listed_after_the_timeout() {
     cluster.run(2_000);
     assert!(cluster.replies.is_empty(), "{:?}", cluster.replies);
     cluster.run(4_000);
-    assert_eq!(answers(&mut cluster), ["n1: said by 1", "n2: said by 2", "n3: it does not answer"]);
+    assert_eq!(answers(&mut cluster), ["n1: said by 1", "n2: said by 2", "n3: the node did not respond"]);
 }
 
 #[test]
@@ -58,7 +58,7 @@ fn a_node_that_has_left_the_cluster_still_answers_in_time() {
     ask(&mut cluster, "root", 1);
     cluster.input(NodeId(2), Input::Fail { reason: "the ring is stuck".into() });
     cluster.run(4_000);
-    let told = ["n1: it does not answer", "n2: said by 2", "n3: it does not answer"];
+    let told = ["n1: the node did not respond", "n2: said by 2", "n3: the node did not respond"];
     assert_eq!(answers(&mut cluster), told);
 }
 

@@ -72,11 +72,11 @@ fn a_silent_member_does_not_answer_a_ping() {
         cluster.crash(3);
         cluster.ping("n3");
         assert_eq!(cluster.replies_within(2990), []);
-        assert_eq!(cluster.replies_within(20), [failed(exit::TIMEOUT, "n3 has not answered")]);
+        assert_eq!(cluster.replies_within(20), [failed(exit::TIMEOUT, "n3 did not respond")]);
         cluster.ping("n3");
         cluster.view(&[1, 2]);
         cluster.ping("n3");
-        let reasons = ["n3 has not answered", "n3 is not a member"];
+        let reasons = ["n3 did not respond", "n3 is not a member"];
         assert_eq!(cluster.replies_within(0), reasons.map(|reason| failed(exit::TIMEOUT, reason)));
     }
 }
@@ -89,7 +89,7 @@ fn an_answer_to_an_earlier_ping_does_not_count_for_a_later_one() {
         cluster.deliver_to(3);
         cluster.crash(3);
         cluster.ping("n3");
-        let expected = [pong("n3", Some("S_NOT_DC")), failed(exit::TIMEOUT, "n3 has not answered")];
+        let expected = [pong("n3", Some("S_NOT_DC")), failed(exit::TIMEOUT, "n3 did not respond")];
         assert_eq!(cluster.replies_within(4000), expected);
     }
 }

@@ -60,7 +60,7 @@ fn a_secret_goes_over_an_encrypted_ring_only_and_from_root_only() {
     cluster.set_secret("hacluster");
     cluster.run(2000);
     let reasons: Vec<&str> = cluster.replies.iter().map(|(_, r)| failure(r)).collect();
-    assert!(reasons[0].contains("not encrypted") && reasons[1].contains("only root"));
+    assert!(reasons[0].contains("unencrypted") && reasons[1].contains("root is required"));
     assert!(!cluster.log.iter().any(|line| line.contains("keeps")));
 }
 

@@ -103,7 +103,7 @@ fn vote_only_node_reports_its_role_and_leaves_immediately() {
     cluster.replies.clear();
     cluster.input(NodeId(3), root(cib_store::Operation::query_all()));
     let reason = failure(&cluster.replies[0].1);
-    assert!(reason.contains("only votes"), "{reason}");
+    assert!(reason.contains("vote-only node"), "{reason}");
     cluster.log.clear();
     cluster.input(NodeId(3), Input::Shutdown);
     assert_eq!(cluster.log, ["3: leaves"]);

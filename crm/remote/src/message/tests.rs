@@ -149,7 +149,7 @@ fn answers_round_trip() {
 #[test]
 fn error_names_the_missing_attribute() {
     for (text, expected) in [
-        ("<a>", "it sent a message that is not XML (line 1, column 4: "),
+        ("<a>", "the peer sent a message that is not XML (line 1, column 4: "),
         ("<a/>", "the peer sent a message <a> without a valid lrmd_remote_msg_type"),
         (
             "<a lrmd_remote_msg_type='reply' lrmd_remote_msg_id='1' lrmd_rc='x'/>",

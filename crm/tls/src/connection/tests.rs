@@ -122,7 +122,7 @@ async fn missing_credentials_are_reported_with_a_hint() {
     let (client, server) = connected(&missing, &missing).await;
     for failure in [client.err(), server.err()] {
         let failure = failure.expect("there is no key").to_string();
-        assert!(failure.contains("none cannot be used: there is no such file"), "{failure}");
+        assert!(failure.contains("none cannot be used: the file does not exist"), "{failure}");
     }
 }
 

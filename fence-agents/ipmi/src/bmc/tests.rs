@@ -188,7 +188,7 @@ fn distinguishes_credential_errors() {
     };
     assert!(failed(config("ADMIN", "Secret")).starts_with("wrong password"));
     assert!(failed(config("ADMIN", "")).starts_with("wrong password"));
-    assert!(failed(config("nobody", "secret")).contains("does not know the user"));
+    assert!(failed(config("nobody", "secret")).contains("does not exist on the BMC"));
     assert!(failed(config("viewer", "look")).starts_with("insufficient privilege"));
     let keyed = ClientConfig { bmc_key: Secret::new([1; 20]), ..config("ADMIN", "secret") };
     let mut pair = Pair::new(keyed, BOTH);

@@ -196,6 +196,6 @@ mod tests {
         assert!(shown.iter().any(|entry| entry.text == hidden), "{shown:?}");
         let update = Update { set: format!("user=eve password={HIDDEN}"), ..Update::default() };
         let refused = update.operation(&cib, "primitive", "mail").unwrap_err();
-        assert!(refused.to_string().contains("leave that option out"), "{refused}");
+        assert!(refused.to_string().contains("omit the option"), "{refused}");
     }
 }

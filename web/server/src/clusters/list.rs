@@ -154,7 +154,7 @@ mod tests {
         for (text, expected) in [
             ("url = https://a".to_owned(), "line 1: settings must follow a cluster name"),
             ("[a]\n[a]".to_owned(), "line 2: each cluster needs a unique, non-empty name"),
-            ("[a]\n\nulr = https://a".to_owned(), "line 3: 'ulr = https://a' is neither"),
+            ("[a]\n\nulr = https://a".to_owned(), "line 3: invalid line 'ulr = https://a'"),
             ("[a]\ntoken_file =".to_owned(), "line 2"),
             (format!("[a]\n{files}"), "cluster a: url is missing"),
             ("[a]\nurl = https://a".to_owned(), "cluster a: token_file is missing"),

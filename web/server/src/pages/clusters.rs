@@ -141,7 +141,7 @@ mod tests {
         let row = |name: &str, tone| Row::unknown(name, "/", tone, "");
         let (good, busy) = (|| row("a", Severity::Good), || row("b", Severity::Busy));
         let told = |rows: &[Row]| summarize(rows);
-        assert_eq!(told(&[good()]), (Severity::Good, "All clusters are well.".to_owned()));
+        assert_eq!(told(&[good()]), (Severity::Good, "All clusters are healthy.".to_owned()));
         assert_eq!(told(&[good(), busy()]).0, Severity::Busy);
         let wrong = [good(), row("c", Severity::Warning), busy(), row("d", Severity::Bad)];
         assert_eq!(told(&wrong), (Severity::Bad, "c and d need attention.".to_owned()));
@@ -152,7 +152,7 @@ mod tests {
     fn unreachable_cluster_shows_reason_and_time() {
         let known = LastKnownState { heard: None, silent: Some((86_400, "it is off".to_owned())) };
         let row = Row::of_other("berlin".to_owned(), "https://a", known);
-        assert!(row.verdict.contains("no answer since 1970-01-0"), "{row:?}");
+        assert!(row.verdict.contains("No response since 1970-01-0"), "{row:?}");
         assert_eq!((row.tone, &*row.matters), (Severity::Bad, &["it is off".to_owned()][..]));
     }
 }

@@ -345,7 +345,7 @@ mod tests {
         one.resources[1].notes.push("disabled".to_owned());
         assert_eq!(told(&one).0, Severity::Good, "it is meant to be stopped");
         one.nodes[1].state = "offline".to_owned();
-        let needs = "Everything runs, but 1 thing needs attention.";
+        let needs = "All resources are running, but 1 issue needs attention.";
         assert_eq!(told(&one), (Severity::Warning, needs.to_owned()));
         one.quorate = false;
         assert_eq!(told(&one).0, Severity::Bad);

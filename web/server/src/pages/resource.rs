@@ -294,7 +294,7 @@ mod tests {
             recovery(&record, Doc::parse(&text).unwrap().root())
         };
         let text = told("30s").unwrap().replace('\u{a0}', " ");
-        for part in ["noticed within 30 s", "again 1.25 s later", "taken 5.25 s at worst"] {
+        for part in ["detected within 30 s", "takes another 1.25 s", "the longest so far was 5.25 s"] {
             assert!(text.contains(part), "{part}: {text}");
         }
         assert_eq!(told("0"), None, "nobody would notice");

@@ -147,10 +147,10 @@ mod tests {
     fn errors_name_their_line() {
         let doubling = "A=x\n".to_owned() + &"A=$A$A\n".repeat(40);
         for (text, reason) in [
-            ("A='1\n2'\nB C=1", ".env, line 3: this is not NAME=VALUE"),
+            ("A='1\n2'\nB C=1", ".env, line 3: expected NAME=VALUE"),
             ("\nA='open\n", ".env, line 2: the value of A has no closing '"),
             ("A=${B:?}", ".env, line 1: the required variable B"),
-            (&doubling, "it is too large"),
+            (&doubling, "the file is too large"),
         ] {
             let error = format!("{:#}", values(text).unwrap_err());
             assert!(error.contains(reason), "{error}");

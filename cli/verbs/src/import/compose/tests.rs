@@ -80,11 +80,11 @@ fn services_become_bundles_on_one_node() {
     assert_eq!(found.files[0].1, environment);
     let notes = found.notes.join("\n");
     for part in [
-        "the service migrate is left out: it is a job",
-        "the service tools is left out: it only runs if",
-        "the service own is left out: it has no image",
+        "the service migrate is skipped: it is a one-off job",
+        "the service tools is skipped: it only runs if",
+        "the service own is skipped: it has no image",
         "logging",
-        "of the service web, the variable TLS_KEY is left out",
+        "the variable TLS_KEY of the service web is skipped",
     ] {
         assert!(notes.contains(part), "no {part} in {notes}");
     }
@@ -109,7 +109,7 @@ fn values_match_compose_semantics() {
     assert!(xml.contains("--read-only --add-host=db:192.0.2.1"), "{xml}");
     assert_eq!(found.files[0].1, "QUOTED=a b\nPLAIN=c\nHERE=1\nEMPTY=\n");
     let notes = found.notes.join("\n");
-    for part in ["the service b is left out", "the service c is left out", "are copied"] {
+    for part in ["the service b is skipped", "the service c is skipped", "are copied"] {
         assert!(notes.contains(part), "no {part} in {notes}");
     }
 }
@@ -137,16 +137,16 @@ volumes:
     .unwrap();
     let notes = found.notes.join("\n");
     for part in [
-        "line 1: include is left out",
-        "line 5: /home/ann/Shop/nowhere.env cannot be read",
-        "networks.front.ipv4_address is left out of web (line 6)\n",
-        "line 13: the networks become one",
+        "line 1: include is ignored",
+        "line 5: /home/ann/Shop/nowhere.env does not exist",
+        "networks.front.ipv4_address is ignored in web (line 6)\n",
+        "line 13: the networks are merged into one",
         "line 7: the volume /cache of web has no name",
-        "line 8: the image own is built here",
+        "line 8: the image own is built locally",
         "line 9: the service queue is skipped: it only runs if",
-        "line 10: the service broken is skipped: nothing says what is mounted at /data",
-        "line 12: of the network front, this is left out: internal",
-        "line 15: of the volume data, this is left out: driver_opts",
+        "line 10: the service broken is skipped: the mount at /data has no source",
+        "line 12: the setting internal of the network front is ignored",
+        "line 15: the setting driver_opts of the volume data is ignored",
     ] {
         assert!(notes.contains(part), "no {part} in {notes}");
     }
@@ -225,17 +225,17 @@ services: {b: {image: y}}
         "line 8: typographic quotes are read as ordinary quotes",
         "line 17: the YAML documents after the first are ignored; merge them with 'docker compose config'",
         "line 5: volume.subpath of a becomes the directory /srv/shop/v/db",
-        "cap_add is left out of a (line 11)",
-        "deploy.mode is left out of a (line 4)",
-        "deploy.restart_policy.delay is left out of a (line 4)",
-        "labels.a is left out of a (line 12)",
-        "ports.name is left out of a (line 8)",
-        "read_only is left out of a (line 10)",
-        "restart is left out of a (line 13)",
-        "secrets.mode is left out of a (line 9)",
-        "volumes.volume.nocopy is left out of a (line 5)",
-        "line 14: secrets.s.name is left out",
-        "line 15: the setting external of the volume v is ignored; it becomes a directory",
+        "cap_add is ignored in a (line 11)",
+        "deploy.mode is ignored in a (line 4)",
+        "deploy.restart_policy.delay is ignored in a (line 4)",
+        "labels.a is ignored in a (line 12)",
+        "ports.name is ignored in a (line 8)",
+        "read_only is ignored in a (line 10)",
+        "restart is ignored in a (line 13)",
+        "secrets.mode is ignored in a (line 9)",
+        "volumes.volume.nocopy is ignored in a (line 5)",
+        "line 14: secrets.s.name is ignored",
+        "line 15: the setting external of the volume v is ignored; the volume becomes a directory",
     ];
     assert_eq!(imported.notes, expected);
 }
@@ -277,5 +277,5 @@ fn a_port_keeps_its_address() {
                 {host_ip: 192.0.2.1, target: 82}, {target: 83}]}}";
     let imported = Imported::alone(read, text);
     imported.has(&["--publish=[::1]:81:80 --publish=192.0.2.1::82", "port='83'"]);
-    assert_eq!(imported.notes, ["other is left out of x-a (line 1)"]);
+    assert_eq!(imported.notes, ["other is ignored in x-a (line 1)"]);
 }

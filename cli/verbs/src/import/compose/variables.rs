@@ -209,9 +209,9 @@ mod tests {
                 "line 3: the required variable EMPTY has no value (set it to 1)",
             ),
             ("${B?}", "variable B has no value;"),
-            ("${A", "no valid variable"),
-            ("${2}", "no valid variable"),
-            ("${A/x/y}", "no valid variable"),
+            ("${A", "does not start a valid variable"),
+            ("${2}", "does not start a valid variable"),
+            ("${A/x/y}", "does not start a valid variable"),
             ("${A:-x", "has no '}'"),
             (&deep, "nested more than 32 deep"),
         ] {

@@ -92,7 +92,7 @@ fn options_are_merged() {
         "property cib-bootstrap-options: a=1 dc-version=1\nproperty a=2\nproperty hana: b=1\n\
          rsc_defaults resource-stickiness=2\nop_defaults timeout=1s\nop_defaults op-options: timeout=2s\n",
     )
-    .warns(&[(1, "the cluster sets them itself: dc-version")])
+    .warns(&[(1, "the cluster sets them automatically: dc-version")])
     .has(&[
         "name='a' value='2'",
         "<cluster_property_set id='hana'><nvpair id='hana-b'",
@@ -105,7 +105,7 @@ fn options_are_merged() {
 #[test]
 fn definition_replaces_existing_one_in_place() {
     let imported = in_cluster("primitive files Dummy\nprimitive db Dummy params port=1");
-    imported.warns(&[(2, "removes what the cluster has for it: password")]).has(&["name='port'"]);
+    imported.warns(&[(2, "removes these existing settings: password")]).has(&["name='port'"]);
     assert_eq!(imported.members(Some("shop")), ["files", "db"]);
 
     let imported = in_cluster("group other files\ngroup shop db");
@@ -162,7 +162,7 @@ fn masked_password_is_restored_or_omitted() {
     in_cluster(text).warns(&[]).has(&["value='geheim'"]);
     let imported = alone(text);
     assert!(
-        imported.notes[0].contains("hides the value of password of db"),
+        imported.notes[0].contains("the value of password of db is redacted"),
         "{:?}",
         imported.notes
     );
@@ -177,7 +177,7 @@ fn skipped_input_is_reported_with_line_number() {
     )
     .warns(&[
         (1, "a quotation mark is not closed"),
-        (3, "'group g …' is left out: the resource 'x' does not exist"),
+        (3, "'group g …' is skipped: the resource 'x' does not exist"),
         (4, "not supported"),
         (5, "'$x:state=…' is not expected"),
         (6, "no rule with the id 'r'"),

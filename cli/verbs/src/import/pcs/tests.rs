@@ -201,8 +201,8 @@ fn invalid_command_is_skipped_entirely() {
          pcs property set a=b=\n",
     )
     .warns(&[
-        (2, "'pcs acl role create …' is left out"),
-        (3, "not a command of pcs"),
+        (2, "'pcs acl role create …' is skipped"),
+        (3, "not a pcs command"),
         (4, "the value of $VIP is not known"),
         (5, "'missing' does not exist"),
         (6, "colour"),

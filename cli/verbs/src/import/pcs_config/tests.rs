@@ -160,7 +160,7 @@ fn quoting_matches_pcs() {
     );
     let note = refused(&format!("{resource} Attributes: b=\"x \"y\" z\" c=1\n"));
     assert!(note.starts_with("line 1: 'Resource: a (class=ocf provider=heartbeat …'"), "{note}");
-    assert!(note.contains("line 2: the value of b has quotation marks in it"), "{note}");
+    assert!(note.contains("line 2: the value of b contains quotation marks"), "{note}");
 }
 
 #[test]
@@ -185,7 +185,7 @@ fn reports_incorrect_pcs_output() {
 fn unsupported_input_is_reported_with_line_number() {
     let group = "Resources:\n  Group: g\n    Resource: a (class=systemd type=x)\n    Resource: b (template=t)\n";
     let note = refused(group);
-    assert_eq!(note, "line 2: 'Group: g …' is skipped: line 4: it has no agent");
+    assert_eq!(note, "line 2: 'Group: g …' is skipped: line 4: the resource has no agent");
     let note = refused("Clone: c\n  Something: x\n");
     assert!(note.ends_with("line 2: 'Something' is not supported here"), "{note}");
     for text in [
@@ -201,5 +201,5 @@ fn unsupported_input_is_reported_with_line_number() {
         assert!(refused(text).starts_with("line "), "{text}");
     }
     let deep: String = (0..40).map(|depth| format!("{}x\n", " ".repeat(depth))).collect();
-    assert!(read(&deep).err().unwrap().to_string().contains("line 33 is nested too deep"));
+    assert!(read(&deep).err().unwrap().to_string().contains("line 33 is nested too deeply"));
 }

@@ -84,9 +84,9 @@ fn scripts_that_are_incomplete_or_grow_without_bound_are_refused() {
     for (text, reason) in [
         ("\npcs 'a", "line 2: unterminated quoted string"),
         ("pcs <<E\na\n", "line 1: unterminated here-document"),
-        ("pcs $(a", "line 1: '(' has no end"),
+        ("pcs $(a", "line 1: unterminated '('"),
         (&loops, "more than 100000 commands"),
-        (&doubling, "it is too large"),
+        (&doubling, "the script is too large"),
     ] {
         let error = calls(text).unwrap_err().to_string();
         assert!(error.contains(reason), "{error}");

@@ -19,24 +19,24 @@ fn dc_broadcasts_the_timeline_of_each_outage() {
     let mut test = Test::with_patience(1, Duration::from_secs(3));
     test.seen = vec![Seen { node: NodeId(3), down: false }];
     let effects = test.view(&[(1, 1), (2, 2)]);
-    assert_eq!(stories(&mut test, effects), ["n3 went missing; it is not back yet"]);
+    assert_eq!(stories(&mut test, effects), ["n3 went missing; it has not rejoined yet"]);
     let effects = test.handle(Input::PoweredOff { target: "n3".into() });
     let given_up = "n3 went missing; n1 declared it lost after 0.0 s, because its fence device reported \
         that it was off";
-    assert_eq!(stories(&mut test, effects), [format!("{given_up}; it is not back yet")]);
+    assert_eq!(stories(&mut test, effects), [format!("{given_up}; it has not rejoined yet")]);
     let effects = test.handle(is_fenced(3, false));
-    let fenced = format!("{given_up}; its fence was confirmed after 0.0 s");
-    assert_eq!(stories(&mut test, effects), [format!("{fenced}; it is not back yet")]);
+    let fenced = format!("{given_up}; fencing was confirmed after 0.0 s");
+    assert_eq!(stories(&mut test, effects), [format!("{fenced}; it has not rejoined yet")]);
     let effects = test.view(&[(1, 1), (2, 2), (3, 4)]);
-    let back = format!("{fenced}; it was back after 0.0 s");
+    let back = format!("{fenced}; it rejoined after 0.0 s");
     assert_eq!(stories(&mut test, effects), [&*back]);
 
     let effects = test.view(&[(1, 1), (3, 4)]);
-    assert_eq!(stories(&mut test, effects), [&*back, "n2 went missing; it is not back yet"]);
+    assert_eq!(stories(&mut test, effects), [&*back, "n2 went missing; it has not rejoined yet"]);
     test.controller.handle_timeout(NOW + Duration::from_secs(4));
     let effects = std::iter::from_fn(|| test.controller.poll_effect()).collect();
-    let late = "n2 went missing; n1 declared it lost after 4.0 s, because it did not return in time; it is \
-                not back yet";
+    let late = "n2 went missing; n1 declared it lost after 4.0 s, because it did not return in time; it has \
+                not rejoined yet";
     assert_eq!(stories(&mut test, effects), [&*back, late]);
 }
 
@@ -50,5 +50,5 @@ fn returning_dc_learns_of_its_own_outage() {
         ..Default::default()
     };
     let effects = test.hear(2, Message::Absences(vec![absence]));
-    assert_eq!(stories(&mut test, effects), ["n1 went missing; it was back after 1.0 s"]);
+    assert_eq!(stories(&mut test, effects), ["n1 went missing; it rejoined after 1.0 s"]);
 }
