@@ -284,7 +284,7 @@ fn members_of_the_group_operate_the_cluster_as_far_as_rules_allow() {
     assert!(success, "{said}");
     for command in [others[0], others[2]] {
         let (success, said) = test.run("ann", command);
-        assert!(!success && said.contains("access rule"), "ann may '{command}': {said}");
+        assert!(!success && said.contains("requires an ACL"), "ann may '{command}': {said}");
     }
 }
 

@@ -76,7 +76,7 @@ fn start_is_sent(cluster: &Cluster, node: &str) {
     wait_for("/run/mails.log", &mail);
     let trap = ["-c public 192.0.2.1", "NotificationResource s web", "Operation s start"];
     wait_for("/run/traps.log", &trap.map(str::to_owned));
-    let ended = "/run/slow.sh has failed for slow: timed out after 1000 ms";
+    let ended = "/run/slow.sh failed for slow: timed out after 1000 ms";
     wait_for("/var/log/pacemaker/pacemaker.log", &[ended.to_owned()]);
 }
 

@@ -107,7 +107,7 @@ fn a_bmc_that_does_not_work_blocks_recovery_with_a_reason() {
     fence_fails_then_works(
         &cluster,
         &watch,
-        &["fence-", "answer"],
+        &["fence-", "no response"],
         |node| cluster.freeze_ipmi_sim(node, true).unwrap(),
         |node| cluster.freeze_ipmi_sim(node, false).unwrap(),
     );

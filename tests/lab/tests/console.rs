@@ -187,7 +187,7 @@ fn work_with_keys(browser: &Browser<'_>) {
     browser.open("/login");
     browser.wait_focus("user");
     browser.press(&format!("ann{TAB}{PASSWORD}{ENTER}"));
-    browser.wait_text("It has quorum");
+    browser.wait_text("This partition has quorum");
     browser.tab_to("Skip to the content");
     browser.press(ENTER);
     browser.wait_focus("main");
@@ -222,7 +222,7 @@ fn work_with_keys(browser: &Browser<'_>) {
     ] {
         browser.tab_to(action);
         browser.press(ENTER);
-        browser.wait_text("What happens then");
+        browser.wait_text("\nEffects\n");
         browser.tab_to(title);
         browser.press(ENTER);
         browser.wait_text("Done.");
@@ -263,7 +263,7 @@ fn an_operator_sees_a_failover_and_moves_and_repairs_a_resource() {
 
     // A node fails, and the page updates without a reload.
     browser.open("/");
-    browser.wait_text("All is well");
+    browser.wait_text("Healthy: ");
     for (name, width, scheme) in
         [("overview", 1000, "light"), ("overview-dark", 1000, "dark"), ("phone", 390, "light")]
     {
@@ -279,7 +279,7 @@ fn an_operator_sees_a_failover_and_moves_and_repairs_a_resource() {
     browser.wait_text("Restart");
     browser.picture("phone-resource", 390, "light");
     browser.open("/");
-    browser.wait_text("All is well");
+    browser.wait_text("Healthy: ");
     browser.script("window.kept = true");
     // A rebooted node could be back before the page is checked.
     cluster.must("node1", "property set stonith-action=off");
@@ -301,7 +301,7 @@ fn an_operator_sees_a_failover_and_moves_and_repairs_a_resource() {
     browser.picture("resource", 1000, "light");
     browser.enter("#node", other);
     browser.click("css selector", "#actions button");
-    browser.wait_text("What happens then");
+    browser.wait_text("\nEffects\n");
     let effects = browser.script("return document.getElementById('effects').innerText");
     assert!(effects.as_str().unwrap().contains(other), "{effects}");
     browser.picture("move", 1000, "light");
@@ -332,7 +332,7 @@ fn an_operator_sees_a_failover_and_moves_and_repairs_a_resource() {
     browser.open(undo.as_str().unwrap());
     browser.log_in(PASSWORD);
     browser.wait_text("Undo the change");
-    assert!(browser.text().contains("What happens then"), "{}", browser.text());
+    assert!(browser.text().contains("\nEffects\n"), "{}", browser.text());
 
     // A failure is cleared.
     let fail = format!("crm_resource --fail --resource web --node {other}");
@@ -348,7 +348,7 @@ fn an_operator_sees_a_failover_and_moves_and_repairs_a_resource() {
     browser.picture("history", 1000, "light");
     browser.picture("phone-history", 390, "light");
     browser.click("link text", "Timeline and log");
-    browser.wait_text("What was done, and when");
+    browser.wait_text("\nTimeline\n");
     browser.picture("event", 1000, "light");
     browser.picture("phone-event", 390, "light");
     // The failover predates this server's start, and its page shows the logs of both other nodes.
@@ -362,10 +362,10 @@ fn an_operator_sees_a_failover_and_moves_and_repairs_a_resource() {
     // The menu leads to all clusters.
     browser.click("css selector", "header summary");
     browser.click("link text", "All clusters");
-    browser.wait_text("Each name leads to the console");
+    browser.wait_text("Each name links to that cluster's console");
     cluster.wait("the other cluster has answered", || {
         let text = browser.text();
-        !text.contains("being asked") && !text.contains("no answer")
+        !text.contains("Waiting for the first response") && !text.contains("No response since")
     });
     browser.picture("clusters", 1000, "light");
     browser.picture("phone-clusters", 390, "dark");

@@ -332,7 +332,7 @@ fn two_replicas_share_a_node(cluster: &Cluster, node: &str, groups: &mut Groups)
         let colour = format!("podman exec pair-podman-{number} sh -c 'echo $COLOUR'");
         assert_eq!(cluster.sh(node, &colour).unwrap().trim(), "green");
         let log = format!("/var/log/pacemaker/bundles/pair-{number}/pacemaker/pacemaker.log");
-        let look = format!("grep 'a cluster has connected' {log}");
+        let look = format!("grep 'a cluster connected' {log}");
         cluster.wait("the host has its log", || cluster.sh(node, &look).is_ok());
     }
 }

@@ -73,7 +73,7 @@ fn creation_changes_nothing_if_a_node_is_not_ready() {
         "node1: port 5432 is in use",
         "node2: /var/lib",
         "is not empty",
-        "node3: it cannot be fenced",
+        "node3: the node cannot be fenced",
     ] {
         assert!(refused.contains(part), "{part}: {refused}");
     }

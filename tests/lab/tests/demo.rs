@@ -185,7 +185,7 @@ fn time_of(text: &str, step: &str) -> f64 {
 }
 
 fn shows_a_failover(text: &str) {
-    assert!(text.contains("The VIP 10.77.0.100 answers"), "{text}");
+    assert!(text.contains("The VIP 10.77.0.100 responded"), "{text}");
     assert!(text.contains("rejoined the cluster after"), "{text}");
     let [cut, detected, membership, fenced, started, answers] = [
         "cut",

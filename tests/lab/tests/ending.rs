@@ -59,8 +59,8 @@ fn a_node_that_learns_of_its_own_fence_stops_its_resources_and_leaves() {
     cluster.wait("the address is on another node", elsewhere);
     let said = cluster.whole_consoles();
     for part in [
-        "yet it still runs: leaving the cluster immediately and stopping local resources",
-        "stuck could not be stopped and may still run here",
+        "but is still running: leaving the cluster immediately and stopping local resources",
+        "stuck could not be stopped and may still be running here",
     ] {
         assert!(said.contains(part), "{part} is not in:\n{said}");
     }

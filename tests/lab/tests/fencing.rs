@@ -156,7 +156,7 @@ fn a_node_that_writes_a_crash_dump_is_recovered_and_keeps_its_power() {
     assert!(cluster.is_on("node3").unwrap());
     assert_eq!(cluster.fencing_of("node1", "node3").last().unwrap().state, "done");
     let status = cluster.must("node1", "status");
-    assert!(status.contains("Node node3 has crashed, and has been writing a dump"), "{status}");
+    assert!(status.contains("Node node3 crashed and has been writing a crash dump"), "{status}");
     let told = cluster.whole_consoles();
-    assert!(told.contains("node3 writes a crash dump, as dump has heard"), "{told}");
+    assert!(told.contains("node3 is writing a crash dump, as reported by dump"), "{told}");
 }

@@ -76,14 +76,14 @@ fn a_change_is_taken_back_unless_somebody_confirms_it() {
         cluster.sh("node1", &format!("{file} && {apply}")).unwrap()
     };
     assert!(change("first", "second", "1h").contains("unless you run 'systole confirm'"));
-    assert!(cluster.must("node2", "status").contains("waits for its confirmation"));
+    assert!(cluster.must("node2", "status").contains("is awaiting confirmation"));
     let refused = cluster.must_fail("node1", "apply /run/site --yes --confirm-within 1h");
-    assert!(refused.contains("an earlier change still waits"), "{refused}");
+    assert!(refused.contains("an earlier change is still awaiting"), "{refused}");
     cluster.must("node2", "confirm");
     let refused = cluster.must_fail("node1", "confirm");
-    assert!(refused.contains("there is no change that waits"), "{refused}");
+    assert!(refused.contains("there is no change awaiting confirmation"), "{refused}");
 
-    assert!(change("second", "third", "2s").contains("This is taken back at"));
+    assert!(change("second", "third", "2s").contains("This change will be rolled back at"));
     cluster
         .wait("it is taken back", || cluster.must("node1", "config show").contains("fake=second"));
     assert!(!cluster.must("node1", "status").contains("systole confirm"));

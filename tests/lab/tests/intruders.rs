@@ -44,10 +44,10 @@ sys.stdin.read()
 "#;
     cluster.sh("node1", &format!("cat >/run/many.py <<'END'\n{script}END")).unwrap();
     let hold = "mkfifo /run/hold; python3 /run/many.py </run/hold >/run/said 2>&1 &
-        exec 3>/run/hold; until grep -qs may /run/said; do sleep 0.1; done;
+        exec 3>/run/hold; until grep -qs permitted /run/said; do sleep 0.1; done;
         systole status >/dev/null && crm_attribute --query --name cluster-name; cat /run/said";
     let said = cluster.sh("node1", hold).unwrap();
-    assert!(said.contains("may not talk to the cluster"), "{said}");
+    assert!(said.contains("is not permitted to connect to the cluster"), "{said}");
     assert!(said.contains("scope=crm_config"), "root is answered: {said}");
     let after = memory();
     assert!(after < before + 100_000, "{before} kB, then {after} kB");

@@ -65,7 +65,7 @@ fn the_loss_of_one_of_two_links_interrupts_nothing_and_is_shown() {
     cluster.must("node1", "property set stonith-timeout=61s");
     assert_eq!(ring(&cluster), before, "nobody was left out");
     let logs = cluster.whole_consoles();
-    assert!(logs.contains("has failed; link 1 carries everything"), "{logs}");
+    assert!(logs.contains("is down; link 1 carries all traffic"), "{logs}");
 
     repair(&cluster);
     cluster.wait("link 0 works again", || works(0));
@@ -124,7 +124,7 @@ fn a_good_link_is_used_in_place_of_a_slow_one_that_loses_much() {
     }
     cluster.wait("the second link is used", || all_use(1));
     let shown = cluster.must("node1", "membership");
-    assert!(shown.contains("% lost") && shown.contains(", in reserve"), "{shown}");
+    assert!(shown.contains("% loss") && shown.contains(", backup"), "{shown}");
     cluster.must("node1", "property set stonith-timeout=61s");
     assert_eq!(ring(&cluster), before, "nobody was left out");
 

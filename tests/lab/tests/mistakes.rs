@@ -217,7 +217,7 @@ fn a_node_with_a_full_disk_leaves_and_the_others_continue() {
     let console = cluster.whole_consoles();
     assert!(console.contains("No space left"), "{console}");
     assert!(console.contains("/var/lib/pacemaker/cib"), "{console}");
-    assert!(console.contains("keeps no more changes and leaves"), "{console}");
+    assert!(console.contains("stores no further changes and is leaving"), "{console}");
     // The stored CIB is unchanged.
     assert_eq!(std::fs::read(directory.join("cib/cib.xml")).unwrap(), before);
     assert!(cluster.must(&new, "node attribute node1").contains(&long));

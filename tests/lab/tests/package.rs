@@ -113,7 +113,7 @@ fn a_cluster_is_installed_upgraded_and_removed() {
     });
 
     let said = cluster.sh("node1", "systole doctor; true").unwrap();
-    assert!(said.contains("ring0_addr 127.0.0.1 means this host only"), "{said}");
+    assert!(said.contains("ring0_addr 127.0.0.1 is a loopback address"), "{said}");
     let serve = format!(
         "ssh-keygen -q -N '' -f {shared}/id && ssh-keygen -q -N '' -f /run/key && mkdir /run/sshd && \
          useradd --system --home-dir /run/sshd --shell /usr/sbin/nologin sshd && \
@@ -141,7 +141,9 @@ fn a_cluster_is_installed_upgraded_and_removed() {
     );
     let said =
         cluster.exec("node1", &["sh", "-c", &setup], Duration::from_secs(300)).unwrap().stdout;
-    for part in ["node2 is online", "Please correct that", "Cluster lab is ready", "Drill now?"] {
+    for part in
+        ["node2 is online", "Please correct that", "Cluster lab is ready", "Run the drills now?"]
+    {
         assert!(said.contains(part), "{part}: {said}");
     }
     cluster.must("node2", "cluster stop");
@@ -152,7 +154,7 @@ fn a_cluster_is_installed_upgraded_and_removed() {
     let start = "mv /etc/corosync/corosync.conf /run; systole cluster start 2>&1; \
                  mv /run/corosync.conf /etc/corosync";
     let said = cluster.sh("node2", start).unwrap();
-    assert!(said.contains("systemd has not started systole.service"), "{said}");
+    assert!(said.contains("systemd did not start systole.service"), "{said}");
     // The daemon replaces `sbd`, which is therefore not started with it.
     let sbd = format!("cp {UNPACKED}/sbd/lib/systemd/system/sbd.service /usr/lib/systemd/system");
     cluster.sh("node2", &format!("{sbd} && systemctl enable sbd")).unwrap();
@@ -435,7 +437,7 @@ fn pcs_makes_changes_and_destroys_a_cluster_on_all_hosts() {
     pcs("stonith sbd enable watchdog=/dev/watchdog --no-watchdog-validation");
     pcs("cluster start --all --wait=60");
     // In a container, the watchdog cannot be tested further.
-    let reason = "/dev/watchdog is not used: it would restart the whole machine";
+    let reason = "not using /dev/watchdog: the daemon runs in a container";
     on_both(&format!("grep '{reason}' /var/log/pacemaker/pacemaker.log"));
     assert!(pcs("stonith sbd config").contains("node1: /dev/watchdog"));
     let status = pcs("stonith sbd status");

@@ -28,7 +28,7 @@ fn a_paused_node_is_reported_as_missing_and_keeps_its_address() {
     });
     for verb in ["status", "explain vip", "membership"] {
         let told = cluster.must(&other, verb);
-        assert!(told.contains("; the cluster waits ") && told.contains(" s more for it"), "{told}");
+        assert!(told.contains("; grace period ends in "), "{told}");
     }
     cluster.must(&other, "property set cluster-recheck-interval=7min");
     cluster.signal(&owner, "systole daemon", Signal::SIGCONT).unwrap();
@@ -40,7 +40,7 @@ fn a_paused_node_is_reported_as_missing_and_keeps_its_address() {
     for (node, verb) in [(&owner, "membership"), (&owner, "history list"), (&other, "history list")]
     {
         // A busy machine may have caused earlier pauses too.
-        cluster.wait_says(node, verb, &format!("{owner} went missing; it was back after"));
+        cluster.wait_says(node, verb, &format!("{owner} went missing; it rejoined after"));
     }
     assert_eq!(cluster.owners(&watch), [owner.as_str()]);
 
@@ -52,7 +52,8 @@ fn a_paused_node_is_reported_as_missing_and_keeps_its_address() {
     let evidence = "its fence device reported that it was off";
     for verb in ["status", "explain vip", "membership", "history list"] {
         cluster.wait(&format!("'{verb}' says who has decided, and why"), || {
-            let tells = |line: &str| line.contains(" gave it up after ") && line.contains(evidence);
+            let tells =
+                |line: &str| line.contains(" declared it lost after ") && line.contains(evidence);
             cluster.ok(&other, verb).is_ok_and(|text| text.lines().any(tells))
         });
     }

@@ -134,7 +134,8 @@ fn crm_works() {
     // The whole output of `crm configure show` is imported without affecting the resources.
     let import = "crm configure show >/run/shown.crm && systole import /run/shown.crm --yes";
     let said = peers.ok(import);
-    assert!(said.contains("No resource will be moved") && !said.contains("left out"), "{said}");
+    assert!(said.contains("No resource will be moved"), "{said}");
+    assert!(!said.contains("skipped") && !said.contains("ignored"), "{said}");
     peers.refuses("crm configure location l9 nothing 100: node2", "nothing");
 
     for node in peers.cluster.nodes() {

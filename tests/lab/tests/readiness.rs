@@ -94,7 +94,7 @@ fn a_drill_moves_the_resources_away_and_really_fences_the_node() {
     let since = Instant::now();
     let said = cluster.must(&other, &format!("stonith drill {owner} --yes"));
     println!("{said}");
-    assert!(said.contains("The drill has passed"), "{said}");
+    assert!(said.contains("The drill passed"), "{said}");
     let off = cluster.switched_off(&owner, since).expect("its BMC has cut the power");
     let moved = watch.tenures().into_iter().find(|tenure| tenure.first > since).unwrap();
     assert!(moved.first < off.at, "the address had moved before");

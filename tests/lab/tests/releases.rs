@@ -114,11 +114,11 @@ fn a_cluster_is_upgraded_under_load_and_keeps_out_what_does_not_fit() {
     install(&cluster, "node3", PROTOCOL.highest + 2);
     cluster.wait("both sides say why", || {
         let said = cluster.consoles();
-        said.contains("this node cannot join the cluster until both have the same release")
-            && said.contains("that node cannot join the cluster until both have the same release")
+        said.contains("this node cannot join the cluster until both run the same release")
+            && said.contains("that node cannot join the cluster until both run the same release")
     });
     let seen = cluster.must("node1", "membership");
-    assert!(seen.contains("its release does not work with the one on this node"), "{seen}");
+    assert!(seen.contains("its release is incompatible with this node's"), "{seen}");
     let seen = cluster.must("node3", "status");
     assert!(seen.contains("This node has not joined the cluster"), "{seen}");
     cluster.must("node1", "property set cluster-recheck-interval=7min");
@@ -157,7 +157,9 @@ fn a_cluster_of_an_earlier_version_is_upgraded_node_by_node() {
             cluster.wait("nodes of both versions form one cluster", || {
                 let said = cluster.consoles();
                 assert!(
-                    !said.contains("stays out of the cluster until both have the same release"),
+                    !said.contains("stays out of the cluster until both have the same release")
+                        && !said
+                            .contains("cannot join the cluster until both run the same release"),
                     "the earlier version and this one have no version of the protocol between \
                      nodes in common, so a cluster cannot be upgraded node by node:\n{said}"
                 );

@@ -295,7 +295,7 @@ fn a_node_joins_with_a_token_and_is_removed_again() {
     wait_members(&cluster, &["node1", "node2", "node3", "node4"]);
 
     let refused = cluster.must_fail("node1", "cluster node remove node1");
-    assert!(refused.contains("run the command on another one"), "{refused}");
+    assert!(refused.contains("run the command on another node"), "{refused}");
     let removed = cluster.must("node2", "cluster node remove node4");
     assert!(removed.contains("node4 is no longer part of the cluster"), "{removed}");
     wait_members(&cluster, &["node1", "node2", "node3"]);

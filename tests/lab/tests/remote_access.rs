@@ -88,9 +88,9 @@ fn members_of_the_group_reach_the_cib_from_another_host_and_nobody_else_does() {
     let name = cluster.sh("node1", "crm_attribute --query --name cluster-name").unwrap();
     assert!(name.contains("far"), "{name}");
 
-    refused("CIB_passwd=wrong", "cibadmin --query", "login is refused");
-    refused("CIB_user=eve", "cibadmin --query", "login is refused");
-    refused("CIB_user=root", "cibadmin --query", "login is refused");
+    refused("CIB_passwd=wrong", "cibadmin --query", "login refused");
+    refused("CIB_user=eve", "cibadmin --query", "login refused");
+    refused("CIB_user=root", "cibadmin --query", "login refused");
     let stranger = format!(
         "CIB_cert_file={} CIB_key_file={}",
         file("stranger.pem").display(),
@@ -102,7 +102,7 @@ fn members_of_the_group_reach_the_cib_from_another_host_and_nobody_else_does() {
     refused("CIB_encrypted=false", "cibadmin --query", "always encrypted");
     refused("CIB_cert_file=", "cibadmin --query", "CIB_cert_file is not set");
     // Other hosts can only access the CIB.
-    refused("", "stonith_admin --confirm node1", "only on a node");
+    refused("", "stonith_admin --confirm node1", "only on a cluster node");
 
     // The access rules apply.
     cluster.must("node1", "property set enable-acl=true");

@@ -274,10 +274,9 @@ impl Site {
         };
         cluster.wait("the other cluster has it", || shows(CLIENT, "RemoteOnline: [ claimed ]"));
         cluster.wait("this one says why it has lost it", || {
-            shows("node1", "another cluster has connected to it")
+            shows("node1", "another cluster has connected to the remote node")
         });
-        let logged =
-            "grep -q 'another cluster has connected to it' /var/log/pacemaker/pacemaker.log";
+        let logged = "grep -q 'another cluster has connected to the remote node' /var/log/pacemaker/pacemaker.log";
         cluster.wait("so does the log of the node that was connected", || {
             cluster.nodes().iter().any(|node| cluster.sh(node, logged).is_ok())
         });

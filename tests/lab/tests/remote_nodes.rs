@@ -73,12 +73,12 @@ threading.Event().wait()
 
 /// The expected error for each of these ports.
 const IMPOSTURES: [(u16, &str); 6] = [
-    (4001, "it does not speak the protocol of this cluster"),
-    (4002, "does not begin with TLS"),
+    (4001, "the peer does not use this cluster's protocol"),
+    (4002, "did not start a TLS handshake"),
     (4003, "the peer does not use the Pacemaker Remote protocol"),
-    (4004, "does not answer the registration"),
-    (4005, "its version 0.9 of the protocol does not work"),
-    (4006, "its version 2.0 of the protocol does not work"),
+    (4004, "did not respond to the registration"),
+    (4005, "protocol version 0.9 is incompatible"),
+    (4006, "protocol version 2.0 is incompatible"),
 ];
 
 struct Site {
@@ -347,7 +347,7 @@ fn add_far(cluster: &Cluster, verb: &str) {
     let token = || said().lines().map(str::trim).find(|line| line.contains('@')).map(str::to_owned);
     cluster.wait("node1 prints a token", || token().is_some());
     let joined = cluster.sh("far", &format!("systole cluster join {}", token().unwrap())).unwrap();
-    assert!(joined.contains("can be the node"), "{joined}");
+    assert!(joined.contains("is configured as the node"), "{joined}");
     assert_eq!(cluster.sh("far", &format!("cat {KEY}")).unwrap(), "the key of this test");
     cluster.spawn("far", &["systole", "remote"]).unwrap();
     cluster.wait("the configuration is changed", || said().ends_with("\n0\n"));
@@ -364,7 +364,7 @@ fn a_host_becomes_a_remote_node_or_a_guest_node_with_a_token() {
 
     let address = cluster.address("far").unwrap();
     let taken = cluster.must_fail("node1", &format!("cluster node add-remote node2 {address}"));
-    assert!(taken.contains("called node2 already"), "{taken}");
+    assert!(taken.contains("named node2 already exists"), "{taken}");
     add_far(&cluster, &format!("add-remote far {address}"));
     let nodes = || cluster.sh("node2", "crm_mon -1").unwrap();
     cluster.wait("it is online", || nodes().contains("RemoteOnline: [ far ]"));

@@ -85,7 +85,7 @@ fn a_node_that_cannot_leave_says_why() {
     cluster.settle();
 
     let late = cluster.must_fail(&node, "cluster stop --wait=1");
-    assert!(late.contains("has not stopped within 1 s") && late.contains("124"), "{late}");
+    assert!(late.contains("did not stop within 1 s") && late.contains("124"), "{late}");
     let answer = cluster.must(&node, "cluster stop --no-wait");
     assert!(answer.contains("cannot leave yet: second is not managed"), "{answer}");
     let other = cluster.another(&[&node]);

@@ -151,7 +151,7 @@ fn nodes_are_fenced_by_disk_with_the_agents_of_both_and_beside_sbd() {
     };
     send("node2", "test");
     cluster.wait("node2 logs the message and removes it", || {
-        cluster.consoles().contains("has the message 'test' from node1") && is_clear("node2")
+        cluster.consoles().contains("contains the message 'test' from node1") && is_clear("node2")
     });
     cluster.spawn("client", &["sh", "-c", &watch]).unwrap();
     cluster.wait("sbd watches", || is_clear("other"));
@@ -207,7 +207,7 @@ fn pcs_and_crm_use_the_disks() {
     assert!(sh("pcs stonith sbd local_config_in_json").contains(used));
     sh(&format!("pcs stonith sbd device message {used} node2 test"));
     cluster.wait("the node has the message", || {
-        cluster.consoles().contains("has the message 'test' from node1")
+        cluster.consoles().contains("contains the message 'test' from node1")
     });
 
     // As `crm cluster init sbd` configures it: the disks are those in SBD_DEVICE.
@@ -237,6 +237,6 @@ fn a_node_with_a_watchdog_says_when_it_ends_and_its_sender_need_not_wait() {
     }
     let answer = run(&[&systole(), "sbd", "-d", disk, "message", "alpha", "reset"]);
     let told = guest.wait().unwrap();
-    assert!(answer.contains("alpha has obeyed"), "{answer}{told}");
+    assert!(answer.contains("alpha acted on the message"), "{answer}{told}");
     assert!(told.contains("the host was reset"), "{told}");
 }

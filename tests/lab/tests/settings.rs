@@ -89,7 +89,8 @@ fn what_has_no_effect_is_said_by_tools_status_and_log_and_logs_are_where_operato
 
     // Verbose logging can be enabled temporarily.
     let daemon = "$(pidof -s systole)";
-    for (signal, text) in [("USR1", "details are logged until"), ("USR2", "details are not logged")]
+    for (signal, text) in
+        [("USR1", "debug logging is enabled until"), ("USR2", "debug logging is disabled")]
     {
         run(&format!("kill -{signal} {daemon}"));
         let find = format!("grep '{text}' {LOG}");
@@ -192,7 +193,7 @@ fn a_node_says_that_others_cannot_reach_its_loopback_address() {
     let cluster = Cluster::of(lab.build().unwrap());
     configure(&cluster, "ring0_addr: 10.77.0.1", "ring0_addr: localhost");
     cluster.power_on("node1").unwrap();
-    let warning = "ring0_addr of this node stands for 127.0.0.1, which other hosts cannot reach";
+    let warning = "ring0_addr of this node resolves to 127.0.0.1, which other hosts cannot reach";
     let console = cluster.directory("node1").unwrap().join("console.log");
     cluster.wait("it says so", || {
         std::fs::read_to_string(&console).is_ok_and(|text| text.contains(warning))

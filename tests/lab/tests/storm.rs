@@ -68,7 +68,7 @@ fn a_mistyped_agent_or_parameter_has_nobody_fenced() {
     }
     cluster.wait("the status says what is wrong with both", || {
         let status = cluster.ok("node2", "status").unwrap_or_default();
-        status.contains("is not a possible name") && status.contains("is not an IPv4 or IPv6")
+        status.contains("is not a valid name") && status.contains("is not an IPv4 or IPv6")
     });
     cluster.settle();
     cluster.must("node1", "resource delete one two");

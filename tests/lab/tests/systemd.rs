@@ -194,7 +194,7 @@ fn units_that_cannot_run_are_named_with_the_reason() {
     wait_reason(&cluster, "broken_start_0", "broken.service did not start (job failed, exit-code)");
     wait_reason(&cluster, "broken_start_0", "journalctl -u broken.service");
     cluster.must("node1", "resource create short systemd:short");
-    wait_reason(&cluster, "short_start_0", "failed right after its start (exit-code)");
+    wait_reason(&cluster, "short_start_0", "failed immediately after starting (exit-code)");
 
     cluster.must("node1", "resource create absent systemd:absent --force");
     wait_reason(
@@ -301,7 +301,7 @@ fn the_cib_as_a_whole(cluster: &Cluster) {
     let text = cluster.must_fail("node2", "cib show resorces");
     assert!(text.contains("resources, constraints"), "{text}");
     let text = cluster.must_fail("node2", "cib show --xpath //nothing");
-    assert!(text.contains("nothing in the CIB is found"), "{text}");
+    assert!(text.contains("nothing in the CIB matches"), "{text}");
 
     // Of two simultaneous changes, neither is lost.
     let script = "systole cib show >/run/base.xml\n\

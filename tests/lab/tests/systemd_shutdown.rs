@@ -170,7 +170,7 @@ fn a_probe_waits_for_the_start_job_of_a_killed_daemon() {
     cluster.must("node1", "constraint location all avoids node1 node3");
     cluster.kill_daemon("node2");
     cluster.wait("the probe waits", || {
-        cluster.whole_consoles().contains("monitor of late has not ended after 5 s")
+        cluster.whole_consoles().contains("monitor of late is still running after 5 s")
     });
     cluster.sh("node2", "touch /run/open").unwrap();
     cluster.settle();

@@ -87,9 +87,12 @@ fn secrets_are_kept_beside_the_cib_and_reach_agents() {
     }
     assert!(!cluster.consoles().contains(SECRET));
     tools.refuses("cibsecret stash r passwd", "already");
-    tools.refuses("cibsecret set r ../passwd x", "name of a secret");
+    tools.refuses("cibsecret set r ../passwd x", "not a valid name for a secret");
     tools.refuses("cibsecret -C stash r passwd", "-C");
-    tools.refuses("setpriv --reuid=65534 --clear-groups cibsecret -C set r passwd x", "only root");
+    tools.refuses(
+        "setpriv --reuid=65534 --clear-groups cibsecret -C set r passwd x",
+        "limited to root",
+    );
     missing_and_changed(&tools);
     set_while_a_node_is_away(&tools);
 
@@ -120,7 +123,7 @@ fn set_while_a_node_is_away(tools: &Tools) {
         cluster.ok("node1", "status").is_ok_and(|text| text.contains("off of node3: done"))
     });
     let told = tools.ok("node1", "cibsecret set r passwd 'set meanwhile' 2>&1");
-    assert!(told.contains("not in the cluster: node3"), "{told}");
+    assert!(told.contains("when they rejoin: node3"), "{told}");
     cluster.power_on("node3").unwrap();
     cluster.wait_formed();
     cluster.settle();

@@ -103,7 +103,7 @@ fn a_failover_is_told_by_one_node_once_the_collector_is_there() {
     let logs = || -> String {
         others.iter().map(|node| cluster.sh(node, "cat /run/web.log").unwrap()).collect()
     };
-    cluster.wait("the log says that traces wait", || logs().contains("traces cannot be sent"));
+    cluster.wait("the log says that traces wait", || logs().contains("cannot send traces"));
     cluster.sh(CLIENT, &format!("cat >/run/collector.py <<'END'\n{COLLECTOR}\nEND\n")).unwrap();
     let collect = format!(
         "PYTHONPATH={UNPACKED}/opentelemetry-proto exec /usr/bin/python3 /run/collector.py \

@@ -93,7 +93,7 @@ fn the_address_leaves_a_node_that_alone_cannot_reach_the_gateway() {
 
     cluster.set_cable(CLIENT, false).unwrap();
     for node in cluster.nodes() {
-        let text = format!("on {node}: the gateway {gateway} does not answer");
+        let text = format!("on {node}: the gateway {gateway} is not responding");
         cluster.wait_says("node1", "status", &text);
     }
     cluster.stays(A_WHILE, "vip stays", || holders(&cluster, VIP) == ["node1"]);

@@ -62,7 +62,7 @@ fn one_of_two_nodes_goes_on_with_the_vote_of_a_third_machine() {
     assert!(status_has(&cluster, "votes only"));
     assert!(!cluster.sh("node1", "cibadmin -Q").unwrap().contains("node3"));
     let refused = cluster.must_fail("node3", "status");
-    assert!(refused.contains("this node only votes"), "{refused}");
+    assert!(refused.contains("this is a vote-only node"), "{refused}");
 
     let since = Instant::now();
     cluster.power_off(&old).unwrap();
@@ -113,7 +113,7 @@ fn a_node_that_only_votes_can_do_more_later_and_the_other_way_round() {
         cluster.sh("node3", &format!("cat {CONF}")).unwrap().contains("votes_only: yes")
     });
     let refused = cluster.must_fail("node3", "status");
-    assert!(refused.contains("this node only votes"), "{refused}");
+    assert!(refused.contains("this is a vote-only node"), "{refused}");
     assert!(!cluster.sh("node1", "cibadmin -Q").unwrap().contains("node3"));
     assert!(cluster.fenced(since).is_empty());
 }

@@ -177,7 +177,7 @@ fn several_clusters(web: &Web) {
         let page = web.cluster.sh(CLIENT, &ask).unwrap_or_default();
         // The server's own cluster, and the same cluster as a remote one.
         let answers = page.matches(" of 3</td>").count();
-        answers == 2 && page.matches("There has been no answer since").count() == 1
+        answers == 2 && page.matches("No response since").count() == 1
     });
 }
 

@@ -117,7 +117,7 @@ fn change_settings(db: &Database) {
     let primary = db.wait_redundant();
     let refused =
         db.run("node1", "systole database set pg shared_preload_libraries=missing").unwrap_err();
-    assert!(refused.to_string().contains("former settings are restored"), "{refused}");
+    assert!(refused.to_string().contains("previous settings were restored"), "{refused}");
     db.wait_redundant();
     let reloaded = db.must_sh("node1", "systole database set pg work_mem=12MB");
     assert!(!reloaded.contains("Restarting"), "{reloaded}");
