@@ -4,11 +4,13 @@ use tests_database::{Mutant, run};
 
 #[test]
 fn fixed_seeds_pass() {
-    const ONCE_FAILED: [u64; 2] = [
+    const ONCE_FAILED: [u64; 3] = [
         // The most advanced standby had recycled the log that the promoted ones tried to fetch.
         1_798_351_237_210,
         // An isolated standby followed the former primary, which was then promoted by hand.
         1_798_351_233_906,
+        // A standby was promoted by hand while its rewind was pending.
+        1_798_360_223,
     ];
     for seed in (0..200).chain(ONCE_FAILED) {
         assert_eq!(run(seed, None, false).err(), None, "seed {seed}");

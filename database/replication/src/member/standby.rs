@@ -209,13 +209,13 @@ impl Member {
         };
         let is_known = local.server != Server::Starting(Role::Standby);
         let repair = match self.standby.needs.filter(|(_, timeline)| *timeline == record.timeline) {
+            // A rewind compares timelines by number, and this data may have used a recorded one.
+            _ if files.is_tainted && files.newest_timeline <= record.timeline => Repair::Copy,
             Some((repair, _)) => repair,
             None if files.unfinished.is_some() => {
                 let is_broken = self.starts.failures >= TRIES_MAX;
                 (is_broken && files.unfinished == Some(Repair::Rewind)).then_some(Repair::Copy)?
             }
-            // A rewind compares timelines by number, and this data may have used a recorded one.
-            None if files.is_tainted && files.newest_timeline <= record.timeline => Repair::Copy,
             None if files.is_tainted => Repair::Rewind,
             None if is_known && !report.continues(position) => Repair::Rewind,
             None if is_stalled && position.offset < report.oldest => Repair::Copy,
