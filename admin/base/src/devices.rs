@@ -155,4 +155,3 @@ pub fn action_output(device: &Device, action: &str) -> Result<String, ToolError>
         format!("the device {} failed to execute '{action}': {why}", device.id),
     ))
 }
-

@@ -77,4 +77,3 @@ pub fn complete(doc: &mut Doc) {
         doc.append_element(root, "status");
     }
 }
-

@@ -10,7 +10,6 @@ use crm_ipc::{Client, Error};
 use crate::cib::{Cib, as_one};
 use crate::client;
 use crate::error::ToolError;
-use crate::exit;
 
 struct LiveCib {
     client: Client,
@@ -133,10 +132,7 @@ pub fn request_component(name: &str, request: &Request) -> Result<Response, Tool
 }
 
 /// Sends a request to the daemon `name` if it runs stand-alone on this host.
-pub fn request_standalone(
-    name: &str,
-    request: &Request,
-) -> Option<Result<Response, ToolError>> {
+pub fn request_standalone(name: &str, request: &Request) -> Option<Result<Response, ToolError>> {
     let mut client = Client::connect_to_standalone(name)?;
     Some(client.ask(request).map_err(refusal))
 }

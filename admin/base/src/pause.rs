@@ -96,12 +96,7 @@ fn until(doc: &mut Doc, rule: NodeId, id: &str, end: &str) {
 }
 
 /// Adds an element with these attributes.
-pub fn append(
-    doc: &mut Doc,
-    parent: NodeId,
-    name: &str,
-    attributes: &[(&str, &str)],
-) -> NodeId {
+pub fn append(doc: &mut Doc, parent: NodeId, name: &str, attributes: &[(&str, &str)]) -> NodeId {
     let element = doc.append_element(parent, name);
     attributes.iter().for_each(|(name, value)| doc.set_attr(element, name, value));
     element

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use admin_base::messages::added;
 use cib_model::{Block, Model, NodeType, ResourceDef, text::timeout_ms};
 use cib_xml::{Doc, Node};
-use admin_base::messages::added;
 use text_base::Lookalike;
 
 use crate::model_of;

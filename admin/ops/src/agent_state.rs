@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
+use admin_base::agent_state::{Item, Key, Kind, attach_in_place, items, marks, owned};
 use cib_model::{HIDDEN, is_secret_name, section};
 use cib_xml::{Doc, Node, NodeId};
-use admin_base::agent_state::{Item, Key, Kind, attach_in_place, items, marks, owned};
 
 use crate::edit::free_id;
 

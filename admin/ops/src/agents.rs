@@ -1,9 +1,9 @@
 //! Locally installed agents and their metadata.
 
-use anyhow::{Context, anyhow, bail};
-use cib_xml::{Doc, Kind, Node};
 use admin_base::agents::{self, Agent};
 use admin_base::checks::{Agents, Installed};
+use anyhow::{Context, anyhow, bail};
+use cib_xml::{Doc, Kind, Node};
 use serde::Serialize;
 
 /// An agent's metadata.

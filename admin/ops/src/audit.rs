@@ -5,10 +5,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cib_model::{Block, FenceAgent, Model, NodeType, ResourceDef};
-use cib_xml::Doc;
 use admin_base::agents::Agent;
 use admin_base::dates::Date;
+use cib_model::{Block, FenceAgent, Model, NodeType, ResourceDef};
+use cib_xml::Doc;
 use crm_fencer::{Configuration, Finding, Host, Readiness, Ready, Severity, Site};
 use membership_conf::Config;
 

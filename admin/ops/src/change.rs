@@ -1,11 +1,11 @@
 //! Previews the effects of a configuration change.
 
+use admin_base::agent_state::marks;
+use admin_base::checks::{Agents, new_problems};
 use anyhow::{Context as _, bail};
 use cib_store::{Context, ErrorKind, Operation, Requester, StoreError, Version, unconfirmed};
 use cib_xml::patch::{self, Positions};
 use cib_xml::{Doc, Node, NodeId};
-use admin_base::agent_state::marks;
-use admin_base::checks::{Agents, new_problems};
 use crm_scheduler::{PlanFlags, explain, schedule_model};
 
 use crate::advice;

@@ -5,10 +5,10 @@ mod roles;
 
 use std::time::Duration;
 
+use admin_base::cib::FileCib;
 use anyhow::{Context as _, bail};
 use cib_store::{Operation, Target};
 use cib_xml::Doc;
-use admin_base::cib::FileCib;
 use crm_api::{Idle, Info, Membership, Request, Response, exit};
 use crm_fencer::Readiness;
 use crm_ipc::{Client, Error};

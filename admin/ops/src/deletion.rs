@@ -7,11 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use admin_base::dates::Date;
+use admin_base::exit;
 use cib_model::is_true;
 use cib_store::Operation;
 use cib_xml::{Doc, Node};
-use admin_base::dates::Date;
-use admin_base::exit;
 use crm_api::{Idle, Request};
 use crm_attributes::{Change, Update};
 use crm_scheduler::DELETING;

@@ -5,11 +5,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use admin_base::dates::Date;
+use admin_base::exit;
 use cib_model::Model;
 use cib_store::Operation;
 use cib_xml::Doc;
-use admin_base::dates::Date;
-use admin_base::exit;
 use crm_api::Request;
 use crm_scheduler::disruption::{self, Objection};
 
@@ -197,7 +197,10 @@ mod tests {
             ensure_none(&before, &after(&before, &operation).unwrap())
         };
         let refused = standby(&text, "a").unwrap_err();
-        assert!(refused.to_string().contains("0 instances of db would remain running"), "{refused}");
+        assert!(
+            refused.to_string().contains("0 instances of db would remain running"),
+            "{refused}"
+        );
         let code = refused.downcast_ref::<crm_ipc::Error>().map(crm_ipc::Error::exit_code);
         assert_eq!(code, Some(exit::UNSAFE));
         standby(&text, "b").unwrap();

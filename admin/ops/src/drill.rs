@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use admin_base::dates::Date;
 use anyhow::{Context, bail, ensure};
 use cib_model::Model;
 use cib_xml::Doc;
-use admin_base::dates::Date;
 use crm_api::{Request, Response};
 use crm_fencer::{Ready, Record};
 use crm_scheduler::explain::explain_plan;

@@ -1,11 +1,11 @@
 //! Helpers for building CIB changes.
 
+use admin_base::checks::hint;
 use anyhow::{anyhow, bail};
 use cib_model::{HIDDEN, is_secret_name};
 use cib_store::{Operation, StoreError, Target};
 use cib_xml::patch::{self, Positions};
 use cib_xml::{Doc, Node, NodeId, Style};
-use admin_base::checks::hint;
 use crm_api::exit;
 
 use crate::change::after;

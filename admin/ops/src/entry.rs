@@ -13,9 +13,9 @@ mod show;
 
 use std::collections::BTreeSet;
 
+use admin_base::checks::hint;
 use anyhow::{Context, bail, ensure};
 use cib_xml::{Doc, Node, NodeId};
-use admin_base::checks::hint;
 
 use crate::change::CLUSTER_MAINTAINED_OPTIONS;
 use crate::edit::KINDS;

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
+use admin_base::dates::Date;
 use cib_model::Model;
 use cib_xml::Doc;
-use admin_base::dates::Date;
 use cli_tools::{SimulationResult, simulate};
 use crm_scheduler::overview::NodeSort;
 use serde::Serialize;

@@ -41,9 +41,9 @@ pub mod verify;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use admin_base::dates::Date;
 use cib_model::{Model, Time};
 use cib_xml::Doc;
-use admin_base::dates::Date;
 
 pub use cluster::Cluster;
 

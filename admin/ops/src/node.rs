@@ -1,11 +1,11 @@
 //! Nodes, their attributes and their votes.
 
+use admin_base::dates::Date;
 use anyhow::bail;
 use cib_model::RecordedNode;
 use cib_model::write::{self, NodeIdentity};
 use cib_store::Operation;
 use cib_xml::{Doc, quoted};
-use admin_base::dates::Date;
 use crm_api::{Info, Membership, Request, Response};
 use crm_attributes::{Change, Update};
 use crm_scheduler::overview::{Overview, RscView};

@@ -3,10 +3,10 @@
 use std::fmt;
 use std::time::Duration;
 
+use admin_base::checks::Installed;
 use anyhow::ensure;
 use cib_store::{Operation, Version};
 use cib_xml::Doc;
-use admin_base::checks::Installed;
 use crm_api::Info;
 
 use crate::change::{self, Preview};

@@ -1,10 +1,10 @@
 //! The cluster's options.
 
+use admin_base::agent_state::marks;
 use anyhow::{Context, ensure};
 use cib_model::{Attrs, OPTIONS, Options};
 use cib_store::{Operation, unconfirmed};
 use cib_xml::{Doc, Node, quoted};
-use admin_base::agent_state::marks;
 
 use crate::edit::{self, merge, pair, xml_id};
 use crate::{entry, object};

@@ -8,10 +8,10 @@ pub mod rolling;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use admin_base::pause::{Pause, end_after};
 use anyhow::{Context, bail, ensure};
 use cib_store::{Operation, Target};
 use cib_xml::{Doc, Node, NodeId, Style, path_of, quoted};
-use admin_base::pause::{Pause, end_after};
 use crm_api::{Info, Request};
 use crm_scheduler::overview::{Overview, RscView};
 

@@ -2,10 +2,10 @@
 
 mod attention;
 
+use admin_base::dates::Date;
 use anyhow::bail;
 use cib_model::{HistoryOp, Role};
 use cib_xml::Doc;
-use admin_base::dates::Date;
 use crm_api::{Info, Membership, Request, Response};
 use crm_fencer::{Ready, Record, State, Verdict, listens_for_dumps};
 use crm_scheduler::disruption::{Hold, holds, unreadable};

@@ -9,11 +9,11 @@ mod words;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use admin_base::agent_state::marks;
+use admin_base::exit;
 use anyhow::{Context, bail, ensure};
 use cib_store::unconfirmed;
 use cib_xml::{Doc, Kind, Node, NodeId, Style};
-use admin_base::agent_state::marks;
-use admin_base::exit;
 use serde::Serialize;
 use unmatched::Unmatched;
 

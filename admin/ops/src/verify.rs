@@ -1,7 +1,7 @@
 //! Validates a configuration.
 
-use cib_xml::Doc;
 use admin_base::addresses;
+use cib_xml::Doc;
 use serde::Serialize;
 
 use crate::faults::Report;

@@ -5,9 +5,9 @@
 use std::fs;
 use std::path::Path;
 
-use cib_xml::Doc;
 use admin_ops::change::differences;
 use admin_ops::text;
+use cib_xml::Doc;
 
 /// A configuration with everything that entries can express.
 const EVERYTHING: &str = include_str!("everything.txt");

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use crm_api::{Request, Response};
-use crm_attributes::{Change, Dampening, Update};
-use crm_ipc::ATTRIBUTES;
-use regex::Regex;
 use admin_base::error::ToolError;
 use admin_base::exit;
 use admin_base::live::request_component;
 use admin_base::nvattrs;
+use crm_api::{Request, Response};
+use crm_attributes::{Change, Dampening, Update};
+use crm_ipc::ATTRIBUTES;
+use regex::Regex;
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::output::{Element, Out};

@@ -1,13 +1,13 @@
 //! `cibadmin`: reads and changes the CIB.
 
-use cib_store::acl::{Access, access};
-use cib_store::{Operation, StoreError, Target};
-use cib_xml::{Doc, Node, Style, digest};
 use admin_base::cib::Cib;
 use admin_base::connect::connect;
 use admin_base::error::ToolError;
 use admin_base::exit;
 use admin_base::input;
+use cib_store::acl::{Access, access};
+use cib_store::{Operation, StoreError, Target};
+use cib_xml::{Doc, Node, Style, digest};
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::output::{Element, Out};

@@ -4,12 +4,12 @@
 
 use std::io::IsTerminal;
 
-use crm_api::secret::{Change, MARK, Place, Secret};
-use crm_api::{Request, Response};
 use admin_base::error::ToolError;
 use admin_base::exit;
 use admin_base::live::ask;
 use admin_base::secrets;
+use crm_api::secret::{Change, MARK, Place, Secret};
+use crm_api::{Request, Response};
 
 use crate::args::{self, Opt, ParsedArgs, flag};
 use crate::output::Out;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use crm_api::{Request, Response};
-use membership_api::{self as api, Library};
 use admin_base::error::ToolError;
 use admin_base::exit;
 use admin_base::live::request_as_self as ask;
+use crm_api::{Request, Response};
+use membership_api::{self as api, Library};
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::corosync::finish;

@@ -45,4 +45,3 @@ pub(crate) fn set_time_limit(given: &ParsedArgs) -> Result<(), ToolError> {
     std::thread::spawn(wait);
     Ok(())
 }
-

@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use crm_api::{Membership, Request, Response};
-use membership_base::NodeId;
 use admin_base::error::ToolError;
 use admin_base::exit;
 use admin_base::live::request_as_self as ask;
+use crm_api::{Membership, Request, Response};
+use membership_base::NodeId;
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::output::Out;

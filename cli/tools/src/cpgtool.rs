@@ -1,8 +1,8 @@
 //! `corosync-cpgtool`: the process groups of programs that use `libcpg`.
 
-use membership_api::{Address, Library, Node, Request, Response};
 use admin_base::error::ToolError;
 use admin_base::exit;
+use membership_api::{Address, Library, Node, Request, Response};
 
 use crate::args::{Opt, ParsedArgs, flag, value};
 use crate::libraries::Connection;

@@ -1,13 +1,13 @@
 //! `crm_attribute`: cluster options and node attributes.
 
-use cib_store::ErrorKind;
-use regex::Regex;
 use admin_base::cib::{Cib, env};
 use admin_base::connect::connect;
 use admin_base::error::ToolError;
 use admin_base::exit;
 use admin_base::live;
 use admin_base::nvattrs::{self, Failure, Pair, Place};
+use cib_store::ErrorKind;
+use regex::Regex;
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::output::{Element, Out};

@@ -1,10 +1,10 @@
 //! `crm_diff`: creates and applies patchsets.
 
-use cib_xml::patch::{self, PatchError, Positions};
-use cib_xml::{Doc, Style};
 use admin_base::error::ToolError;
 use admin_base::exit;
 use admin_base::input;
+use cib_xml::patch::{self, PatchError, Positions};
+use cib_xml::{Doc, Style};
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::output::{Element, Out};

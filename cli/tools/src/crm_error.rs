@@ -1,7 +1,7 @@
 //! `crm_error`: explains error codes.
 
-use nix::errno::Errno;
 use admin_base::exit::{self, EXITS, LEGACY, RETURNS};
+use nix::errno::Errno;
 
 use crate::args::{Opt, ParsedArgs, flag};
 use crate::output::{Element, Out};

@@ -3,14 +3,14 @@
 mod background;
 mod notify;
 
-use crm_api::{Request, Response};
-use crm_fencer::Ready;
-use notify::Notify;
 use admin_base::cib::{Cib, FileCib, user};
 use admin_base::connect::connect;
 use admin_base::error::ToolError;
 use admin_base::exit;
 use admin_base::live::ask;
+use crm_api::{Request, Response};
+use crm_fencer::Ready;
+use notify::Notify;
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::output::{Format, Out};

@@ -1,11 +1,11 @@
 //! `crm_node`: the local node and the membership.
 
-use cib_store::Operation;
-use crm_api::{Request, Response};
 use admin_base::connect::connect;
 use admin_base::error::ToolError;
 use admin_base::exit;
 use admin_base::live::ask;
+use cib_store::Operation;
+use crm_api::{Request, Response};
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::output::{Element, Out};

@@ -10,15 +10,15 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use admin_base::connect::connect;
+use admin_base::dates::Date;
+use admin_base::error::ToolError;
+use admin_base::exit;
 use cib_model::SECRET_NAMES;
 use cib_xml::{Doc, Style};
 use crm_settings::environment::{self, Environment};
 use regex::Regex;
 use text_files::SETTINGS_MAX;
-use admin_base::connect::connect;
-use admin_base::dates::Date;
-use admin_base::error::ToolError;
-use admin_base::exit;
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::output::Out;
@@ -213,8 +213,11 @@ impl Report<'_> {
             let mut file = io(&path, fs::File::create(&path))?;
             io(&path, file.write_all(self.clean(text).as_bytes()))
         };
-        let saved =
-            || admin_base::input::read_file(Path::new(SAVED_CIB)).ok().and_then(|t| Doc::parse(&t).ok());
+        let saved = || {
+            admin_base::input::read_file(Path::new(SAVED_CIB))
+                .ok()
+                .and_then(|t| Doc::parse(&t).ok())
+        };
         let live = connect().and_then(|mut cib| cib.read()).ok();
         let source = if live.is_some() { "the running cluster" } else { "the saved file" };
         if let Some(mut doc) = live.or_else(saved) {

@@ -13,13 +13,13 @@ mod restart;
 pub(crate) use execute::agent_params;
 pub(crate) use report::hash;
 
-use cib_store::{Operation, StoreError};
-use cib_xml::{Doc, Node, Style};
-use crm_scheduler::overview::RscView;
 use admin_base::cib::{Cib, FileCib};
 use admin_base::connect::connect;
 use admin_base::error::ToolError;
 use admin_base::exit;
+use cib_store::{Operation, StoreError};
+use cib_xml::{Doc, Node, Style};
+use crm_scheduler::overview::RscView;
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::output::{Element, Out};

@@ -2,12 +2,12 @@
 
 use std::cmp::Ordering;
 
-use cib_xml::{Doc, Node};
 use admin_base::connect::connect;
 use admin_base::dates::{Date, Duration};
 use admin_base::error::ToolError;
 use admin_base::exit;
 use admin_base::input;
+use cib_xml::{Doc, Node};
 
 use crate::args::{Opt, ParsedArgs, flag, value};
 use crate::output::{Element, Out};

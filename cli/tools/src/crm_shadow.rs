@@ -2,14 +2,14 @@
 
 use std::path::Path;
 
-use cib_store::{Operation, Target};
-use cib_xml::patch::{self, Positions};
-use cib_xml::{Doc, Style};
 use admin_base::cib::{Cib, env, shadow_file, write_file};
 use admin_base::connect::connect_real;
 use admin_base::error::ToolError;
 use admin_base::exit;
 use admin_base::input;
+use cib_store::{Operation, Target};
+use cib_xml::patch::{self, Positions};
+use cib_xml::{Doc, Style};
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::output::{Element, Out};

@@ -8,17 +8,17 @@ mod state;
 
 use std::sync::Arc;
 
-use cib_model::{Time, scan_int};
-use cib_store::StoreError;
-use cib_xml::{Doc, Style};
-use crm_scheduler::overview::Present;
-use crm_scheduler::{Change, Note, Plan, PlanFlags, schedule_present};
 use admin_base::cib;
 use admin_base::connect::connect;
 use admin_base::error::ToolError;
 use admin_base::exit;
 use admin_base::input;
 use admin_base::log::{self, Level};
+use cib_model::{Time, scan_int};
+use cib_store::StoreError;
+use cib_xml::{Doc, Style};
+use crm_scheduler::overview::Present;
+use crm_scheduler::{Change, Note, Plan, PlanFlags, schedule_present};
 use state::State;
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use cib_store::StoreError;
-use cib_xml::{Doc, Style};
 use admin_base::cib::Cib;
 use admin_base::connect::connect;
 use admin_base::error::ToolError;
 use admin_base::exit;
 use admin_base::tickets;
+use cib_store::StoreError;
+use cib_xml::{Doc, Style};
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::output::{Element, Out};

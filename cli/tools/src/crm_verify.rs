@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cib_model::Model;
-use cib_schema::{Dropped, Step};
-use cib_xml::{Doc, Style};
-use crm_scheduler::{PlanFlags, schedule_model};
 use admin_base::cib::write_file;
 use admin_base::connect::connect;
 use admin_base::dates::Date;
 use admin_base::error::ToolError;
 use admin_base::exit;
 use admin_base::log::Level;
+use cib_model::Model;
+use cib_schema::{Dropped, Step};
+use cib_xml::{Doc, Style};
+use crm_scheduler::{PlanFlags, schedule_model};
 
 use crate::args::{Opt, ParsedArgs, flag, value};
 use crate::output::Out;
@@ -46,9 +46,10 @@ fn load(given: &ParsedArgs) -> Result<Doc, ToolError> {
         ToolError::new(exit::DATAERR, format!("Verification failed: Unable to parse CIB XML: {e}"))
     };
     let read = |path: &str| -> Result<Doc, ToolError> {
-        let text = admin_base::input::read_text(path).map_err(|ToolError { exit: code, text }| {
-            ToolError::new(code, format!("Verification failed: {text}"))
-        })?;
+        let text =
+            admin_base::input::read_text(path).map_err(|ToolError { exit: code, text }| {
+                ToolError::new(code, format!("Verification failed: {text}"))
+            })?;
         Doc::parse(&text).map_err(unreadable)
     };
     if let Some(path) = given.get("xml-file") {

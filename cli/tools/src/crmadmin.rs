@@ -2,13 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use cib_model::RemoteNode;
-use crm_api::{Info, Pong, Request, Response};
 use admin_base::connect::connect;
 use admin_base::dates::Date;
 use admin_base::error::ToolError;
 use admin_base::exit;
 use admin_base::live::ask;
+use cib_model::RemoteNode;
+use crm_api::{Info, Pong, Request, Response};
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::output::{Element, Out};
@@ -115,7 +115,8 @@ fn ping(given: &ParsedArgs, choose: impl Fn(&Info) -> Option<String>) -> Result<
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
         let reason = match choose(&info()?) {
-            Some(node) => match admin_base::client::connect().and_then(|mut c| c.ping(&node, left)) {
+            Some(node) => match admin_base::client::connect().and_then(|mut c| c.ping(&node, left))
+            {
                 Ok(pong) => return Ok(pong),
                 Err(error) if matches!(error.exit_code(), exit::TIMEOUT | crm_api::exit::BUSY) => {
                     error.to_string()

@@ -4,12 +4,12 @@
 use std::process;
 use std::time::Duration;
 
-use crm_api::alone::{Agent, Answer, Call, Command, Event, EventKind, Status};
-use crm_api::{Request, Response};
-use crm_ipc::{Client, EXECUTOR, Error};
 use admin_base::agents;
 use admin_base::error::ToolError;
 use admin_base::exit;
+use crm_api::alone::{Agent, Answer, Call, Command, Event, EventKind, Status};
+use crm_api::{Request, Response};
+use crm_ipc::{Client, EXECUTOR, Error};
 
 use crate::args::{Opt, ParsedArgs, flag, value};
 use crate::output::Out;

@@ -1,9 +1,9 @@
 //! Emulates the option and version queries that other programs send to Pacemaker's daemons.
 
-use cib_model::{FENCE_DEVICE, OPTIONS, OptionDef, Part};
-use crm_api::Request;
 use admin_base::exit;
 use admin_base::live::ask;
+use cib_model::{FENCE_DEVICE, OPTIONS, OptionDef, Part};
+use crm_api::Request;
 
 use crate::args::{self, Opt, ParsedArgs, flag, value};
 use crate::output::{Element, Out, RELEASE};

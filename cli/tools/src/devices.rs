@@ -1,11 +1,11 @@
 //! The commands of `stonith_admin` that run fence agents on this machine.
 
 use admin_base::devices::{Options, action_output, call, installed};
-use cib_model::FenceAgent;
-use crm_fencer::{Configuration, Device, HostCheck};
 use admin_base::error::ToolError;
 use admin_base::exit;
 use admin_base::secrets;
+use cib_model::FenceAgent;
+use crm_fencer::{Configuration, Device, HostCheck};
 
 use crate::args::ParsedArgs;
 use crate::output::{Element, Out};

@@ -6,12 +6,12 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use crm_api::{Info, Request, Response};
-use crm_fencer::{Record, State};
 use admin_base::error::ToolError;
 use admin_base::exit;
 use admin_base::input::read_text;
 use admin_base::live::ask;
+use crm_api::{Info, Request, Response};
+use crm_fencer::{Record, State};
 
 use crate::args::ParsedArgs;
 use crate::output::Out;

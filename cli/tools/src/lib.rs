@@ -55,7 +55,7 @@ pub use crm_simulate::{SimulationResult, simulate};
 pub use crm_verify::verify;
 pub use daemons::{Alone, Remote, alone, remote};
 
-use admin_base::{error, exit, print};
+use admin_base::exit;
 use args::{Opt, ParsedArgs};
 use output::Out;
 

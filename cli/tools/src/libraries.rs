@@ -4,10 +4,10 @@ use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use membership_api::frame::{self, HEAD, Kind, OTHERS_MAX, padded};
-use membership_api::{CS, Hello, Library, PROTOCOL, Request, Response, SOCKET};
 use admin_base::error::ToolError;
 use admin_base::exit;
+use membership_api::frame::{self, HEAD, Kind, OTHERS_MAX, padded};
+use membership_api::{CS, Hello, Library, PROTOCOL, Request, Response, SOCKET};
 
 /// Response timeout.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -6,11 +6,11 @@
 use std::borrow::Cow;
 use std::io::Write;
 
-use cib_xml::{escape_text, open_tag};
-use text_base::{escaped, single_line};
 use admin_base::error::ToolError;
 use admin_base::exit::exit_text;
 use admin_base::print::for_stdout;
+use cib_xml::{escape_text, open_tag};
+use text_base::{escaped, single_line};
 
 use crate::args::{ParsedArgs, quoted};
 use crate::html::Page;

@@ -1,9 +1,9 @@
 //! Upgrades a configuration to the latest schema, with diagnostics.
 
-use cib_schema::{Dropped, Problem, Schema, Step, UpgradeError};
-use cib_xml::Doc;
 use admin_base::exit;
 use admin_base::log::{self, Level};
+use cib_schema::{Dropped, Problem, Schema, Step, UpgradeError};
+use cib_xml::Doc;
 
 use crate::output::Out;
 

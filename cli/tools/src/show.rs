@@ -8,14 +8,14 @@ mod xml;
 
 use std::sync::Arc;
 
+use admin_base::cib::Cib;
+use admin_base::dates::Date;
 use cib_model::{Model, Role, Time};
 use cib_store::StoreError;
 use cib_xml::Doc;
 use crm_graph::ActionKind;
 use crm_scheduler::overview::{NodeSort, NodeView, Overview, Present, RscView, overview};
 use crm_scheduler::{PlanFlags, schedule_model};
-use admin_base::cib::Cib;
-use admin_base::dates::Date;
 
 pub(crate) use fencing::Fencing;
 pub(crate) use ops::status_text;

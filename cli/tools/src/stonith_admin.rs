@@ -1,13 +1,13 @@
 //! `stonith_admin`: manual fencing, devices, and the fencing history.
 
-use crm_api::alone::Command;
-use crm_api::{Request, Response};
-use crm_fencer::{Record, State};
-use crm_ipc::FENCER;
 use admin_base::dates::Date;
 use admin_base::error::ToolError;
 use admin_base::exit;
 use admin_base::live::{request_component, request_standalone};
+use crm_api::alone::Command;
+use crm_api::{Request, Response};
+use crm_fencer::{Record, State};
+use crm_ipc::FENCER;
 
 use crate::args::{Opt, ParsedArgs, flag, value};
 use crate::devices;

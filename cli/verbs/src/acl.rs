@@ -1,7 +1,7 @@
 //! `systole acl`: access control lists.
 
-use clap::Subcommand;
 use admin_ops::property;
+use clap::Subcommand;
 
 use crate::objects;
 use crate::session::Session;

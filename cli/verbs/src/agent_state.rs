@@ -1,7 +1,7 @@
 //! The option `--reset-agent-state` of the verbs that restore a configuration.
 
-use cib_xml::Doc;
 use admin_ops::agent_state;
+use cib_xml::Doc;
 
 /// Handling of the state that resource agents store in the configuration.
 #[derive(clap::Args)]

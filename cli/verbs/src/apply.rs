@@ -3,14 +3,14 @@
 use std::io::IsTerminal;
 use std::path::PathBuf;
 
-use anyhow::{Context, Error, bail, ensure};
-use cib_store::{ErrorKind, Version, unconfirmed};
-use cib_xml::Doc;
+use admin_base::exit;
 use admin_ops::change::with_file;
 use admin_ops::edit::{delete, difference, refusal};
 use admin_ops::resource::placement::end_of;
 use admin_ops::{disruption, text};
-use admin_base::exit;
+use anyhow::{Context, Error, bail, ensure};
+use cib_store::{ErrorKind, Version, unconfirmed};
+use cib_xml::Doc;
 
 use crate::agent_state::AgentState;
 use crate::cib::{parse, read};

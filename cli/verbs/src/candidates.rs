@@ -1,11 +1,11 @@
 //! Dynamic shell completion for names that depend on the cluster or the local machine.
 
+use admin_base::agents::{all, other};
+use admin_ops::agents::{described, named};
+use admin_ops::{entry, object};
 use cib_model::{META, OPTIONS};
 use cib_xml::Doc;
 use clap::{ArgAction, Command};
-use admin_ops::agents::{described, named};
-use admin_ops::{entry, object};
-use admin_base::agents::{all, other};
 
 /// Completion candidates after `words`, possibly none. Without a CIB, names from the CIB are omitted.
 pub(crate) fn after(command: &Command, words: &[String], cib: Option<&Doc>) -> Vec<String> {

@@ -2,15 +2,15 @@
 
 use std::path::{Path, PathBuf};
 
+use admin_base::exit;
+use admin_base::print::print_data;
+use admin_ops::change;
+use admin_ops::edit::refusal;
 use anyhow::{Context, anyhow, ensure};
 use cib_store::{Operation, Target};
 use cib_xml::patch::{self, Positions};
 use cib_xml::{Doc, Node, Style};
 use clap::Subcommand;
-use admin_ops::change;
-use admin_ops::edit::refusal;
-use admin_base::exit;
-use admin_base::print::print_data;
 use serde_json::{Value, json};
 
 use crate::agent_state::AgentState;

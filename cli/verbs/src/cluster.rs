@@ -17,10 +17,10 @@ mod watch;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use anyhow::bail;
-use clap::Subcommand;
 use admin_ops::disruption;
 use admin_ops::verify::Findings;
+use anyhow::bail;
+use clap::Subcommand;
 use crm_api::{Request, Response};
 use serde::Serialize;
 

@@ -13,10 +13,10 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
-use anyhow::ensure;
-use admin_ops::time;
 use admin_base::dates::Date;
 use admin_base::print::stdout_is_closed;
+use admin_ops::time;
+use anyhow::ensure;
 use crm_scheduler::{PlanFlags, schedule};
 use serde::Serialize;
 

@@ -2,9 +2,9 @@
 
 use std::io::IsTerminal;
 
+use admin_ops::{addition, text};
 use anyhow::anyhow;
 use clap::Subcommand;
-use admin_ops::{addition, text};
 
 use crate::apply::{ConfirmOptions, change_cib};
 use crate::editor::Draft;

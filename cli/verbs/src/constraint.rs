@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use cib_xml::{Doc, Style};
-use clap::{Args, Subcommand, ValueEnum};
 use admin_ops::edit::{each, free_id};
 use admin_ops::resource::find;
 use admin_ops::{constraint, edit, object, relations, text};
+use cib_xml::{Doc, Style};
+use clap::{Args, Subcommand, ValueEnum};
 use crm_api::exit;
 use serde::Serialize;
 

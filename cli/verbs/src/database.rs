@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use admin_base::checks::Installed;
 use admin_ops::database::{self, Instance, New, Status};
 use admin_ops::edit::{pair, refusal};
-use admin_base::checks::Installed;
 use text_base::single_line;
 
 use crate::outcome::{CHANGES_PENDING, UNSAFE};

@@ -15,9 +15,9 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use admin_ops::{advice, now_ms};
 use anyhow::{Context, bail};
 use cli_hosts::{BmcSettings, Config, HostConfig, Hosts};
-use admin_ops::{advice, now_ms};
 use crm_api::{Event, Request, Response};
 use crm_ipc::Client;
 use fence_agents_ipmi::{CipherSuite, Secret};

@@ -409,9 +409,7 @@ mod tests {
         assert!(of(0, false).unwrap().contains("a failed path to /dev/sdb"));
         let start = "/dev/sdb is only one of 2 paths to its disk: if this path fails, fencing loses access to the disk; ";
         assert!(of(2, false).unwrap().starts_with(&format!("{start}install multipath-tools")));
-        assert!(
-            of(2, true).unwrap().starts_with(&format!("{start}use the /dev/mapper device"))
-        );
+        assert!(of(2, true).unwrap().starts_with(&format!("{start}use the /dev/mapper device")));
     }
 
     #[test]

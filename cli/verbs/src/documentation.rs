@@ -3,12 +3,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use admin_base::agents::Agent;
+use admin_base::checks::{self, Agents};
+use admin_ops::{property, resource};
 use cib_xml::{Doc, Style};
 use clap::ArgMatches;
 use clap::error::ErrorKind;
-use admin_ops::{property, resource};
-use admin_base::agents::Agent;
-use admin_base::checks::{self, Agents};
 use cli_tools::{TABLE, args};
 
 use crate::command;

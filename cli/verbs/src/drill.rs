@@ -3,9 +3,9 @@
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use anyhow::{bail, ensure};
-use admin_ops::drill::{self, ProgressMessage};
 use admin_base::dates::Date;
+use admin_ops::drill::{self, ProgressMessage};
+use anyhow::{bail, ensure};
 use crm_api::exit;
 
 use crate::apply::prompt_yes_no;

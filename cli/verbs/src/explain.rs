@@ -1,8 +1,8 @@
 //! `systole explain`: reasons for the placement of a resource, and for each planned action.
 
-use cib_xml::Doc;
 use admin_ops::absence::{self, Outage};
 use admin_ops::{Cluster, explain, model_of};
+use cib_xml::Doc;
 use crm_scheduler::explain::{action_lines, explain_plan};
 
 use crate::print_json;

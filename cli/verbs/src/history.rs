@@ -11,10 +11,10 @@ mod undo;
 
 use std::path::PathBuf;
 
+use admin_ops::changes::words;
 use anyhow::Context;
 use cib_xml::patch::{self, Positions};
 use clap::Subcommand;
-use admin_ops::changes::words;
 use serde_json::json;
 
 use crate::history::record::Record;

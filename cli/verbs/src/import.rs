@@ -23,10 +23,10 @@ use std::io::Write;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use agents::Agents;
 use anyhow::{Context, ensure};
 use cib_xml::Style;
 use clap::ValueEnum;
-use agents::Agents;
 use found::ImportState;
 
 use crate::apply::{ConfirmOptions, change_cib};

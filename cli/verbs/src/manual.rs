@@ -6,13 +6,13 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use admin_base::agents::{Agent, built_in};
+use admin_ops::agents::{AgentMetadata, described};
 use anyhow::Context;
 use clap::{Arg, ArgAction, Command};
 use clap_complete::Shell;
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, bold, roman};
-use admin_ops::agents::{AgentMetadata, described};
-use admin_base::agents::{Agent, built_in};
 use cli_tools::args::{COMMON, Effect, Opt, Value};
 use cli_tools::{TABLE, Tool};
 use crm_settings::Setting;

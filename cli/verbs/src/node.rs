@@ -1,11 +1,11 @@
 //! `systole node`: nodes and their attributes.
 
-use anyhow::{Context, bail};
-use cib_model::is_true;
-use clap::Subcommand;
 use admin_ops::edit::{each, pair, pairs_of, refusal};
 use admin_ops::status::view_of;
 use admin_ops::{node, object};
+use anyhow::{Context, bail};
+use cib_model::is_true;
+use clap::Subcommand;
 use crm_api::{Request, exit};
 use serde::Serialize;
 

@@ -1,8 +1,8 @@
 //! Verbs shared by all object kinds: tags, alerts, roles, bundles and so on.
 
-use clap::Subcommand;
 use admin_ops::edit::each;
 use admin_ops::object;
+use clap::Subcommand;
 
 use crate::print_list;
 use crate::session::Session;

@@ -1,9 +1,9 @@
 //! Preview of a configuration change.
 
-use cib_xml::Doc;
 use admin_ops::change::{differences, effects};
 use admin_ops::disruption::objections;
 use admin_ops::{advice, deletion};
+use cib_xml::Doc;
 use serde::Serialize;
 
 use crate::print_json;

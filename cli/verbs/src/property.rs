@@ -1,7 +1,7 @@
 //! `systole property`: the cluster's options.
 
-use clap::Subcommand;
 use admin_ops::property;
+use clap::Subcommand;
 
 use crate::session::Session;
 use crate::{print_pairs, settings};

@@ -4,10 +4,6 @@ mod show;
 
 use std::time::Duration;
 
-use anyhow::ensure;
-use cib_store::Operation;
-use cib_xml::Style;
-use clap::{Args, Subcommand, ValueEnum};
 use admin_ops::edit::{each, pairs_of};
 use admin_ops::object;
 use admin_ops::property::set_defaults;
@@ -17,6 +13,10 @@ use admin_ops::resource::{
 };
 use admin_ops::status::view_of;
 use admin_ops::time;
+use anyhow::ensure;
+use cib_store::Operation;
+use cib_xml::Style;
+use clap::{Args, Subcommand, ValueEnum};
 use crm_scheduler::overview::RscView;
 
 use crate::session::Session;

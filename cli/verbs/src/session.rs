@@ -5,15 +5,15 @@ use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail};
-use cib_store::{ErrorKind, Operation, StoreError};
-use cib_xml::Doc;
-use admin_ops::disruption::DisruptionPolicy;
-use admin_ops::edit::{refusal, refused};
-use admin_ops::{Cluster, advice, change, deletion, settle};
 use admin_base::checks;
 use admin_base::cib::FileCib;
 use admin_base::exit;
+use admin_ops::disruption::DisruptionPolicy;
+use admin_ops::edit::{refusal, refused};
+use admin_ops::{Cluster, advice, change, deletion, settle};
+use anyhow::{Context, bail};
+use cib_store::{ErrorKind, Operation, StoreError};
+use cib_xml::Doc;
 use crm_api::Request;
 use crm_ipc::Client;
 

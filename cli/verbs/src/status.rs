@@ -11,9 +11,9 @@ mod tests;
 use std::io::IsTerminal;
 use std::time::Duration;
 
+use admin_base::exit;
 use admin_ops::edit::refusal;
 use admin_ops::status::{self, Status};
-use admin_base::exit;
 use crm_api::{EventKind, Request, Response};
 
 use crate::print_json;

@@ -1,12 +1,12 @@
 //! `systole stonith`: fence devices and fencing.
 
+use admin_ops::agents::named;
+use admin_ops::resource::{self, find, primitive};
+use admin_ops::{edit, fencing, node, object, time};
 use anyhow::{bail, ensure};
 use cib_model::FenceAgent;
 use cib_xml::{Doc, Node, quoted};
 use clap::Subcommand;
-use admin_ops::agents::named;
-use admin_ops::resource::{self, find, primitive};
-use admin_ops::{edit, fencing, node, object, time};
 use crm_api::{Request, Response};
 
 use crate::session::Session;

@@ -2,8 +2,8 @@
 
 use std::io::IsTerminal;
 
-use clap::{Args, Subcommand};
 use admin_ops::edit::refusal;
+use clap::{Args, Subcommand};
 use serde_json::json;
 
 use crate::outcome::UNSAFE;

@@ -2,9 +2,9 @@
 
 use std::process::{Command, Stdio};
 
+use admin_ops::edit::refusal;
 use anyhow::Context;
 use cib_xml::{Doc, Node};
-use admin_ops::edit::refusal;
 
 use crate::cib::as_json;
 use crate::options::Options;

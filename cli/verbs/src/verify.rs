@@ -1,8 +1,8 @@
 //! `systole verify`: finds configuration errors and failures that the cluster would not survive.
 
-use anyhow::ensure;
 use admin_ops::verify::Findings;
 use admin_ops::{faults, settings};
+use anyhow::ensure;
 use crm_api::exit;
 
 use crate::print_json;

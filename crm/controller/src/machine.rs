@@ -431,7 +431,7 @@ impl Controller {
             busy: self.busy.values().cloned().collect(),
             latest_s: self.latest_s.get(&local).copied().unwrap_or(0),
             inbound: self.migrations.to(local),
-            member_fences: self.brake.told(now, &cluster.options),
+            member_fences: self.brake.shared_records(now, &cluster.options),
             missing: cluster.missing(now),
             load: cluster.loads.get(&local).copied(),
             watchdog: cluster.setup.watchdog,

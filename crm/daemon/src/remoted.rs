@@ -125,7 +125,7 @@ impl Daemon {
         let mut service = Service::new(left, start_state);
         service.handle(clock.now(), Input::WallClock(clock.wall_ms()));
         info!("waiting for a cluster to connect to port {port}");
-        alive::tell(&[NotifyState::Ready]);
+        alive::notify_manager(&[NotifyState::Ready]);
         Ok(Daemon {
             service,
             tools: Tools::new(&session_prefix()?),
@@ -192,7 +192,7 @@ impl Daemon {
     }
 
     fn end(&mut self) {
-        alive::tell(&[NotifyState::Stopping]);
+        alive::notify_manager(&[NotifyState::Stopping]);
         // The port is closed, so that the cluster does not connect again in the meantime.
         self.door = None;
         self.input(Input::End);

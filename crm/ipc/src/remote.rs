@@ -131,7 +131,7 @@ impl Client {
     ///
     /// # Errors
     /// If the node is not listening, a certificate is rejected, or the login fails.
-    pub fn connect_from_afar(server: &Server, login: &Login) -> Result<Client, Error> {
+    pub fn connect_remote(server: &Server, login: &Login) -> Result<Client, Error> {
         let away = |reason: String| Error::Away {
             server: format!("{} port {}", server.host, server.port),
             reason,

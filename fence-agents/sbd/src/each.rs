@@ -86,7 +86,10 @@ mod tests {
             }
             Ok(())
         };
-        assert_eq!(on_enough(1, &paths, work), [Err("the disk is not responding".to_owned()), Ok(())]);
+        assert_eq!(
+            on_enough(1, &paths, work),
+            [Err("the disk is not responding".to_owned()), Ok(())]
+        );
         drop(answer);
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cib_store::Version;
-use cib_store::disk::{self, Change, DiskError, Found, Recovered, Save, Tail};
+use cib_store::disk::{self, Change, DiskError, Recovered, ReplayResult, Save, Tail};
 use cib_xml::Doc;
 use crm_api::secret::{self, Place, Secret};
 use crm_node::SecretFiles;
@@ -94,7 +94,7 @@ impl Disk {
             Some((xml, signed)) => read(xml, signed, &journal),
             None => Err(error),
         })?;
-        if matches!(found.journal, Found::Changes { made: 1.., .. }) {
+        if matches!(found.journal, ReplayResult::Changes { made: 1.., .. }) {
             self.replace(&Arc::new(found.stored.clone()));
         }
         self.journal = Journal::default();

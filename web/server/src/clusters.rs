@@ -12,12 +12,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::Context;
-use admin_ops::status::Status;
 use admin_base::dates::Date;
-use tracing::{info, warn};
+use admin_ops::status::Status;
+use anyhow::Context;
 use client::Client;
 use list::Entry;
+use tracing::{info, warn};
 
 /// Status polling interval.
 const PAUSE: Duration = Duration::from_secs(10);

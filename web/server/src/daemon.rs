@@ -4,9 +4,9 @@ use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin_ops::Cluster;
 use axum::http::StatusCode;
 use cib_store::{Requester, acl};
-use admin_ops::Cluster;
 use crm_api::Request;
 use crm_ipc::Client;
 use nix::unistd::{Group, User};

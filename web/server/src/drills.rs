@@ -3,10 +3,10 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{Builder, JoinHandle};
 
-use axum::http::StatusCode;
 use admin_ops::Cluster;
 use admin_ops::disruption::DisruptionPolicy;
 use admin_ops::drill::{self, DrillTimings, ProgressMessage};
+use axum::http::StatusCode;
 use crm_ipc::Client;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

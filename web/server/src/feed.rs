@@ -11,13 +11,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
+use admin_ops::status::view_of;
+use admin_ops::{Cluster, now_ms};
 use anyhow::{bail, ensure};
 use axum::http::StatusCode;
 use cib_model::ResourceKind;
 use cib_store::Version;
 use cib_xml::Doc;
-use admin_ops::status::view_of;
-use admin_ops::{Cluster, now_ms};
 use crm_api::{CibChanges, ElementChange, EventKind, Request, Response};
 use hyper::body::{Body, Bytes, Frame};
 use serde::{Deserialize, Serialize};

@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin_ops::status::{role, view_of};
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::routing::get;
 use axum::{Json, Router};
 use cib_model::{ResourceKind, Role};
-use admin_ops::status::{role, view_of};
 use crm_api::Info;
 use crm_scheduler::overview::{Overview, RscView};
 use serde::{Deserialize, Serialize};

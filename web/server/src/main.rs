@@ -57,10 +57,10 @@ mod traces;
 use std::path::Path;
 use std::process::ExitCode;
 
+use admin_base::print::print;
+use admin_ops::time;
 use anyhow::Context;
 use clap::{CommandFactory, Parser};
-use admin_ops::time;
-use admin_base::print::print;
 use settings::{Cli, Command, Verb};
 use tracing::info;
 

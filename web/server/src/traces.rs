@@ -12,15 +12,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
 use admin_ops::{Cluster, absence, now_ms};
+use anyhow::Context;
+use collector::ExportError;
 use crm_api::EventKind;
 use crm_history::{Absence, Outcome, Transition};
 use crm_ipc::Client;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 use tracing::{debug, info, warn};
-use collector::ExportError;
 
 use crate::feed::connect;
 use crate::record;

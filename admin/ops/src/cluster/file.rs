@@ -1,7 +1,7 @@
 //! Serves requests from a CIB file instead of a cluster.
 
-use cib_xml::{Doc, Node, Style};
 use admin_base::cib::{Cib, FileCib};
+use cib_xml::{Doc, Node, Style};
 use crm_api::{Info, Request, Response, exit};
 use crm_ipc::Error;
 use membership_base::NodeId;

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use cib_xml::Doc;
 use admin_base::dates::Date;
 use admin_base::exit;
+use cib_xml::Doc;
 use crm_api::{Request, Response};
 use crm_attributes::{Change, Update};
 use crm_fencer::Ready;

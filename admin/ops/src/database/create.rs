@@ -4,10 +4,10 @@ use std::fs::File;
 use std::io::Read;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
-use cib_xml::{Doc, Node};
 use admin_base::checks::Agents;
 use admin_base::exit;
+use anyhow::{Context, bail};
+use cib_xml::{Doc, Node};
 use crm_api::Request;
 use crm_api::secret::{Change, MARK, Place, Secret};
 use database_replication::{Durability, State, list, names};

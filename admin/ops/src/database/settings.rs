@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use anyhow::bail;
 use admin_base::checks::Agents;
 use admin_base::exit;
+use anyhow::bail;
 use database_replication::{Report, Request, State, list};
 
 use super::operate::{switchover, switchover_target};

@@ -1,8 +1,8 @@
 //! Builds an element from tokens. Nested elements have no ids yet: see [`super::ids`].
 
+use admin_base::checks::hint;
 use anyhow::{bail, ensure};
 use cib_xml::{Doc, NodeId};
-use admin_base::checks::hint;
 
 use super::rule;
 use super::shape::{List, Pairs, Positional, Syntax};

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use admin_base::dates::Date;
 use cib_model::{Model, base_name};
 use cli_tools::SimulationResult;
-use admin_base::dates::Date;
 use crm_api::{Info, Membership};
 use crm_scheduler::Change;
 use crm_scheduler::explain::{Obstacles, obstacles};

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use admin_base::dates::Date;
 use anyhow::{bail, ensure};
 use cib_xml::Doc;
-use admin_base::dates::Date;
 use crm_api::{Request, Response};
 use crm_attributes::{Change, Update};
 use crm_scheduler::disruption::{HOLD, HOLD_MAX_S, Hold, holds, places, too_late};

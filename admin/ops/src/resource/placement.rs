@@ -1,11 +1,11 @@
 //! Manual resource placement: move and ban.
 
+use admin_base::dates::{Date, Duration};
+use admin_base::preference::{Preference, role};
 use anyhow::{Context, bail};
 use cib_model::{Role, parse_interval_ms};
 use cib_store::Operation;
 use cib_xml::{Doc, Node};
-use admin_base::dates::{Date, Duration};
-use admin_base::preference::{Preference, role};
 use crm_api::{Info, exit};
 use crm_scheduler::overview::Overview;
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use admin_base::pause::{Pause, ban_id, end_after};
 use anyhow::{Context, bail, ensure};
 use cib_model::Role;
 use cib_xml::{Doc, Node};
-use admin_base::pause::{Pause, ban_id, end_after};
 use crm_scheduler::overview::RscView;
 
 use super::{ensure_restartable, find, release};

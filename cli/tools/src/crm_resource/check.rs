@@ -1,7 +1,7 @@
 //! Diagnoses why a resource is stopped or misplaced.
 
-use cib_model::Role;
 use admin_base::error::ToolError;
+use cib_model::Role;
 
 use super::CommandContext;
 use crate::output::{Element, Out};

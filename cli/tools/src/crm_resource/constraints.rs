@@ -2,9 +2,9 @@
 
 use std::collections::HashSet;
 
+use admin_base::error::ToolError;
 use cib_model::{Role, readable_score};
 use crm_scheduler::overview::ColocationView;
-use admin_base::error::ToolError;
 
 use super::CommandContext;
 use crate::output::{Element, Out};

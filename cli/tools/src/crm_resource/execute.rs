@@ -4,14 +4,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use cib_model::{Attrs, ResourceKind, RuleInput};
-use crm_scheduler::overview::RscView;
-use text_base::{escaped, shortened};
 use admin_base::agents::Agent;
 use admin_base::child;
 use admin_base::dates::Date;
 use admin_base::error::ToolError;
 use admin_base::exit;
+use cib_model::{Attrs, ResourceKind, RuleInput};
+use crm_scheduler::overview::RscView;
+use text_base::{escaped, shortened};
 
 use super::{CommandContext, agent_name, usage};
 use crate::args::ParsedArgs;

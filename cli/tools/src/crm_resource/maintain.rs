@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use crm_api::Request;
-use crm_ipc::idle::{self, Waited};
 use admin_base::error::ToolError;
 use admin_base::exit;
 use admin_base::live;
+use crm_api::Request;
+use crm_ipc::idle::{self, Waited};
 
 use super::{CommandContext, agent_name, check, refused};
 use crate::output::Out;

@@ -2,15 +2,15 @@
 
 use std::collections::HashSet;
 
-use cib_model::{Attrs, ResourceKind, RuleInput};
-use cib_store::{Operation, Target};
-use cib_xml::{Doc, Style, quoted};
 use admin_base::checks;
 use admin_base::cib::{deleting, merging};
 use admin_base::dates::Date;
 use admin_base::error::ToolError;
 use admin_base::exit;
 use admin_base::nvattrs::{Pair, select};
+use cib_model::{Attrs, ResourceKind, RuleInput};
+use cib_store::{Operation, Target};
+use cib_xml::{Doc, Style, quoted};
 
 use super::{CommandContext, refused, usage};
 use crate::output::{Element, Out};

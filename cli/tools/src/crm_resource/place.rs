@@ -1,13 +1,13 @@
 //! Moves resources, by constraints that the tool creates and removes.
 
-use cib_model::{ResourceKind, Role};
-use cib_store::Operation;
-use cib_xml::{Doc, Style, quoted};
 use admin_base::cib::{deleting, merging};
 use admin_base::dates::{Date, Duration};
 use admin_base::error::ToolError;
 use admin_base::exit;
 use admin_base::preference::{self, Preference};
+use cib_model::{ResourceKind, Role};
+use cib_store::Operation;
+use cib_xml::{Doc, Style, quoted};
 
 use super::{CommandContext, usage};
 use crate::output::Out;

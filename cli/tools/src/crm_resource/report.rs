@@ -1,10 +1,10 @@
 //! Reports about the configuration and the history of resources.
 
-use cib_model::{ResourceKind, Role};
-use cib_xml::{Doc, Node, Style};
 use admin_base::dates::Date;
 use admin_base::error::ToolError;
 use admin_base::exit;
+use cib_model::{ResourceKind, Role};
+use cib_xml::{Doc, Node, Style};
 
 use super::CommandContext;
 use crate::output::{Element, Out};

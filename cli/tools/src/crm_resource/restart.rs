@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use cib_model::ResourceKind;
-use cib_store::{ErrorKind, Operation};
-use cib_xml::{Doc, Node, Style, quoted};
-use nix::sys::signal::{SigSet, Signal};
 use admin_base::cib::merging;
 use admin_base::error::ToolError;
 use admin_base::exit;
 use admin_base::pause::{Pause, append, end_after, members};
+use cib_model::ResourceKind;
+use cib_store::{ErrorKind, Operation};
+use cib_xml::{Doc, Node, Style, quoted};
+use nix::sys::signal::{SigSet, Signal};
 
 use super::maintain::{no_cluster, primitives, timeout, wait};
 use super::{CommandContext, refused};
@@ -175,7 +175,9 @@ fn release_on_signal(release: Release) -> Result<(), ToolError> {
         // The lock is kept until the exit, so that no stop begins after this.
         let mut steps = release.lock().unwrap_or_else(PoisonError::into_inner);
         let steps = std::mem::take(&mut *steps);
-        if let Err(error) = admin_base::live::connect().and_then(|mut cib| cib.apply_all(steps, false)) {
+        if let Err(error) =
+            admin_base::live::connect().and_then(|mut cib| cib.apply_all(steps, false))
+        {
             complain!("crm_resource: interrupted, and the resource may stay stopped: {error}");
         }
         std::process::exit(128 + signal as i32);

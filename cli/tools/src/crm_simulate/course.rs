@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use admin_base::error::ToolError;
+use admin_base::exit;
 use cib_xml::Doc;
 use crm_graph::ActionKind;
 use crm_scheduler::overview::Overview;
 use crm_scheduler::{Change, PlanFlags, schedule_present};
-use admin_base::error::ToolError;
-use admin_base::exit;
 
 use super::state::State;
 use super::{OPTIONS, Session};

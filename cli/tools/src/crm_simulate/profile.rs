@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use cib_model::Model;
-use cib_xml::Doc;
-use crm_scheduler::schedule_model;
 use admin_base::error::ToolError;
 use admin_base::exit;
 use admin_base::input;
+use cib_model::Model;
+use cib_xml::Doc;
+use crm_scheduler::schedule_model;
 
 use super::Session;
 use crate::output::Element;

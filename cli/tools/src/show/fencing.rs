@@ -2,8 +2,8 @@
 //!
 //! Source: crm_mon(8), "--fence-history".
 
-use crm_fencer::{Record, State};
 use admin_base::dates::Date;
+use crm_fencer::{Record, State};
 
 use super::{Report, Section};
 use crate::output::{Element, Out};

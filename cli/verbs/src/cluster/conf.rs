@@ -3,9 +3,9 @@
 use std::fmt::Write;
 use std::ops::Range;
 
-use anyhow::{Context, bail, ensure};
-use admin_ops::edit::refusal;
 use admin_base::exit;
+use admin_ops::edit::refusal;
+use anyhow::{Context, bail, ensure};
 use membership_conf::{Config, Node, parse_named};
 
 use super::host;

@@ -2,11 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::ensure;
-use clap::{Args, Subcommand};
+use admin_base::checks::hint;
 use admin_ops::edit::{no_such, pair, refusal};
 use admin_ops::settings::CONF;
-use admin_base::checks::hint;
+use anyhow::ensure;
+use clap::{Args, Subcommand};
 use membership_conf::{Config, KEYS};
 
 use super::conf::{self, DEVICE, DeviceOption, HEURISTICS};

@@ -7,16 +7,16 @@ use std::slice;
 use std::str::FromStr;
 use std::time::Duration;
 
+use admin_base::dates::Date;
+use admin_base::fence_targets::newly_shared;
+use admin_base::input::read_file;
+use admin_ops::agents::named;
+use admin_ops::resource::find;
+use admin_ops::{change, edit};
 use anyhow::{Context, anyhow, ensure};
 use cib_model::is_secret_name;
 use cib_store::Operation;
 use cib_xml::{Doc, Style};
-use admin_ops::agents::named;
-use admin_ops::resource::find;
-use admin_ops::{change, edit};
-use admin_base::dates::Date;
-use admin_base::fence_targets::newly_shared;
-use admin_base::input::read_file;
 use crm_fencer::Configuration;
 use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
 

@@ -6,9 +6,9 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use admin_ops::settings::CONF;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
-use admin_ops::settings::CONF;
 use membership_conf::{Config, Node, parse_named};
 
 use super::invitation::{Channel, Grant, Token};

@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::Subcommand;
 use admin_ops::settings::CONF;
+use clap::Subcommand;
 
 use super::conf::{self, NewNode};
 use super::{local, reload};

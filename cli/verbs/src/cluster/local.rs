@@ -7,11 +7,11 @@ use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, bail, ensure};
-use clap::{Args, Subcommand};
+use admin_base::exit;
 use admin_ops::edit::refusal;
 use admin_ops::settings::CONF;
-use admin_base::exit;
+use anyhow::{Context, bail, ensure};
+use clap::{Args, Subcommand};
 use membership_conf::{Config, Node, parse_named};
 use serde::Serialize;
 

@@ -4,11 +4,11 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail, ensure};
-use clap::{Args, Subcommand};
 use admin_ops::node::shutdown;
 use admin_ops::settings::CONF;
 use admin_ops::status::view_of;
+use anyhow::{Context, bail, ensure};
+use clap::{Args, Subcommand};
 use crm_api::Request;
 
 use super::conf::{self, NewNode};

@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, bail, ensure};
-use cib_xml::{Doc, Node};
-use clap::Args;
 use admin_ops::edit::{KINDS, pairs_of, unknown};
 use admin_ops::resource::{self, Place, find, resources};
 use admin_ops::status::view_of;
 use admin_ops::{change, settle};
+use anyhow::{Context, bail, ensure};
+use cib_xml::{Doc, Node};
+use clap::Args;
 use crm_settings::environment::Environment;
 
 use super::invitation::{Channel, Grant};

@@ -9,13 +9,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use admin_ops::property::set_defaults;
+use admin_ops::settings::CONF;
+use admin_ops::status;
 use anyhow::{Context, bail, ensure};
 use cib_store::Operation;
 use cib_xml::Doc;
 use clap::Args;
-use admin_ops::property::set_defaults;
-use admin_ops::settings::CONF;
-use admin_ops::status;
 use crm_api::{Request, Response};
 use crm_fencer::{Readiness, Ready};
 use membership_conf::{Config, parse_named};
@@ -476,8 +476,8 @@ fn offer_drills(session: &mut Session, own: &str) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use cib_xml::Style;
     use admin_ops::change::after;
+    use cib_xml::Style;
 
     use super::*;
 

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use anyhow::Context;
 use admin_ops::epoch_ms;
+use anyhow::Context;
 
 /// A file older than this is assumed to be completely written.
 const WRITE_GRACE_PERIOD: Duration = Duration::from_secs(1);

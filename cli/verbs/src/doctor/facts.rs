@@ -7,11 +7,11 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cib_model::{Model, ResourceDef, WATCHDOG_AGENT};
-use cib_xml::Doc;
-use admin_ops::advice;
 use admin_base::agents::Agent;
 use admin_base::dates::Date;
+use admin_ops::advice;
+use cib_model::{Model, ResourceDef, WATCHDOG_AGENT};
+use cib_xml::Doc;
 use crm_fencer::{Configuration, Device};
 use crm_settings::environment::Environment;
 use fence_agents_sbd::disks_named;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context, bail};
-use cib_xml::Doc;
+use admin_base::dates::Date;
 use admin_ops::changes::words;
 use admin_ops::time;
-use admin_base::dates::Date;
+use anyhow::{Context, bail};
+use cib_xml::Doc;
 use crm_history::{Change, Entry, Outcome, Transition};
 
 use crate::history::record::Record;

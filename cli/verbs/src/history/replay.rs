@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use admin_base::dates::Date;
 use anyhow::bail;
 use cib_model::{Model, Time};
 use cib_xml::Doc;
-use admin_base::dates::Date;
 use crm_graph::ActionKind;
 use crm_history::{Entry, Transition};
 use crm_scheduler::explain::{action_lines, effects, explain_plan};

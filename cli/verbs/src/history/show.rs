@@ -1,8 +1,8 @@
 //! `systole history show`: one entry in detail.
 
-use cib_xml::Doc;
 use admin_ops::changes::details;
 use admin_ops::time;
+use cib_xml::Doc;
 use crm_history::{Action, Change, Entry, Transition};
 use serde_json::{Value, json};
 

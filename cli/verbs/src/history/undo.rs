@@ -1,7 +1,7 @@
 //! `systole history undo`: reverts one change.
 
-use anyhow::{Context, bail};
 use admin_ops::undo::undone;
+use anyhow::{Context, bail};
 use crm_history::Entry;
 
 use crate::agent_state::AgentState;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use cib_xml::Doc;
-use admin_ops::agents::named;
 use admin_base::agents::{self, Agent};
+use admin_ops::agents::named;
+use cib_xml::Doc;
 
 use super::words::one_of;
 

@@ -15,10 +15,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
+use admin_ops::edit::xml_id;
 use anyhow::{Context, anyhow, ensure};
 use cib_xml::{Node, NodeId};
 use clap::ValueEnum;
-use admin_ops::edit::xml_id;
 use service::Service;
 use variables::{Values, Variables};
 

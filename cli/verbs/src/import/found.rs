@@ -12,9 +12,9 @@ use std::iter::successors;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use admin_ops::edit::{KINDS, pair, xml_id};
 use anyhow::{Context, bail, ensure};
 use cib_xml::{Doc, Node, NodeId};
-use admin_ops::edit::{KINDS, pair, xml_id};
 use crm_api::Info;
 
 use super::words::{WORDS_MAX, Words, one_of, shown};

@@ -12,9 +12,9 @@ mod tests;
 
 use std::slice::from_ref;
 
+use admin_ops::text::for_shell;
 use anyhow::{Context, bail};
 use cib_xml::NodeId;
-use admin_ops::text::for_shell;
 use lines::{Line, pairs};
 
 use super::found::{ImportState, role};

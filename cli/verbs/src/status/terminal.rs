@@ -4,10 +4,10 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use admin_base::{cib, client};
 use admin_ops::status::{self, Status};
 use admin_ops::{Cluster, now_ms, time};
-use admin_base::{cib, client};
+use anyhow::{Context, bail};
 use crm_api::{EventKind, Request, Response};
 use nix::sys::signal::{SigSet, Signal, raise};
 use ratatui::crossterm::event::{self, Event as Input, KeyEvent};

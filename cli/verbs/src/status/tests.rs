@@ -7,9 +7,9 @@
 use std::fs;
 use std::path::Path;
 
+use admin_base::cib::FileCib;
 use admin_ops::Cluster;
 use admin_ops::status;
-use admin_base::cib::FileCib;
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::buffer::Buffer;

@@ -145,7 +145,10 @@ async fn lost_connection_is_reported_once_and_fails_later_calls() {
     let suspect = next(&mut receiver).await;
     assert!(matches!(suspect, Input::CheckNow(Suspect::Resource(name)) if name == "far"));
     let outcome = nodes.act(&operation("far", "monitor", port)).await;
-    assert!(outcome.code == code::ERROR && outcome.reason.contains("lost the connection"), "{outcome:?}");
+    assert!(
+        outcome.code == code::ERROR && outcome.reason.contains("lost the connection"),
+        "{outcome:?}"
+    );
     nodes.run("far", RunId(2), operation("web", "monitor", 0));
     let Input::RemoteFinished { run: RunId(2), outcome, .. } = next(&mut receiver).await else {
         panic!("a call without a connection has a result")

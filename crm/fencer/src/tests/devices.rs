@@ -80,7 +80,11 @@ fn failed_list_action_is_reported() {
     bench.settle(|_, _| Err("login refused".into()));
     let who: Vec<&str> = bench.log.iter().map(|line| &line[..2]).collect();
     assert_eq!(who, ["n1", "n1", "n1", "n2"]);
-    assert!(failure(&bench).contains("d on n2: fence agent action 'list' failed"), "{}", failure(&bench));
+    assert!(
+        failure(&bench).contains("d on n2: fence agent action 'list' failed"),
+        "{}",
+        failure(&bench)
+    );
     assert!(failure(&bench).contains("login refused"));
 }
 

@@ -33,8 +33,10 @@ fn a_node_that_writes_a_crash_dump_is_fenced_and_keeps_its_power() {
     bench.settle(|_, _| Ok(String::new()));
     assert_eq!(used(&bench), ["n1 dump"]);
     assert_eq!(bench.ended[0].1.state, State::Done);
-    let told =
-        bench.said.iter().any(|line| line.starts_with("n3 is writing a crash dump, as reported by dump"));
+    let told = bench
+        .said
+        .iter()
+        .any(|line| line.starts_with("n3 is writing a crash dump, as reported by dump"));
     assert!(told, "{:?}", bench.said);
 }
 

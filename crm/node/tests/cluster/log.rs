@@ -48,7 +48,10 @@ fn unresponsive_member_is_listed_after_the_timeout() {
     cluster.run(2_000);
     assert!(cluster.replies.is_empty(), "{:?}", cluster.replies);
     cluster.run(4_000);
-    assert_eq!(answers(&mut cluster), ["n1: said by 1", "n2: said by 2", "n3: the node did not respond"]);
+    assert_eq!(
+        answers(&mut cluster),
+        ["n1: said by 1", "n2: said by 2", "n3: the node did not respond"]
+    );
 }
 
 #[test]

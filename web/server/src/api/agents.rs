@@ -1,9 +1,9 @@
 //! The agents on this node.
 
+use admin_ops::agents;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use admin_ops::agents;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use admin_ops::node;
 use axum::Json;
 use axum::extract::{Path, State};
-use admin_ops::node;
 use crm_api::Request;
 
 use super::change::{self, ChangeResponse, Outcome};

@@ -1,15 +1,15 @@
 //! The common write path: validation, effect prediction and optional optimistic concurrency control.
 
-use axum::Json;
-use axum::http::{HeaderName, HeaderValue, StatusCode, header};
-use cib_store::{Operation, Version};
-use cib_xml::Doc;
+use admin_base::agents::Agent;
+use admin_base::checks::{Agents, Installed};
 use admin_ops::Cluster;
 use admin_ops::change::{self, Preview, is_outdated};
 use admin_ops::edit::{difference, refused};
 use admin_ops::{agent_state, deletion, disruption};
-use admin_base::agents::Agent;
-use admin_base::checks::{Agents, Installed};
+use axum::Json;
+use axum::http::{HeaderName, HeaderValue, StatusCode, header};
+use cib_store::{Operation, Version};
+use cib_xml::Doc;
 use crm_api::Request;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoResponses, ToSchema};

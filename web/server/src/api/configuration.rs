@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use admin_ops::changes::details;
+use admin_ops::edit::no_such;
+use admin_ops::{Cluster, change as preview, property, undo};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::{HeaderName, HeaderValue, header};
 use cib_xml::{Doc, Style};
-use admin_ops::changes::details;
-use admin_ops::edit::no_such;
-use admin_ops::{Cluster, change as preview, property, undo};
 use crm_history::{Change, Entry};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};

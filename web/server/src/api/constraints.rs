@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use admin_ops::{constraint, edit};
 use axum::Json;
 use axum::extract::{Path, State};
 use cib_store::Operation;
 use cib_xml::{Doc, Style};
-use admin_ops::{constraint, edit};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use axum::Json;
-use axum::extract::{Path, State};
+use admin_base::exit;
 use admin_ops::disruption::DisruptionPolicy;
 use admin_ops::edit::refusal;
 use admin_ops::{Cluster, database};
-use admin_base::exit;
+use axum::Json;
+use axum::extract::{Path, State};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -1,13 +1,13 @@
 //! Configuration entries in `systole config` syntax. This covers objects without their own endpoint: tags,
 //! alerts, permissions, bundles, templates, defaults, fencing levels, sets and rules.
 
+use admin_ops::{addition, edit, object, text};
 use anyhow::Context;
 use axum::Json;
 use axum::extract::{Path, State};
 use cib_model::{HIDDEN, is_secret_name};
 use cib_store::Operation;
 use cib_xml::{Doc, Node, NodeId};
-use admin_ops::{addition, edit, object, text};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 

@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
+use admin_ops::settings::CONF;
+use admin_ops::{Cluster, audit, drill, node};
 use axum::Json;
 use axum::extract::State;
 use cib_store::Operation;
 use cib_xml::Doc;
-use admin_ops::settings::CONF;
-use admin_ops::{Cluster, audit, drill, node};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use admin_ops::{Cluster, absence, fencing, node, status};
 use anyhow::{bail, ensure};
 use axum::Json;
 use axum::extract::{Path, State};
 use cib_store::Operation;
 use cib_xml::Doc;
-use admin_ops::{Cluster, absence, fencing, node, status};
 use crm_api::{Request, Response};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

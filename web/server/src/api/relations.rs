@@ -1,9 +1,9 @@
 //! Resource relations and fail counts.
 
-use axum::Json;
-use axum::extract::{Path, State};
 use admin_ops::relations;
 use admin_ops::status::view_of;
+use axum::Json;
+use axum::extract::{Path, State};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use axum::Json;
-use axum::extract::{Path, State};
-use cib_store::Operation;
-use cib_xml::{Doc, Node};
 use admin_ops::disruption::DisruptionPolicy;
 use admin_ops::edit::{pairs_of, shown_pairs_of};
 use admin_ops::entry;
 use admin_ops::resource::{self, KINDS, Place, PlacementKind, find};
+use axum::Json;
+use axum::extract::{Path, State};
+use cib_store::Operation;
+use cib_xml::{Doc, Node};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -200,8 +200,7 @@ pub(crate) async fn show(
     user: User,
     Path(id): Path<String>,
 ) -> Result<Json<Configured>, Problem> {
-    let found =
-        move |cluster: &mut admin_ops::Cluster| Ok(configured(find(&cluster.cib()?, &id)?));
+    let found = move |cluster: &mut admin_ops::Cluster| Ok(configured(find(&cluster.cib()?, &id)?));
     app.daemon.run(&user.name, found).await.map(Json)
 }
 

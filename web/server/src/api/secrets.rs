@@ -1,10 +1,10 @@
 //! Parameters whose values are stored outside the configuration. The API never returns the values.
 
+use admin_ops::edit::pairs_of;
+use admin_ops::resource;
 use axum::Json;
 use axum::extract::State;
 use cib_xml::Doc;
-use admin_ops::edit::pairs_of;
-use admin_ops::resource;
 use crm_api::secret::MARK;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

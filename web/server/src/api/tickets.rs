@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use admin_base::tickets;
+use admin_ops::edit::no_such;
 use anyhow::ensure;
 use axum::Json;
 use axum::extract::{Path, State};
 use cib_store::Operation;
 use cib_xml::Doc;
-use admin_ops::edit::no_such;
-use admin_base::tickets;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -1,8 +1,8 @@
 //! Transitions: the cluster's reactions to changes and failures.
 
+use admin_ops::edit::no_such;
 use axum::Json;
 use axum::extract::{Path, State};
-use admin_ops::edit::no_such;
 use crm_history::Entry;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

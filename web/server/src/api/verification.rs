@@ -1,9 +1,9 @@
 //! Configuration checks and failure simulation.
 
+use admin_ops::{faults, settings, verify};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use admin_ops::{faults, settings, verify};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use utoipa::{IntoParams, ToSchema};

@@ -1,7 +1,7 @@
 //! Requests to the web servers of another cluster.
 
-use anyhow::Context;
 use admin_ops::status::Status;
+use anyhow::Context;
 use ureq::{Agent, Error};
 
 use super::list::Entry;
@@ -69,8 +69,14 @@ mod tests {
         let problem = Problem::new(StatusCode::UNAUTHORIZED, "the API token is not valid here");
         let body = serde_json::to_vec(&problem.remedy("create\none")).unwrap();
         let said = read(401, &body).unwrap_err();
-        assert_eq!(said, "the server responded with \"the API token is not valid here: create one\"");
-        assert_eq!(read(502, b"<html>").unwrap_err(), "the server responded with \"HTTP status 502\"");
+        assert_eq!(
+            said,
+            "the server responded with \"the API token is not valid here: create one\""
+        );
+        assert_eq!(
+            read(502, b"<html>").unwrap_err(),
+            "the server responded with \"HTTP status 502\""
+        );
         assert!(read(200, b"<html>").unwrap_err().contains("cannot parse the response"));
     }
 }

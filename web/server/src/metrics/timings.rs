@@ -115,7 +115,7 @@ impl Timings {
 
 #[cfg(test)]
 mod tests {
-    use crm_history::{GivenUp, Reason};
+    use crm_history::{DeclaredLost, Reason};
     use prometheus_client::encoding::text::encode;
 
     use super::*;
@@ -123,7 +123,8 @@ mod tests {
     #[test]
     fn each_loss_of_a_node_is_counted_once() {
         let timings = Timings::new(1000);
-        let given_up = |at_ms| GivenUp { at_ms, by: "n1".to_owned(), reason: Reason::PowerOff };
+        let given_up =
+            |at_ms| DeclaredLost { at_ms, by: "n1".to_owned(), reason: Reason::PowerOff };
         let absence = |since_ms, fenced_ms| Absence {
             node: "n3".to_owned(),
             since_ms,

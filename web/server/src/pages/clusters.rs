@@ -1,9 +1,9 @@
 //! Overview of all known clusters, one per row.
 
+use admin_base::dates::Date;
+use admin_ops::status::{self, Status, VOTES_ONLY};
 use askama::Template;
 use axum::extract::State as Shared;
-use admin_ops::status::{self, Status, VOTES_ONLY};
-use admin_base::dates::Date;
 
 use super::frame::{ConsoleUser, Frame, PageResult, render};
 use super::moment::Timestamp;

@@ -1,9 +1,9 @@
 //! The transition page: its actions on a timeline, and the log messages from that time.
 
+use admin_ops::time;
 use askama::Template;
 use axum::extract::{Path, State as Shared};
 use axum::http::StatusCode;
-use admin_ops::time;
 use crm_api::{LogLine, NodeLog};
 use crm_history::{Action, Entry, Outcome, Transition};
 

@@ -1,9 +1,9 @@
 //! The history page: configuration changes, transitions and fencing.
 
+use admin_ops::{fencing, time};
 use askama::Template;
 use axum::extract::{Query, State as Shared};
 use axum::http::StatusCode;
-use admin_ops::{fencing, time};
 use crm_history::{Action, Entry, Outcome, Transition};
 
 use super::action::After;

@@ -1,7 +1,7 @@
 //! Human-readable times and durations. Numbers are joined to their units with non-breaking spaces.
 
-use admin_ops::approximate_duration;
 use admin_base::dates::Date;
+use admin_ops::approximate_duration;
 
 /// A moment in the past.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,10 +1,10 @@
 //! The node page: state, resources, connectivity and fence readiness.
 
+use admin_ops::status::role;
 use askama::Template;
 use axum::extract::{Path, Query, State as Shared};
 use axum::http::StatusCode;
 use cib_model::{HIDDEN, is_secret_name};
-use admin_ops::status::role;
 use crm_api::LinkHealth;
 
 use super::action::After;

@@ -1,8 +1,8 @@
 //! The overview page: cluster health, problems and remedies.
 
+use admin_ops::status::{self, Resource, Status};
 use askama::Template;
 use axum::extract::State as Shared;
-use admin_ops::status::{self, Resource, Status};
 use crm_fencer::Ready;
 
 use super::frame::{ConsoleUser, Frame, PageResult, render};

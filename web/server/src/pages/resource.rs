@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use admin_ops::edit::{KINDS, shown_pairs_of};
+use admin_ops::resource::find;
+use admin_ops::{entry, explain};
 use askama::Template;
 use axum::extract::{Path, Query, State as Shared};
 use cib_model::exit_status_text;
 use cib_xml::Node;
-use admin_ops::edit::{KINDS, shown_pairs_of};
-use admin_ops::resource::find;
-use admin_ops::{entry, explain};
 use crm_history::Entry;
 use crm_scheduler::explain::Explanation;
 use crm_scheduler::overview::{Overview, RscView};
@@ -294,7 +294,9 @@ mod tests {
             recovery(&record, Doc::parse(&text).unwrap().root())
         };
         let text = told("30s").unwrap().replace('\u{a0}', " ");
-        for part in ["detected within 30 s", "takes another 1.25 s", "the longest so far was 5.25 s"] {
+        for part in
+            ["detected within 30 s", "takes another 1.25 s", "the longest so far was 5.25 s"]
+        {
             assert!(text.contains(part), "{part}: {text}");
         }
         assert_eq!(told("0"), None, "nobody would notice");

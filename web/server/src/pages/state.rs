@@ -1,9 +1,9 @@
 //! A snapshot of the cluster state for the pages.
 
-use cib_model::parse_op_key;
-use cib_xml::Doc;
 use admin_ops::Cluster;
 use admin_ops::status::{self, Status};
+use cib_model::parse_op_key;
+use cib_xml::Doc;
 use crm_api::{Membership, Request, Response};
 use crm_scheduler::overview::Overview;
 

@@ -205,7 +205,7 @@ fn number(key: &str, value: impl Display) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use crm_history::{GivenUp, Reason};
+    use crm_history::{DeclaredLost, Reason};
 
     use super::*;
 
@@ -270,7 +270,7 @@ mod tests {
         let actions = vec![earlier, action("reboot", "", "n3", 9400, None), start];
         let failover = transition("5-abcd", 9000, Outcome::Complete, actions);
         let absence = |node: &str, since_ms, at_ms| {
-            let given_up = GivenUp { at_ms, by: "n1".to_owned(), reason: Reason::PowerOff };
+            let given_up = DeclaredLost { at_ms, by: "n1".to_owned(), reason: Reason::PowerOff };
             let node = node.to_owned();
             Absence { node, since_ms, given_up: Some(given_up), ..Absence::default() }
         };

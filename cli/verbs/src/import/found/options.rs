@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cib_xml::{Doc, Node, NodeId};
 use admin_ops::change::{CLUSTER_MAINTAINED_OPTIONS, after};
 use admin_ops::edit::{pair, pairs_of};
 use admin_ops::{node, property};
+use cib_xml::{Doc, Node, NodeId};
 
 use super::ImportState;
 use crate::import::words::name_of;

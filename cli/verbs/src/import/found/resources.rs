@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use admin_base::agents::Agent;
+use admin_ops::edit::KINDS;
 use anyhow::{Context, ensure};
 use cib_xml::{Node, NodeId};
-use admin_ops::edit::KINDS;
-use admin_base::agents::Agent;
 
 use super::{ImportState, members};
 use crate::import::words::{name_of, shown, value_of};

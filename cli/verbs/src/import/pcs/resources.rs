@@ -1,9 +1,9 @@
 //! `pcs resource` and `pcs stonith`.
 
+use admin_base::agents::Agent;
 use anyhow::{Context, bail, ensure};
 use cib_model::parse_interval_ms;
 use cib_xml::{Node, NodeId};
-use admin_base::agents::Agent;
 
 use super::flags::Flags;
 use crate::import::agents::{Agents, Operations};

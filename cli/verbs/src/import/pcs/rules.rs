@@ -1,8 +1,8 @@
 //! Rules in pcs commands. The condition syntax is nearly that of Systole's text format.
 
+use admin_ops::entry;
 use anyhow::ensure;
 use cib_xml::{Node, NodeId};
-use admin_ops::entry;
 
 use crate::import::found::ImportState;
 use crate::import::words::{Hash, Words, split};

@@ -1,7 +1,7 @@
 //! Lexical structure of pcs output: indentation, words and quoting.
 
-use anyhow::{Context, ensure};
 use admin_ops::edit::pair;
+use anyhow::{Context, ensure};
 
 /// Maximum nesting depth. Without nested rules, pcs needs eight levels.
 const DEPTH_MAX: usize = 32;

@@ -1,7 +1,7 @@
 //! Resources and their children in pcs output.
 
-use anyhow::{Context, bail};
 use admin_base::agents::Agent;
+use anyhow::{Context, bail};
 
 use super::lines::{Line, pairs, words};
 use super::{attributes, block};

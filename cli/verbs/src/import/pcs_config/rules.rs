@@ -1,8 +1,8 @@
 //! Rules in pcs output: one line per condition.
 
+use admin_ops::entry;
 use anyhow::{bail, ensure};
 use cib_xml::{Node, NodeId};
-use admin_ops::entry;
 
 use super::lines::{Line, id_at_end, value};
 use super::{attributes, split};

@@ -4,8 +4,8 @@
 use std::fs;
 use std::path::Path;
 
-use cib_xml::{Doc, Node, NodeId, Style};
 use admin_ops::change::schema_problems;
+use cib_xml::{Doc, Node, NodeId, Style};
 
 use crate::import::found::ImportState;
 
