@@ -141,6 +141,14 @@ impl Fencer {
             return;
         }
         self.forget_lists(newcomers);
+        // A device that reported a restarted node as off was right.
+        for ((_, target), task) in &mut self.verifier.tasks {
+            if task.failures < FAILURES
+                && target.as_ref().is_some_and(|node| newcomers.contains(node))
+            {
+                task.failures = 0;
+            }
+        }
         let own = self.verifier.checks.get(&self.local).filter(|own| !own.is_empty());
         if let Some(own) = own {
             self.effects.push_back(Effect::Broadcast(Message::Verified(own.clone())));
@@ -252,7 +260,7 @@ impl Fencer {
     pub(crate) fn verify(&mut self, now: Instant) {
         match self.verifier.stage {
             Stage::Claiming(_, until) if until <= now => self.verifier.stage = Stage::Idle,
-            Stage::Running { run, until, .. } if until <= now => self.abandon(now, run),
+            Stage::Running { run, until, .. } if until <= now => self.abandon_hung(now, run),
             _ => {}
         }
         let Some((_, key)) = self.next_check().filter(|(due, _)| *due <= now) else { return };
@@ -324,7 +332,7 @@ impl Fencer {
     }
 
     /// Abandons a hung agent. It still counts as running, and its result is ignored.
-    fn abandon(&mut self, now: Instant, run: RunId) {
+    fn abandon_hung(&mut self, now: Instant, run: RunId) {
         let Some(RunFor::Verification { key, device }) = self.running.get(&run).cloned() else {
             return;
         };
