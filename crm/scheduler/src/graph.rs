@@ -87,6 +87,7 @@ impl Graph<'_> {
         self.add_outside();
         if self.config.under_way {
             self.stop_dependents_first();
+            self.stop_dependents_before_members();
             self.finish_starts_before_demotions();
             self.probe_before_interrupting(&mut shared);
         }

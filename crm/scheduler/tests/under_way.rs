@@ -637,3 +637,33 @@ fn a_dependent_is_stopped_before_what_it_depends_on_is_recovered() {
     let plan = running("node a\nprimitive db\nprimitive app\norder o db app\nrunning app a");
     assert!(comes_after(&plan, "db_start_0 a", "app_stop_0 a"), "{plan:?}");
 }
+
+/// A cleanup can erase the history between a start and the first result of its monitor.
+#[test]
+fn a_resource_with_only_a_monitor_in_its_history_is_probed() {
+    let plan = running(
+        "node a\nprimitive db\nop db monitor 10s\nunknown db a\nhistory db a monitor 10000",
+    );
+    assert!(plan.iter().any(|(action, _)| action == "db_monitor_0 a"), "{plan:?}");
+    assert!(!plan.iter().any(|(action, _)| action.starts_with("db_st")), "{plan:?}");
+}
+
+#[test]
+fn group_members_stop_after_their_dependents_although_one_dependent_is_blocked() {
+    let plan = running(
+        "node a\nprimitive fs\nprimitive app\ngroup shop fs app\nprimitive stuck\nprimitive vip\n\
+         running fs a\nrunning app a\nrunning stuck a\nrunning vip a\nfailed stuck a stop 1\n\
+         failed fs a monitor 7\norder one shop stuck\norder two shop vip",
+    );
+    assert!(comes_after(&plan, "app_stop_0 a", "vip_stop_0 a"), "{plan:?}");
+}
+
+#[test]
+fn a_guest_node_is_probed_before_it_disconnects() {
+    let plan = running(
+        "node a\nnode g guest\nattr g shutdown=1700000000\nprimitive vm remote-node=g\nprimitive db\n\
+         running vm a\nrunning g a\nunknown db g",
+    );
+    assert!(comes_after(&plan, "g_stop_0 a", "db_monitor_0 g"), "{plan:?}");
+    assert!(comes_after(&plan, "db_start_0 a", "db_monitor_0 g"), "{plan:?}");
+}

@@ -143,8 +143,7 @@ impl Scheduled {
                     let why = "resources are in unknown state and connection is unrecoverable";
                     self.fence_node(node, why, false);
                 }
-                let hosted = self.current_node(remote).is_some();
-                if hosted && state == Connection::Stopped {
+                if self.is_disconnecting(node, remote) {
                     self.before_stop(action, remote, OrderFlags::UNRUNNABLE_FIRST_BLOCKS);
                 } else {
                     self.start_before(remote, action, OrderFlags::empty());
@@ -177,7 +176,16 @@ impl Scheduled {
                     self.start_before(remote, action, OrderFlags::FIRST_IMPLIES_THEN);
                 }
             }
+            // The machine keeps running after its connection has stopped, and so may a resource in it.
+            task::MONITOR if self.config.under_way && self.is_disconnecting(node, remote) => {
+                self.before_stop(action, remote, OrderFlags::UNRUNNABLE_FIRST_BLOCKS);
+            }
             _ => self.start_before(remote, action, OrderFlags::empty()),
         }
+    }
+
+    /// Whether a working connection is about to be stopped.
+    fn is_disconnecting(&self, node: NodeIx, remote: RscIx) -> bool {
+        self.current_node(remote).is_some() && self.connection_state(node) == Connection::Stopped
     }
 }

@@ -10,7 +10,7 @@ use cib_model::Role;
 use crm_graph::{ActionKind, Synapse};
 
 use super::Graph;
-use crate::base::{ActionIx, RscIx, Sym, task};
+use crate::base::{ActionFlags, ActionIx, RscIx, Sym, Variant, task};
 use crate::ordering::Task;
 
 impl Graph<'_> {
@@ -41,6 +41,32 @@ impl Graph<'_> {
                 for start in self.operations((rsc, up)) {
                     self.order_unless_cyclic(&stops, start);
                 }
+            }
+        }
+    }
+
+    /// A blocked dependent makes the stop of a group unrunnable, but not the stops of its members. These must
+    /// still wait for the other dependents.
+    pub(super) fn stop_dependents_before_members(&mut self) {
+        let is_bypassed = |(_, (group, name)): &(Task, Task)| {
+            let is_blocked = |action: &ActionIx| {
+                self[*action].task == task::STOP && !self[*action].is(ActionFlags::RUNNABLE)
+            };
+            let group = &self[*group];
+            group.variant == Variant::Group
+                && *name == task::STOP
+                && group.actions.iter().any(is_blocked)
+        };
+        let orders: Vec<_> = self.down_orders.iter().copied().filter(is_bypassed).collect();
+        if orders.is_empty() {
+            return;
+        }
+        let doable = self.transition.doable();
+        for (dependent, group) in orders {
+            let mut stops = self.operations(dependent);
+            stops.retain(|stop| doable.contains(stop));
+            for member in self.operations(group) {
+                self.order_unless_cyclic(&stops, member);
             }
         }
     }

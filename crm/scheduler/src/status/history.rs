@@ -200,6 +200,13 @@ impl Status {
         let sorted = ops.iter().map(|o| &entry.ops[o.op as usize]);
         self.recurring_of_history(rsc, node, sorted);
         self.process_state(rsc, node, on_fail);
+        // A cleanup has raced with the start of a monitor. Only a probe records the parameters again, without
+        // which no change of them would be applied.
+        let is_recurring = |op: &HistoryOp| op.interval_ms > 0;
+        let has_only_monitors = !entry.ops.is_empty() && entry.ops.iter().all(is_recurring);
+        if self.config.under_way && has_only_monitors && self[rsc].is_known_on(node) {
+            self[rsc].probed.remove(node.at());
+        }
         if let Some(role) = self.target_role(rsc) {
             let next = self[rsc].next_role;
             if next == Role::Unknown || role < next {
