@@ -315,7 +315,7 @@ mod tests {
             ensure_stoppable(&before, &view_of(before.clone()), &deleted)
         };
         let error = check(true, "stuck").unwrap_err().to_string();
-        assert!(error.contains("stuck has failed on n1"), "{error}");
+        assert!(error.contains("stuck failed on n1"), "{error}");
         check(false, "stuck").unwrap();
         check(true, "shop").unwrap();
     }

@@ -120,7 +120,7 @@ fn errors_include_line_number() {
 primitive a ocf:t:x
 
 primitve b ocf:t:x",
-        "line 4: unknown object type 'primitve'",
+        "line 4: unknown entry type 'primitve'",
     );
     refused("primitive a ocf:t:x op monitor itnerval=5s", "did you mean 'interval'?");
     refused(

@@ -73,6 +73,6 @@ mod tests {
         {
             assert_eq!(misread_duration(text), None, "{text}");
         }
-        assert!(misread_plain_duration("PT1M30S").unwrap().ends_with("write 90s"));
+        assert!(misread_plain_duration("PT1M30S").unwrap().ends_with("use 90s"));
     }
 }

@@ -687,7 +687,7 @@ mod tests {
             }
         }
         let last = machine.poll_effect();
-        assert!(matches!(&last, Some(Effect::Warning(text)) if text.contains("for 2 events")));
+        assert!(matches!(&last, Some(Effect::Warning(text)) if text.contains("slow: 2 events")));
         assert!(machine.recipients.is_empty());
     }
 }

@@ -261,7 +261,9 @@ fn running(cluster: &str) -> Vec<(String, Vec<String>)> {
         format!("{} {}", action.key, action.on_node.as_deref().unwrap_or_default())
     };
     let name = |id: &u32| {
-        plan.synapses.iter().find(|s| s.action.id == *id).map(|s| on(&s.action)).unwrap()
+        let outside = plan.outside.iter().map(|outside| &outside.action);
+        let mut actions = plan.synapses.iter().map(|s| &s.action).chain(outside);
+        on(actions.find(|action| action.id == *id).unwrap())
     };
     plan.synapses.iter().map(|s| (on(&s.action), s.inputs.iter().map(name).collect())).collect()
 }

@@ -267,7 +267,7 @@ fn too_many_containers_are_refused() {
         let error = found(&format!("services: {{a: {{image: x, deploy: {{replicas: {count}}}}}}}"))
             .err()
             .unwrap();
-        assert!(error.to_string().contains("more than 1000 containers"), "{error}");
+        assert!(error.to_string().contains("limit of 1000 containers"), "{error}");
     }
 }
 
