@@ -28,17 +28,14 @@ impl Totem {
     /// Starts a merge with a peer outside our ring if there is full connectivity.
     pub(crate) fn consider_merge(&mut self, from: NodeId) {
         let Some(peer) = self.peers.get(&from) else { return };
-        if !peer.is_connected() {
-            return;
-        }
         if self.ring.contains(from) {
-            // The peer continued without us, and we missed its joins.
+            // The peer continued without us, and we missed its joins. This holds even if it cannot hear us.
             if peer.phase == Phase::Operational && peer.ring.seq > self.ring.id.seq {
                 self.start_gather(Reason::Asked(from));
             }
             return;
         }
-        if self.defers_merging() {
+        if !peer.is_connected() || self.defers_merging() {
             return;
         }
         let elsewhere = matches!(peer.phase, Phase::Operational | Phase::Gather);

@@ -43,6 +43,22 @@ fn node_answers_joins_during_backoff() {
     }
 }
 
+/// Node 1 still receives heartbeats, so without them as evidence it would keep its old view, and its quorum,
+/// until the token timeout.
+#[test]
+fn node_that_is_not_heard_notices_its_eviction_without_joins() {
+    for seed in 0..10 {
+        let mut world = formed(seed, 2);
+        world.run_for(ms(500 + 13 * seed));
+        world.cut.extend((0..world.links).map(|link| (NodeId(1), NodeId(2), link)));
+        world.only_heartbeats = Some(NodeId(1));
+        assert!(world.run_until(ms(1_000), |w| w.is_one_ring(&[NodeId(2)])), "seed {seed}");
+        let gathers = |w: &World| !w.is_operational(NodeId(1));
+        assert!(world.run_until(ms(200), gathers), "seed {seed}");
+        assert!(world.run_until(ms(3_000), |w| w.is_one_ring(&[NodeId(1)])), "seed {seed}");
+    }
+}
+
 /// The two nodes declare each other failed at the same time, and the others may side with either.
 #[test]
 fn broken_link_between_two_nodes_does_not_split_the_rest() {

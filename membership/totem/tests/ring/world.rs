@@ -486,10 +486,12 @@ impl World {
             return false;
         };
         let in_ring = |id| self.view(id).is_some_and(|v| v.ring == ring && v.members == ids);
-        let machine = |id| self.nodes[id].machine.as_ref().unwrap();
         // Check views first, because the status is more expensive.
-        ids.iter().all(|id| in_ring(*id))
-            && ids.iter().all(|id| machine(id).status().phase == Phase::Operational)
+        ids.iter().all(|id| in_ring(*id)) && ids.iter().all(|id| self.is_operational(*id))
+    }
+
+    pub fn is_operational(&self, id: NodeId) -> bool {
+        self.nodes[&id].machine.as_ref().unwrap().status().phase == Phase::Operational
     }
 
     pub fn up(&self) -> Vec<NodeId> {
