@@ -661,6 +661,27 @@ fn group_members_stop_after_their_dependents_although_one_dependent_is_blocked()
 }
 
 #[test]
+fn clone_instances_stop_after_their_dependents_although_one_dependent_is_blocked() {
+    let plan = running(
+        "node a\nprimitive fs\nclone all fs target-role=Stopped\nprimitive stuck\nprimitive vip\n\
+         running fs a\nrunning stuck a\nrunning vip a\nfailed stuck a stop 1\n\
+         order one all stuck\norder two all vip",
+    );
+    assert!(comes_after(&plan, "fs_stop_0 a", "vip_stop_0 a"), "{plan:?}");
+}
+
+#[test]
+fn a_demotion_follows_its_dependents_although_one_dependent_is_blocked() {
+    let plan = running(
+        "node a\nprimitive db\nclone ms db promotable=true target-role=Unpromoted\nprimitive stuck\n\
+         primitive vip\nrunning db a Promoted\nrunning stuck a\nrunning vip a\nfailed stuck a stop 1\n\
+         order one ms stuck first-action=promote then-action=start\n\
+         order two ms vip first-action=promote then-action=start",
+    );
+    assert!(comes_after(&plan, "db_demote_0 a", "vip_stop_0 a"), "{plan:?}");
+}
+
+#[test]
 fn a_guest_node_is_probed_before_it_disconnects() {
     let plan = running(
         "node a\nnode g guest\nattr g shutdown=1700000000\nprimitive vm remote-node=g\nprimitive db\n\

@@ -45,27 +45,25 @@ impl Graph<'_> {
         }
     }
 
-    /// A blocked dependent makes the stop of a group unrunnable, but not the stops of its members. These must
-    /// still wait for the other dependents.
+    /// A blocked dependent makes the stop or demotion of a group, clone or bundle unrunnable, but not that of
+    /// its members. These must still wait for the other dependents.
     pub(super) fn stop_dependents_before_members(&mut self) {
-        let is_bypassed = |(_, (group, name)): &(Task, Task)| {
+        let is_bypassed = |(_, (parent, name)): &(Task, Task)| {
             let is_blocked = |action: &ActionIx| {
-                self[*action].task == task::STOP && !self[*action].is(ActionFlags::RUNNABLE)
+                self[*action].task == *name && !self[*action].is(ActionFlags::RUNNABLE)
             };
-            let group = &self[*group];
-            group.variant == Variant::Group
-                && *name == task::STOP
-                && group.actions.iter().any(is_blocked)
+            let parent = &self[*parent];
+            parent.variant != Variant::Primitive && parent.actions.iter().any(is_blocked)
         };
         let orders: Vec<_> = self.down_orders.iter().copied().filter(is_bypassed).collect();
         if orders.is_empty() {
             return;
         }
         let doable = self.transition.doable();
-        for (dependent, group) in orders {
+        for (dependent, parent) in orders {
             let mut stops = self.operations(dependent);
             stops.retain(|stop| doable.contains(stop));
-            for member in self.operations(group) {
+            for member in self.operations(parent) {
                 self.order_unless_cyclic(&stops, member);
             }
         }
