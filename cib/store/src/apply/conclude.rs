@@ -9,6 +9,9 @@ use crate::error::{ErrorKind, StoreError};
 use crate::operation::{Operation, Target};
 use crate::version::Version;
 
+/// The highest counter that a write may set. It leaves room for all later increments.
+const COUNTER_MAX: u64 = u64::MAX / 2;
+
 /// Completes a change: updates the versions, records the author, and validates the result.
 pub(super) fn conclude(
     doc: &mut Doc,
@@ -36,11 +39,18 @@ pub(super) fn conclude(
         let detail = format!("version {given} is older than {old}");
         return Err(StoreError::new(ErrorKind::OldData, detail));
     }
+    let is_too_high = |given: u64, old: u64| given > old.max(COUNTER_MAX);
+    if is_too_high(given.epoch, old.epoch) || is_too_high(given.num_updates, old.num_updates) {
+        let detail = format!("version {given} is too high: use numbers up to {COUNTER_MAX}");
+        return Err(StoreError::new(ErrorKind::Invalid, detail));
+    }
     if config_changed {
-        Version { epoch: given.epoch + 1, num_updates: 0, ..given }.write_changed(doc, given);
+        let epoch = given.epoch.saturating_add(1);
+        Version { epoch, num_updates: 0, ..given }.write_changed(doc, given);
         note_origin(doc, cx)?;
     } else {
-        Version { num_updates: given.num_updates + 1, ..given }.write_changed(doc, given);
+        let num_updates = given.num_updates.saturating_add(1);
+        Version { num_updates, ..given }.write_changed(doc, given);
     }
     // The status is not validated, and outside the configuration, internal writes only set the DC and quorum.
     let status_only = op.is_status_only() || (cx.who.internal && !config_changed);
@@ -150,6 +160,20 @@ mod tests {
         value=\"1\"/></instance_attributes></primitive><group id=\"g\"><primitive id=\"b\" class=\"ocf\" \
         provider=\"x\" type=\"y\"/></group></resources><constraints><rsc_location id=\"l\" rsc=\"a\" node=\"n\" \
         score=\"1\"/></constraints></configuration><status/></cib>";
+
+    #[test]
+    fn counters_that_could_overflow_are_refused() {
+        let who = Requester { user: "root".into(), ..Requester::default() };
+        for counter in ["epoch=\"1\"", "num_updates=\"0\""] {
+            let name = counter.split('=').next().unwrap();
+            let xml = CIB.replace(&format!(" {counter}"), &format!(" {name}=\"{}\"", u64::MAX));
+            let op = Operation::Replace { target: Target::Whole, xml };
+            let mut doc = Doc::parse(CIB).unwrap();
+            let error = apply(&mut doc, &op, &Context::of(&who)).map(|_| ()).unwrap_err();
+            assert!(error.detail.contains("too high"), "{name}: {error}");
+            assert_eq!(Version::of(&doc), Version { admin_epoch: 0, epoch: 1, num_updates: 0 });
+        }
+    }
 
     #[test]
     fn patchset_is_validated_incrementally_with_same_result() {
