@@ -611,6 +611,7 @@ impl Store {
         let Applied { old, new, config_changed, patch, edits, .. } = applied;
         let reported_down =
             if write.who.internal { disks::reported_down(&write.op) } else { Vec::new() };
+        assert!(new.config() >= old.config(), "a write would lower the version {old} to {new}");
         self.version = new;
         self.valid |= config_changed && !write.op.is_status_only();
         if self.view.quorate {

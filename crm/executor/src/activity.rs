@@ -70,6 +70,10 @@ impl Activity {
         outcome
     }
 
+    pub(crate) fn may_be_active(&self, resource: &str) -> bool {
+        self.0.contains_key(resource)
+    }
+
     fn found(&mut self, resource: &str) -> Option<State> {
         self.0.insert(resource.to_owned(), State::Active)
     }
@@ -80,7 +84,7 @@ impl Activity {
             "" => format!("its agent returned {}", outcome.code),
             reason => reason.to_owned(),
         };
-        if self.0.contains_key(resource) {
+        if self.may_be_active(resource) {
             let reason = format!(
                 "{resource} was started on this node and cannot be stopped now: {why}; \
                  fix the agent or its parameters"

@@ -402,7 +402,7 @@ impl Executor {
         else {
             return;
         };
-        let current = resource_queue.current.take().expect("the lane was found by its run");
+        let current = resource_queue.current.take().expect("the queue was found by its run");
         if current.job.tentative && (current.timed_out || !finds(&outcome)) {
             // The resource may still be running with its start parameters.
             return resource_queue.waiting.push_front(current.job);
@@ -424,6 +424,17 @@ impl Executor {
             outcome
         };
         let outcome = self.activity.ended(&operation, outcome);
+        if operation.action == "stop" && (outcome.status, outcome.code) == (Status::Done, code::OK)
+        {
+            // On this result, the resource is started elsewhere.
+            let agent_left =
+                current.timed_out || self.unended.values().any(|r| *r == operation.resource);
+            assert!(
+                !agent_left && !self.activity.may_be_active(&operation.resource),
+                "{} would be reported as stopped although it may be active",
+                operation.resource
+            );
+        }
         if let Some(with) = self.started.ended(&operation, &outcome) {
             let resource = operation.resource.clone();
             self.effects.push_back(Effect::Keep { resource, with });

@@ -23,6 +23,11 @@ const QUERY_GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// Minimum remaining time for another attempt.
 const ATTEMPT_MIN: Duration = Duration::from_secs(1);
 
+/// Whether a node can run the action on itself.
+fn is_harmless(action: &str) -> bool {
+    matches!(action, "on" | "list" | "status")
+}
+
 /// The requested action.
 pub(crate) struct Order {
     pub(crate) target: String,
@@ -618,6 +623,14 @@ impl Operation {
                 format!("Attempt {number} to execute {agent} ({action})")
             }
         });
+        assert!(self.run.is_none(), "two agents would run for one fencing operation");
+        let used = &self.config.devices[&device];
+        assert!(
+            executor != self.order.target
+                || is_harmless(&action)
+                || used.works_on_target_only(&action, self.agents.get(&used.agent)),
+            "{executor} would be asked to fence itself with {device}"
+        );
         self.attempts += 1;
         let attempt = self.attempts;
         self.run = Some(AgentRun { attempt, executor: executor.clone(), deadline: until + grace });
@@ -667,7 +680,7 @@ impl Operation {
                 out.push_back(member.clone());
             }
         }
-        let harmless = matches!(action, "on" | "list" | "status");
+        let harmless = is_harmless(action);
         let itself = self.members.get(target).filter(|t| harmless && !device.banned.contains(*t));
         out.extend(itself.cloned());
         if device.listens_for_dumps() {
