@@ -8,14 +8,14 @@
 //! `epoch`, resets `num_updates` to 0 and records the author; any other change increments `num_updates`; an
 //! operation whose result violates the schema is rejected.
 
-mod conclude;
+mod finalize;
 mod limits;
 
 use cib_model::{INFINITY, add_scores};
 use cib_xml::patch::{self, PatchError, Positions};
 use cib_xml::{Budget, Doc, Edit, Found, Kind, Node, NodeId, XPath};
 
-use self::conclude::conclude;
+use self::finalize::conclude;
 pub use self::limits::VISITS_MAX;
 use self::limits::{Limits, query_budget, refused};
 use crate::acl;

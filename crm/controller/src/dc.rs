@@ -20,22 +20,22 @@ use crm_history::{Absence, Note, Outcome, Reason, TransitionId};
 use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Instant, NodeId, Rng};
 
-use crate::absences::Absences;
-use crate::awaiting::MissingNodes;
-use crate::brake::FenceLimiter;
 use crate::cluster::Cluster;
 use crate::connecting::Connecting;
 use crate::fail_counts::{self, FailCounts};
+use crate::fence_limit::FenceLimiter;
 use crate::fences::Fences;
 use crate::history::{History, Tag, is_probe, succeeded, unexpected};
+use crate::in_flight::{migrates_to, operation};
 use crate::load;
-use crate::pace::{Cause, PlanThrottle};
+use crate::missing_nodes::MissingNodes;
+use crate::outages::Absences;
 use crate::pending::{PendingOperation, PendingOperations};
+use crate::plan_throttle::{Cause, PlanThrottle};
 use crate::post_notify::PostNotifications;
 use crate::remotes::Connected;
 use crate::retries::Retries;
 use crate::transition::{Execution, begins_migration, connects};
-use crate::underway::{migrates_to, operation};
 use crate::{
     CibChange, Effect, Fenced, InFlightOperation, Level, Message, NEVER, Phase, Setup, Subject,
     WireReport,

@@ -7,8 +7,8 @@ use crm_graph::{Action, Transition};
 use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Incarnation, Instant};
 
-use crate::brake::{FenceLimiter, PRESENT, Verdict};
 use crate::cluster::Cluster;
+use crate::fence_limit::{FenceLimiter, PRESENT, Verdict};
 use crate::{Effect, Level, MemberFence, Message, NEVER, Subject};
 
 /// Maximum backoff between attempts to fence the same node.

@@ -7,7 +7,7 @@ use cib_model::{AgentTraits, base_name, operation_digest};
 use crm_executor::{Agent, Operation, Status, code, ends_monitors};
 
 use crate::WireReport;
-use crate::underway::SHUTDOWN_LOCK;
+use crate::in_flight::SHUTDOWN_LOCK;
 
 /// Pacemaker's operation name for an injected failure.
 const SIMULATED: &str = "asyncmon";

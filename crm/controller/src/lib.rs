@@ -19,27 +19,27 @@
 
 #![forbid(unsafe_code)]
 
-mod absences;
-mod awaiting;
-mod brake;
 mod cluster;
 mod connecting;
 mod dc;
 mod fail_counts;
+mod fence_limit;
 mod fences;
 mod history;
+mod in_flight;
 mod joining;
 mod load;
 mod machine;
 mod migrations;
-mod pace;
+mod missing_nodes;
+mod outages;
 mod pending;
+mod plan_throttle;
 mod post_notify;
 mod remotes;
 mod retries;
 mod role;
 mod transition;
-mod underway;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -53,9 +53,9 @@ use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Guarantee, Incarnation, Instant, NodeId, View};
 use serde::{Deserialize, Serialize};
 
+pub use in_flight::InFlightOperation;
 pub use load::Load;
 pub use machine::Controller;
-pub use underway::InFlightOperation;
 
 /// A controller's startup parameters.
 #[derive(Clone, Debug)]
@@ -301,7 +301,7 @@ impl Message {
     pub fn guarantee(&self) -> Guarantee {
         match self {
             Message::Execute { operation, .. }
-                if underway::migrates_to(operation).is_some()
+                if in_flight::migrates_to(operation).is_some()
                     && !mutant(Mutant::AgreedMigration) =>
             {
                 Guarantee::Safe

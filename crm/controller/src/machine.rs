@@ -13,16 +13,16 @@ use crm_executor::{Agent, Operation, Status};
 use crm_history::{Absence, Reason};
 use membership_base::{Incarnation, Instant, NodeId, View};
 
-use crate::absences;
-use crate::brake::FenceLimiter;
 use crate::cluster::{Cluster, Difference};
 use crate::dc::{self, Dc};
+use crate::fence_limit::FenceLimiter;
 use crate::history::{History, Tag, finding, is_probe, succeeded};
+use crate::in_flight::migrates_to;
 use crate::joining::Joining;
 use crate::migrations::Migrations;
+use crate::outages;
 use crate::remotes::Connected;
 use crate::role::{Event, Role};
-use crate::underway::migrates_to;
 use crate::{
     CibChange, Effect, Fenced, Hello, InFlightOperation, IncarnationState, Input, Level, Load,
     Message, NEVER, Options, Phase, Setup, Subject, WatchdogOf, WireReport,
@@ -557,7 +557,7 @@ impl Controller {
             Message::Absences(stories) if from_dc => {
                 let known = std::mem::replace(&mut self.cluster.absences, stories);
                 let cluster = &self.cluster;
-                let news = absences::news(&known, &cluster.absences, cluster.local_name());
+                let news = outages::news(&known, &cluster.absences, cluster.local_name());
                 self.effects.extend(news.into_iter().map(Effect::Absence));
             }
             Message::Absences(stories) => self.notify_dc(now, dc::Input::Absences(stories)),

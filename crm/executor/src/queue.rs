@@ -1,6 +1,6 @@
 //! Per-resource operation queues.
 
-mod ending;
+mod emergency_stop;
 mod events;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -12,7 +12,7 @@ use crate::activity::Activity;
 use crate::started::{Started, StartedWith, finds};
 use crate::{Effect, Input, Operation, Outcome, RecurringTable, Report, RunId, Status, code};
 
-use ending::EmergencyStop;
+use emergency_stop::EmergencyStop;
 
 pub use events::Suspect;
 

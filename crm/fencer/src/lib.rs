@@ -25,6 +25,7 @@ mod device;
 mod identity;
 mod interface;
 mod lockout;
+mod methods;
 mod operation;
 mod power;
 mod power_on;
@@ -33,7 +34,6 @@ mod record;
 mod steps;
 mod targets;
 mod verify;
-mod ways;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

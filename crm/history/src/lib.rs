@@ -10,7 +10,7 @@
 
 #![forbid(unsafe_code)]
 
-mod absence;
+mod outage;
 mod recorder;
 
 use std::fmt;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 use cib_xml::Doc;
 use serde::{Deserialize, Serialize};
 
-pub use absence::{Absence, DeclaredLost, Reason};
+pub use outage::{Absence, DeclaredLost, Reason};
 pub use recorder::Recorder;
 
 /// Maximum patchset size in an entry, in bytes of XML. Larger changes are recorded without their patchset.

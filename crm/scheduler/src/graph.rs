@@ -1,8 +1,8 @@
 //! Creates the transition graph from the actions.
 
+mod blocked_shutdown;
 mod dependents_first;
 mod details;
-mod detained;
 mod in_flight;
 mod probes_first;
 

@@ -9,13 +9,13 @@ mod expiry;
 mod failcount;
 mod history;
 mod kinds;
+mod locations;
 mod lookup;
 mod migration;
 mod node_state;
 mod nodes;
 mod outcome;
 mod params;
-mod places;
 mod resources;
 mod scores;
 
@@ -35,7 +35,7 @@ pub use config::PlanFlags;
 pub use deleting::DELETING;
 pub(crate) use failcount::Count;
 pub(crate) use history::{Agent, active_range, agent_of, sorted_ops};
-pub(crate) use places::{Places, Where};
+pub(crate) use locations::{Places, Where};
 
 /// Data that only this phase can modify. Later phases can read it, and affect it in three ways: by requesting
 /// fencing ([`Status::fence_node`]), by reporting where a remote connection was assigned, and by creating or

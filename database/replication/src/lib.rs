@@ -20,15 +20,15 @@ mod member;
 pub mod names;
 mod policy;
 mod position;
+mod preflight;
 mod record;
 mod report;
-mod survey;
 mod voters;
 
 pub use local::{Data, Files, Job, Link, Local, Log, Repair, Role, Server};
 pub use member::{Action, Decision, Health, Member, Shared};
 pub use policy::{Durability, Policy, Rejoin};
 pub use position::{History, Position};
+pub use preflight::{Question, Survey};
 pub use record::{Quorum, Record};
 pub use report::{Details, Report, Reports, Request, State};
-pub use survey::{Question, Survey};

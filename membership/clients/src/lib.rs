@@ -9,9 +9,9 @@
 #![forbid(unsafe_code)]
 
 mod client;
-mod door;
 mod inbox;
 mod keys;
+mod listener;
 mod server;
 mod shutdown;
 mod state;
@@ -69,7 +69,7 @@ impl Clients {
         let (sender, inbox) = inbox::channel()?;
         let ring: Arc<OnceLock<Transport>> = Arc::default();
         let users: PathBuf = file.with_file_name("uidgid.d");
-        let door = door::ClientListener::open(
+        let door = listener::ClientListener::open(
             &run_dir.join(membership_api::SOCKET),
             users,
             sender.clone(),

@@ -1,9 +1,9 @@
 //! Server event loop: polls the clients and the ring and forwards data between them.
 
-mod answers;
 mod device;
 mod holds;
 mod notices;
+mod requests;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -23,9 +23,9 @@ use tracing::{error, warn};
 
 use crate::Order;
 use crate::client::{Client, WAITING_MAX};
-use crate::door::{ClientListener, refuse};
 use crate::inbox::{Incoming, Peer, Receiver, Sender};
 use crate::keys::Keys;
+use crate::listener::{ClientListener, refuse};
 use crate::shutdown::ShutdownRequest;
 use crate::stream::{Input, Next};
 use holds::{HOLD_CHECK, Hold};

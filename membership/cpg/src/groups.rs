@@ -6,8 +6,8 @@ use std::sync::Arc;
 use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Delivered, Instant, NodeId};
 
+use crate::flow_control::FlowControl;
 use crate::message::{Message, Name};
-use crate::pace::FlowControl;
 use crate::{ClientId, MEMBERS_MAX, Process, Reason, RingId};
 
 /// Why a client request was rejected.

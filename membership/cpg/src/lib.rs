@@ -14,9 +14,9 @@
 
 #![forbid(unsafe_code)]
 
+mod flow_control;
 mod groups;
 mod message;
-mod pace;
 
 pub use groups::{Effect, Groups, Refusal};
 pub use message::{Message, Name, is_data};

@@ -38,7 +38,7 @@
 #![forbid(unsafe_code)]
 
 mod device;
-mod known;
+mod member_state;
 mod rules;
 mod views;
 
@@ -50,7 +50,7 @@ use membership_base::{Instant, NodeId};
 
 pub use device::Device;
 use device::DeviceReports;
-use known::MemberState;
+use member_state::MemberState;
 pub use rules::{Rules, TieBreaker};
 pub use views::{Report, Views};
 

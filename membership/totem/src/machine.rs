@@ -4,7 +4,7 @@ mod commit;
 mod configure;
 mod datagrams;
 mod effects;
-mod ended;
+mod exits;
 mod gather;
 mod heartbeats;
 mod keys;

@@ -25,10 +25,10 @@ use membership_totem::{Guarantee, Input, KeyChange, Totem};
 use socket2::SockAddr;
 
 use crate::address::{self, PeerAddresses, Unresolved};
-use crate::answers::IcmpSockets;
+use crate::icmp::IcmpSockets;
 use crate::keyfile::{self, Key};
-use crate::mail::Mailbox;
-use crate::pulse::Pulse;
+use crate::liveness::Pulse;
+use crate::mailbox::Mailbox;
 use crate::realtime;
 use crate::shared::{
     Event, GROUPS_MAX, Options, Reload, Shared, SilenceLimit, Sink, StartError, Status, silence,

@@ -19,8 +19,8 @@ use nix::sys::eventfd::{EfdFlags, EventFd};
 use crate::address;
 use crate::driver::{Driver, DriverRequest, DriverShared};
 use crate::keyfile;
-use crate::mail::{Mailbox, Refusal};
-use crate::pulse::Pulse;
+use crate::liveness::Pulse;
+use crate::mailbox::{Mailbox, Refusal};
 use crate::shared::{BACKLOG_MAX, GROUPS_MAX, Options, Reload, Shared, Sink, StartError, Status};
 use crate::state;
 

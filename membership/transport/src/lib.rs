@@ -6,12 +6,12 @@
 //! to clone and never blocks (except [`Transport::status`], which waits for the thread's reply).
 
 mod address;
-mod answers;
 mod driver;
 mod handle;
+mod icmp;
 mod keyfile;
-mod mail;
-mod pulse;
+mod liveness;
+mod mailbox;
 mod realtime;
 mod shared;
 mod socket;
@@ -21,7 +21,7 @@ pub use address::{AddressError, find_local};
 pub use driver::rules;
 pub use handle::{Membership, SubmitError, Transport, begin_incarnation};
 pub use keyfile::{Key, KeyError, keygen, load_key};
+pub use liveness::Pulse;
 pub use membership_totem::{Guarantee, Liveness, Phase, Reason, RingId};
-pub use pulse::Pulse;
 pub use shared::{Event, LinkStatus, Options, Reload, SilenceLimit, StartError, Status};
 pub use socket::unread_bytes;

@@ -14,7 +14,7 @@ use nix::sys::eventfd::EventFd;
 
 use crate::address::AddressError;
 use crate::keyfile::{Key, KeyError};
-use crate::pulse::Pulse;
+use crate::liveness::Pulse;
 use crate::socket::headers;
 
 /// Send backlog in bytes above which [`crate::Transport::submit`] returns `Busy`.

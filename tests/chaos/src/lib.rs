@@ -9,7 +9,7 @@
 //!   ([`Evidence::nothing_starts_before_the_fence`]);
 //! - 4: every acknowledged change is present on all nodes at the end;
 //! - 5: all resources run again within a time limit, and no node is fenced unnecessarily (see
-//!   [`need::fences_allowed`]);
+//!   [`justified_fences::fences_allowed`]);
 //! - 7: no daemon panics;
 //! - 8: a stop gets the parameters of its start ([`Evidence::stops_get_what_starts_got`]);
 //! - 9: the dependent of a promotable clone runs only where and while it is promoted, promotions are
@@ -29,8 +29,8 @@
 
 mod database;
 mod faults;
+pub mod justified_fences;
 mod ledger;
-pub mod need;
 mod order;
 mod random;
 mod round;

@@ -10,8 +10,8 @@ use anyhow::{Context, ensure};
 use serde_json::Value;
 
 use crate::faults::{EXTRA, Fault, Kind, PROMOTED, RESOURCES, ROLES, Script, host_name};
+use crate::justified_fences::fences_allowed;
 use crate::ledger::Evidence;
-use crate::need::fences_allowed;
 use crate::stage::{EVERYWHERE, Stage, keep_mounts_private, undo};
 
 /// Timeout for all resources to run, at the start and after the last fault.

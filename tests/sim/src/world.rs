@@ -4,27 +4,27 @@ mod agents;
 mod alerts;
 mod corosync;
 mod disks;
-mod draw;
 mod dumps;
 mod effects;
 mod event;
-mod far;
 mod fault;
+mod fault_plan;
 mod faults;
 mod fencing;
 mod groups;
 mod host;
 mod logs;
-mod luck;
 mod orders;
+mod randomness;
 mod recorder;
 mod recovery;
 mod releases;
+mod remote_host;
 mod resources;
 mod ring;
+mod scenario;
 mod script;
 mod secrets;
-mod story;
 mod surroundings;
 mod votes;
 mod watchdog;
@@ -49,19 +49,19 @@ use membership_totem as totem;
 use crate::check::{Checker, Mark};
 
 pub(crate) use agents::Run;
-pub use draw::{Planned, draw};
 use event::{Event, What};
 pub(crate) use fault::duration;
 pub use fault::{Fault, Kind, Often};
+pub use fault_plan::{Planned, draw};
 use host::Host;
 pub use recorder::play_recorded;
 pub use releases::{incompatible_release, rolling_upgrade};
 use resources::PROMOTED;
+pub use scenario::{Told, play};
 pub use script::{
     all_stops_fail, cut_off_migration, fence_that_does_nothing, one_stop_fails_everywhere,
     refused_everywhere, short_outages, slow_start, two_nodes_apart,
 };
-pub use story::{Told, play};
 use surroundings::Surroundings;
 
 /// The parameters that fully determine a run.
@@ -154,7 +154,7 @@ struct Faults {
 struct World {
     scenario: Scenario,
     workload: resources::Workload,
-    rng: luck::Luck,
+    rng: randomness::Luck,
     now: Instant,
     seq: u64,
     /// The current second, and its number of events.
@@ -193,10 +193,10 @@ struct World {
     answers: BTreeMap<(String, String), i32>,
     secrets: secrets::Secrets,
     witness: witness::Witness,
-    far: far::Far,
+    far: remote_host::Far,
     disks: disks::Disks,
     logs: logs::Logs,
-    teller: story::Teller,
+    teller: scenario::Teller,
     recorder: Option<recorder::Recorder>,
 }
 
@@ -250,7 +250,7 @@ pub(crate) fn run_with(scenario: &Scenario, faults: &[Planned]) -> Report {
 /// Runs a scenario with these faults and prints the events.
 pub(crate) fn narrate(scenario: &Scenario, faults: &[Planned]) -> Report {
     let mut world = World::new(scenario.clone());
-    world.teller = story::Teller::printing();
+    world.teller = scenario::Teller::printing();
     world.run(faults)
 }
 
@@ -260,7 +260,7 @@ impl World {
         for Planned { at, fault } in faults {
             self.schedule(Instant(0) + *at, What::Fault(fault.clone()));
         }
-        let heal_at = Instant(0) + ms(draw::CALM_MS + self.scenario.chaos_ms);
+        let heal_at = Instant(0) + ms(fault_plan::CALM_MS + self.scenario.chaos_ms);
         // The container of a bundle is monitored once a minute.
         let waits = self.workload.has_watchdogs()
             || self.workload.has_disks()
@@ -301,7 +301,7 @@ impl World {
         }
         World {
             workload: resources::Workload::of(scenario.seed),
-            rng: luck::Luck::of(scenario.seed),
+            rng: randomness::Luck::of(scenario.seed),
             now: Instant(0),
             seq: 0,
             events: (0, 0),
@@ -330,10 +330,10 @@ impl World {
             answers: BTreeMap::new(),
             secrets: secrets::Secrets::default(),
             witness: witness::Witness::default(),
-            far: far::Far::default(),
+            far: remote_host::Far::default(),
             disks: disks::Disks::default(),
             logs: logs::Logs::default(),
-            teller: story::Teller::default(),
+            teller: scenario::Teller::default(),
             recorder: None,
             scenario,
         }

@@ -7,8 +7,8 @@ use crm_graph::{NODE_UNFENCED, UNFENCING_FAILED};
 use membership_base::Instant;
 
 use super::Dc;
-use crate::brake::FenceLimiter;
 use crate::cluster::Cluster;
+use crate::fence_limit::FenceLimiter;
 use crate::fences::Request;
 use crate::{Effect, Fenced, Level, Message, Options, Subject};
 

@@ -9,8 +9,8 @@ use membership_base::Instant;
 use super::{Dc, remote_of};
 use crate::cluster::Cluster;
 use crate::history::History;
+use crate::in_flight::operation;
 use crate::post_notify::{PendingNotification, PostNotifications, followers, key};
-use crate::underway::operation;
 use crate::{Effect, InFlightOperation, Message};
 
 impl Dc {

@@ -10,11 +10,11 @@ use membership_base::Guarantee;
 use super::*;
 use crate::{MemberFence, Seen};
 
-mod absences;
 mod fences;
 mod joining;
 mod migrations;
 mod notifications;
+mod outages;
 mod remotes;
 
 const NOW: Instant = Instant(1_000_000_000);

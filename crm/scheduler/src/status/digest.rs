@@ -8,7 +8,7 @@ use cib_xml::digest::md5_hex;
 use cib_xml::escape_attribute;
 use smallvec::SmallVec;
 
-use super::places::Where;
+use super::locations::Where;
 use super::{OpRef, Status};
 use crate::base::{DigestMatch, Digests, NodeIx, RscIx, Sym, task};
 

@@ -8,8 +8,8 @@ use cib_model::{
 };
 use smallvec::{SmallVec, smallvec};
 
+use super::locations::{Places, Where};
 use super::outcome::History;
-use super::places::{Places, Where};
 use super::{OpRef, Status};
 use crate::base::{
     ActionFlags, MultiplyActive, NodeIx, NodeKind, OnFail, RscFlags, RscIx, merge_sort, task,

@@ -6,7 +6,7 @@ use cib_model::{
 
 use super::Status;
 use super::failcount::FAILURES;
-use super::places::Where;
+use super::locations::Where;
 use crate::base::{Node, NodeIx, NodeKind, RscFlags, RscIx, Table};
 
 impl Status {

@@ -7,7 +7,7 @@ mod busy;
 mod chaos;
 mod configuration;
 mod connections;
-mod ended;
+mod exits;
 mod flow;
 mod forged;
 mod links;

@@ -8,9 +8,9 @@ use crm_executor::{Outcome, RunId, Status, code};
 use crm_node::{Input, fill_in_secrets};
 use membership_base::NodeId;
 
-use super::far::{FAR, FAR_ID};
 use super::host::Host;
 use super::orders::{self, Call};
+use super::remote_host::{FAR, FAR_ID};
 use super::resources::{self, CLONED, MACHINE, PROMOTED, has_parameter};
 use super::{What, World, ms, operator};
 

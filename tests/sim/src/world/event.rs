@@ -112,7 +112,7 @@ pub(super) enum What {
     /// An event of the witness or its connections.
     Witness(witness::Step),
     /// An event of the remote host or its connection.
-    Far(far::Step),
+    Far(remote_host::Step),
     Fault(Fault),
     Heal,
     Write,

@@ -5,7 +5,7 @@ use crm_node::{AgentFailure, Input};
 use membership_base::NodeId;
 use std::time::Duration;
 
-use super::far::FAR;
+use super::remote_host::FAR;
 use super::{What, World, watchdog};
 
 /// The effect of a fence agent that was killed after its timeout: it may or may not have cut the

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::draw::Planned;
 use super::fault::Kind;
+use super::fault_plan::Planned;
 
 /// For each kind of fault, the seconds after the last one within which all resources must run where they
 /// should and no actions are pending, with no help except an operator's periodic cleanup. The comments give

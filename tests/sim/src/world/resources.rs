@@ -8,9 +8,9 @@ use crm_api::secret::MARK;
 use membership_base::{NodeId, Rng};
 
 use super::dumps::LISTENER;
-use super::far::FAR;
 use super::fencing::FABRIC;
 use super::orders;
+use super::remote_host::FAR;
 
 /// Single-instance resources. `db` is live-migrated; `web` is started after it; `shop` is a group with a
 /// colocated address; `temp` is created and deleted; `vm` is the virtual machine of a guest node, or the

@@ -24,10 +24,10 @@ use crm_node::{Input, Load};
 use membership_base::{Instant, NodeId};
 use membership_quorum::TieBreaker;
 
-use super::far::{FAR, FAR_ID};
 use super::fault::{Fault, duration};
 use super::host::PATIENCE;
-use super::luck::Luck;
+use super::randomness::Luck;
+use super::remote_host::{FAR, FAR_ID};
 use super::resources::{self, Workload};
 use super::{Network, PROMOTED, Scenario, What, World, ms, operator, option, votes};
 use crate::check::Checker;
