@@ -112,7 +112,7 @@ impl Test {
 }
 
 #[test]
-fn what_is_denied_is_in_no_output() {
+fn denied_elements_appear_in_no_output() {
     let cluster = Cluster::start("acl", 2);
     cluster.make_fence_devices();
     for command in [
@@ -199,7 +199,7 @@ fn what_is_denied_is_in_no_output() {
 }
 
 #[test]
-fn who_acts_for_a_user_has_the_permissions_of_that_user() {
+fn impersonation_uses_the_users_permissions() {
     let cluster = Cluster::start("behalf", 1);
     for command in [
         "systole resource create plain ocf:systole:dummy",

@@ -85,7 +85,7 @@ fn told(cluster: &Cluster, node: &str) -> String {
 }
 
 #[test]
-fn an_agent_can_be_called_only_for_what_needs_a_person() {
+fn an_alert_agent_can_receive_only_events_that_need_an_operator() {
     let cluster = Cluster::start("urgent", 1);
     install(&cluster, "node1");
     cluster.must("node1", "property set stonith-enabled=false");

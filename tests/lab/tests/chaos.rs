@@ -34,7 +34,7 @@ fn play(faults: &str, directory: &str) -> Report {
 }
 
 #[test]
-fn the_others_accept_changes_while_a_node_is_paused_and_it_is_soon_back() {
+fn changes_are_accepted_while_a_node_is_paused_and_it_rejoins() {
     let report = play(PAUSES, "pauses");
     println!("{report:?}");
     assert!(report.fences == 0 && report.pauses.is_some(), "{report:?}");
@@ -52,7 +52,7 @@ fn the_invariants_hold_if_daemons_are_killed_during_actions() {
 }
 
 #[test]
-fn of_two_nodes_that_lose_each_other_exactly_one_survives() {
+fn exactly_one_node_survives_a_two_node_partition() {
     let keep = Path::new(env!("CARGO_TARGET_TMPDIR")).join("splits");
     let mut violations = Vec::new();
     split(2, 1, (&keep, false), |_, split| violations.push(split.violations.clone())).unwrap();

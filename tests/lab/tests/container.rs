@@ -388,7 +388,7 @@ const WRITE: &str = "n=0; while sleep 0.01; do n=$((n+1))\n\
     [ \"$said\" != 'OK 1 ' ] || echo key$n >>/run/written; done";
 
 #[test]
-fn what_a_database_in_a_bundle_has_acknowledged_survives_a_power_cut() {
+fn acknowledged_writes_of_a_bundled_database_survive_a_power_cut() {
     let directory = tempfile::tempdir().unwrap();
     // Removed after the hosts have exited.
     let mut groups = Groups(Vec::new());
@@ -416,7 +416,7 @@ fn what_a_database_in_a_bundle_has_acknowledged_survives_a_power_cut() {
 }
 
 #[test]
-fn a_bundle_runs_in_docker_and_survives_the_end_of_its_daemon() {
+fn a_bundle_runs_in_docker_and_survives_the_exit_of_its_daemon() {
     let directory = tempfile::tempdir().unwrap();
     // Removed after the hosts have exited.
     let mut groups = Groups(Vec::new());
@@ -486,7 +486,7 @@ const EQUIPPED: &str = r#"<bundle id="box">
 </bundle>"#;
 
 #[test]
-fn an_image_with_a_remote_daemon_of_its_own_runs_that() {
+fn an_image_uses_its_own_remote_daemon() {
     let directory = tempfile::tempdir().unwrap();
     // Removed after the hosts have exited.
     let mut groups = Groups(Vec::new());

@@ -89,7 +89,7 @@ fn creation_changes_nothing_if_a_node_is_not_ready() {
 }
 
 #[test]
-fn two_nodes_go_on_alone_and_then_refuse_to_fail_over() {
+fn a_two_node_primary_continues_alone_and_failover_is_then_refused() {
     let db = start("db-two", 2, "");
     let primary = db.wait_redundant();
     let standby = db.another(&[&primary]).to_owned();

@@ -66,7 +66,7 @@ fn changes_are_recorded_compared_and_undone() {
 }
 
 #[test]
-fn a_change_is_taken_back_unless_somebody_confirms_it() {
+fn an_unconfirmed_change_is_rolled_back() {
     let cluster = Cluster::start("confirming", 2);
     cluster.must("node1", "property set stonith-enabled=false");
     cluster.must("node1", "resource create one ocf:systole:dummy fake=first");

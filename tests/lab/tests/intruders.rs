@@ -18,7 +18,7 @@ fn a_second_daemon_is_refused_without_affecting_the_first() {
 }
 
 #[test]
-fn many_connections_and_long_command_lines_of_other_users_delay_nobody() {
+fn other_users_cannot_delay_requests_with_connections_or_long_command_lines() {
     let cluster = Cluster::start("strangers", 2);
     let memory = || {
         let script = "awk '/VmRSS/ {print $2}' /proc/$(cat /run/systole/systole.lock)/status";

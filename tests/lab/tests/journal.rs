@@ -11,7 +11,7 @@ const JOURNAL: &str = "[Unit]\nDefaultDependencies=no\n[Service]\nType=notify\n\
 const AFTER: &str = "[Unit]\nRequires=systemd-journald.service\nAfter=systemd-journald.service\n";
 
 #[test]
-fn messages_are_found_in_the_journal_by_what_they_are_about() {
+fn journal_entries_are_found_by_their_fields() {
     let lab = Lab::cluster("journal", 1)
         .bmc(Bmc::IpmiSim)
         .systemd()

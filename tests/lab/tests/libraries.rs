@@ -73,7 +73,7 @@ fn the_libraries_have_the_names_functions_and_versions_of_those_of_debian() {
 }
 
 #[test]
-fn members_of_a_group_are_told_the_same_while_others_come_and_go() {
+fn group_members_see_the_same_events_during_joins_and_leaves() {
     let (cluster, directory) = start("groups");
     let nodes = cluster.nodes().to_vec();
     let members = |node: &str, file: &str| {
@@ -149,7 +149,7 @@ fn members_of_a_group_are_told_the_same_while_others_come_and_go() {
 }
 
 #[test]
-fn tools_of_debian_work_as_they_are() {
+fn debians_tools_work_unmodified() {
     let (cluster, directory) = start("libraries");
     let run = |line: &str| cluster.sh("node1", &format!("/usr/sbin/corosync-{line}")).unwrap();
     let has = |text: &str, all: &[&str]| {
@@ -225,7 +225,7 @@ fn tools_of_debian_work_as_they_are() {
 }
 
 #[test]
-fn libsam_starts_a_program_again_that_hangs_dies_or_loses_quorum() {
+fn libsam_restarts_a_program_that_hangs_dies_or_loses_quorum() {
     let (cluster, directory) = start("libsam");
     let program = guarded_program(directory.path()).unwrap();
     let program = program.display();

@@ -102,7 +102,7 @@ done"#;
 }
 
 #[test]
-fn a_good_link_is_used_in_place_of_a_slow_one_that_loses_much() {
+fn a_healthy_link_replaces_a_slow_lossy_one() {
     let second =
         r"sed -i 's/ring0_addr: 10.77.0.\(.*\)/&\n        ring1_addr: 10.77.1.10\1/' $conf";
     let cluster = start("lossy", second);

@@ -19,7 +19,7 @@ fn crash(cluster: &Cluster, node: &str) -> String {
 }
 
 #[test]
-fn the_log_is_rotated_and_goes_on_in_a_new_file() {
+fn logging_continues_in_a_new_file_after_rotation() {
     let cluster = Cluster::start("rotate", 1);
     let log = "/var/log/pacemaker/pacemaker.log";
     cluster.wait("there is a log", || cluster.sh("node1", &format!("test -s {log}")).is_ok());
@@ -60,7 +60,7 @@ fn a_node_joins_in_standby_and_a_crash_of_its_daemon_restarts_its_host() {
 }
 
 #[test]
-fn a_node_that_takes_its_host_down_can_leave_it_off() {
+fn a_self_fence_can_leave_the_host_off() {
     let lab = Cluster::lab("panic", 1).env("PCMK_fail_fast", "yes").env("PCMK_panic_action", "off");
     let cluster = Cluster::start_lab(lab.build().unwrap());
     let boots = || cluster.power_log().events().iter().filter(|event| event.on).count();

@@ -325,7 +325,7 @@ fn planned_changes_leave_enough_running_and_respect_holds() {
 
 /// Verbs that need no cluster are checked in `cli/systole/tests/json.rs`.
 #[test]
-fn results_of_a_running_cluster_are_as_the_schema_says() {
+fn results_of_a_running_cluster_match_the_schema() {
     let cluster = Cluster::start("results", 2);
     cluster.make_fence_devices();
     cluster.must("node1", "resource create one ocf:systole:dummy --wait=60");

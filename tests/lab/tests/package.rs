@@ -267,7 +267,7 @@ fn a_bare_debian_runs_a_node_and_is_as_before_once_the_package_is_purged() {
 
 /// This uses Debian's `rpm`, which does not know the host's installed packages.
 #[test]
-fn the_package_for_rpm_leaves_a_running_node_alone_until_it_is_removed() {
+fn the_rpm_does_not_disturb_a_running_node_until_it_is_removed() {
     let lab = Lab::builder("rpm", 1).packages().build().expect("a lab (root, systemd, dbus)");
     let cluster = boot(lab);
     let rpm = |words: &str| {

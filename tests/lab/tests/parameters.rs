@@ -196,7 +196,7 @@ fn crm_resource(cluster: &Cluster, words: &str) -> (Option<i32>, String) {
 }
 
 #[test]
-fn the_tool_refuses_a_parameter_that_its_agent_would_not_take() {
+fn the_tool_refuses_a_parameter_that_the_agent_rejects() {
     let cluster = Cluster::start("refused", 1);
     cluster.must("node1", "property set stonith-enabled=false");
     for agent in [NATIVE, DEBIANS] {

@@ -10,7 +10,7 @@ const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 
 /// If no partition has quorum, resources are stopped and no node is fenced until the network recovers.
 #[test]
-fn three_partitions_without_quorum_stop_resources_and_fence_nobody() {
+fn three_partitions_without_quorum_stop_resources_and_do_not_fence() {
     let cluster = Cluster::start("parts", 3);
     cluster.make_fence_devices();
     cluster.make_vip("vip", VIP, "");

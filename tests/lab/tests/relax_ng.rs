@@ -92,7 +92,7 @@ fn allows(directory: &Path, schema: Schema, cib: &Path) -> bool {
 }
 
 #[test]
-fn single_elements_are_judged_alike() {
+fn single_elements_validate_identically() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("cib.xml");
     let mut good = 0;
@@ -110,7 +110,7 @@ fn single_elements_are_judged_alike() {
 }
 
 #[test]
-fn whole_configurations_are_judged_alike() {
+fn whole_configurations_validate_identically() {
     let directories = std::env::var_os("SYSTOLE_CIBS").unwrap_or_default();
     let directory = tempfile::tempdir().unwrap();
     let files = std::env::split_paths(&directories).filter(|f| !f.as_os_str().is_empty());

@@ -99,7 +99,7 @@ fn under_load(cluster: &Cluster, written: &AtomicU32, upgrade: impl FnOnce()) {
 }
 
 #[test]
-fn a_cluster_is_upgraded_under_load_and_keeps_out_what_does_not_fit() {
+fn a_cluster_is_upgraded_under_load_and_rejects_incompatible_nodes() {
     let cluster = Cluster::start_lab(lab("releases").build().unwrap());
     let watch = put_to_use(&cluster);
     let (since, written) = (Instant::now(), AtomicU32::new(0));

@@ -54,7 +54,7 @@ fn from_afar(
 }
 
 #[test]
-fn members_of_the_group_reach_the_cib_from_another_host_and_nobody_else_does() {
+fn only_group_members_reach_the_cib_from_another_host() {
     let made = certificates();
     let file = |name: &str| made.path().join(name);
     let lab = Cluster::lab("afar", 1)

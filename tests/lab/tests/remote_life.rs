@@ -392,7 +392,7 @@ fn a_remote_node_is_treated_like_a_cluster_node() {
 }
 
 #[test]
-fn so_is_one_with_the_daemon_of_debian() {
+fn a_remote_node_with_debians_daemon_is_treated_like_a_cluster_node() {
     let daemon = format!("UNPACKED={UNPACKED}\n{INSTALL}{START}");
     let site = Site::start("debian", &daemon);
     site.is_managed();

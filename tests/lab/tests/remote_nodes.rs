@@ -214,7 +214,7 @@ impl Site {
 }
 
 #[test]
-fn a_connection_says_what_is_wrong_until_it_works() {
+fn a_failing_connection_reports_its_cause_until_it_works() {
     let site = Site::new("link", 1);
     site.cluster.must("node1", "property set stonith-enabled=false");
     site.start_remoted("export PCMK_authkey_location=${PCMK_authkey_location%authkey}other\n");
@@ -227,7 +227,7 @@ fn a_connection_says_what_is_wrong_until_it_works() {
 }
 
 #[test]
-fn certificates_take_the_place_of_the_key() {
+fn certificates_replace_the_key() {
     let keys = tempfile::tempdir().unwrap();
     let directory = |name: &str| keys.path().join(name).display().to_string();
     for name in ["ours", "theirs"] {

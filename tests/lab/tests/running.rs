@@ -72,7 +72,7 @@ fn is_released_from_its_node(cluster: &Cluster) {
 }
 
 #[test]
-fn a_node_that_cannot_leave_says_why() {
+fn a_blocked_shutdown_reports_its_reason() {
     let cluster = Cluster::start("detained", 3);
     cluster.make_fence_devices();
     for id in ["first", "second"] {
@@ -171,7 +171,7 @@ fn is_quorate(cluster: &Cluster, node: &str) -> Option<bool> {
 
 /// The lost node's BMC is dead as well, so only the operator can confirm that the node is down.
 #[test]
-fn an_operator_helps_a_cluster_that_cannot_help_itself() {
+fn an_operator_unblocks_a_cluster_that_cannot_recover_automatically() {
     let cluster = Cluster::of(Cluster::lab("helpless", 2).build().unwrap());
     cluster.power_on("node1").unwrap();
     cluster.wait("node1 waits for node2", || is_quorate(&cluster, "node1") == Some(false));
@@ -243,7 +243,7 @@ fn crmadmin_reports_a_node_only_if_it_answers() {
 }
 
 #[test]
-fn apply_and_undo_leave_alone_what_an_agent_has_written() {
+fn apply_and_undo_preserve_agent_owned_state() {
     let cluster = Cluster::start("agent-state", 1);
     let sh = |line: &str| cluster.sh("node1", line).unwrap();
     let as_agent = |words: &str| sh(&format!("OCF_RESOURCE_INSTANCE=db:0 crm_attribute {words}"));

@@ -221,7 +221,7 @@ fn pcs_and_crm_use_the_disks() {
 
 /// Runs in a guest with its own kernel and watchdog.
 #[test]
-fn a_node_with_a_watchdog_says_when_it_ends_and_its_sender_need_not_wait() {
+fn a_node_with_a_watchdog_announces_its_reset_so_the_sender_need_not_wait() {
     let directory = tempfile::Builder::new().prefix("sbd-").tempdir().unwrap();
     let path = directory.path();
     fs::write(path.join("corosync.conf"), ONE_NODE).unwrap();

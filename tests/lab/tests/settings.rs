@@ -42,7 +42,7 @@ fn cluster() -> Cluster {
 }
 
 #[test]
-fn what_has_no_effect_is_said_by_tools_status_and_log_and_logs_are_where_operators_look() {
+fn ineffective_settings_are_reported_and_logs_use_the_usual_paths() {
     let cluster = cluster();
     let run = |command: &str| cluster.sh("node1", command).unwrap();
 
@@ -169,7 +169,7 @@ fn configure(lab: &Lab, from: &str, to: &str) {
 }
 
 #[test]
-fn the_files_of_an_older_installation_mean_what_they_meant() {
+fn files_of_an_older_installation_keep_their_meaning() {
     let lab = Lab::cluster("older", 1).bmc(Bmc::None);
     let lab = lab.content("/var/lib/pacemaker/cib/cib.xml", OLD_CIB).build().unwrap();
     configure(&lab, "transport: knet", "transport: udpu");
@@ -188,7 +188,7 @@ fn the_files_of_an_older_installation_mean_what_they_meant() {
 
 /// Debian maps a host's own name to a loopback address.
 #[test]
-fn a_node_says_that_others_cannot_reach_its_loopback_address() {
+fn a_node_reports_that_its_loopback_address_is_unreachable() {
     let lab = Lab::cluster_with("loopback", 2, "    ip_version: ipv4\n").bmc(Bmc::None);
     let cluster = Cluster::of(lab.build().unwrap());
     configure(&cluster, "ring0_addr: 10.77.0.1", "ring0_addr: localhost");

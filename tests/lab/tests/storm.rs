@@ -54,7 +54,7 @@ fn storm(name: &str, count: usize) {
 /// A resource that cannot run need not be stopped: an invalid agent name, forced past the checks, and
 /// parameters that the agent rejects.
 #[test]
-fn a_mistyped_agent_or_parameter_has_nobody_fenced() {
+fn a_mistyped_agent_or_parameter_causes_no_fence() {
     let cluster = Cluster::start("typos", 3);
     cluster.make_fence_devices();
     cluster.settle();

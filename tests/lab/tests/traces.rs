@@ -67,7 +67,7 @@ fn attribute<'a>(span: &'a Value, key: &str) -> &'a Value {
 }
 
 #[test]
-fn a_failover_is_told_by_one_node_once_the_collector_is_there() {
+fn one_node_exports_a_failover_once_the_collector_is_reachable() {
     let program = systole().with_file_name("systole-web");
     assert!(program.is_file(), "{} has to be built first", program.display());
     let lab = Cluster::lab("traces", 3).tool("systole-web", program);

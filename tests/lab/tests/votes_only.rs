@@ -43,7 +43,7 @@ fn status_has(cluster: &Cluster, text: &str) -> bool {
 }
 
 #[test]
-fn one_of_two_nodes_goes_on_with_the_vote_of_a_third_machine() {
+fn one_of_two_nodes_keeps_quorum_with_the_vote_of_a_third() {
     let cluster = start("votes-only");
     cluster.make_vip("vip", VIP, "");
     let watch = cluster.watch(VIP);
@@ -84,7 +84,7 @@ fn one_of_two_nodes_goes_on_with_the_vote_of_a_third_machine() {
 }
 
 #[test]
-fn a_node_that_only_votes_can_do_more_later_and_the_other_way_round() {
+fn a_node_is_converted_from_and_to_vote_only() {
     let cluster = start("votes-change");
     let since = Instant::now();
     let edit = |nodes: &[&str], script: &str| {

@@ -29,7 +29,7 @@ fn a_host_is_restarted_if_its_daemon_hangs_but_not_after_it_was_stopped() {
 
 /// `SBD_TIMEOUT_ACTION=off`, after a crash of the daemon (`PCMK_fail_fast`).
 #[test]
-fn a_host_that_ends_itself_can_stay_off() {
+fn a_self_fenced_host_can_stay_off() {
     let told = story("crash=yes");
     assert!(told.contains("the daemon crashes"), "{told}");
     assert!(!told.contains("the host has started again"), "{told}");

@@ -196,7 +196,7 @@ fn the_node_whose_checks_pass_keeps_quorum() {
 }
 
 #[test]
-fn with_lms_the_last_of_three_nodes_goes_on() {
+fn with_lms_the_last_of_three_nodes_keeps_quorum() {
     let lab = Cluster::lab("witness-lms", 3).witness("tls: off\n            algorithm: lms");
     let lab = lab.build().unwrap();
     start_qnetd(&lab, "off");
@@ -280,7 +280,7 @@ fn a_witness_is_added_changed_and_removed_while_the_cluster_runs() {
 
 /// Debian's program, on our `libvotequorum` and `libcmap`.
 #[test]
-fn corosync_qdevice_gives_its_vote_once_the_daemon_leaves_the_witness_to_it() {
+fn corosync_qdevice_votes_once_the_built_in_client_is_disabled() {
     const START: &str = "exec /usr/sbin/corosync-qdevice -f -d \
                          -S lock_file=/run/qdevice.pid,local_socket_file=/run/qdevice.sock >&2";
     let directory = tempfile::tempdir().unwrap();

@@ -30,7 +30,7 @@ const SCRIPTS: [&str; 6] = [
 const SMOKE: [&str; 10] = [
     "smoke::three_nodes_form_a_cluster_and_share_changes",
     "vip::the_address_is_on_one_node_at_a_time_whatever_happens",
-    "quorum::three_partitions_without_quorum_stop_resources_and_fence_nobody",
+    "quorum::three_partitions_without_quorum_stop_resources_and_do_not_fence",
     "container::a_container_is_failed_over_with_its_address",
     "smoke::a_promotable_clone_fails_over_after_fencing",
     "reload::a_changed_file_is_loaded_by_all_nodes_or_by_none",
