@@ -1,11 +1,13 @@
-//! Agent metadata, the parameter digests derived from it, and systemd unit names.
+//! The parameter digests derived from agent metadata, and systemd unit names.
 //!
 //! OCF Resource Agent API 1.1, "Metadata": a change to a `reloadable` parameter is applied with
 //! `reload-agent`; a `private` parameter is a secret.
 
 use std::collections::BTreeMap;
 
-use cib_xml::{Doc, Node};
+use cib_xml::Doc;
+
+use crate::metadata::{AgentMetadata, AgentParameter};
 
 /// The names of secret parameters, for agents that mark none.
 const SECRET: [&str; 3] = ["passwd", "password", "user"];
@@ -53,31 +55,20 @@ pub struct ParameterDigest {
 impl AgentTraits {
     /// Reads the output of the action `meta-data`. Unreadable metadata counts as empty.
     pub fn from_metadata(text: &str) -> AgentTraits {
-        // Skip the DOCTYPE, which the parser rejects and which is irrelevant here.
-        let root = text.find("<resource-agent").unwrap_or(0);
-        // Remote nodes of Pacemaker 2.1.5 to 2.1.7 send each line end as the two characters `\n`.
-        let text = text[root..].trim_end_matches("\\n");
-        let Ok(doc) = Doc::parse(text) else { return AgentTraits::default() };
-        let list = |name: &str| doc.root().child(name).into_iter().flat_map(|n| n.children());
-        let has = |action: &str| list("actions").any(|a| a.attr("name") == Some(action));
-        let version = doc.root().child("version").map(|version| version.text()).unwrap_or_default();
-        let is_legacy = crate::compare_versions(version.trim(), "1.1").is_lt();
+        let Ok(metadata) = AgentMetadata::parse(text) else { return AgentTraits::default() };
+        let has = |name: &str| metadata.actions.iter().any(|action| action.name == name);
+        let is_legacy = crate::compare_versions(&metadata.api_version, "1.1").is_lt();
         let legacy_reload = is_legacy && has("reload") && !has("reload-agent");
-        let named = |wanted: &dyn Fn(Node<'_>, &str) -> bool| -> Vec<String> {
-            list("parameters")
-                .filter_map(|p| p.attr("name").filter(|name| wanted(p, name)))
-                .map(str::to_owned)
-                .collect()
+        let named = |wanted: fn(&AgentParameter) -> bool| -> Vec<String> {
+            metadata.parameters.iter().filter(|p| wanted(p)).map(|p| p.name.clone()).collect()
         };
-        let is =
-            |p: Node<'_>, flag: &str| matches!(p.attr(flag), Some("1" | "true" | "yes" | "on"));
-        let mut secret = named(&|p, _| is(p, "private"));
+        let mut secret = named(|p| p.private);
         if secret.is_empty() {
-            secret = named(&|_, name| SECRET.contains(&name));
+            secret = named(|p| SECRET.contains(&p.name.as_str()));
         }
         let restart = match legacy_reload {
-            true => Some(named(&|p, _| is(p, "unique"))),
-            false => has("reload-agent").then(|| named(&|p, _| !is(p, "reloadable"))),
+            true => Some(named(|p| p.unique)),
+            false => has("reload-agent").then(|| named(|p| !p.reloadable)),
         };
         AgentTraits { restart, secret, legacy_reload }
     }
@@ -188,6 +179,13 @@ mod tests {
         let own = [pair("ip", "1")];
         let all = [pair("ip", "1"), pair("pcmk_external_ip", "2"), pair("CRM_meta_clone", "0")];
         assert_eq!(operation_digest(&own, 0), operation_digest(&all, 0));
+    }
+
+    #[test]
+    fn reload_replaces_reload_agent_only_before_ocf_1_1() {
+        let current = METADATA.replace("reload-agent", "reload");
+        assert!(!AgentTraits::from_metadata(&current).has_legacy_reload());
+        assert!(AgentTraits::from_metadata(&current.replace(">1.1<", ">1.0<")).has_legacy_reload());
     }
 
     #[test]

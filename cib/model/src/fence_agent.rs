@@ -3,9 +3,7 @@
 //! Sources: the fence-agents API (`FenceAgentAPI.md`), and Pacemaker Explained, "Unfencing" and "Remapping
 //! Reboots".
 
-use cib_xml::{Doc, Node};
-
-use crate::text::is_true;
+use crate::metadata::AgentMetadata;
 
 /// The parts of a fence agent's metadata that decide how its devices are used.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,22 +20,14 @@ pub struct FenceAgent {
 impl FenceAgent {
     /// Reads the output of the action `metadata`; `None` if it lists no actions.
     pub fn from_metadata(text: &str) -> Option<FenceAgent> {
-        let root = text.find("<resource-agent")?;
-        let doc = Doc::parse(&text[root..]).ok()?;
-        let list = |name: &str| doc.root().child(name).into_iter().flat_map(Node::children);
-        let mut agent = FenceAgent::default();
-        for action in list("actions") {
-            let Some(name) = action.attr("name") else { continue };
-            agent.actions.push(name.to_owned());
-            if is_true(action.attr("on_target")) {
-                agent.on_target.push(name.to_owned());
-            }
-            // `required` is the old name of `automatic`.
-            let automatic = is_true(action.attr("automatic")) || is_true(action.attr("required"));
-            agent.unfences |= name == "on" && automatic;
-        }
-        let has = |name: &&str| list("parameters").any(|p| p.attr("name") == Some(name));
-        agent.host_argument = ["port", "plug"].into_iter().find(has);
+        let metadata = AgentMetadata::parse(text).ok()?;
+        let actions = || metadata.actions.iter();
+        let agent = FenceAgent {
+            actions: actions().map(|action| action.name.clone()).collect(),
+            on_target: actions().filter(|a| a.on_target).map(|a| a.name.clone()).collect(),
+            unfences: actions().any(|action| action.name == "on" && action.automatic),
+            host_argument: ["port", "plug"].into_iter().find(|p| metadata.parameter(p).is_some()),
+        };
         (!agent.actions.is_empty()).then_some(agent)
     }
 

@@ -21,6 +21,7 @@ mod duration;
 mod fence_agent;
 mod fencing;
 mod maintained;
+mod metadata;
 mod model;
 mod nvpair;
 mod options;
@@ -56,6 +57,7 @@ pub use maintained::{
     AttributeEdit, MaintainedChange, RecordedNode, RemoteNode, TransientAttribute,
     has_maintained_configuration, node_names, remote_nodes,
 };
+pub use metadata::{AgentAction, AgentMetadata, AgentParameter, SUPPLIED_FENCE_PARAMETERS};
 pub use model::{
     Configuration, Model, NodeDef, NodeType, TicketState, cluster_options, depends_on_time,
     has_access_control, has_resource_value, remote_port,

@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 
 use crate::agents::Agent;
-use cib_model::FENCE_DEVICE;
+use cib_model::{
+    AgentMetadata, AgentParameter, FENCE_DEVICE, SUPPLIED_FENCE_PARAMETERS, parse_bool,
+};
 use cib_xml::{Doc, Node};
 
 use super::{Agents, hint, pairs};
-
-/// Parameters that the cluster itself passes to fence agents.
-const CLUSTER_PARAMETERS: [&str; 4] = ["action", "port", "plug", "nodename"];
 
 /// Actions that every agent may be called with.
 const ACTIONS: [&str; 12] = [
@@ -27,36 +26,6 @@ const ACTIONS: [&str; 12] = [
     "status",
 ];
 
-/// One parameter, as the agent describes it.
-struct Parameter<'a> {
-    name: &'a str,
-    required: bool,
-    obsoletes: Option<&'a str>,
-    kind: &'a str,
-    choices: Vec<&'a str>,
-}
-
-fn parameters(description: &Doc) -> Vec<Parameter<'_>> {
-    let list = description.root().child("parameters").into_iter().flat_map(|p| p.children());
-    let is = |value: Option<&str>| matches!(value, Some("1" | "true" | "yes"));
-    list.filter_map(|p| {
-        let content = p.child("content");
-        let has_default = content.is_some_and(|c| c.attr("default").is_some());
-        Some(Parameter {
-            name: p.attr("name")?,
-            required: is(p.attr("required")) && !has_default,
-            obsoletes: p.attr("obsoletes"),
-            kind: content.and_then(|c| c.attr("type")).unwrap_or("string"),
-            choices: content
-                .into_iter()
-                .flat_map(|c| c.children_named("option"))
-                .filter_map(|option| option.attr("value"))
-                .collect(),
-        })
-    })
-    .collect()
-}
-
 /// The primitive, and its template if it has one.
 fn sources<'a>(doc: &'a Doc, primitive: Node<'a>) -> Vec<Node<'a>> {
     let template = primitive.attr("template").and_then(|id| {
@@ -71,20 +40,20 @@ fn sources<'a>(doc: &'a Doc, primitive: Node<'a>) -> Vec<Node<'a>> {
 #[derive(Default)]
 pub(super) struct AgentCache {
     /// The metadata; for an agent that is not installed, the remedy.
-    descriptions: BTreeMap<String, Result<Option<Doc>, String>>,
+    descriptions: BTreeMap<String, Result<Option<AgentMetadata>, String>>,
     /// Validation result per agent and parameter set.
     verdicts: BTreeMap<(String, Parameters), Option<String>>,
 }
 
 type Parameters = Vec<(String, String)>;
 
-fn describe(agent: &Agent, agents: &dyn Agents) -> Result<Option<Doc>, String> {
+fn describe(agent: &Agent, agents: &dyn Agents) -> Result<Option<AgentMetadata>, String> {
     let text = agents.metadata(agent).ok_or_else(|| match agents.similar(agent) {
         Some(other) => format!("did you mean {other}?"),
         None => "install it, or list the installed agents with 'crm_resource --list-agents CLASS'"
             .to_owned(),
     })?;
-    Ok(Doc::parse(&text[text.find("<resource-agent").unwrap_or(0)..]).ok())
+    Ok(AgentMetadata::parse(&text).ok())
 }
 
 pub(super) fn check(
@@ -107,7 +76,7 @@ pub(super) fn check(
             found.push(format!("the agent {agent} is not installed on this node; {remedy}"))
         }
         Ok(Some(description)) => {
-            found.extend(against(&agent, &sources, &parameters(description)));
+            found.extend(against(&agent, &sources, &description.parameters));
             found.extend(operations(&sources, description));
         }
         Ok(None) => {}
@@ -126,7 +95,7 @@ fn is_for_fencer(name: &str) -> bool {
     FENCE_DEVICE.iter().any(|o| o.name == name)
 }
 
-fn against(agent: &Agent, sources: &[Node<'_>], known: &[Parameter<'_>]) -> Vec<String> {
+fn against(agent: &Agent, sources: &[Node<'_>], known: &[AgentParameter]) -> Vec<String> {
     let is_fencing = agent.class == "stonith";
     let given: Vec<(&str, &str)> =
         sources.iter().flat_map(|s| pairs(*s, "instance_attributes")).collect();
@@ -139,18 +108,18 @@ fn against(agent: &Agent, sources: &[Node<'_>], known: &[Parameter<'_>]) -> Vec<
             None => {
                 let fencing = FENCE_DEVICE.iter().map(|o| o.name);
                 let fencing = fencing.filter(|_| is_fencing);
-                let hint = hint(name, known.iter().map(|p| p.name).chain(fencing));
+                let hint = hint(name, known.iter().map(|p| p.name.as_str()).chain(fencing));
                 found.push(format!("{agent} has no parameter '{name}'{hint}"));
             }
         }
     }
     let is_given = |name: &str| given.iter().any(|(known, _)| *known == name);
-    for parameter in known.iter().filter(|p| p.required) {
-        let name = parameter.name;
-        let given = is_given(name) || parameter.obsoletes.is_some_and(is_given);
+    for parameter in known.iter().filter(|p| p.must_be_set()) {
+        let name = parameter.name.as_str();
+        let given = is_given(name) || parameter.obsoletes.as_deref().is_some_and(is_given);
         // The deprecation may be marked on another name of the parameter.
-        let renamed = known.iter().any(|p| p.obsoletes == Some(name));
-        let supplied = is_fencing && CLUSTER_PARAMETERS.contains(&name);
+        let renamed = known.iter().any(|p| p.obsoletes.as_deref() == Some(name));
+        let supplied = is_fencing && SUPPLIED_FENCE_PARAMETERS.contains(&name);
         if !(given || renamed || supplied) {
             found.push(format!("the parameter '{name}' is required by {agent} but is not set"));
         }
@@ -158,20 +127,20 @@ fn against(agent: &Agent, sources: &[Node<'_>], known: &[Parameter<'_>]) -> Vec<
     found
 }
 
-fn value_error(parameter: &Parameter<'_>, value: &str) -> Option<String> {
-    let (name, text) = (parameter.name, value.trim());
+fn value_error(parameter: &AgentParameter, value: &str) -> Option<String> {
+    let (name, text) = (&parameter.name, value.trim());
     // The value of a secret is stored elsewhere.
     if text.starts_with("lrm://") {
         return None;
     }
-    let truth = ["true", "false", "yes", "no", "y", "n", "on", "off", "1", "0"];
-    match parameter.kind {
+    let values = &parameter.values;
+    match parameter.r#type.as_str() {
         "integer" if !is_number(text) => Some(format!("{name}={value} is not an integer")),
-        "boolean" if !truth.contains(&text.to_ascii_lowercase().as_str()) => {
+        "boolean" if parse_bool(text).is_none() => {
             Some(format!("{name}={value} is not a boolean (true or false)"))
         }
-        "select" if !parameter.choices.is_empty() && !parameter.choices.contains(&text) => {
-            Some(format!("{name}={value} is not one of {}", parameter.choices.join(", ")))
+        "select" if !values.is_empty() && !values.iter().any(|known| known == text) => {
+            Some(format!("{name}={value} is not one of {}", values.join(", ")))
         }
         _ => None,
     }
@@ -185,9 +154,8 @@ fn is_number(text: &str) -> bool {
     has_digits && unit.len() <= 3 && unit.chars().all(|c| c.is_ascii_alphabetic() || c == '%')
 }
 
-fn operations(sources: &[Node<'_>], description: &Doc) -> Vec<String> {
-    let own = description.root().child("actions").into_iter().flat_map(|a| a.children());
-    let known: Vec<&str> = own.filter_map(|a| a.attr("name")).chain(ACTIONS).collect();
+fn operations(sources: &[Node<'_>], metadata: &AgentMetadata) -> Vec<String> {
+    let known: Vec<&str> = metadata.actions.iter().map(|a| &*a.name).chain(ACTIONS).collect();
     let ops = sources.iter().flat_map(|s| s.children_named("operations"));
     let names = ops.flat_map(|o| o.children_named("op")).filter_map(|op| op.attr("name"));
     names

@@ -14,7 +14,7 @@ use admin_ops::agents::named;
 use admin_ops::resource::find;
 use admin_ops::{change, edit};
 use anyhow::{Context, anyhow, ensure};
-use cib_model::is_secret_name;
+use cib_model::{AgentMetadata, SUPPLIED_FENCE_PARAMETERS, is_secret_name};
 use cib_store::Operation;
 use cib_xml::{Doc, Style};
 use crm_fencer::Configuration;
@@ -25,8 +25,6 @@ use crate::{stonith, words};
 
 /// Timeout for a device test.
 const DEVICE_TEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// Parameters that the cluster itself passes to fence agents.
-const CLUSTER_SUPPLIED: [&str; 4] = ["action", "port", "plug", "nodename"];
 /// Parameters that most devices need, even if the agent does not mark them as required.
 const COMMON_PARAMETERS: [&str; 3] = ["ip", "username", "password"];
 /// Answers that are often the same for all nodes. Any other answer may identify the node: reusing it would
@@ -216,18 +214,14 @@ fn metadata(agent: &str) -> anyhow::Result<String> {
 
 /// The parameters to prompt for.
 fn needed(metadata: &str) -> anyhow::Result<Vec<String>> {
-    let root = metadata.find("<resource-agent").unwrap_or(0);
-    let doc = Doc::parse(&metadata[root..]).context("cannot parse the metadata of the agent")?;
-    let list = doc.root().child("parameters").into_iter().flat_map(|list| list.children());
-    let is = |value: Option<&str>| matches!(value, Some("1" | "true" | "yes"));
-    let wanted = list.filter(|parameter| {
-        let name = parameter.attr("name").unwrap_or_default();
-        let has_default = parameter.child("content").is_some_and(|c| c.attr("default").is_some());
-        let required =
-            is(parameter.attr("required")) && !has_default && !CLUSTER_SUPPLIED.contains(&name);
-        !is(parameter.attr("deprecated")) && (required || COMMON_PARAMETERS.contains(&name))
+    let parsed =
+        AgentMetadata::parse(metadata).context("cannot parse the metadata of the agent")?;
+    let wanted = parsed.parameters.into_iter().filter(|parameter| {
+        let name = parameter.name.as_str();
+        let required = parameter.must_be_set() && !SUPPLIED_FENCE_PARAMETERS.contains(&name);
+        !parameter.deprecated && (required || COMMON_PARAMETERS.contains(&name))
     });
-    Ok(wanted.filter_map(|parameter| parameter.attr("name").map(str::to_owned)).collect())
+    Ok(wanted.map(|parameter| parameter.name).collect())
 }
 
 /// Prompts on the terminal. The previous answer to the same question is the default.

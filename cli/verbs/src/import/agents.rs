@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use admin_base::agents::{self, Agent};
 use admin_ops::agents::named;
-use cib_xml::Doc;
+use cib_model::AgentMetadata;
 
 use super::words::one_of;
 
@@ -86,16 +86,17 @@ fn ocf(provider: &str, name: &str) -> Agent {
 }
 
 fn advised_in(metadata: &str) -> Option<Operations> {
-    let doc = Doc::parse(&metadata[metadata.find("<resource-agent")?..]).ok()?;
-    let actions =
-        doc.root().child("actions").into_iter().flat_map(|all| all.children_named("action"));
-    let operations = actions.filter_map(|action| {
-        let own = ["interval", "timeout", "role", "start-delay"].into_iter();
-        let own = own.filter_map(|name| Some(format!("{name}={}", action.attr(name)?)));
-        let depth = action.attr("depth").filter(|depth| *depth != "0");
-        let depth = depth.map(|depth| format!("OCF_CHECK_LEVEL={depth}"));
-        let pairs = own.chain(depth).filter(|pair| !pair.ends_with('='));
-        Some((action.attr("name")?.to_owned(), pairs.collect()))
+    let operations = AgentMetadata::parse(metadata).ok()?.actions.into_iter().map(|action| {
+        let options = [
+            ("interval", action.interval),
+            ("timeout", action.timeout),
+            ("role", action.role),
+            ("start-delay", action.start_delay),
+            ("OCF_CHECK_LEVEL", action.depth.filter(|depth| depth != "0")),
+        ];
+        let pairs =
+            options.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", value?)));
+        (action.name, pairs.filter(|pair| !pair.ends_with('=')).collect())
     });
     Some(operations.collect())
 }
