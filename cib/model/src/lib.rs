@@ -90,7 +90,10 @@ pub use text::{
     base_name, compare_versions, eq_ci, is_true, numeric_cmp, parse_bool, parse_ms, scan_int,
     scan_min_int, seconds_of_ms, timeout_ms,
 };
-pub use time::{Time, ctime_text, parse_duration_seconds, parse_interval_ms};
+pub use time::{
+    Fields, IsoDuration, IsoError, Syntax, Time, ctime_text, parse_duration_seconds,
+    parse_interval_ms,
+};
 pub use unsupported::unsupported;
 
 /// Maximum length of an agent's exit reason, in bytes. All nodes store and log it.

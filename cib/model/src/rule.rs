@@ -10,7 +10,7 @@ use crate::reader::Reader;
 use crate::role::Role;
 use crate::score::parse_score;
 use crate::text::{compare_versions, eq_ci, scan_int, scan_prefix};
-use crate::time::{Time, parse_interval_ms};
+use crate::time::{IsoDuration, Time, parse_interval_ms};
 
 /// The earliest time at which an evaluated rule's result changes, in seconds since the epoch.
 pub type NextChange = Option<i64>;
@@ -411,18 +411,9 @@ fn read_date(reader: &Reader<'_>, node: Node<'_>) -> Result<Condition, Invalid> 
 
 fn add_duration(start: Time, duration: Node<'_>) -> Option<Time> {
     duration.attr("id")?;
-    let get = |name: &str| match duration.attr(name) {
-        None => Some(0),
-        Some(text) => scan_int(text),
-    };
-    let (years, months) = (get("years")?, get("months")?);
-    let days = get("weeks")?.saturating_mul(7).saturating_add(get("days")?);
-    let seconds = days
-        .saturating_mul(86_400)
-        .saturating_add(get("hours")?.saturating_mul(3600))
-        .saturating_add(get("minutes")?.saturating_mul(60))
-        .saturating_add(get("seconds")?);
-    Some(start.plus_years(years).plus_months(months.clamp(-100_000, 100_000)).plus(seconds))
+    let duration = IsoDuration::of_element(duration)?;
+    let months = duration.months.clamp(-100_000, 100_000);
+    Some(start.plus_duration(IsoDuration { months, ..duration }, 1))
 }
 
 /// Fields of a date with the bounds of each.

@@ -1,6 +1,10 @@
-//! Dates and durations of ISO 8601, as far as a CIB uses them.
+//! The proleptic Gregorian calendar, with Pacemaker's year range and arithmetic.
 
-use crate::text::{parse_ms, scan_prefix};
+mod iso8601;
+
+pub use iso8601::{IsoDuration, IsoError, Syntax};
+
+use crate::text::parse_ms;
 
 /// An instant with the zone in which its calendar fields are to be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,18 +49,18 @@ fn days_of_date(year: i64, month: u32, day: u32) -> i64 {
 
 /// Calendar fields of a [`Time`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Fields {
-    pub(crate) year: i64,
-    pub(crate) month: u32,
-    pub(crate) day: u32,
-    pub(crate) year_day: u32,
-    pub(crate) hour: u32,
-    pub(crate) minute: u32,
-    pub(crate) second: u32,
-    pub(crate) week_year: i64,
-    pub(crate) week: u32,
+pub struct Fields {
+    pub year: i64,
+    pub month: u32,
+    pub day: u32,
+    pub year_day: u32,
+    pub hour: u32,
+    pub minute: u32,
+    pub second: u32,
+    pub week_year: i64,
+    pub week: u32,
     /// Monday is 1.
-    pub(crate) week_day: u32,
+    pub week_day: u32,
 }
 
 impl Time {
@@ -69,29 +73,8 @@ impl Time {
     /// UTC, and a time without an offset is local time. `now` supplies the local offset (UTC if absent) and
     /// any missing date. Results are clamped to the supported years.
     pub fn parse(text: &str, now: Option<Time>) -> Option<Time> {
-        let text = text.trim();
-        if text.len() >= 5 && text.is_char_boundary(5) && text[..5].eq_ignore_ascii_case("epoch") {
-            return Some(Time::from_epoch(0));
-        }
-        let (days, rest) = if text.starts_with('T') || text.as_bytes().get(2) == Some(&b':') {
-            let today = now?.local().div_euclid(86_400);
-            (today, Some(text.strip_prefix('T').unwrap_or(text)))
-        } else {
-            let end = text
-                .find(|c: char| !c.is_ascii_digit() && c != '-' && c != 'W')
-                .unwrap_or(text.len());
-            let rest = text[end..].strip_prefix([' ', 'T']).map(str::trim_start);
-            (parse_date(&text[..end])?, rest)
-        };
-        let (second, offset) = match rest {
-            Some(rest) if !rest.is_empty() => {
-                let (second, offset) = parse_clock(rest)?;
-                (second, offset.unwrap_or_else(|| now.map_or(0, |now| now.offset)))
-            }
-            _ => (0, 0),
-        };
-        let seconds = days * 86_400 + second - i64::from(offset);
-        Some(Time { seconds: seconds.clamp(SECONDS_MIN, SECONDS_MAX), offset })
+        let time = Time::read(text, now, Syntax::Cib).ok()?;
+        Some(Time { seconds: time.seconds.clamp(SECONDS_MIN, SECONDS_MAX), ..time })
     }
 
     /// Seconds in local time, clamped to the supported years.
@@ -99,7 +82,7 @@ impl Time {
         self.seconds.saturating_add(i64::from(self.offset)).clamp(-SECONDS_MAX, SECONDS_MAX)
     }
 
-    pub(crate) fn fields(self) -> Fields {
+    pub fn fields(self) -> Fields {
         let local = self.local();
         let days = local.div_euclid(86_400);
         let clock = local.rem_euclid(86_400) as u32;
@@ -135,16 +118,12 @@ impl Time {
 
     /// Date and time of day in UTC, as `2013-07-03 11:01:18Z`.
     pub fn text(self) -> String {
-        let f = Time::from_epoch(self.seconds).fields();
-        format!(
-            "{:04}-{:02}-{:02} {:02}:{:02}:{:02}Z",
-            f.year, f.month, f.day, f.hour, f.minute, f.second
-        )
+        Time::from_epoch(self.seconds).to_string()
     }
 
     /// The same clock time on the same day of a later year, as Pacemaker counts: a year after 29
     /// February it is 1 March.
-    pub(crate) fn plus_years(self, years: i64) -> Time {
+    fn plus_years(self, years: i64) -> Time {
         let f = self.fields();
         let year = f.year + years.clamp(-YEAR_MAX, YEAR_MAX);
         let day = i64::from(f.year_day).min(if leap(year) { 366 } else { 365 });
@@ -154,7 +133,7 @@ impl Time {
     }
 
     /// The same clock time some months later; the day is clipped to the month's end.
-    pub(crate) fn plus_months(self, months: i64) -> Time {
+    fn plus_months(self, months: i64) -> Time {
         let f = self.fields();
         let months = months.clamp(-12 * YEAR_MAX, 12 * YEAR_MAX);
         let total = f.year * 12 + i64::from(f.month) - 1 + months;
@@ -163,6 +142,13 @@ impl Time {
         let clock = self.local().rem_euclid(86_400);
         let seconds = days_of_date(year, month, day) * 86_400 + clock - i64::from(self.offset);
         Time { seconds, offset: self.offset }
+    }
+
+    /// Adds the years, the months and then the rest of a duration; with `sign` -1, subtracts them.
+    pub fn plus_duration(self, duration: IsoDuration, sign: i64) -> Time {
+        let signed = |amount: i64| amount.saturating_mul(sign);
+        let time = self.plus_years(signed(duration.years)).plus_months(signed(duration.months));
+        time.plus(signed(duration.days.saturating_mul(86_400).saturating_add(duration.seconds)))
     }
 
     /// `seconds` later.
@@ -204,104 +190,12 @@ pub fn ctime_text(at: Time) -> String {
     )
 }
 
-fn number(text: &str, len: usize) -> Option<i64> {
-    let part = text.get(..len)?;
-    part.bytes().all(|b| b.is_ascii_digit()).then(|| part.parse().ok()).flatten()
-}
-
-fn parse_date(text: &str) -> Option<i64> {
-    let parts: Vec<&str> = text.split('-').collect();
-    let all = |s: &str| number(s, s.len()).filter(|_| !s.is_empty());
-    match parts[..] {
-        [y, w, d] if w.starts_with('W') => {
-            let (year, week, day) = (all(y)?, all(&w[1..])?, all(d)?);
-            let known = (1..=YEAR_MAX).contains(&year);
-            if !known || !(1..=53).contains(&week) || !(1..=7).contains(&day) {
-                return None;
-            }
-            let jan4 = days_of_date(year, 1, 4);
-            let monday = jan4 - (jan4 + 3).rem_euclid(7);
-            Some(monday + (week - 1) * 7 + day - 1)
-        }
-        [y, m, d] => calendar(all(y)?, all(m)?, all(d)?),
-        [y, d] => ordinal(all(y)?, all(d)?),
-        [plain] if plain.len() == 8 => {
-            calendar(number(plain, 4)?, number(&plain[4..], 2)?, number(&plain[6..], 2)?)
-        }
-        [plain] if plain.len() == 7 => ordinal(number(plain, 4)?, number(&plain[4..], 3)?),
-        _ => None,
-    }
-}
-
-fn calendar(year: i64, month: i64, day: i64) -> Option<i64> {
-    let month = u32::try_from(month).ok().filter(|m| (1..=12).contains(m))?;
-    let day = u32::try_from(day).ok().filter(|d| (1..=month_days(year, month)).contains(d))?;
-    (1..=YEAR_MAX).contains(&year).then(|| days_of_date(year, month, day))
-}
-
-fn ordinal(year: i64, day: i64) -> Option<i64> {
-    let last = if leap(year) { 366 } else { 365 };
-    ((1..=last).contains(&day) && (1..=YEAR_MAX).contains(&year))
-        .then(|| days_to_year(year) + day - 1)
-}
-
-/// Seconds of the day, and the offset from UTC if there is one.
-fn parse_clock(text: &str) -> Option<(i64, Option<i32>)> {
-    let end = text.find(|c: char| !c.is_ascii_digit() && c != ':').unwrap_or(text.len());
-    let clock = clock_seconds(&text[..end])?;
-    let mut rest = &text[end..];
-    if let Some(fraction) = rest.strip_prefix(['.', ',']) {
-        rest = fraction.trim_start_matches(|c: char| c.is_ascii_digit());
-    }
-    let rest = rest.trim();
-    let offset = match rest.as_bytes().first() {
-        None => None,
-        Some(b'Z') => Some(0),
-        Some(b'+') => Some(clock_seconds(&rest[1..])? as i32),
-        Some(b'-') => Some(-(clock_seconds(&rest[1..])? as i32)),
-        Some(_) => return None,
-    };
-    Some((clock, offset))
-}
-
-fn clock_seconds(text: &str) -> Option<i64> {
-    let parts: Vec<i64> = if text.contains(':') {
-        text.split(':').map(|p| number(p, p.len())).collect::<Option<_>>()?
-    } else {
-        (0..text.len()).step_by(2).map(|i| number(text.get(i..)?, 2)).collect::<Option<_>>()?
-    };
-    let get = |i: usize| parts.get(i).copied().unwrap_or(0);
-    let (h, m, s) = (parts.first().copied()?, get(1), get(2));
-    let valid = (h < 24 && m < 60 && s < 60) || (h == 24 && m == 0 && s == 0);
-    valid.then(|| h * 3600 + m * 60 + s)
-}
-
 /// An ISO 8601 duration (`P1DT2H`) in seconds; a year counts 365 days, a month 30.
 pub fn parse_duration_seconds(text: &str) -> Option<i64> {
-    let mut rest = text.strip_prefix('P')?;
-    let (mut total, mut clock, mut any) = (0i64, false, false);
-    while !rest.is_empty() {
-        if let Some(after) = rest.strip_prefix('T') {
-            clock = true;
-            rest = after;
-            continue;
-        }
-        let (n, after) = scan_prefix(rest)?;
-        let unit = match (after.chars().next()?, clock) {
-            ('Y', _) => 365 * 86_400,
-            ('M', false) => 30 * 86_400,
-            ('W', _) => 7 * 86_400,
-            ('D', _) => 86_400,
-            ('H', _) => 3600,
-            ('M', true) => 60,
-            ('S', _) => 1,
-            _ => return None,
-        };
-        total = total.saturating_add(n.saturating_mul(unit));
-        any = true;
-        rest = &after[1..];
-    }
-    any.then_some(total)
+    let IsoDuration { years, months, days, seconds } = IsoDuration::read(text, Syntax::Cib).ok()?;
+    let days =
+        [(years, 365), (months, 30), (days, 1)].map(|(n, days)| n.saturating_mul(days * 86_400));
+    Some(days.into_iter().fold(seconds, i64::saturating_add))
 }
 
 /// Parses an interval or timeout, including ISO 8601 durations (`PT5M`), into milliseconds. Invalid input

@@ -147,7 +147,7 @@ fn check_range(date: Node<'_>, now: Date) -> Verdict {
     let read = |name| date.attr(name).and_then(Date::parse);
     let (start, mut end) = (read("start"), read("end"));
     if let (Some(start), None, Some(duration)) = (start, end, date.child("duration")) {
-        end = Some(start.plus(duration_of(duration), 1));
+        end = cib_model::IsoDuration::of_element(duration).map(|sum| start.plus(Duration(sum), 1));
     }
     let now = now.epoch();
     let (before, after) = match date.attr("operation").unwrap_or("in_range") {
@@ -164,15 +164,5 @@ fn check_range(date: Node<'_>, now: Date) -> Verdict {
         Verdict::Expired
     } else {
         Verdict::InEffect
-    }
-}
-
-fn duration_of(node: Node<'_>) -> Duration {
-    let get = |name| node.attr(name).and_then(|v| v.parse::<i64>().ok()).unwrap_or(0);
-    Duration {
-        years: get("years"),
-        months: get("months"),
-        days: get("weeks") * 7 + get("days"),
-        seconds: get("hours") * 3600 + get("minutes") * 60 + get("seconds"),
     }
 }
