@@ -22,7 +22,6 @@ pub mod connect;
 pub mod dates;
 pub mod devices;
 pub mod error;
-pub mod exit;
 pub mod fence_targets;
 pub mod input;
 pub mod live;
@@ -34,3 +33,5 @@ pub mod preference;
 pub mod print;
 pub mod secrets;
 pub mod tickets;
+
+pub use cib_model::exit;

@@ -31,10 +31,7 @@ impl Level {
 /// Whether to print messages of this level from `function` at a given verbosity.
 pub fn wanted(function: &str, level: Level, verbose: usize) -> bool {
     let set = |name: &str| std::env::var(name).unwrap_or_default();
-    let on = matches!(
-        set("PCMK_stderr").to_ascii_lowercase().as_str(),
-        "1" | "true" | "yes" | "on" | "y"
-    );
+    let on = cib_model::is_true(Some(&set("PCMK_stderr")));
     let traced = || set("PCMK_trace_functions").split(',').any(|f| f == function);
     let most = match verbose {
         0 => Level::Error,

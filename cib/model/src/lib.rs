@@ -18,6 +18,7 @@ mod bans;
 mod cache;
 mod constraint;
 mod duration;
+pub mod exit;
 mod fence_agent;
 mod fencing;
 mod maintained;
@@ -48,6 +49,7 @@ pub use constraint::{
     TicketConstraint,
 };
 pub use duration::misread_duration;
+pub use exit::exit_status_text;
 pub use fence_agent::FenceAgent;
 pub use fencing::{
     FenceDevice, FenceLevel, FenceTarget, Fencing, NamePattern, WATCHDOG_AGENT, fencing,
@@ -83,8 +85,7 @@ pub use settings::{
     without_effect,
 };
 pub use status::{
-    ExecStatus, HistoryOp, NodeHistory, NodeState, ResourceHistory, exit_status_text,
-    expected_status, parse_op_key,
+    ExecStatus, HistoryOp, NodeHistory, NodeState, ResourceHistory, expected_status, parse_op_key,
 };
 pub use text::{
     base_name, compare_versions, eq_ci, is_true, numeric_cmp, parse_bool, parse_ms, scan_int,

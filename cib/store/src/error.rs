@@ -48,24 +48,27 @@ pub enum ErrorKind {
 impl ErrorKind {
     /// The exit status that tools use for this kind.
     pub fn exit_code(self) -> i32 {
+        use cib_model::exit;
         match self {
-            ErrorKind::NoSuchItem => 105,
-            ErrorKind::Exists => 108,
-            ErrorKind::Invalid => 70,
-            ErrorKind::BadXPath => 105,
-            ErrorKind::SchemaInvalid | ErrorKind::UpgradeFailed | ErrorKind::Corrupt => 78,
-            ErrorKind::OldData => 103,
-            ErrorKind::DiffFailed => 1,
-            ErrorKind::Digest => 104,
-            ErrorKind::Denied => 4,
-            ErrorKind::NoQuorum => 106,
-            ErrorKind::TooNew => 76,
-            ErrorKind::NotInTransaction => 3,
-            ErrorKind::Busy => 113,
-            ErrorKind::NotConnected => 102,
-            ErrorKind::TimedOut => 124,
-            ErrorKind::Overtaken => 75,
-            ErrorKind::TooLarge => 65,
+            ErrorKind::NoSuchItem => exit::NOSUCH,
+            ErrorKind::Exists => exit::EXISTS,
+            ErrorKind::Invalid => exit::SOFTWARE,
+            ErrorKind::BadXPath => exit::NOSUCH,
+            ErrorKind::SchemaInvalid | ErrorKind::UpgradeFailed | ErrorKind::Corrupt => {
+                exit::CONFIG
+            }
+            ErrorKind::OldData => exit::OLD,
+            ErrorKind::DiffFailed => exit::ERROR,
+            ErrorKind::Digest => exit::DIGEST,
+            ErrorKind::Denied => exit::INSUFFICIENT_PRIVILEGES,
+            ErrorKind::NoQuorum => exit::QUORUM,
+            ErrorKind::TooNew => exit::PROTOCOL,
+            ErrorKind::NotInTransaction => exit::UNIMPLEMENTED,
+            ErrorKind::Busy => exit::BUSY,
+            ErrorKind::NotConnected => exit::DISCONNECT,
+            ErrorKind::TimedOut => exit::TIMEOUT,
+            ErrorKind::Overtaken => exit::TEMPFAIL,
+            ErrorKind::TooLarge => exit::DATAERR,
         }
     }
 

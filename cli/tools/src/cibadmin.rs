@@ -104,7 +104,7 @@ fn perform(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
     if let Some(user) = given.get("user") {
         if !may_impersonate() {
             return Err(ToolError::new(
-                exit::INSUFFICIENT_PRIV,
+                exit::INSUFFICIENT_PRIVILEGES,
                 "only root and hacluster may act as another user",
             ));
         }

@@ -101,11 +101,11 @@ fn report(id: &str, verdict: Verdict, out: &mut Out) -> i32 {
         }
         Verdict::Expired => {
             out.line(&format!("Rule {id} is expired"));
-            110
+            exit::EXPIRED
         }
         Verdict::NotYet => {
             out.line(&format!("Rule {id} has not yet taken effect"));
-            111
+            exit::NOT_YET_IN_EFFECT
         }
         Verdict::Unknown(code, reason) => {
             let text = format!("Could not determine whether rule {id} is in effect: {reason}");

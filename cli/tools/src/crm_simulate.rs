@@ -198,7 +198,7 @@ impl Session<'_> {
         }
         if cib_store::acl::required(&cib::user()) {
             let text = "--in-place requires read and write access to the whole CIB";
-            return Err(ToolError::new(exit::INSUFFICIENT_PRIV, text));
+            return Err(ToolError::new(exit::INSUFFICIENT_PRIVILEGES, text));
         }
         // The state of a running cluster cannot be written back.
         Ok(cib::local_path().map(|path| path.to_string_lossy().into_owned()))

@@ -101,7 +101,7 @@ fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     {
         let error = refuse(ticket, cib_model::is_true(*value), out);
         // On any other status, booth before 1.2 assumes that one call can change only one attribute.
-        return Err(ToolError { exit: exit::INSUFFICIENT_PRIV, ..error });
+        return Err(ToolError { exit: exit::INSUFFICIENT_PRIVILEGES, ..error });
     }
     match tickets::change(&doc, ticket, &changes) {
         Some(operation) => cib.apply(&operation, false).map(drop).map_err(failed),

@@ -472,27 +472,8 @@ pub struct ElementChange {
 
 /// Exit statuses shared with Pacemaker's tools (`crm_error --list --exit`).
 pub mod exit {
+    pub use cib_model::exit::*;
     use crm_fencer::Cause;
-
-    pub const OK: i32 = 0;
-    /// Generic error.
-    pub const ERROR: i32 = 1;
-    /// The user lacks permission.
-    pub const INSUFFICIENT_PRIVILEGES: i32 = 4;
-    /// The command line is invalid.
-    pub const USAGE: i32 = 64;
-    /// The input is invalid.
-    pub const DATAERR: i32 = 65;
-    /// No connection to the daemon.
-    pub const DISCONNECT: i32 = 102;
-    /// A named object does not exist.
-    pub const NOSUCH: i32 = 105;
-    pub const QUORUM: i32 = 106;
-    /// Too many requests at once.
-    pub const BUSY: i32 = 113;
-    pub const TIMEOUT: i32 = 124;
-    /// Working, but degraded.
-    pub const DEGRADED: i32 = 190;
 
     /// Maps the cause of a fencing failure to an exit status.
     pub fn of_fencing(cause: Option<Cause>) -> i32 {

@@ -32,28 +32,11 @@ pub use started::{OWN_PARAMS, Started, StartedWith};
 
 /// OCF exit codes (OCF Resource Agent API 1.1, "Return codes").
 pub mod code {
-    /// The action succeeded; for a monitor: active.
-    pub const OK: i32 = 0;
-    /// Generic error.
-    pub const ERROR: i32 = 1;
-    /// Missing or invalid parameters.
-    pub const ARGS: i32 = 2;
-    /// The agent does not support the action.
-    pub const UNIMPLEMENTED: i32 = 3;
-    /// The agent, or software that it needs, is not installed.
-    pub const NOT_INSTALLED: i32 = 5;
-    /// The configuration is invalid.
-    pub const NOT_CONFIGURED: i32 = 6;
-    /// Cleanly stopped.
-    pub const NOT_RUNNING: i32 = 7;
-    /// Active in the promoted role.
-    pub const PROMOTED: i32 = 8;
-    /// Failed in the promoted role.
-    pub const PROMOTED_FAILED: i32 = 9;
-    /// Active, but degraded: a failure is more likely.
-    pub const DEGRADED: i32 = 190;
-    /// Degraded in the promoted role.
-    pub const DEGRADED_PROMOTED: i32 = 191;
+    pub use cib_model::exit::{
+        DEGRADED, DEGRADED_PROMOTED, ERROR, FAILED_PROMOTED as PROMOTED_FAILED,
+        INVALID_PARAM as ARGS, NOT_CONFIGURED, NOT_INSTALLED, NOT_RUNNING, OK, PROMOTED,
+        UNIMPLEMENTED,
+    };
 }
 
 /// Identifies an agent.

@@ -8,31 +8,34 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
+use cib_model::exit;
+
 use crate::metadata::Metadata;
 
 /// Exit codes of the OCF Resource Agent API 1.1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(i32)]
 pub enum ExitCode {
     /// The action succeeded; for monitor: running (and, if promotable, unpromoted).
-    Success = 0,
+    Success = exit::OK,
     /// Generic failure; retrying may help.
-    Generic = 1,
+    Generic = exit::ERROR,
     /// A parameter's value is wrong on this host.
-    Arguments = 2,
+    Arguments = exit::INVALID_PARAM,
     /// The action is not supported.
-    Unimplemented = 3,
+    Unimplemented = exit::UNIMPLEMENTED,
     /// Insufficient permissions.
-    Permission = 4,
+    Permission = exit::INSUFFICIENT_PRIVILEGES,
     /// Required software is not installed on this host.
-    NotInstalled = 5,
+    NotInstalled = exit::NOT_INSTALLED,
     /// The configuration is wrong on every host.
-    Configured = 6,
+    Configured = exit::NOT_CONFIGURED,
     /// Cleanly stopped.
-    NotRunning = 7,
+    NotRunning = exit::NOT_RUNNING,
     /// Running in the promoted role.
-    Promoted = 8,
+    Promoted = exit::PROMOTED,
     /// Failed in the promoted role.
-    FailedPromoted = 9,
+    FailedPromoted = exit::FAILED_PROMOTED,
 }
 
 impl ExitCode {
@@ -126,14 +129,12 @@ impl Context {
     /// A boolean parameter, in any of the usual spellings.
     pub(crate) fn flag(&self, name: &str) -> Result<bool, Failure> {
         let text = self.parameter(name).unwrap_or("false");
-        match text.trim().to_ascii_lowercase().as_str() {
-            "true" | "yes" | "y" | "on" | "1" => Ok(true),
-            "false" | "no" | "n" | "off" | "0" => Ok(false),
-            _ => Err(Failure::new(
+        cib_model::parse_bool(text.trim()).ok_or_else(|| {
+            Failure::new(
                 ExitCode::Configured,
                 format!("{name}={text} is not valid: use true or false"),
-            )),
-        }
+            )
+        })
     }
 
     /// Name of the resource, with the clone number if it has one.
