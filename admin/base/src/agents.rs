@@ -303,8 +303,8 @@ fn init_script_metadata(name: &str) -> Result<String, String> {
          <version>1.0</version>\n  <longdesc lang='en'>{}</longdesc>\n  \
          <shortdesc lang='en'>{}</shortdesc>\n  <parameters/>\n  <actions>\n{actions}    \
          <action name='monitor' timeout='15' interval='15'/>\n  </actions>\n</resource-agent>\n",
-        escaped(&long),
-        escaped(&short)
+        escaped_attribute(&long),
+        escaped_attribute(&short)
     ))
 }
 
@@ -314,7 +314,8 @@ fn unit_metadata(name: &str, unit: &str, file: &str) -> String {
     // In a template, these specifiers expand to the instance name.
     let instance = name.split_once('@').map_or("", |(_, instance)| instance);
     let about = about.unwrap_or(unit).replace("%i", instance).replace("%I", instance);
-    let (name, unit, about) = (escaped(name), escaped(unit), escaped(about.trim()));
+    let (name, unit, about) =
+        (escaped_attribute(name), escaped_attribute(unit), escaped_attribute(about.trim()));
     format!(
         "<?xml version=\"1.0\"?>\n<resource-agent name=\"{name}\" version=\"1.0\">\n  \
          <version>1.1</version>\n  <longdesc lang=\"en\">{about}</longdesc>\n  \
@@ -324,12 +325,6 @@ fn unit_metadata(name: &str, unit: &str, file: &str) -> String {
          <action name=\"monitor\" timeout=\"100s\" interval=\"60s\"/>\n    \
          <action name=\"meta-data\" timeout=\"5s\"/>\n  </actions>\n</resource-agent>\n"
     )
-}
-
-fn escaped(text: &str) -> String {
-    let mut out = String::new();
-    cib_xml::escape_attribute(text, &mut out);
-    out
 }
 
 /// The output of a command, limited in size and time.

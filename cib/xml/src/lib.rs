@@ -27,7 +27,7 @@ pub use edits::{Edit, EditMismatch, Splice, attributes, edits};
 pub use journal::Journal;
 pub use read::{ParseError, Position};
 pub use tree::{Attr, Children, Doc, Node, NodeId};
-pub use write::{Style, escape_attribute, escape_text, open_tag};
+pub use write::{Style, escape_attribute, escape_text, escaped_attribute, escaped_text, open_tag};
 pub use xpath::{
     Budget, EXPRESSION_BYTES_MAX, Found, NESTING_MAX, VISITS_MAX, Value, XPath, XPathError,
     path_of, quoted,

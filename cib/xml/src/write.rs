@@ -87,6 +87,20 @@ pub fn escape_text(text: &str, out: &mut String) {
     escape(text, false, out);
 }
 
+/// `value` as it is written between quotation marks.
+pub fn escaped_attribute(value: &str) -> String {
+    let mut out = String::new();
+    escape(value, true, &mut out);
+    out
+}
+
+/// `text` as character data.
+pub fn escaped_text(text: &str) -> String {
+    let mut out = String::new();
+    escape(text, false, &mut out);
+    out
+}
+
 /// Escapes like Pacemaker: control characters become hexadecimal references, except for line breaks
 /// and tabs in character data.
 fn escape(text: &str, in_attribute: bool, out: &mut String) {

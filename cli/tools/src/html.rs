@@ -1,6 +1,6 @@
 //! Renders results as an HTML page, from the lists and titles of the text output.
 
-use cib_xml::{escape_text, open_tag};
+use cib_xml::{escaped_text, open_tag};
 
 use crate::args::ParsedArgs;
 
@@ -39,7 +39,7 @@ impl Page {
             open_tag("link", attrs.into_iter(), &mut out);
             out.push_str(">\n");
         }
-        let title = escaped(self.title.as_deref().unwrap_or(tool));
+        let title = escaped_text(self.title.as_deref().unwrap_or(tool));
         out.push_str(&format!("<title>{title}</title>\n</head>\n<body>\n"));
         body(text, &mut out);
         out.push_str("</body>\n</html>\n");
@@ -68,20 +68,14 @@ fn body(text: &str, out: &mut String) {
             out.push_str("<ul>\n");
             depth += 1;
         }
-        let content_html = escaped(content);
+        let content_html = escaped_text(content);
         out.push_str(&match (entry, content.strip_suffix(':')) {
             (true, _) => format!("<li>{content_html}</li>\n"),
-            (false, Some(title)) => format!("<h2>{}</h2>\n", escaped(title)),
+            (false, Some(title)) => format!("<h2>{}</h2>\n", escaped_text(title)),
             (false, None) => format!("<p>{content_html}</p>\n"),
         });
     }
     out.extend(std::iter::repeat_n("</ul>\n", depth));
-}
-
-fn escaped(text: &str) -> String {
-    let mut out = String::new();
-    escape_text(text, &mut out);
-    out
 }
 
 #[cfg(test)]
@@ -89,7 +83,7 @@ mod tests {
     use super::Page;
 
     #[test]
-    fn lists_are_nested_and_closed_and_text_is_escaped() {
+    fn lists_are_nested_and_closed_and_text_is_escaped_text() {
         let text = "Node List:\n  * Online: [ a<b ]\n\nResources:\n  * Group: g:\n    * r\t(x)\n";
         let page = Page { refresh_s: Some(5), ..Page::default() };
         let html = page.write("crm_mon", text);

@@ -1,5 +1,7 @@
 //! An agent's help and metadata.
 
+use cib_xml::{escaped_attribute, escaped_text};
+
 use crate::{Kind, Spec};
 
 /// An agent's self-description.
@@ -12,10 +14,6 @@ pub struct Agent {
     pub specs: &'static [Spec],
     /// The attributes of each action, starting with its name.
     pub actions: &'static [&'static str],
-}
-
-fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
 /// One `parameter` element; `old` for the deprecated name of the same option.
@@ -35,7 +33,7 @@ fn parameter(spec: &Spec, old: bool) -> String {
         Kind::Switch => "boolean",
         Kind::Choice(_) => "select",
     };
-    let default = spec.default.map(|text| format!(" default=\"{}\"", escape(text)));
+    let default = spec.default.map(|text| format!(" default=\"{}\"", escaped_attribute(text)));
     let default = default.unwrap_or_default();
     let content = match spec.kind {
         Kind::Choice(choices) => {
@@ -54,7 +52,7 @@ fn parameter(spec: &Spec, old: bool) -> String {
          \t\t<shortdesc lang=\"en\">{}</shortdesc>\n\
          \t</parameter>\n",
         spec.long,
-        escape(spec.text)
+        escaped_text(spec.text)
     )
 }
 
@@ -77,8 +75,8 @@ pub fn metadata(name: &str, agent: &Agent) -> String {
          <parameters>\n{parameters}</parameters>\n\
          <actions>\n{actions}</actions>\n\
          </resource-agent>",
-        escape(agent.short),
-        escape(agent.long)
+        escaped_attribute(agent.short),
+        escaped_text(agent.long)
     )
 }
 

@@ -2,6 +2,8 @@
 
 use std::fmt::Write;
 
+use cib_xml::{escaped_attribute, escaped_text};
+
 /// Type of a parameter's value as the metadata names it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -99,10 +101,6 @@ const DOCUMENT_TYPE: &str = r#"<!DOCTYPE resource-agent SYSTEM "ra-api-1.dtd" [
 <!ATTLIST parameter reloadable (1|0) "0">
 ]>"#;
 
-fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
-}
-
 impl Metadata {
     /// Finds a parameter's description.
     pub(crate) fn parameter(&self, name: &str) -> Option<&Parameter> {
@@ -146,7 +144,7 @@ impl Metadata {
             describe(out, parameter.long, parameter.short);
             let default = parameter
                 .default
-                .map(|text| format!(" default=\"{}\"", escape(text)))
+                .map(|text| format!(" default=\"{}\"", escaped_attribute(text)))
                 .unwrap_or_default();
             put(out, &format!("<content type=\"{}\"{default}/>", parameter.kind.name()));
             put(out, "</parameter>");
@@ -177,6 +175,6 @@ fn put(out: &mut String, line: &str) {
 
 fn describe(out: &mut String, long: &str, short: &str) {
     // Writing to a String cannot fail.
-    let _ = writeln!(out, "<longdesc lang=\"en\">{}</longdesc>", escape(long));
-    let _ = writeln!(out, "<shortdesc lang=\"en\">{}</shortdesc>", escape(short));
+    let _ = writeln!(out, "<longdesc lang=\"en\">{}</longdesc>", escaped_text(long));
+    let _ = writeln!(out, "<shortdesc lang=\"en\">{}</shortdesc>", escaped_text(short));
 }
