@@ -1,6 +1,6 @@
-//! Runs a program with a timeout, and collects its output.
+//! Runs a program and collects its output. All agent calls of the tools, the verbs and the web server use this.
 
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitStatus, Stdio};
@@ -14,7 +14,7 @@ use nix::unistd::Pid;
 const OUTPUT_MAX: usize = 16 << 20;
 /// Maximum pipe capacity.
 const READ_MAX: u64 = 1 << 20;
-const POLL: Duration = Duration::from_millis(5);
+const POLL: Duration = Duration::from_millis(2);
 
 /// The result of a program run.
 pub struct ChildOutput {
@@ -22,6 +22,17 @@ pub struct ChildOutput {
     pub status: Option<ExitStatus>,
     pub stdout: String,
     pub stderr: String,
+}
+
+impl ChildOutput {
+    pub fn succeeded(&self) -> bool {
+        self.code() == Some(0)
+    }
+
+    /// The exit code, unless the program was killed.
+    pub fn code(&self) -> Option<i32> {
+        self.status?.code()
+    }
 }
 
 struct Stream<R> {
@@ -47,11 +58,23 @@ impl<R: Read + AsFd> Stream<R> {
     }
 }
 
-/// Runs `command`, and kills its process group after `timeout`. Does not wait for EOF, because a daemon
-/// started by the program may keep the pipes open.
-pub fn run(command: &mut Command, timeout: Duration) -> io::Result<ChildOutput> {
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.process_group(0).spawn()?;
+/// Runs `command` with `input`, and kills its process group after `timeout`. Without a timeout, it stays in
+/// this process group, so that the user can interrupt it. Does not wait for EOF, because a daemon started by
+/// the program may keep the pipes open.
+pub fn run(
+    command: &mut Command,
+    input: &str,
+    timeout: Option<Duration>,
+) -> io::Result<ChildOutput> {
+    if timeout.is_some() {
+        command.process_group(0);
+    }
+    command.stdin(if input.is_empty() { Stdio::null() } else { Stdio::piped() });
+    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+    if let Some(mut stdin) = child.stdin.take() {
+        // A program that does not read its input closes the pipe, which is legitimate.
+        let _ = stdin.write_all(input.as_bytes());
+    }
     let mut stdout = Stream::new(child.stdout.take())?;
     let mut stderr = Stream::new(child.stderr.take())?;
     let since = Instant::now();
@@ -62,8 +85,10 @@ pub fn run(command: &mut Command, timeout: Duration) -> io::Result<ChildOutput> 
         if status.is_some() {
             break status;
         }
-        if since.elapsed() >= timeout {
+        if timeout.is_some_and(|timeout| since.elapsed() >= timeout) {
             killpg(Pid::from_raw(child.id().cast_signed()), Signal::SIGKILL)?;
+            // A process in uninterruptible sleep must not block the caller.
+            std::thread::spawn(move || child.wait());
             break None;
         }
         std::thread::sleep(POLL);
@@ -76,12 +101,18 @@ mod tests {
     use super::*;
 
     fn shell(script: &str, timeout: Duration) -> ChildOutput {
-        run(Command::new("sh").args(["-c", script]), timeout).unwrap()
+        run(Command::new("sh").args(["-c", script]), "", Some(timeout)).unwrap()
     }
 
     #[test]
     fn a_program_is_killed_after_its_timeout() {
         assert_eq!(shell("sleep 600", Duration::from_millis(10)).status, None);
+    }
+
+    #[test]
+    fn input_is_passed_and_then_closed() {
+        let ended = run(&mut Command::new("cat"), "action=off\n", None).unwrap();
+        assert_eq!((ended.succeeded(), &*ended.stdout), (true, "action=off\n"));
     }
 
     #[test]

@@ -36,12 +36,11 @@ fn named(given: &ParsedArgs) -> Result<&str, ToolError> {
 pub(crate) fn metadata(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     let agent = named(given)?;
     let done = call(agent, &vec![("action".into(), "metadata".into())])?;
-    let text = String::from_utf8_lossy(&done.stdout).into_owned();
-    if !done.status.success() || text.trim().is_empty() {
+    if !done.succeeded() || done.stdout.trim().is_empty() {
         return Err(ToolError::new(exit::ERROR, format!("{agent} has no usable metadata")));
     }
-    out.print(&text);
-    out.xml(Element::new("metadata").raw(text));
+    out.print(&done.stdout);
+    out.xml(Element::new("metadata").raw(done.stdout));
     Ok(())
 }
 
@@ -69,24 +68,15 @@ pub(crate) fn validate(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolErro
     options.extend(parameters(given)?);
     let device = given.get("device").unwrap_or_default();
     let done = call(agent, &secrets::fill_in(device, options)?)?;
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let (stdout, stderr) = (text(&done.stdout), text(&done.stderr));
-    let valid = done.status.success();
+    let valid = done.succeeded();
     if !out.quiet {
         let word = if valid { "succeeded" } else { "failed" };
         out.line(&format!("Validation of {agent} {word}"));
-        out.print(&stdout);
-        out.print(&stderr);
+        out.print(&done.stdout);
+        out.print(&done.stderr);
     }
-    let mut xml = Element::new("validate").attr("agent", agent).attr("valid", valid);
-    let mut command = Element::new("command").attr("code", done.status.code().unwrap_or(1));
-    for (source, text) in [("stdout", stdout), ("stderr", stderr)] {
-        if !text.is_empty() {
-            command.push(Element::new("output").attr("source", source).raw(text));
-        }
-    }
-    xml.push(command);
-    out.xml(xml);
+    let command = Element::command(done.code().unwrap_or(exit::ERROR), &done.stdout, &done.stderr);
+    out.xml(Element::new("validate").attr("agent", agent).attr("valid", valid).child(command));
     if valid { Ok(()) } else { Err(ToolError::silent(exit::ERROR)) }
 }
 
@@ -111,7 +101,7 @@ pub(crate) fn query(id: &str, out: &mut Out) -> Result<(), ToolError> {
 pub(crate) fn list_targets(id: &str, out: &mut Out) -> Result<(), ToolError> {
     let device = device(id)?;
     let metadata = call(&device.agent, &vec![("action".into(), "metadata".into())])?;
-    let agent = FenceAgent::from_metadata(&String::from_utf8_lossy(&metadata.stdout));
+    let agent = FenceAgent::from_metadata(&metadata.stdout);
     let names = match device.host_check(agent.as_ref()) {
         HostCheck::StaticList => device.hosts(),
         HostCheck::DynamicList => {

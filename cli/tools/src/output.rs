@@ -97,6 +97,17 @@ impl Element {
         self
     }
 
+    /// The exit status and the output of a program.
+    pub(crate) fn command(code: i32, stdout: &str, stderr: &str) -> Element {
+        let mut command = Element::new("command").attr("code", code);
+        for (source, text) in [("stdout", stdout), ("stderr", stderr)] {
+            if !text.is_empty() {
+                command.push(Element::new("output").attr("source", source).raw(text));
+            }
+        }
+        command
+    }
+
     pub fn is_empty(&self) -> bool {
         self.parts.is_empty()
     }

@@ -6,12 +6,12 @@
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::os::unix::process::ExitStatusExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crm_executor::environment::{self, EXIT_REASON_PREFIX, INHERITED, OCF_ROOT};
+use crm_executor::environment::{self, INHERITED, NATIVE_PROVIDER};
 use crm_executor::{Agent, Operation, Outcome, RunId, Status, code};
 use crm_node::{Input, fill_in_secrets};
 use tokio::process::Command;
@@ -27,8 +27,6 @@ use crate::{Log, bundles, complaints, fence, systemd, tasks};
 
 /// Directory for agent state that must not survive a reboot (`HA_RSCTMP`). Usually created by systemd.
 const TEMPORARY: &str = "/run/resource-agents";
-/// The provider of the built-in agents.
-const NATIVE_PROVIDER: &str = "systole";
 
 /// Timeout of a metadata call, which delays the result of the agent's first operation.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
@@ -253,7 +251,7 @@ pub(crate) async fn fill_in(
 fn ocf_command(operation: &Operation) -> Command {
     let provider = operation.agent.provider.as_deref().unwrap_or("heartbeat");
     let name = &operation.agent.name;
-    let path: PathBuf = [OCF_ROOT, "resource.d", provider, name].iter().collect();
+    let path = environment::ocf_path(provider, name);
     let mut command = if path.exists() || provider != NATIVE_PROVIDER {
         let mut command = Command::new(&path);
         command.arg(&operation.action);
@@ -318,8 +316,7 @@ fn cannot_be_executed(error: &std::io::Error) -> bool {
 
 /// The agent's last exit reason (OCF 1.1, "Exit reasons").
 fn exit_reason(stderr: &str) -> String {
-    let mut reasons = stderr.lines().filter_map(|l| l.strip_prefix(EXIT_REASON_PREFIX));
-    let reason = reasons.next_back().unwrap_or_default().trim();
+    let reason = environment::exit_reason(stderr).unwrap_or_default();
     text_base::shortened(reason, cib_model::EXIT_REASON_MAX).into_owned()
 }
 
@@ -330,12 +327,7 @@ async fn lsb(operation: &Operation, secrets: &[String], kill: oneshot::Receiver<
     command.arg(if monitor { "status" } else { operation.action.as_str() }).envs(INHERITED);
     let mut outcome = outcome(operation, secrets, process::run(command, Vec::new(), kill).await);
     if outcome.status == Status::Done {
-        // Linux Standard Base, "Init Script Actions": status codes differ from OCF's.
-        outcome.code = match (monitor, outcome.code) {
-            (true, 1..=3) => code::NOT_RUNNING,
-            (true, 4) => code::ERROR,
-            (_, code) => code,
-        };
+        outcome.code = environment::code_of_init_script(&operation.action, outcome.code);
     }
     outcome
 }

@@ -1,7 +1,6 @@
 //! Runs an agent on this machine, without the cluster: `--validate` and `--force-*`.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 use std::time::Duration;
 
 use admin_base::agents::Agent;
@@ -10,6 +9,8 @@ use admin_base::dates::Date;
 use admin_base::error::ToolError;
 use admin_base::exit;
 use cib_model::{Attrs, ResourceKind, RuleInput};
+use crm_executor::Status;
+use crm_executor::environment::EXIT_REASON_PREFIX;
 use crm_scheduler::overview::RscView;
 use text_base::{escaped, shortened};
 
@@ -18,18 +19,11 @@ use crate::args::ParsedArgs;
 use crate::output::{Element, Out};
 use crate::show::Cluster;
 
-/// Pacemaker's execution status codes.
-const DONE: i32 = 0;
-const TIMED_OUT: i32 = 2;
-const NOT_INSTALLED: i32 = 7;
-
 /// An agent invocation.
 struct Call {
     /// The resource, if it is a configured one.
     resource: Option<String>,
-    class: String,
-    provider: Option<String>,
-    kind: String,
+    agent: Agent,
     node: String,
     params: Vec<(String, String)>,
     /// Parameters given instead of the configured ones.
@@ -37,53 +31,6 @@ struct Call {
     /// The value of `OCF_CHECK_LEVEL`.
     check_level: Option<u32>,
     timeout: Duration,
-}
-
-/// A non-OCF service that is used as an agent.
-enum Service {
-    Script(PathBuf),
-    Unit(String),
-}
-
-impl Service {
-    fn of(class: &str, name: &str) -> Option<Service> {
-        let script = Path::new("/etc/init.d").join(name);
-        match class {
-            "lsb" => Some(Service::Script(script)),
-            "service" if script.exists() => Some(Service::Script(script)),
-            "service" | "systemd" => Some(Service::Unit(cib_model::unit_name(name))),
-            _ => None,
-        }
-    }
-
-    fn command(&self, action: &str) -> Command {
-        match self {
-            Service::Script(path) => {
-                let mut command = Command::new(path);
-                command.arg(if action == "monitor" { "status" } else { action });
-                command
-            }
-            Service::Unit(unit) => {
-                let mut command = Command::new("systemctl");
-                let verb = if action == "monitor" { "is-active" } else { action };
-                command.args([verb, "--", unit]);
-                command
-            }
-        }
-    }
-
-    /// Maps an exit status to OCF. Init script codes are defined in the Linux Standard Base, "Init Script
-    /// Actions"; systemctl's are similar.
-    fn status(&self, action: &str, code: i32) -> i32 {
-        match (self, action, code) {
-            (_, _, 0) => 0,
-            // There is no such unit.
-            (Service::Unit(_), "monitor", 4) | (Service::Unit(_), _, 5) => 5,
-            (Service::Script(_), "monitor", 4) | (Service::Unit(_), "start" | "stop", _) => 1,
-            (_, "monitor", 1..=3) => 7,
-            _ => code,
-        }
-    }
 }
 
 /// The agent's action for a command.
@@ -181,9 +128,11 @@ pub(super) fn configured(
     let text = |value: &Option<cib_model::Str>| value.as_ref().map(|v| v.to_string());
     let call = Call {
         resource: Some(agent_name(rsc).to_owned()),
-        class: text(&rsc.def.class).unwrap_or_default(),
-        provider: text(&rsc.def.provider),
-        kind: text(&rsc.def.agent).unwrap_or_default(),
+        agent: Agent {
+            class: text(&rsc.def.class).unwrap_or_default(),
+            provider: text(&rsc.def.provider),
+            name: text(&rsc.def.agent).unwrap_or_default(),
+        },
         params: agent_params(&work.cluster, at, Some(&node)),
         node,
         overrides: overrides(command, work.given)?,
@@ -203,9 +152,7 @@ pub(super) fn given(command: &str, given: &ParsedArgs, out: &mut Out) -> Result<
     }
     let call = Call {
         resource: None,
-        class,
-        provider,
-        kind: kind.to_string(),
+        agent: Agent { class, provider, name: kind.to_string() },
         node: admin_base::nvattrs::local_node(),
         params: pairs(given.all("option").into_iter())?,
         overrides: overrides(command, given)?,
@@ -225,35 +172,25 @@ fn pairs<'a>(texts: impl Iterator<Item = &'a str>) -> Result<Vec<(String, String
 
 impl Call {
     fn run(&self, command: &str, out: &mut Out) -> Result<(), ToolError> {
-        let Call { class, kind, .. } = self;
-        let provider = self.provider.as_deref().unwrap_or("heartbeat");
         let action = action(command);
-        let is_plain = !kind.contains('/') && !provider.contains('/');
-        let service = Service::of(class, kind).filter(|_| is_plain);
-        let mut agent = match &service {
-            _ if class == "ocf" && is_plain => {
-                let agent = Agent { class: class.clone(), provider: None, name: kind.clone() };
-                agent.ocf_command(provider, action)
-            }
-            Some(service) if ["start", "stop", "monitor"].contains(&action) => {
-                service.command(action)
-            }
-            _ => {
-                let text = format!("--{command} is not supported for {class}:{kind}");
-                return Err(ToolError::new(exit::UNIMPLEMENTED, text));
-            }
-        };
         let name = self.resource.as_deref().unwrap_or("test");
+        // A later value replaces an earlier one of the same name.
+        let defaults = [
+            ("CRM_meta_on_node", self.node.clone()),
+            ("CRM_meta_timeout", self.timeout.as_millis().to_string()),
+            ("crm_feature_set", cib_model::FEATURE_SET.to_owned()),
+        ];
+        let mut params = defaults.map(|(name, value)| (name.to_owned(), value)).to_vec();
+        params.extend(self.params.iter().chain(&self.overrides).cloned());
+        let params = admin_base::secrets::fill_in(name, params)?;
+        let mut agent = self.agent.command(action, name, &params).ok_or_else(|| {
+            let text = format!(
+                "--{command} is not supported for {}:{}",
+                self.agent.class, self.agent.name
+            );
+            ToolError::new(exit::UNIMPLEMENTED, text)
+        })?;
         agent
-            .env("OCF_RA_VERSION_MAJOR", "1")
-            .env("OCF_RA_VERSION_MINOR", "1")
-            .env("OCF_RESOURCE_INSTANCE", name)
-            .env("OCF_RESOURCE_TYPE", kind)
-            .env("OCF_RESOURCE_PROVIDER", provider)
-            .env("OCF_EXIT_REASON_PREFIX", "ocf-exit-reason:")
-            .env("OCF_RESKEY_CRM_meta_on_node", &self.node)
-            .env("OCF_RESKEY_CRM_meta_timeout", self.timeout.as_millis().to_string())
-            .env("OCF_RESKEY_crm_feature_set", cib_model::FEATURE_SET)
             .env("HA_debug", if out.verbose > 0 { "1" } else { "0" })
             .env("LC_ALL", "C")
             .envs(self.check_level.map(|level| ("OCF_CHECK_LEVEL", level.to_string())))
@@ -262,22 +199,17 @@ impl Call {
         if admin_base::cib::env("OCF_TRACE_FILE").is_none() {
             agent.env("OCF_TRACE_FILE", "/dev/stderr");
         }
-        let params = self.params.iter().chain(&self.overrides).cloned().collect();
-        for (name, value) in admin_base::secrets::fill_in(name, params)? {
-            agent.env(format!("OCF_RESKEY_{name}"), value);
-        }
         out.flush();
-        let (code, execution, stdout, stderr) = match child::run(&mut agent, self.timeout) {
+        let (code, execution, stdout, stderr) = match child::run(&mut agent, "", Some(self.timeout))
+        {
             Ok(child::ChildOutput { status: Some(status), stdout, stderr }) => {
-                let code = status.code().unwrap_or(exit::ERROR);
-                (service.map_or(code, |service| service.status(action, code)), DONE, stdout, stderr)
+                let code = self.agent.ocf_code(action, status.code().unwrap_or(exit::ERROR));
+                (code, Status::Done, stdout, stderr)
             }
-            Ok(child::ChildOutput { status: None, stdout, stderr }) => {
-                (exit::ERROR, TIMED_OUT, stdout, stderr)
-            }
+            Ok(done) => (exit::ERROR, Status::TimedOut, done.stdout, done.stderr),
             Err(e) => {
-                let program = Path::new(agent.get_program()).display();
-                (5, NOT_INSTALLED, String::new(), format!("{program}: {e}\n"))
+                let stderr = format!("{}: {e}\n", Path::new(agent.get_program()).display());
+                (exit::NOT_INSTALLED, Status::NotInstalled, String::new(), stderr)
             }
         };
         self.report(command, (code, execution), (&stdout, &stderr), out);
@@ -287,21 +219,19 @@ impl Call {
     fn report(
         &self,
         command: &str,
-        (code, execution): (i32, i32),
+        (code, execution): (i32, Status),
         (stdout, stderr): (&str, &str),
         out: &mut Out,
     ) {
-        let Call { class, provider, kind, .. } = self;
+        let agent = &self.agent;
         let text = exit::exit_text(code);
-        let execution_text = crate::show::status_text(Some(execution));
+        let execution_text = crate::show::status_text(Some(execution.number()));
         let (stdout, stderr) = (&*escaped(stdout), &*escaped(stderr));
         let mut last_first = stderr.lines().rev();
-        let reason = last_first.find_map(|l| l.split_once("ocf-exit-reason:"));
+        let reason = last_first.find_map(|l| l.split_once(EXIT_REASON_PREFIX));
         let reason = reason.map(|(_, reason)| shortened(reason.trim(), cib_model::EXIT_REASON_MAX));
         let reason = reason.as_deref();
         let about = self.resource.as_ref().map_or(String::new(), |r| format!(" for {r}"));
-        let colon = provider.as_ref().map_or(String::new(), |p| format!(":{p}"));
-        let agent = format!("{class}{colon}:{kind}");
         let why = reason.map_or(String::new(), |r| format!(": {r}"));
         if out.verbose > 0 {
             for (name, value) in &self.overrides {
@@ -312,7 +242,9 @@ impl Call {
             }
         }
         out.line(&match execution {
-            DONE => format!("Operation {command}{about} ({agent}) returned {code} ({text}{why})"),
+            Status::Done => {
+                format!("Operation {command}{about} ({agent}) returned {code} ({text}{why})")
+            }
             _ => format!(
                 "Operation {command}{about} ({agent}) could not be executed ({execution_text}{why})"
             ),
@@ -324,10 +256,10 @@ impl Call {
         }
         let mut xml = Element::new("resource-agent-action")
             .attr("action", command)
-            .attr("class", class)
-            .attr("type", kind)
+            .attr("class", &agent.class)
+            .attr("type", &agent.name)
             .maybe("rsc", self.resource.as_ref())
-            .maybe("provider", provider.as_ref());
+            .maybe("provider", agent.provider.as_ref());
         let mut overrides = Element::new("overrides");
         for (name, value) in &self.overrides {
             let element = Element::new("override").maybe("rsc", self.resource.as_ref());
@@ -339,35 +271,12 @@ impl Call {
                 .attr("code", code)
                 .attr("message", text)
                 .maybe("exit_reason", reason)
-                .attr("execution_code", execution)
+                .attr("execution_code", execution.number())
                 .attr("execution_message", execution_text),
         );
         if !stdout.is_empty() || !stderr.is_empty() {
-            let mut command = Element::new("command").attr("code", code);
-            for (source, text) in [("stdout", stdout), ("stderr", stderr)] {
-                if !text.is_empty() {
-                    command.push(Element::new("output").attr("source", source).raw(text));
-                }
-            }
-            xml.push(command);
+            xml.push(Element::command(code, stdout, stderr));
         }
         out.xml(xml);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn service_exit_status_maps_to_ocf() {
-        let status = |class: &str, action: &str, codes: [i32; 4]| {
-            let service = Service::of(class, "web").unwrap();
-            codes.map(|code| service.status(action, code))
-        };
-        assert_eq!(status("systemd", "monitor", [0, 3, 4, 1]), [0, 7, 5, 7]);
-        assert_eq!(status("systemd", "start", [0, 1, 4, 5]), [0, 1, 1, 5]);
-        assert_eq!(status("lsb", "monitor", [0, 1, 3, 4]), [0, 7, 7, 1]);
-        assert_eq!(status("lsb", "stop", [0, 1, 3, 4]), [0, 1, 3, 4]);
     }
 }
