@@ -7,6 +7,7 @@
 
 use std::net::IpAddr;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use jiff::Timestamp;
 use ring::error::Unspecified;
 use ring::rand::{SecureRandom, SystemRandom};
@@ -128,20 +129,8 @@ fn time(seconds: i64) -> Vec<u8> {
 
 /// The PEM format (RFC 7468).
 pub fn pem(label: &str, bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = format!("-----BEGIN {label}-----\n");
-    for line in bytes.chunks(48) {
-        for group in line.chunks(3) {
-            let all = group.iter().fold(0, |all, byte| all << 8 | u32::from(*byte));
-            let all = all << (8 * (3 - group.len()));
-            for digit in 0..4 {
-                let character = DIGITS[(all >> (18 - 6 * digit)) as usize & 63] as char;
-                text.push(if digit <= group.len() { character } else { '=' });
-            }
-        }
-        text.push('\n');
-    }
-    text + &format!("-----END {label}-----\n")
+    let lines: String = bytes.chunks(48).map(|line| BASE64_STANDARD.encode(line) + "\n").collect();
+    format!("-----BEGIN {label}-----\n{lines}-----END {label}-----\n")
 }
 
 #[cfg(test)]
@@ -164,7 +153,7 @@ mod tests {
         assert_eq!(own.as_ref(), made.certificate);
         let mut roots = RootCertStore::empty();
         roots.add(own.clone()).unwrap();
-        let provider = crm_ipc::remote::provider();
+        let provider = tls_base::provider();
         let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider);
         let verifier = verifier.build().unwrap();
         let accepted = |name: &'static str, at: i64| {

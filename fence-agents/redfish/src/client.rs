@@ -3,7 +3,6 @@
 use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -11,7 +10,6 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use fence_agents_power::Limits;
 use rustls::CertificateError;
-use rustls::crypto::{CryptoProvider, ring};
 use serde_json::{Value, json};
 use ureq::http::{HeaderMap, Method, Request, Response};
 use ureq::tls::{Certificate, PemItem, RootCerts, TlsConfig, parse_pem};
@@ -80,7 +78,7 @@ impl Client {
         let password = std::str::from_utf8(password)
             .map_err(|_| "the password is not valid UTF-8, which Redfish requires".to_owned())?;
         let mut tls = TlsConfig::builder()
-            .unversioned_rustls_crypto_provider(provider())
+            .unversioned_rustls_crypto_provider(tls_base::provider())
             .disable_verification(options.insecure);
         if !options.insecure {
             tls = tls.root_certs(RootCerts::new_with_certs(&trusted()));
@@ -378,14 +376,6 @@ impl HttpResponse {
         let text = first.or(error["message"].as_str())?;
         Some(text.chars().filter(|c| !c.is_control()).take(MESSAGE_MAX).collect())
     }
-}
-
-#[expect(
-    deprecated,
-    reason = "the provider omits post-quantum algorithms, which BMCs do not support"
-)]
-fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
 }
 
 /// Why a certificate is not trusted.

@@ -16,17 +16,17 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, ensure};
+use tls_base::{Certificates, provider};
 use tokio_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
 };
 use tokio_rustls::rustls::client::verify_server_cert_signed_by_trust_anchor;
 use tokio_rustls::rustls::crypto::{
-    self, CryptoProvider, verify_tls12_signature, verify_tls13_signature,
+    CryptoProvider, verify_tls12_signature, verify_tls13_signature,
 };
-use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use tokio_rustls::rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, ServerConfig,
     SignatureScheme,
@@ -67,32 +67,23 @@ pub(crate) const SERVER: CertLocation = CertLocation {
     remedy: "corosync-qnetd-certutil -i",
 };
 
-struct Files {
-    roots: RootCertStore,
-    chain: Vec<CertificateDer<'static>>,
-    key: PrivateKeyDer<'static>,
-}
-
-fn load(place: CertLocation) -> anyhow::Result<Files> {
+/// Exports the certificates if necessary, and builds a configuration from them.
+fn load<T>(
+    place: CertLocation,
+    build: impl FnOnce(&Certificates) -> Result<T, String>,
+) -> anyhow::Result<T> {
     let directory = Path::new(place.directory);
     export(place).with_context(|| {
         format!("cannot export the certificates of {}", directory.join("nssdb").display())
     })?;
-    let file = |name: &str| directory.join(name);
-    let missing = || {
+    let [authority, own, key] = ["ca.pem", "cert.pem", "key.pem"].map(|name| directory.join(name));
+    let built = build(&Certificates { authority, own, key, revoked: None });
+    built.map_err(|reason| anyhow!(reason)).with_context(|| {
         format!(
             "no usable certificates in {}; create them with `{}`",
             place.directory, place.remedy
         )
-    };
-    let mut roots = RootCertStore::empty();
-    for root in CertificateDer::pem_file_iter(file("ca.pem")).with_context(missing)? {
-        roots.add(root.with_context(missing)?).with_context(missing)?;
-    }
-    let chain = CertificateDer::pem_file_iter(file("cert.pem")).with_context(missing)?;
-    let chain = chain.collect::<Result<_, _>>().with_context(missing)?;
-    let key = PrivateKeyDer::from_pem_file(file("key.pem")).with_context(missing)?;
-    Ok(Files { roots, chain, key })
+    })
 }
 
 /// Exports the database if it changed since the last export. This takes many seconds on a busy host, because
@@ -152,22 +143,12 @@ fn run(command: &mut Command) -> anyhow::Result<Vec<u8>> {
     Ok(output.stdout)
 }
 
-#[expect(
-    deprecated,
-    reason = "the provider omits post-quantum algorithms, and votes are not confidential"
-)]
-fn provider() -> Arc<CryptoProvider> {
-    Arc::new(crypto::ring::default_provider())
-}
-
 /// The TLS configuration of a node whose witness is `host`.
 pub(crate) fn of_node(host: String) -> anyhow::Result<Arc<ClientConfig>> {
-    let Files { roots, chain, key } = load(NODE)?;
-    let builder =
-        ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
-    let verifier = Arc::new(WitnessVerifier { roots, host, provider: provider() });
-    let builder = builder.dangerous().with_custom_certificate_verifier(verifier);
-    let mut config = builder.with_client_auth_cert(chain, key)?;
+    let mut config = load(NODE, |files| {
+        let verifier = WitnessVerifier { roots: files.roots()?, host, provider: provider() };
+        files.for_client_with(Arc::new(verifier))
+    })?;
     // The witness's name is not a host name.
     config.enable_sni = false;
     Ok(Arc::new(config))
@@ -175,22 +156,13 @@ pub(crate) fn of_node(host: String) -> anyhow::Result<Arc<ClientConfig>> {
 
 /// The witness's TLS configuration.
 pub(crate) fn of_witness(certificate_required: bool) -> anyhow::Result<Arc<ServerConfig>> {
-    let Files { roots, chain, key } = load(SERVER)?;
-    let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
-    let verifier = match certificate_required {
-        true => builder.build()?,
-        false => builder.allow_unauthenticated().build()?,
-    };
-    let builder =
-        ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
-    let config = builder.with_client_cert_verifier(verifier).with_single_cert(chain, key)?;
-    Ok(Arc::new(config))
+    load(SERVER, |files| files.for_server_with(certificate_required))
 }
 
 /// Accepts a certificate that the CA has issued to the witness.
 #[derive(Debug)]
 struct WitnessVerifier {
-    roots: RootCertStore,
+    roots: Arc<RootCertStore>,
     host: String,
     provider: Arc<CryptoProvider>,
 }

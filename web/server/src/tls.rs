@@ -7,9 +7,9 @@ use admin_base::dates::Date;
 use anyhow::{Context, anyhow};
 use ring::digest::{SHA256, digest};
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tracing::info;
 
 use crate::files;
@@ -89,24 +89,24 @@ impl Files {
     /// Builds the TLS acceptor.
     pub(crate) fn acceptor(&self) -> anyhow::Result<TlsAcceptor> {
         let at = self.certificate.display();
-        let chain = CertificateDer::pem_file_iter(&self.certificate)
-            .and_then(Iterator::collect::<Result<Vec<_>, _>>)
-            .with_context(|| format!("cannot use the certificate {at}"))?;
+        let chain = self.chain()?;
         let key = PrivateKeyDer::from_pem_file(&self.key)
             .with_context(|| format!("cannot use the key {}", self.key.display()))?;
-        let mut config = ServerConfig::builder_with_provider(crm_ipc::remote::provider())
-            .with_safe_default_protocol_versions()
-            .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key))
-            .with_context(|| format!("cannot use the certificate {at} with its key"))?;
+        let mut config =
+            tls_base::server_config(WebPkiClientVerifier::no_client_auth(), chain, key)
+                .with_context(|| format!("cannot use the certificate {at} with its key"))?;
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
         Ok(TlsAcceptor::from(Arc::new(config)))
     }
 
+    /// The server's certificate, followed by any intermediate ones.
+    fn chain(&self) -> anyhow::Result<Vec<CertificateDer<'static>>> {
+        let chain = tls_base::read_pem(&self.certificate).map_err(|reason| anyhow!(reason));
+        chain.with_context(|| format!("cannot use the certificate {}", self.certificate.display()))
+    }
+
     fn fingerprint(&self) -> anyhow::Result<String> {
-        let certificate = CertificateDer::from_pem_file(&self.certificate).with_context(|| {
-            format!("cannot use the certificate {}", self.certificate.display())
-        })?;
-        let hash = digest(&SHA256, &certificate);
+        let hash = digest(&SHA256, &self.chain()?[0]);
         let bytes: Vec<String> = hash.as_ref().iter().map(|byte| format!("{byte:02X}")).collect();
         Ok(bytes.join(":"))
     }
