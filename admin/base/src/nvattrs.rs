@@ -1,7 +1,7 @@
 //! Named values in a CIB: cluster options, node attributes, defaults.
 
 use cib_store::{ErrorKind, Operation, StoreError, Target};
-use cib_xml::{Doc, Style, quoted};
+use cib_xml::{Doc, NodeId, quoted};
 
 use crate::cib::{Cib, deleting, merging};
 
@@ -18,6 +18,12 @@ pub struct Place {
     pub set_type: Option<String>,
     /// Only in the block of this id.
     pub set_name: Option<String>,
+}
+
+impl Place {
+    fn cib_section(&self) -> &str {
+        if self.section == "tickets" { "status" } else { &self.section }
+    }
 }
 
 /// A named value that was found.
@@ -51,7 +57,7 @@ impl From<ErrorKind> for Failure {
 }
 
 fn search(place: &Place, id: Option<&str>, name: Option<&str>) -> Result<String, StoreError> {
-    let section = if place.section == "tickets" { "status" } else { &place.section };
+    let section = place.cib_section();
     let base = cib_store::section_path(section)
         .ok_or(StoreError::new(ErrorKind::Invalid, format!("section {section} does not exist")))?;
     let mut path = format!("/{base}");
@@ -139,46 +145,32 @@ pub fn setting(
         Err(error) if error.kind == ErrorKind::NoSuchItem => None,
         Err(error) => return Err(error.into()),
     };
-    let section = if place.section == "tickets" { "status" } else { &place.section };
-    let mut doc;
+    let (mut doc, pair);
     match known {
         Some(id) => {
-            doc = Doc::new("nvpair");
-            let root = doc.root_id();
-            fill(&mut doc, root, &id, name, value);
+            doc = nvpair(&id, name);
+            pair = doc.root_id();
         }
         None => {
             let set = place.set_name.clone().unwrap_or_else(|| block_name(place));
-            let id = match id {
-                Some(id) => id.to_string(),
-                None => sanitize(&format!("{set}-{}", name.unwrap_or_default())),
-            };
-            let name = name.or(Some(&id)).map(str::to_string);
-            doc = scaffold(place, &set);
-            let block = deepest(&doc);
-            let pair = doc.append_element(block, "nvpair");
-            fill(&mut doc, pair, &id, name.as_deref(), value);
+            let generated = || sanitize(&format!("{set}-{}", name.unwrap_or_default()));
+            let id = id.map_or_else(generated, str::to_owned);
+            let block;
+            (doc, block) = scaffold(place, &set);
+            pair = doc.append_with(block, "nvpair", &[("id", &id), ("name", name.unwrap_or(&id))]);
         }
     }
-    let xml = doc.root().to_xml(Style::Compact);
-    Ok(merging(section, xml))
-}
-
-fn fill(doc: &mut Doc, pair: cib_xml::NodeId, id: &str, name: Option<&str>, value: &str) {
-    doc.set_attr(pair, "id", id);
-    if let Some(name) = name {
-        doc.set_attr(pair, "name", name);
-    }
     doc.set_attr(pair, "value", value);
+    Ok(merging(place.cib_section(), doc.to_compact_xml()))
 }
 
-/// The innermost element of a document in which each element has one child.
-fn deepest(doc: &Doc) -> cib_xml::NodeId {
-    let mut at = doc.root();
-    while let Some(child) = at.children().next() {
-        at = child;
+/// An nvpair without a value.
+fn nvpair(id: &str, name: Option<&str>) -> Doc {
+    let mut doc = Doc::with_attrs("nvpair", &[("id", id)]);
+    if let Some(name) = name {
+        doc.set_attr(doc.root_id(), "name", name);
     }
-    at.id()
+    doc
 }
 
 fn block_name(place: &Place) -> String {
@@ -191,74 +183,36 @@ fn block_name(place: &Place) -> String {
     }
 }
 
-/// The enclosing elements of a new nvpair.
-fn scaffold(place: &Place, set: &str) -> Doc {
+/// The enclosing elements of a new nvpair, and the innermost of them.
+fn scaffold(place: &Place, set: &str) -> (Doc, NodeId) {
     let node = place.node.as_deref().unwrap_or_default();
     let kind = place.set_type.as_deref().unwrap_or("instance_attributes");
-    let mut doc;
-    let block = match place.section.as_str() {
-        "crm_config" => {
-            doc = Doc::new("crm_config");
-            let root = doc.root_id();
-            doc.append_element(root, "cluster_property_set")
-        }
-        "rsc_defaults" | "op_defaults" => {
-            doc = Doc::new(&place.section);
-            let root = doc.root_id();
-            doc.append_element(root, "meta_attributes")
-        }
-        "tickets" => {
-            doc = Doc::new("status");
-            let root = doc.root_id();
-            let tickets = doc.append_element(root, "tickets");
-            doc.append_element(tickets, kind)
-        }
+    let (id, remote) = ([("id", node)], [("type", "remote"), ("id", node), ("uname", node)]);
+    let (mut doc, inner, kind) = match place.section.as_str() {
+        "crm_config" => (Doc::new("crm_config"), None, "cluster_property_set"),
+        "rsc_defaults" | "op_defaults" => (Doc::new(&place.section), None, "meta_attributes"),
+        "tickets" => (Doc::new("status"), Some(("tickets", &[][..])), kind),
         "status" => {
-            doc = Doc::new("node_state");
-            let root = doc.root_id();
-            doc.set_attr(root, "id", node);
-            let transient = doc.append_element(root, "transient_attributes");
-            doc.set_attr(transient, "id", node);
-            doc.append_element(transient, kind)
+            (Doc::with_attrs("node_state", &id), Some(("transient_attributes", &id[..])), kind)
         }
-        _ if place.remote => {
-            doc = Doc::new("nodes");
-            let root = doc.root_id();
-            let element = doc.append_element(root, "node");
-            for (name, value) in [("type", "remote"), ("id", node), ("uname", node)] {
-                doc.set_attr(element, name, value);
-            }
-            doc.append_element(element, kind)
-        }
-        _ => {
-            doc = Doc::new("node");
-            let root = doc.root_id();
-            doc.set_attr(root, "id", node);
-            doc.append_element(root, kind)
-        }
+        _ if place.remote => (Doc::new("nodes"), Some(("node", &remote[..])), kind),
+        _ => (Doc::with_attrs("node", &id), None, kind),
     };
-    doc.set_attr(block, "id", set);
-    doc
+    let root = doc.root_id();
+    let parent = inner.map_or(root, |(name, attrs)| doc.append_with(root, name, attrs));
+    let block = doc.append_with(parent, kind, &[("id", set)]);
+    (doc, block)
 }
 
-/// Replaces characters that are not allowed in an XML id by dots.
+/// Replaces characters that are not allowed in an XML id by dots, or at its start by an underscore.
 pub fn sanitize(id: &str) -> String {
-    let mut out = String::with_capacity(id.len());
-    for (ix, c) in id.chars().enumerate() {
-        let good = if ix == 0 {
-            c.is_alphabetic() || c == '_'
-        } else {
-            c.is_alphanumeric() || matches!(c, '_' | '-' | '.' | ':' | '\u{b7}')
-        };
-        out.push(if good {
-            c
-        } else if ix == 0 {
-            '_'
-        } else {
-            '.'
-        });
-    }
-    out
+    let valid = |(ix, c): (usize, char)| match c {
+        _ if c.is_alphabetic() || c == '_' => c,
+        _ if ix == 0 => '_',
+        _ if c.is_alphanumeric() || matches!(c, '-' | ':' | '\u{b7}') => c,
+        _ => '.',
+    };
+    id.chars().enumerate().map(valid).collect()
 }
 
 /// The operation that deletes a value, and the id of its nvpair unless that was given.
@@ -275,14 +229,8 @@ pub fn deletion(
         Some(_) => None,
         None => Some(one(find(cib, place, None, name)?)?.id),
     };
-    let mut doc = Doc::new("nvpair");
-    let root = doc.root_id();
-    doc.set_attr(root, "id", id.or(found.as_deref()).unwrap_or_default());
-    if let Some(name) = name {
-        doc.set_attr(root, "name", name);
-    }
-    let section = if place.section == "tickets" { "status" } else { &place.section };
-    Ok((deleting(section, doc.root().to_xml(Style::Compact)), found))
+    let xml = nvpair(id.or(found.as_deref()).unwrap_or_default(), name).to_compact_xml();
+    Ok((deleting(place.cib_section(), xml), found))
 }
 
 /// The id of a node by its name, and whether it is a remote or guest one.
@@ -291,9 +239,7 @@ pub fn deletion(
 /// If there is no such node, or the CIB cannot be read.
 pub fn node_id(cib: &mut dyn Cib, uname: &str) -> Result<(String, bool), StoreError> {
     let doc = cib.read()?;
-    let configuration = doc.root().child("configuration");
-    let nodes = configuration.and_then(|c| c.child("nodes"));
-    let node = nodes.and_then(|n| {
+    let node = cib_model::section(doc.root(), "nodes").and_then(|n| {
         n.children_named("node")
             .find(|n| n.attr("uname").is_some_and(|u| u.eq_ignore_ascii_case(uname)))
     });

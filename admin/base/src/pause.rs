@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use cib_store::{Operation, Target};
-use cib_xml::{Doc, Node, NodeId, Style, quoted};
+use cib_xml::{Doc, Node, NodeId, quoted};
 
 use crate::dates::Date;
 use crate::nvattrs::sanitize;
@@ -49,11 +49,11 @@ impl Pause {
             let own = format!("{id}-restart");
             let part = |name: &str| format!("{own}-{name}");
             let block =
-                append(&mut doc, at, "meta_attributes", &[("id", &own), ("score", "INFINITY")]);
-            let rule = append(&mut doc, block, "rule", &[("id", &part("rule"))]);
+                doc.append_with(at, "meta_attributes", &[("id", &own), ("score", "INFINITY")]);
+            let rule = doc.append_with(block, "rule", &[("id", &part("rule"))]);
             until(&mut doc, rule, &part("end"), end);
             let role = [("id", &*part("role")), ("name", "target-role"), ("value", "Stopped")];
-            append(&mut doc, block, "nvpair", &role);
+            doc.append_with(block, "nvpair", &role);
             tests.push(format!("@id={}", quoted(&own)));
             left.extend(members(resource).map(|one| (one, doc.append_element(at, one.name()))));
         }
@@ -66,12 +66,9 @@ impl Pause {
     pub fn on_node(clone: &str, node: &str, end: &str) -> Pause {
         let id = ban_id(clone, node);
         let part = |name: &str| format!("{id}-{name}");
-        let mut doc = Doc::new("rsc_location");
-        let root = doc.root_id();
-        doc.set_attr(root, "id", &id);
-        doc.set_attr(root, "rsc", clone);
+        let mut doc = Doc::with_attrs("rsc_location", &[("id", &id), ("rsc", clone)]);
         let rule = [("id", &*part("rule")), ("score", "-INFINITY"), ("boolean-op", "and")];
-        let rule = append(&mut doc, root, "rule", &rule);
+        let rule = doc.append_with(doc.root_id(), "rule", &rule);
         let own = [
             ("id", &*part("node")),
             ("attribute", "#uname"),
@@ -79,7 +76,7 @@ impl Pause {
             ("value", node),
             ("type", "string"),
         ];
-        append(&mut doc, rule, "expression", &own);
+        doc.append_with(rule, "expression", &own);
         until(&mut doc, rule, &part("end"), end);
         let xpath = format!("/cib/configuration/constraints/*[@id={}]", quoted(&id));
         Pause { begin: modify("constraints", &doc, true), end: Operation::DeleteAll { xpath } }
@@ -87,17 +84,10 @@ impl Pause {
 }
 
 fn modify(section: &str, element: &Doc, allow_create: bool) -> Operation {
-    let (target, xml) = (Target::Section(section.into()), element.root().to_xml(Style::Compact));
+    let (target, xml) = (Target::Section(section.into()), element.to_compact_xml());
     Operation::Modify { target, xml, allow_create, score: false }
 }
 
 fn until(doc: &mut Doc, rule: NodeId, id: &str, end: &str) {
-    append(doc, rule, "date_expression", &[("id", id), ("operation", "lt"), ("end", end)]);
-}
-
-/// Adds an element with these attributes.
-pub fn append(doc: &mut Doc, parent: NodeId, name: &str, attributes: &[(&str, &str)]) -> NodeId {
-    let element = doc.append_element(parent, name);
-    attributes.iter().for_each(|(name, value)| doc.set_attr(element, name, value));
-    element
+    doc.append_with(rule, "date_expression", &[("id", id), ("operation", "lt"), ("end", end)]);
 }

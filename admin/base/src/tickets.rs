@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cib_store::{Operation, Target};
-use cib_xml::{Doc, Style};
+use cib_xml::{Doc, Node};
 
 use crate::cib::merging;
 use crate::dates::Date;
@@ -11,11 +11,15 @@ use crate::dates::Date;
 /// Tickets with their attributes, such as `granted`.
 pub type Tickets = BTreeMap<String, BTreeMap<String, String>>;
 
+fn states(doc: &Doc) -> impl Iterator<Item = Node<'_>> {
+    let tickets = doc.root().child("status").and_then(|status| status.child("tickets"));
+    tickets.into_iter().flat_map(|tickets| tickets.children_named("ticket_state"))
+}
+
 /// All tickets: those with a state, and those that constraints name.
 pub fn all(doc: &Doc) -> Tickets {
     let mut out = Tickets::new();
-    let states = doc.root().child("status").and_then(|s| s.child("tickets"));
-    for state in states.iter().flat_map(|s| s.children_named("ticket_state")) {
+    for state in states(doc) {
         let attrs = state.attrs().filter(|a| a.0 != "id");
         let attrs = attrs.map(|(n, v)| (n.to_string(), v.to_string())).collect();
         out.insert(state.attr("id").unwrap_or_default().to_string(), attrs);
@@ -32,9 +36,7 @@ pub fn all(doc: &Doc) -> Tickets {
 /// The operation that changes a ticket's attributes atomically; a `None` value deletes one. Returns `None` if
 /// there is nothing to do.
 pub fn change(doc: &Doc, ticket: &str, changes: &[(&str, Option<&str>)]) -> Option<Operation> {
-    let states = doc.root().child("status").and_then(|s| s.child("tickets"));
-    let old = states
-        .and_then(|s| s.children_named("ticket_state").find(|t| t.attr("id") == Some(ticket)));
+    let old = states(doc).find(|state| state.attr("id") == Some(ticket));
     let deletes = changes.iter().any(|(_, value)| value.is_none());
     let mut new = match old.filter(|_| deletes) {
         Some(old) => Doc::from_node(old),
@@ -52,7 +54,7 @@ pub fn change(doc: &Doc, ticket: &str, changes: &[(&str, Option<&str>)]) -> Opti
             new.set_attr(state, "last-granted", &Date::now().epoch().to_string());
         }
     }
-    let xml = new.root().to_xml(Style::Compact);
+    let xml = new.to_compact_xml();
     match (old, deletes) {
         (Some(_), true) => {
             Some(Operation::Replace { target: Target::Section("status".to_owned()), xml })
@@ -64,9 +66,6 @@ pub fn change(doc: &Doc, ticket: &str, changes: &[(&str, Option<&str>)]) -> Opti
 
 /// The operation that deletes a ticket.
 pub fn forget(ticket: &str) -> Operation {
-    let mut gone = Doc::new("ticket_state");
-    let root = gone.root_id();
-    gone.set_attr(root, "id", ticket);
-    let xml = Some(gone.root().to_xml(Style::Compact));
+    let xml = Some(Doc::with_attrs("ticket_state", &[("id", ticket)]).to_compact_xml());
     Operation::Delete { target: Target::Section("status".to_owned()), xml }
 }

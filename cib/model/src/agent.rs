@@ -125,12 +125,8 @@ fn compared(params: &[(String, String)], interval_ms: u64) -> BTreeMap<&str, &st
 }
 
 fn digest(kept: &BTreeMap<&str, &str>) -> String {
-    let mut doc = Doc::new("parameters");
-    let root = doc.root_id();
-    for (name, value) in kept {
-        doc.set_attr(root, name, value);
-    }
-    cib_xml::digest::on_disk(doc.root())
+    let attrs: Vec<(&str, &str)> = kept.iter().map(|(name, value)| (*name, *value)).collect();
+    cib_xml::digest::on_disk(Doc::with_attrs("parameters", &attrs).root())
 }
 
 #[cfg(test)]

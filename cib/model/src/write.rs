@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use cib_xml::{Doc, NodeId, Style, quoted};
+use cib_xml::{Doc, quoted};
 
 use crate::FEATURE_SET;
 use crate::agent::ParameterDigest;
@@ -245,41 +245,42 @@ impl Update {
 
     /// The changes of the document, in their order.
     pub fn edits(&self) -> Vec<Edit> {
-        let status = |doc: Doc| Edit::Merge { section: "status", xml: text(&doc) };
+        let status = |doc: Doc| Edit::Merge { section: "status", xml: doc.to_compact_xml() };
         match self {
             Update::Partition { quorate, dc } => {
-                let mut doc = Doc::new("cib");
                 let quorum = if *quorate { "1" } else { "0" };
-                set(&mut doc, None, &[("have-quorum", quorum), ("dc-uuid", dc)]);
-                vec![Edit::Root(text(&doc))]
+                let doc = Doc::with_attrs("cib", &[("have-quorum", quorum), ("dc-uuid", dc)]);
+                vec![Edit::Root(doc.to_compact_xml())]
             }
             Update::Nodes(nodes) => {
-                vec![Edit::Merge { section: "nodes", xml: text(&configured(nodes)) }]
+                vec![Edit::Merge { section: "nodes", xml: configured(nodes).to_compact_xml() }]
             }
             Update::Removed(id) => {
                 let node = format!("/cib/configuration/nodes/node[@id={}]", quoted(id));
                 vec![Edit::Delete { xpath: node }, Edit::Delete { xpath: state_path(id) }]
             }
             Update::BootstrapOptions { cluster_name, watchdog } => {
-                let xml = text(&bootstrap_options(cluster_name, *watchdog));
+                let xml = bootstrap_options(cluster_name, *watchdog).to_compact_xml();
                 vec![Edit::Merge { section: "crm_config", xml }]
             }
             Update::Presence(node, presence) => presence_edits(node, *presence),
             Update::JoinedWithoutQuorum(id, is_late) => {
-                let mut doc = Doc::new("node_state");
                 let value = if *is_late { "1" } else { "0" };
-                set(&mut doc, None, &[("id", id), ("joined_without_quorum", value)]);
+                let doc =
+                    Doc::with_attrs("node_state", &[("id", id), ("joined_without_quorum", value)]);
                 vec![status(doc)]
             }
             Update::Remote(name, presence) => remote_edits(name, *presence),
             Update::RemoteMaintenance(name, on) => {
                 let mut doc = remote_state(name);
-                set(&mut doc, None, &[("node_in_maintenance", if *on { "1" } else { "0" })]);
+                doc.set_attrs(
+                    doc.root_id(),
+                    &[("node_in_maintenance", if *on { "1" } else { "0" })],
+                );
                 vec![status(doc)]
             }
             Update::ExpectedDown(id) => {
-                let mut doc = Doc::new("node_state");
-                set(&mut doc, None, &[("id", id), ("expected", "down")]);
+                let doc = Doc::with_attrs("node_state", &[("id", id), ("expected", "down")]);
                 vec![status(doc)]
             }
             Update::History(node, resources) => vec![status(history(node, resources))],
@@ -308,8 +309,8 @@ impl Update {
                 vec![Edit::Delete { xpath: format!("/cib/status/{BLOCKED}") }]
             }
             Update::Blocked { dc, reason: Some(reason) } => {
-                let mut doc = Doc::new(BLOCKED);
-                set(&mut doc, None, &[("id", BLOCKED), ("dc", dc), ("reason", reason)]);
+                let doc =
+                    Doc::with_attrs(BLOCKED, &[("id", BLOCKED), ("dc", dc), ("reason", reason)]);
                 vec![status(doc)]
             }
             Update::Standby { node, standby } => standby_edits(node, &[], *standby),
@@ -321,27 +322,8 @@ impl Update {
     }
 }
 
-fn text(doc: &Doc) -> String {
-    doc.root().to_xml(Style::Compact)
-}
-
-/// Sets attributes of an element, by default of the root.
-fn set(doc: &mut Doc, element: Option<NodeId>, attributes: &[(&str, &str)]) {
-    let element = element.unwrap_or_else(|| doc.root_id());
-    attributes.iter().for_each(|(name, value)| doc.set_attr(element, name, value));
-}
-
-/// Adds an element with these attributes.
-fn add(doc: &mut Doc, parent: NodeId, name: &str, attributes: &[(&str, &str)]) -> NodeId {
-    let element = doc.append_element(parent, name);
-    set(doc, Some(element), attributes);
-    element
-}
-
 fn node_state(node: &NodeIdentity) -> Doc {
-    let mut doc = Doc::new("node_state");
-    set(&mut doc, None, &[("id", &node.id), ("uname", &node.name)]);
-    doc
+    Doc::with_attrs("node_state", &[("id", &node.id), ("uname", &node.name)])
 }
 
 fn state_path(node: &str) -> String {
@@ -365,7 +347,7 @@ fn configured(nodes: &[NodeIdentity]) -> Doc {
     let mut doc = Doc::new("nodes");
     let root = doc.root_id();
     for NodeIdentity { id, name } in nodes {
-        add(&mut doc, root, "node", &[("id", id), ("uname", name)]);
+        doc.append_with(root, "node", &[("id", id), ("uname", name)]);
     }
     doc
 }
@@ -374,12 +356,12 @@ fn bootstrap_options(cluster_name: &str, watchdog: bool) -> Doc {
     let version = concat!(env!("CARGO_PKG_VERSION"), "-systole");
     let mut doc = Doc::new("crm_config");
     let root = doc.root_id();
-    let block = add(&mut doc, root, "cluster_property_set", &[("id", BOOTSTRAP_SET)]);
+    let block = doc.append_with(root, "cluster_property_set", &[("id", BOOTSTRAP_SET)]);
     let watchdog = if watchdog { "true" } else { "false" };
     let values = [watchdog, version, "corosync", cluster_name];
     for (name, value) in BOOTSTRAP_OPTIONS.into_iter().zip(values) {
         let id = format!("{BOOTSTRAP_SET}-{name}");
-        add(&mut doc, block, "nvpair", &[("id", &id), ("name", name), ("value", value)]);
+        doc.append_with(block, "nvpair", &[("id", &id), ("name", name), ("value", value)]);
     }
     doc
 }
@@ -400,9 +382,9 @@ fn presence_edits(node: &NodeIdentity, presence: Presence) -> Vec<Edit> {
     };
     let mut doc = node_state(node);
     let state = [("in_ccm", in_ccm), ("crmd", crmd), ("crm-debug-origin", origin), ("join", join)];
-    set(&mut doc, None, &state);
-    expected.iter().for_each(|expected| set(&mut doc, None, &[("expected", expected)]));
-    let mut edits = vec![Edit::Merge { section: "status", xml: text(&doc) }];
+    doc.set_attrs(doc.root_id(), &state);
+    expected.iter().for_each(|expected| doc.set_attrs(doc.root_id(), &[("expected", expected)]));
+    let mut edits = vec![Edit::Merge { section: "status", xml: doc.to_compact_xml() }];
     let outdated: &[&str] = match presence {
         Presence::Member { .. } | Presence::Pending { .. } => &[],
         Presence::Lost { .. } => &["transient_attributes"],
@@ -415,7 +397,7 @@ fn presence_edits(node: &NodeIdentity, presence: Presence) -> Vec<Edit> {
 
 fn remote_state(name: &str) -> Doc {
     let mut doc = node_state(&NodeIdentity { id: name.to_owned(), name: name.to_owned() });
-    set(&mut doc, None, &[("remote_node", "true")]);
+    doc.set_attrs(doc.root_id(), &[("remote_node", "true")]);
     doc
 }
 
@@ -426,8 +408,8 @@ fn remote_edits(name: &str, presence: RemotePresence) -> Vec<Edit> {
         RemotePresence::Fenced => &[("in_ccm", "false"), ("node_fenced", "1")],
     };
     let mut doc = remote_state(name);
-    set(&mut doc, None, state);
-    let mut edits = vec![Edit::Merge { section: "status", xml: text(&doc) }];
+    doc.set_attrs(doc.root_id(), state);
+    let mut edits = vec![Edit::Merge { section: "status", xml: doc.to_compact_xml() }];
     if presence == RemotePresence::Fenced {
         let path = state_path(name);
         let outdated = ["lrm", "transient_attributes"];
@@ -439,10 +421,11 @@ fn remote_edits(name: &str, presence: RemotePresence) -> Vec<Edit> {
 fn history(node: &NodeIdentity, resources: &BTreeMap<String, ResourceRecord>) -> Doc {
     let mut doc = node_state(node);
     let root = doc.root_id();
-    let lrm = add(&mut doc, root, "lrm", &[("id", &node.id)]);
+    let lrm = doc.append_with(root, "lrm", &[("id", &node.id)]);
     let list = doc.append_element(lrm, "lrm_resources");
     for (id, record) in resources {
-        let element = add(&mut doc, list, "lrm_resource", &[("id", id), ("class", &record.class)]);
+        let element =
+            doc.append_with(list, "lrm_resource", &[("id", id), ("class", &record.class)]);
         if let Some(provider) = &record.provider {
             doc.set_attr(element, "provider", provider);
         }
@@ -457,7 +440,7 @@ fn history(node: &NodeIdentity, resources: &BTreeMap<String, ResourceRecord>) ->
             doc.set_attr(element, &format!("untold-{operation}"), &is_untold.to_string());
         }
         for (entry, operation) in &record.operations {
-            let element = add(&mut doc, element, "lrm_rsc_op", &[("id", entry)]);
+            let element = doc.append_with(element, "lrm_rsc_op", &[("id", entry)]);
             operation.write(id, &mut |name, value| doc.set_attr(element, name, value));
         }
     }
@@ -528,10 +511,10 @@ fn attribute(
     };
     let mut doc = node_state(node);
     let root = doc.root_id();
-    let transient = add(&mut doc, root, "transient_attributes", &[("id", &node.id)]);
-    let block = add(&mut doc, transient, block, &[("id", &set)]);
-    add(&mut doc, block, "nvpair", &[("id", &pair), ("name", name), ("value", value)]);
-    Edit::Merge { section: "status", xml: text(&doc) }
+    let transient = doc.append_with(root, "transient_attributes", &[("id", &node.id)]);
+    let block = doc.append_with(transient, block, &[("id", &set)]);
+    doc.append_with(block, "nvpair", &[("id", &pair), ("name", name), ("value", value)]);
+    Edit::Merge { section: "status", xml: doc.to_compact_xml() }
 }
 
 /// The id of a transient attribute in the block `set`.
@@ -551,13 +534,13 @@ fn standby_edits(node: &NodeIdentity, more: &[(&str, &str)], standby: bool) -> V
     let Some(element) = doc.root().child("node").map(|element| element.id()) else {
         return Vec::new();
     };
-    set(&mut doc, Some(element), more);
+    doc.set_attrs(element, more);
     let block_id = format!("nodes-{}", node.id);
-    let block = add(&mut doc, element, "instance_attributes", &[("id", &block_id)]);
+    let block = doc.append_with(element, "instance_attributes", &[("id", &block_id)]);
     let value = if standby { "on" } else { "off" };
     let pair = format!("{block_id}-standby");
-    add(&mut doc, block, "nvpair", &[("id", &pair), ("name", "standby"), ("value", value)]);
-    vec![Edit::Delete { xpath }, Edit::Merge { section: "nodes", xml: text(&doc) }]
+    doc.append_with(block, "nvpair", &[("id", &pair), ("name", "standby"), ("value", value)]);
+    vec![Edit::Delete { xpath }, Edit::Merge { section: "nodes", xml: doc.to_compact_xml() }]
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@
 #![forbid(unsafe_code)]
 
 mod arena;
+mod build;
 pub mod digest;
 mod edits;
 mod find;

@@ -160,10 +160,7 @@ fn add_modify(patch: &mut Doc, path: &str, changed: &[(&str, Option<&str>)], nod
 }
 
 fn add_change(patch: &mut Doc, operation: &str, path: &str) -> NodeId {
-    let change = patch.append_element(patch.root_id(), "change");
-    patch.set_attr(change, "operation", operation);
-    patch.set_attr(change, "path", path);
-    change
+    patch.append_with(patch.root_id(), "change", &[("operation", operation), ("path", path)])
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use admin_base::connect::connect;
 use admin_base::error::ToolError;
 use admin_base::exit;
 use cib_store::{Operation, StoreError};
-use cib_xml::{Doc, Node, Style};
+use cib_xml::{Doc, Node};
 use crm_scheduler::overview::RscView;
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
@@ -433,10 +433,7 @@ fn delete(work: &mut CommandContext<'_>) -> Result<(), ToolError> {
     let Some(kind) = work.given.get("resource-type") else {
         return usage("You need to specify a resource type with -t");
     };
-    let mut doc = Doc::new(kind);
-    let root = doc.root_id();
-    doc.set_attr(root, "id", &work.name);
-    let xml = doc.root().to_xml(Style::Compact);
+    let xml = Doc::with_attrs(kind, &[("id", &work.name)]).to_compact_xml();
     work.cib.delete("resources", xml).map_err(|e| {
         let text = format!("Could not delete resource {}: {}", work.name, e.kind.text());
         ToolError::new(e.exit_code(), text)

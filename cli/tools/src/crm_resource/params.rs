@@ -10,7 +10,7 @@ use admin_base::exit;
 use admin_base::nvattrs::{Pair, select};
 use cib_model::{Attrs, ResourceKind, RuleInput};
 use cib_store::{Operation, Target};
-use cib_xml::{Doc, Style, quoted};
+use cib_xml::{Doc, quoted};
 
 use super::{CommandContext, refused, usage};
 use crate::output::{Element, Out};
@@ -113,11 +113,10 @@ pub(super) fn set_property(work: &mut CommandContext<'_>) -> Result<(), ToolErro
     let Some(value) = given.get("parameter-value").filter(|value| !value.is_empty()) else {
         return usage("Must supply -v with new value");
     };
-    let mut doc = Doc::new(kind);
-    let root = doc.root_id();
-    doc.set_attr(root, "id", &work.cluster.rsc(work.rsc()?).def.id);
-    doc.set_attr(root, given.get("set-property").unwrap_or_default(), value);
-    let (target, xml) = (Target::Section("resources".into()), doc.root().to_xml(Style::Compact));
+    let id = &work.cluster.rsc(work.rsc()?).def.id;
+    let name = given.get("set-property").unwrap_or_default();
+    let doc = Doc::with_attrs(kind, &[("id", id), (name, value)]);
+    let (target, xml) = (Target::Section("resources".into()), doc.to_compact_xml());
     work.commit(vec![Operation::Modify { target, xml, allow_create: false, score: false }])
 }
 
@@ -341,25 +340,17 @@ fn update(
             }
             _ => return Err(ToolError::silent(exit::PROTOCOL)),
         };
-        let mut doc;
-        let pair = match &block {
-            None => {
-                doc = Doc::new("nvpair");
-                doc.root_id()
-            }
+        let pair = [("id", pair_id.as_str()), ("name", name), ("value", value)];
+        let doc = match &block {
+            None => Doc::with_attrs("nvpair", &pair),
             Some(block) => {
-                doc = Doc::new(&element_name(work, &rsc_id));
-                let root = doc.root_id();
-                doc.set_attr(root, "id", &rsc_id);
-                let holder = doc.append_element(root, kind.block());
-                doc.set_attr(holder, "id", block);
-                doc.append_element(holder, "nvpair")
+                let mut doc = Doc::with_attrs(&element_name(work, &rsc_id), &[("id", &rsc_id)]);
+                let holder = doc.append_with(doc.root_id(), kind.block(), &[("id", block)]);
+                doc.append_with(holder, "nvpair", &pair);
+                doc
             }
         };
-        for (attr, text) in [("id", pair_id.as_str()), ("name", name), ("value", value)] {
-            doc.set_attr(pair, attr, text);
-        }
-        let xml = doc.root().to_xml(Style::Compact);
+        let xml = doc.to_compact_xml();
         if kind == Kind::Params {
             check(work, &xml)?;
         }
@@ -426,7 +417,7 @@ fn change_element(
             doc.remove_attr(root, name);
         }
     }
-    let xml = doc.root().to_xml(Style::Compact);
+    let xml = doc.to_compact_xml();
     let op = Operation::Replace { target: Target::Section("resources".into()), xml };
     work.cib.apply(&op, false).map(|_| ()).map_err(refused)
 }
@@ -462,11 +453,8 @@ pub(super) fn delete(work: &mut CommandContext<'_>, out: &mut Out) -> Result<(),
             [one] => one.id.clone(),
             _ => return Err(ToolError::silent(exit::PROTOCOL)),
         };
-        let mut doc = Doc::new("nvpair");
-        let root = doc.root_id();
-        doc.set_attr(root, "id", &pair);
-        doc.set_attr(root, "name", &name);
-        steps.push(deleting("resources", doc.root().to_xml(Style::Compact)));
+        let doc = Doc::with_attrs("nvpair", &[("id", &pair), ("name", &name)]);
+        steps.push(deleting("resources", doc.to_compact_xml()));
         let set = set.as_ref().map(|s| format!(" set={s}")).unwrap_or_default();
         lines.push(format!("Deleted '{rsc_id}' option: id={pair}{set} name={name}"));
     }

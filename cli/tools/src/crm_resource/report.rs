@@ -279,10 +279,7 @@ fn operation(
 pub(crate) fn hash<T: AsRef<str>>(params: &[(T, T)]) -> String {
     let mut sorted: Vec<_> = params.iter().map(|(n, v)| (n.as_ref(), v.as_ref())).collect();
     sorted.sort_unstable();
-    let mut doc = Doc::new("parameters");
-    let root = doc.root_id();
-    sorted.iter().for_each(|(name, value)| doc.set_attr(root, name, value));
-    cib_xml::digest::on_disk(doc.root())
+    cib_xml::digest::on_disk(Doc::with_attrs("parameters", &sorted).root())
 }
 
 pub(super) fn digests(work: &CommandContext<'_>, out: &mut Out) -> Result<(), ToolError> {

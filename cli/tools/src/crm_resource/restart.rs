@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use admin_base::cib::merging;
 use admin_base::error::ToolError;
 use admin_base::exit;
-use admin_base::pause::{Pause, append, end_after, members};
+use admin_base::pause::{Pause, end_after, members};
 use cib_model::ResourceKind;
 use cib_store::{ErrorKind, Operation};
 use cib_xml::{Doc, Node, Style, quoted};
@@ -144,20 +144,18 @@ fn by_target_role(resource: Node<'_>) -> (Vec<Operation>, Vec<Operation>) {
         for pair in &pairs {
             let mut stopped = Doc::from_node(*pair);
             stopped.set_attr(stopped.root_id(), "value", "Stopped");
-            begin.push(merging("resources", stopped.root().to_xml(Style::Compact)));
+            begin.push(merging("resources", stopped.to_compact_xml()));
             end.push(merging("resources", pair.to_xml(Style::Compact)));
         }
         if pairs.is_empty() && part == resource {
             let id = part.attr("id").unwrap_or_default();
             let set = format!("{id}-meta_attributes");
             let pair = format!("{set}-target-role");
-            let mut doc = Doc::new(part.name());
-            let root = doc.root_id();
-            doc.set_attr(root, "id", id);
-            let set = append(&mut doc, root, "meta_attributes", &[("id", &set)]);
+            let mut doc = Doc::with_attrs(part.name(), &[("id", id)]);
+            let set = doc.append_with(doc.root_id(), "meta_attributes", &[("id", &set)]);
             let role = [("id", &*pair), ("name", "target-role"), ("value", "Stopped")];
-            append(&mut doc, set, "nvpair", &role);
-            begin.push(merging("resources", doc.root().to_xml(Style::Compact)));
+            doc.append_with(set, "nvpair", &role);
+            begin.push(merging("resources", doc.to_compact_xml()));
             let xpath = format!("/cib/configuration/resources//nvpair[@id={}]", quoted(&pair));
             end.push(Operation::delete_xpath(xpath));
         }
