@@ -6,10 +6,11 @@
 use std::time::Duration;
 
 use cib_store::{Operation, Target};
-use cib_xml::{Doc, Node, NodeId, quoted};
+use cib_xml::{Doc, Node, quoted};
 
 use crate::dates::Date;
 use crate::nvattrs::sanitize;
+use crate::preference::{append_expiry, append_node_test};
 
 /// The operations that begin and end a pause.
 #[derive(Clone, Debug)]
@@ -51,7 +52,7 @@ impl Pause {
             let block =
                 doc.append_with(at, "meta_attributes", &[("id", &own), ("score", "INFINITY")]);
             let rule = doc.append_with(block, "rule", &[("id", &part("rule"))]);
-            until(&mut doc, rule, &part("end"), end);
+            append_expiry(&mut doc, rule, &part("end"), end);
             let role = [("id", &*part("role")), ("name", "target-role"), ("value", "Stopped")];
             doc.append_with(block, "nvpair", &role);
             tests.push(format!("@id={}", quoted(&own)));
@@ -69,15 +70,8 @@ impl Pause {
         let mut doc = Doc::with_attrs("rsc_location", &[("id", &id), ("rsc", clone)]);
         let rule = [("id", &*part("rule")), ("score", "-INFINITY"), ("boolean-op", "and")];
         let rule = doc.append_with(doc.root_id(), "rule", &rule);
-        let own = [
-            ("id", &*part("node")),
-            ("attribute", "#uname"),
-            ("operation", "eq"),
-            ("value", node),
-            ("type", "string"),
-        ];
-        doc.append_with(rule, "expression", &own);
-        until(&mut doc, rule, &part("end"), end);
+        append_node_test(&mut doc, rule, &part("node"), node);
+        append_expiry(&mut doc, rule, &part("end"), end);
         let xpath = format!("/cib/configuration/constraints/*[@id={}]", quoted(&id));
         Pause { begin: modify("constraints", &doc, true), end: Operation::DeleteAll { xpath } }
     }
@@ -86,8 +80,4 @@ impl Pause {
 fn modify(section: &str, element: &Doc, allow_create: bool) -> Operation {
     let (target, xml) = (Target::Section(section.into()), element.to_compact_xml());
     Operation::Modify { target, xml, allow_create, score: false }
-}
-
-fn until(doc: &mut Doc, rule: NodeId, id: &str, end: &str) {
-    doc.append_with(rule, "date_expression", &[("id", id), ("operation", "lt"), ("end", end)]);
 }

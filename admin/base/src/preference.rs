@@ -1,6 +1,7 @@
 //! The constraints used to move resources. `crm_resource` and other tools find them by id.
 
-use cib_xml::{Doc, NodeId, Style};
+use cib_model::moves;
+use cib_xml::{Doc, NodeId};
 
 /// A preference of a resource for a node.
 #[derive(Clone, Copy, Debug)]
@@ -19,42 +20,36 @@ impl Preference<'_> {
     /// The constraint, within its section.
     pub fn to_xml(&self) -> String {
         let Preference { rsc, node, .. } = self;
-        let id =
-            if self.ban { format!("cli-ban-{rsc}-on-{node}") } else { format!("cli-prefer-{rsc}") };
-        let part = |ban: &str, prefer: &str| {
-            if self.ban { format!("{id}-{ban}") } else { format!("cli-prefer-{prefer}-{rsc}") }
+        let (id, score) = match self.ban {
+            true => (moves::ban_id(rsc, node), "-INFINITY"),
+            false => (moves::prefer_id(rsc), "INFINITY"),
         };
-        let score = if self.ban { "-INFINITY" } else { "INFINITY" };
         let mut doc = Doc::new("constraints");
-        let root = doc.root_id();
-        let set = |doc: &mut Doc, at: NodeId, attrs: &[(&str, &str)]| {
-            attrs.iter().for_each(|(name, value)| doc.set_attr(at, name, value));
-        };
-        let location = doc.append_element(root, "rsc_location");
-        set(&mut doc, location, &[("id", &id), ("rsc", rsc)]);
-        self.role.iter().for_each(|role| set(&mut doc, location, &[("role", role)]));
-        match self.end {
-            None => set(&mut doc, location, &[("node", node), ("score", score)]),
-            Some(end) => {
-                let rule = doc.append_element(location, "rule");
-                let rule_id = part("rule", "rule");
-                set(&mut doc, rule, &[("id", &rule_id), ("score", score), ("boolean-op", "and")]);
-                let expression = doc.append_element(rule, "expression");
-                let attrs = [
-                    ("id", &*part("expr", "expr")),
-                    ("attribute", "#uname"),
-                    ("operation", "eq"),
-                    ("value", node),
-                    ("type", "string"),
-                ];
-                set(&mut doc, expression, &attrs);
-                let date = doc.append_element(rule, "date_expression");
-                let date_id = part("lifetime", "lifetime-end");
-                set(&mut doc, date, &[("id", &date_id), ("operation", "lt"), ("end", end)]);
+        let location = doc.append_with(doc.root_id(), "rsc_location", &[("id", &id), ("rsc", rsc)]);
+        self.role.iter().for_each(|role| doc.set_attr(location, "role", role));
+        match self.end.zip(moves::rule_ids(&id, rsc)) {
+            None => doc.set_attrs(location, &[("node", node), ("score", score)]),
+            Some((end, [rule_id, node_id, date_id])) => {
+                let attrs = [("id", &*rule_id), ("score", score), ("boolean-op", "and")];
+                let rule = doc.append_with(location, "rule", &attrs);
+                append_node_test(&mut doc, rule, &node_id, node);
+                append_expiry(&mut doc, rule, &date_id, end);
             }
         }
-        doc.root().to_xml(Style::Compact)
+        doc.to_compact_xml()
     }
+}
+
+/// Restricts a rule to one node.
+pub(crate) fn append_node_test(doc: &mut Doc, rule: NodeId, id: &str, node: &str) {
+    let test = [("id", id), ("attribute", "#uname"), ("operation", "eq"), ("value", node)];
+    let expression = doc.append_with(rule, "expression", &test);
+    doc.set_attr(expression, "type", "string");
+}
+
+/// Restricts a rule to the time before `end`.
+pub(crate) fn append_expiry(doc: &mut Doc, rule: NodeId, id: &str, end: &str) {
+    doc.append_with(rule, "date_expression", &[("id", id), ("operation", "lt"), ("end", end)]);
 }
 
 /// The role name for such a constraint in the CIB's schema. Schemas before 1.2 have none for `Started`.

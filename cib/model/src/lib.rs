@@ -24,6 +24,7 @@ mod fencing;
 mod maintained;
 mod metadata;
 mod model;
+pub mod moves;
 mod nvpair;
 mod options;
 mod reader;

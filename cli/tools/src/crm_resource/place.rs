@@ -5,9 +5,10 @@ use admin_base::dates::{Date, Duration};
 use admin_base::error::ToolError;
 use admin_base::exit;
 use admin_base::preference::{self, Preference};
+use cib_model::moves::{ban_id, prefer_id, rule_ids};
 use cib_model::{ResourceKind, Role};
 use cib_store::Operation;
-use cib_xml::{Doc, Style, quoted};
+use cib_xml::{Doc, quoted};
 
 use super::{CommandContext, usage};
 use crate::output::Out;
@@ -46,9 +47,10 @@ fn banning(
     out: &mut Out,
 ) -> Result<Vec<Operation>, ToolError> {
     let end = lifetime(work, out)?;
+    let id = ban_id(rsc, node);
     let doing = if promoted { "being promoted" } else { "running" };
     out.line(&format!(
-        "WARNING: Creating rsc_location constraint 'cli-ban-{rsc}-on-{node}' with a score of \
+        "WARNING: Creating rsc_location constraint '{id}' with a score of \
          -INFINITY for resource {rsc} on {node}.\n\tThis will prevent {rsc} from {doing} on \
          {node} until the constraint is removed using the clear option or by editing the CIB \
          with an appropriate tool.\n\tThis will be the case even if {node} is the last node in \
@@ -57,7 +59,6 @@ fn banning(
     let role = role(work, promoted);
     let constraint = Preference { ban: true, rsc, node, role, end: end.as_deref() };
     // A ban with a lifetime has a rule instead of a node, so the two forms cannot be merged.
-    let id = format!("cli-ban-{rsc}-on-{node}");
     let earlier = work.cluster.doc.root().find_id(&id);
     let is_other_form = earlier.is_some_and(|ban| ban.child("rule").is_some() != end.is_some());
     let mut steps = Vec::from_iter(is_other_form.then(|| removing(&id, None)));
@@ -168,10 +169,8 @@ pub(super) fn move_to(work: &mut CommandContext<'_>, out: &mut Out) -> Result<()
         return Err(ToolError::silent(exit::EXISTS));
     }
     let dest_name = work.cluster.node(dest).name.to_string();
-    let mut steps = vec![
-        removing(&format!("cli-prefer-{name}"), None),
-        removing(&format!("cli-ban-{name}-on-{dest_name}"), None),
-    ];
+    let mut steps =
+        vec![removing(&prefer_id(&name), None), removing(&ban_id(&name, &dest_name), None)];
     let end = lifetime(work, out)?;
     let role = role(work, promoted);
     let constraint =
@@ -204,13 +203,11 @@ pub(super) fn move_to(work: &mut CommandContext<'_>, out: &mut Out) -> Result<()
 /// Deletes a location constraint if it exists; with `node`, only if it names that node.
 fn removing(id: &str, node: Option<&str>) -> Operation {
     let mut doc = Doc::new("constraints");
-    let root = doc.root_id();
-    let location = doc.append_element(root, "rsc_location");
-    doc.set_attr(location, "id", id);
+    let location = doc.append_with(doc.root_id(), "rsc_location", &[("id", id)]);
     if let Some(node) = node {
         doc.set_attr(location, "node", node);
     }
-    deleting("constraints", doc.root().to_xml(Style::Compact))
+    deleting("constraints", doc.to_compact_xml())
 }
 
 /// Removes constraints made by this tool, for one node or for all.
@@ -220,17 +217,18 @@ fn clearing(work: &CommandContext<'_>, node: Option<&str>) -> Vec<Operation> {
         Some(node) => vec![node],
         None => work.cluster.view.nodes.iter().map(|n| &*n.name).collect(),
     };
-    let prefer = format!("cli-prefer-{rsc}");
+    let prefer = prefer_id(rsc);
+    let [rule, ..] = rule_ids(&prefer, rsc).unwrap_or_default();
     let mut steps = Vec::new();
     for node in nodes {
         steps.push(Operation::delete_xpath(format!(
             "/cib/configuration/constraints/rsc_location[@id={}]\
              [rule[@id={}]/expression[@attribute='#uname' and @value={}]]",
             quoted(&prefer),
-            quoted(&format!("cli-prefer-rule-{rsc}")),
+            quoted(&rule),
             quoted(node)
         )));
-        steps.push(removing(&format!("cli-ban-{rsc}-on-{node}"), None));
+        steps.push(removing(&ban_id(rsc, node), None));
         steps.push(removing(&prefer, (!work.force).then_some(node)));
     }
     steps
@@ -275,13 +273,7 @@ fn clearing_expired(work: &CommandContext<'_>, node: Option<&str>) -> Vec<Operat
         else {
             continue;
         };
-        let date_id = if id.starts_with("cli-ban-") {
-            format!("{id}-lifetime")
-        } else if id.starts_with("cli-prefer-") {
-            format!("cli-prefer-lifetime-end-{rsc}")
-        } else {
-            continue;
-        };
+        let Some([.., date_id]) = rule_ids(id, rsc) else { continue };
         if !work.name.is_empty() && rsc != work.name {
             continue;
         }

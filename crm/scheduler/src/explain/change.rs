@@ -135,7 +135,7 @@ impl Change {
 /// The constraint created by a move.
 fn prefer(rsc: &Str, node: &Str) -> Constraint {
     Constraint::Location(Location {
-        id: format!("cli-prefer-{rsc}").into(),
+        id: cib_model::moves::prefer_id(rsc).into(),
         target: LocationTarget::Resource(rsc.clone()),
         node: Some(node.clone()),
         score: Some("INFINITY".into()),

@@ -266,13 +266,13 @@ fn location(plan: &Ordered, rsc: RscIx, node: NodeIx, id: &Str) -> (String, Opti
         );
     };
     let id = &location.id;
-    // The id prefixes that standard tools use for move and ban constraints.
-    if id.starts_with("cli-ban-") || id.starts_with("cli-prefer-") {
+    let is_ban = id.starts_with(cib_model::moves::BAN_PREFIX);
+    if is_ban || id.starts_with(cib_model::moves::PREFER_PREFIX) {
         let target = match &location.target {
             cib_model::LocationTarget::Resource(target) => target.clone(),
             _ => configured(plan, rsc),
         };
-        let what = if id.starts_with("cli-ban-") { "a ban" } else { "a move" };
+        let what = if is_ban { "a ban" } else { "a move" };
         let change = Change::Clear { rsc: target, id: id.clone() };
         return (format!("constraint {id}, left by {what}"), Some(change));
     }
