@@ -7,7 +7,6 @@ use regex::Regex;
 
 use crate::attrs::{Attrs, Str};
 use crate::reader::Reader;
-use crate::role::Role;
 use crate::score::parse_score;
 use crate::text::{compare_versions, eq_ci, scan_int, scan_prefix};
 use crate::time::{IsoDuration, Time, parse_interval_ms};
@@ -222,12 +221,6 @@ impl Rule {
     /// The score as a number; `None` if there is none or it is not valid.
     pub fn score_value(&self) -> Option<i32> {
         self.score.as_deref().and_then(parse_score)
-    }
-
-    /// The role that it applies to; `Err` if that is not valid.
-    #[allow(clippy::result_unit_err, reason = "there is just one thing to say")]
-    pub fn role_value(&self) -> Result<Role, ()> {
-        self.role.as_deref().map_or(Ok(Role::Unknown), |r| Role::parse(r).ok_or(()))
     }
 
     /// Evaluates the rule, lowering `next` to the next time its result changes.

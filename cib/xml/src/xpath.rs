@@ -103,15 +103,7 @@ impl XPath {
     /// # Errors
     /// If it takes too long.
     pub fn evaluate(&self, doc: &Doc) -> Result<Value, XPathError> {
-        eval::evaluate(&self.0, doc, None, &Budget::new(VISITS_MAX))
-    }
-
-    /// Evaluates on `doc`, with the node `context` as context.
-    ///
-    /// # Errors
-    /// If it takes too long.
-    pub fn evaluate_at(&self, doc: &Doc, context: NodeId) -> Result<Value, XPathError> {
-        eval::evaluate(&self.0, doc, Some(context), &Budget::new(VISITS_MAX))
+        eval::evaluate(&self.0, doc, &Budget::new(VISITS_MAX))
     }
 
     /// The nodes that it selects in `doc`, in document order.
@@ -127,7 +119,7 @@ impl XPath {
     /// # Errors
     /// See [`XPath::select`].
     pub fn select_within(&self, doc: &Doc, budget: &Budget) -> Result<Vec<Found>, XPathError> {
-        match eval::evaluate(&self.0, doc, None, budget)? {
+        match eval::evaluate(&self.0, doc, budget)? {
             Value::Nodes(found) => Ok(found),
             Value::Boolean(_) => Err(XPathError::NotNodes("truth value")),
             Value::Number(_) => Err(XPathError::NotNodes("number")),

@@ -14,9 +14,6 @@ use cib_xml::{Doc, Node};
 
 use crate::message::{number_or_0, set};
 
-/// The service that reports whether the daemons are running.
-pub const LAUNCHER: &str = "pacemakerd";
-
 /// Request flag: the tool waits for a response.
 pub const WANTS_RESPONSE: u32 = 0x200;
 /// Request flag, set on all proxied requests: the response may arrive as an event.

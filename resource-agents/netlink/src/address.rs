@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use netlink_packet_core::{NLM_F_CREATE, NLM_F_EXCL, NLM_F_REPLACE};
+use netlink_packet_core::{NLM_F_CREATE, NLM_F_EXCL};
 use netlink_packet_route::address::{
     AddressAttribute, AddressFlags, AddressHeaderFlags, AddressMessage, AddressScope, CacheInfo,
 };
@@ -104,15 +104,7 @@ impl Netlink {
 
     /// Adds an address. An address that is already there is refused with `EEXIST`.
     pub fn add_address(&mut self, new: &NewAddress) -> Result<(), Error> {
-        self.put_address(new, NLM_F_CREATE | NLM_F_EXCL)
-    }
-
-    /// Adds an address or changes the lifetimes and flags of one that is there.
-    pub fn replace_address(&mut self, new: &NewAddress) -> Result<(), Error> {
-        self.put_address(new, NLM_F_CREATE | NLM_F_REPLACE)
-    }
-
-    fn put_address(&mut self, new: &NewAddress, flags: u16) -> Result<(), Error> {
+        let flags = NLM_F_CREATE | NLM_F_EXCL;
         let mut message = message_for(new.link, new.ip, new.prefix_len);
         if new.ip.is_loopback() {
             message.header.scope = AddressScope::Host;

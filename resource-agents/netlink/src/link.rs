@@ -151,13 +151,6 @@ impl Netlink {
         })
     }
 
-    /// Moves the interface to another network namespace.
-    pub fn set_namespace(&mut self, index: u32, namespace: Namespace<'_>) -> Result<(), Error> {
-        self.set_link(index, "move an interface to another namespace", |message| {
-            message.attributes.push(namespace.attribute());
-        })
-    }
-
     /// Renames the interface, which must be down.
     pub fn rename_link(&mut self, index: u32, name: &str) -> Result<(), Error> {
         self.set_link(index, "rename an interface", |message| {

@@ -9,25 +9,25 @@ use cib_xml::{Doc, Node, NodeId};
 
 use crate::edit::xml_id;
 
-/// Elements without an id. Their children's ids derive from the parent's.
-const WITHOUT_ID: [&str; 16] = [
-    "configuration",
+/// Elements that occur once in their parent and have no id.
+pub(super) const CONTAINERS: [&str; 10] = [
     "docker",
     "network",
-    "obj_ref",
     "operations",
     "podman",
-    "resource_ref",
-    "role",
     "select",
     "select_attributes",
     "select_fencing",
     "select_nodes",
     "select_resources",
     "storage",
-    "fencing-topology",
-    "node",
 ];
+
+/// Whether an element gets a generated id. The ids of other elements' children derive from the parent's.
+fn needs_id(name: &str) -> bool {
+    let others = ["configuration", "obj_ref", "resource_ref", "role", "fencing-topology", "node"];
+    !CONTAINERS.contains(&name) && !others.contains(&name)
+}
 
 /// Id prefix of node attributes.
 const NODES: &str = "nodes-";
@@ -50,7 +50,7 @@ pub(crate) fn complete(doc: &mut Doc, element: NodeId) {
     while let Some((at, owner)) = open.pop() {
         let node = doc.node(at);
         let is_complete = node.attr("id").is_some() || node.attr("id-ref").is_some();
-        if !is_complete && !WITHOUT_ID.contains(&node.name()) {
+        if !is_complete && needs_id(node.name()) {
             let id = ids.fresh(node, &owner);
             doc.set_attr(at, "id", &id);
         }
@@ -89,7 +89,7 @@ impl Ids<'_> {
         owner: &str,
     ) {
         let id = new.attr("id").or(old.and_then(|old| old.attr("id"))).map(str::to_owned);
-        let id = id.or_else(|| (!WITHOUT_ID.contains(&new.name())).then(|| self.fresh(new, owner)));
+        let id = id.or_else(|| needs_id(new.name()).then(|| self.fresh(new, owner)));
         // Preserve attribute order.
         let known = old.into_iter().flat_map(|old| old.attrs()).map(|(name, _)| name);
         let names: Vec<&str> =

@@ -3,26 +3,12 @@
 use anyhow::{bail, ensure};
 use cib_xml::{Doc, Node, NodeId};
 
-use super::ids::complete;
+use super::ids::{CONTAINERS, complete};
 use super::rule;
 use crate::edit::no_such;
 
 /// Blocks of name-value pairs.
 const BLOCKS: [&str; 3] = ["instance_attributes", "meta_attributes", "utilization"];
-/// Elements that occur once in their parent.
-const SINGLE: [&str; 11] = [
-    "docker",
-    "network",
-    "operations",
-    "podman",
-    "rule",
-    "select",
-    "select_attributes",
-    "select_fencing",
-    "select_nodes",
-    "select_resources",
-    "storage",
-];
 
 /// Sets the values in `new` and adds missing parts. An empty value removes a setting.
 pub(crate) fn update(doc: &mut Doc, at: NodeId, new: Node<'_>) -> anyhow::Result<()> {
@@ -134,7 +120,7 @@ fn set_pair(doc: &mut Doc, at: NodeId, block: Option<Node<'_>>, new: Node<'_>) {
 /// The child of `parent` that corresponds to `like`.
 fn find(parent: Node<'_>, like: Node<'_>) -> anyhow::Result<Option<NodeId>> {
     let keys: &[&str] = match like.name() {
-        name if SINGLE.contains(&name) => &[],
+        name if name == "rule" || CONTAINERS.contains(&name) => &[],
         "op" => &["name", "interval"],
         "port-mapping" => &["port", "range"],
         "storage-mapping" => &["target-dir"],

@@ -41,15 +41,9 @@ struct Context {
     size: usize,
 }
 
-pub(super) fn evaluate(
-    expr: &Expr,
-    doc: &Doc,
-    context: Option<NodeId>,
-    budget: &Budget,
-) -> Result<Value, XPathError> {
+pub(super) fn evaluate(expr: &Expr, doc: &Doc, budget: &Budget) -> Result<Value, XPathError> {
     let eval = Eval { doc, budget, order: OnceCell::new() };
-    let item = context.map_or(Item::Document, |id| Item::Node(id.0));
-    Ok(match eval.expr(expr, Context { item, position: 1, size: 1 })? {
+    Ok(match eval.expr(expr, Context { item: Item::Document, position: 1, size: 1 })? {
         Val::Bool(b) => Value::Boolean(b),
         Val::Num(n) => Value::Number(n),
         Val::Text(t) => Value::Text(t),

@@ -36,17 +36,15 @@ pub(super) fn list(
     }
     let cluster = &work.cluster;
     let mut xml = Element::new("constraints");
-    locations(cluster, rsc, out);
-    locations_xml(cluster, rsc, &mut xml);
+    locations(cluster, rsc, out, &mut xml);
     for side in [Side::Dependents, Side::Primaries] {
-        colocations(cluster, rsc, side, recursive, &mut HashSet::new(), out);
-        colocations_xml(cluster, rsc, side, recursive, &mut HashSet::new(), &mut xml);
+        colocations(cluster, rsc, side, recursive, &mut HashSet::new(), out, &mut xml);
     }
     out.xml(xml);
     Ok(())
 }
 
-fn locations(cluster: &Cluster, ix: usize, out: &mut Out) {
+fn locations(cluster: &Cluster, ix: usize, out: &mut Out, xml: &mut Element) {
     let rsc = cluster.rsc(ix);
     let mut open = false;
     for location in rsc.locations.iter().map(|l| &cluster.view.locations[*l]) {
@@ -62,17 +60,6 @@ fn locations(cluster: &Cluster, ix: usize, out: &mut Out) {
                 location.id,
                 rsc.id
             ));
-        }
-    }
-    if open {
-        out.close();
-    }
-}
-
-fn locations_xml(cluster: &Cluster, ix: usize, xml: &mut Element) {
-    let rsc = cluster.rsc(ix);
-    for location in rsc.locations.iter().map(|l| &cluster.view.locations[*l]) {
-        for (node, score) in &location.nodes {
             xml.push(
                 Element::new("rsc_location")
                     .attr("node", &cluster.node(*node).name)
@@ -81,6 +68,9 @@ fn locations_xml(cluster: &Cluster, ix: usize, xml: &mut Element) {
                     .attr("score", readable_score(*score)),
             );
         }
+    }
+    if open {
+        out.close();
     }
 }
 
@@ -98,6 +88,7 @@ fn colocations(
     recursive: bool,
     seen: &mut HashSet<usize>,
     out: &mut Out,
+    xml: &mut Element,
 ) {
     if !seen.insert(ix) {
         return;
@@ -112,6 +103,17 @@ fn colocations(
         Side::Primaries => format!("Resources {id} is colocated with"),
     });
     for (colocation, other) in list {
+        let role = |r: Role| (r != Role::Unknown).then(|| r.text());
+        xml.push(
+            Element::new("rsc_colocation")
+                .attr("id", &colocation.id)
+                .attr("rsc", &cluster.rsc(colocation.dependent).id)
+                .attr("with-rsc", &cluster.rsc(colocation.primary).id)
+                .attr("score", readable_score(colocation.score))
+                .attr("node-attribute", &colocation.attr)
+                .maybe("rsc-role", role(colocation.dependent_role))
+                .maybe("with-rsc-role", role(colocation.primary_role)),
+        );
         let name = &cluster.rsc(other).id;
         if seen.contains(&other) {
             out.item(&format!("{name} (id={} - loop)", colocation.id));
@@ -126,44 +128,11 @@ fn colocations(
         };
         out.item(&format!("{name} (score={score},{role} id={})", colocation.id));
         out.indent();
-        locations(cluster, other, out);
+        locations(cluster, other, out, xml);
         if recursive {
-            colocations(cluster, other, side, recursive, seen, out);
+            colocations(cluster, other, side, recursive, seen, out, xml);
         }
         out.close();
     }
     out.close();
-}
-
-fn colocations_xml(
-    cluster: &Cluster,
-    ix: usize,
-    side: Side,
-    recursive: bool,
-    seen: &mut HashSet<usize>,
-    xml: &mut Element,
-) {
-    if !seen.insert(ix) {
-        return;
-    }
-    for (colocation, other) in of(cluster, ix, side) {
-        let role = |r: Role| (r != Role::Unknown).then(|| r.text());
-        xml.push(
-            Element::new("rsc_colocation")
-                .attr("id", &colocation.id)
-                .attr("rsc", &cluster.rsc(colocation.dependent).id)
-                .attr("with-rsc", &cluster.rsc(colocation.primary).id)
-                .attr("score", readable_score(colocation.score))
-                .attr("node-attribute", &colocation.attr)
-                .maybe("rsc-role", role(colocation.dependent_role))
-                .maybe("with-rsc-role", role(colocation.primary_role)),
-        );
-        if seen.contains(&other) {
-            continue;
-        }
-        locations_xml(cluster, other, xml);
-        if recursive {
-            colocations_xml(cluster, other, side, recursive, seen, xml);
-        }
-    }
 }

@@ -10,24 +10,16 @@ use super::CommandContext;
 use crate::output::{Element, Out};
 use crate::show::{Cluster, Filter, Show, status_text, time_text};
 
-fn add_names(cluster: &Cluster, ix: usize, list: &mut Vec<String>) {
-    let rsc = cluster.rsc(ix);
-    if rsc.children.is_empty() {
-        list.push(rsc.id.to_string());
-    }
-    rsc.children.iter().for_each(|c| add_names(cluster, *c, list));
-}
-
 pub(super) fn names(work: &CommandContext<'_>, out: &mut Out) -> Result<(), ToolError> {
     let mut list = Vec::new();
-    work.cluster.view.top.iter().for_each(|r| add_names(&work.cluster, *r, &mut list));
+    work.cluster.view.top.iter().for_each(|r| super::maintain::primitives(work, *r, &mut list));
     if list.is_empty() {
         out.error("NO resources configured\n");
         return Err(ToolError::silent(exit::NOSUCH));
     }
     let count = list.len();
     let mut xml = Element::new("list").attr("name", "resource names").attr("count", count);
-    for name in list {
+    for name in list.into_iter().map(|ix| work.cluster.rsc(ix).id.to_string()) {
         out.line(&name);
         xml.push(Element::new("item").attr("name", "resource").text(name));
     }
