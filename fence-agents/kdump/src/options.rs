@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use fence_agents_options::Kind::{Choice, Integer, Seconds, Switch, Text};
-use fence_agents_options::{Agent, RawOptions, Spec, spec};
+use fence_agents_options::{Agent, RawOptions, Spec};
 
 pub(crate) const AGENT: Agent = Agent {
     short: "Fence agent for nodes that write a crash dump",
@@ -16,39 +15,15 @@ pub(crate) const AGENT: Agent = Agent {
 
 /// All options, in the order of the metadata.
 const SPECS: &[Spec] = &[
-    spec(
-        "nodename",
-        Some('n'),
-        "nodename",
-        "node",
-        Text,
-        None,
-        "Comma-separated host names or source addresses of the node",
-    ),
-    spec("ipport", Some('p'), "ipport", "port", Integer, Some("7410"), "UDP port to listen on"),
-    spec(
-        "family",
-        Some('f'),
-        "family",
-        "family",
-        Choice(&["auto", "ipv4", "ipv6"]),
-        Some("auto"),
-        "Address family to accept",
-    ),
-    spec("action", Some('o'), "action", "action", Text, Some("off"), "Fencing action"),
-    spec(
-        "timeout",
-        Some('t'),
-        "timeout",
-        "seconds",
-        Seconds,
-        Some("60"),
-        "Timeout for the notification. The next fencing level is tried only after it expires, so it should \
-         be slightly longer than the crash kernel's boot time",
-    ),
-    spec("verbose", Some('v'), "verbose", "", Switch, None, "Log every message"),
-    spec("version", Some('V'), "version", "", Switch, None, "Print the version"),
-    spec("usage", Some('h'), "help", "", Switch, None, "Print this help"),
+    Spec::text("nodename", "node", "Comma-separated host names or source addresses of the node").short('n'),
+    Spec::integer("ipport", "port", "UDP port to listen on").short('p').by_default("7410"),
+    Spec::text("family", "family", "Address family to accept").one_of(&["auto", "ipv4", "ipv6"]).short('f').by_default("auto"),
+    Spec::text("action", "action", "Fencing action").short('o').by_default("off"),
+    Spec::seconds("timeout", "Timeout for the notification. The next fencing level is tried only after it expires, so it should \
+         be slightly longer than the crash kernel's boot time").short('t').by_default("60"),
+    Spec::switch("verbose", "Log every message").short('v'),
+    Spec::switch("version", "Print the version").short('V'),
+    Spec::switch("usage", "Print this help").short('h').long("help"),
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -24,8 +24,6 @@ fn parameter(spec: &Spec, old: bool) -> String {
         (None, _) => (spec.name, String::new()),
     };
     let required = u8::from(spec.required);
-    let short = spec.short.map(|letter| format!("-{letter}, ")).unwrap_or_default();
-    let value = if spec.takes_value() { format!("=[{}]", spec.value) } else { String::new() };
     let kind = match spec.kind {
         Kind::Text => "string",
         Kind::Integer => "integer",
@@ -47,11 +45,11 @@ fn parameter(spec: &Spec, old: bool) -> String {
     };
     format!(
         "\t<parameter name=\"{name}\" unique=\"0\" required=\"{required}\"{note}>\n\
-         \t\t<getopt mixed=\"{short}--{}{value}\" />\n\
+         \t\t<getopt mixed=\"{}\" />\n\
          \t\t{content}\n\
          \t\t<shortdesc lang=\"en\">{}</shortdesc>\n\
          \t</parameter>\n",
-        spec.long,
+        spec.synopsis(),
         escaped_text(spec.text)
     )
 }
@@ -84,10 +82,7 @@ pub fn metadata(name: &str, agent: &Agent) -> String {
 pub fn usage(name: &str, agent: &Agent) -> String {
     let mut text = format!("Usage:\n\t{name} [options]\nOptions:\n");
     for spec in agent.specs {
-        let short = spec.short.map(|letter| format!("-{letter}, ")).unwrap_or_default();
-        let value = if spec.takes_value() { format!("=[{}]", spec.value) } else { String::new() };
-        let option = format!("{short}--{}{value}", spec.long);
-        text.push_str(&format!("   {option:<34} {}\n", spec.text));
+        text.push_str(&format!("   {:<34} {}\n", spec.synopsis(), spec.text));
     }
     let name_of = |action: &&str| action.split('"').nth(1).unwrap_or_default().to_owned();
     let actions: Vec<String> = agent.actions.iter().map(name_of).collect();

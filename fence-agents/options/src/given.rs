@@ -71,7 +71,7 @@ impl RawOptions {
                     Some((name, value)) => (name, Some(value)),
                     None => (long, None),
                 };
-                let spec = specs.iter().find(|spec| spec.long == name);
+                let spec = specs.iter().find(|spec| spec.long_name() == name);
                 let spec = spec.ok_or_else(|| format!("unknown option --{name}"))?;
                 match (spec.takes_value(), value) {
                     (_, Some(value)) => given.add(spec, value),
@@ -168,12 +168,11 @@ fn following<'a>(args: &mut impl Iterator<Item = &'a String>, of: &str) -> Resul
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Kind, spec};
 
     const SPECS: &[Spec] = &[
-        spec("action", None, "action", "action", Kind::Text, Some("reboot"), ""),
-        spec("ssl_insecure", None, "ssl-insecure", "", Kind::Switch, None, ""),
-        spec("password", None, "password", "password", Kind::Text, None, ""),
+        Spec::text("action", "action", "").by_default("reboot"),
+        Spec::switch("ssl_insecure", ""),
+        Spec::text("password", "password", ""),
     ];
 
     #[test]

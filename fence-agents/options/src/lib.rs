@@ -44,8 +44,8 @@ pub struct Spec {
     pub old_name: Option<&'static str>,
     /// The letter on the command line.
     pub short: Option<char>,
-    /// The name on the command line.
-    pub long: &'static str,
+    /// The name on the command line, if it does not follow from `name`.
+    long: Option<&'static str>,
     /// The placeholder for the value in the help.
     pub value: &'static str,
     pub kind: Kind,
@@ -55,19 +55,6 @@ pub struct Spec {
     pub required: bool,
     /// The description.
     pub text: &'static str,
-}
-
-/// An optional option without a former name.
-pub const fn spec(
-    name: &'static str,
-    short: Option<char>,
-    long: &'static str,
-    value: &'static str,
-    kind: Kind,
-    default: Option<&'static str>,
-    text: &'static str,
-) -> Spec {
-    Spec { name, old_name: None, short, long, value, kind, default, required: false, text }
 }
 
 /// Concatenates two option tables into one of length `N`.
@@ -83,6 +70,62 @@ pub const fn join<const N: usize>(first: &[Spec], second: &[Spec]) -> [Spec; N] 
 }
 
 impl Spec {
+    /// An optional option without a letter or a default. `value` is the placeholder in the help.
+    pub const fn text(name: &'static str, value: &'static str, text: &'static str) -> Spec {
+        let kind = Kind::Text;
+        Spec {
+            name,
+            old_name: None,
+            short: None,
+            long: None,
+            value,
+            kind,
+            default: None,
+            required: false,
+            text,
+        }
+    }
+
+    pub const fn integer(name: &'static str, value: &'static str, text: &'static str) -> Spec {
+        Spec { kind: Kind::Integer, ..Spec::text(name, value, text) }
+    }
+
+    pub const fn seconds(name: &'static str, text: &'static str) -> Spec {
+        Spec { kind: Kind::Seconds, ..Spec::text(name, "seconds", text) }
+    }
+
+    pub const fn switch(name: &'static str, text: &'static str) -> Spec {
+        Spec { kind: Kind::Switch, ..Spec::text(name, "", text) }
+    }
+
+    pub const fn one_of(self, choices: &'static [&'static str]) -> Self {
+        Spec { kind: Kind::Choice(choices), ..self }
+    }
+
+    pub const fn short(self, letter: char) -> Self {
+        Spec { short: Some(letter), ..self }
+    }
+
+    /// Sets a name on the command line other than the option's name with hyphens.
+    pub const fn long(self, name: &'static str) -> Self {
+        Spec { long: Some(name), ..self }
+    }
+
+    pub const fn by_default(self, value: &'static str) -> Self {
+        Spec { default: Some(value), ..self }
+    }
+
+    fn long_name(&self) -> String {
+        self.long.map_or_else(|| self.name.replace('_', "-"), str::to_owned)
+    }
+
+    /// The option as it is written on the command line: `-o, --action=[action]`.
+    fn synopsis(&self) -> String {
+        let short = self.short.map(|letter| format!("-{letter}, ")).unwrap_or_default();
+        let value = if self.takes_value() { format!("=[{}]", self.value) } else { String::new() };
+        format!("{short}--{}{value}", self.long_name())
+    }
+
     /// Sets the option's former name.
     pub const fn formerly(mut self, old_name: &'static str) -> Self {
         self.old_name = Some(old_name);

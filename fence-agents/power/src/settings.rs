@@ -4,8 +4,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use fence_agents_options::Kind::{Integer, Seconds, Switch, Text};
-use fence_agents_options::{RawOptions, Spec, spec};
+use fence_agents_options::{RawOptions, Spec};
 use zeroize::Zeroizing;
 
 use crate::limits::{Caller, Limits};
@@ -15,84 +14,38 @@ pub type Password = Zeroizing<Vec<u8>>;
 
 /// The options. An agent adds its own with [`fence_agents_options::join`].
 pub const SPECS: [Spec; 20] = [
-    spec("action", Some('o'), "action", "action", Text, Some("reboot"), "Fencing action")
-        .required(),
-    spec("ip", Some('a'), "ip", "ip", Text, None, "IP address or host name of the BMC")
-        .formerly("ipaddr"),
-    spec("username", Some('l'), "username", "name", Text, None, "Login name").formerly("login"),
-    spec("password", Some('p'), "password", "password", Text, None, "Login password")
-        .formerly("passwd"),
-    spec(
-        "password_script",
-        Some('S'),
-        "password-script",
-        "script",
-        Text,
-        None,
-        "Shell command that prints the password",
-    )
-    .formerly("passwd_script"),
-    spec("port_as_ip", None, "port-as-ip", "", Switch, None, "Use the plug as the BMC's address"),
-    spec(
-        "login_timeout",
-        None,
-        "login-timeout",
-        "seconds",
-        Seconds,
-        Some("5"),
-        "Timeout for each login step; 0 disables it",
-    ),
-    spec(
+    Spec::text("action", "action", "Fencing action").short('o').by_default("reboot").required(),
+    Spec::text("ip", "ip", "IP address or host name of the BMC").short('a').formerly("ipaddr"),
+    Spec::text("username", "name", "Login name").short('l').formerly("login"),
+    Spec::text("password", "password", "Login password").short('p').formerly("passwd"),
+    Spec::text("password_script", "script", "Shell command that prints the password")
+        .short('S')
+        .formerly("passwd_script"),
+    Spec::switch("port_as_ip", "Use the plug as the BMC's address"),
+    Spec::seconds("login_timeout", "Timeout for each login step; 0 disables it").by_default("5"),
+    Spec::seconds(
         "power_timeout",
-        None,
-        "power-timeout",
-        "seconds",
-        Seconds,
-        Some("20"),
         "Timeout for a power state change, and for retries while the BMC is busy; 0 disables it",
-    ),
-    spec(
-        "power_wait",
-        None,
-        "power-wait",
-        "seconds",
-        Seconds,
-        Some("0"),
-        "Delay after a power command",
-    ),
-    spec(
+    )
+    .by_default("20"),
+    Spec::seconds("power_wait", "Delay after a power command").by_default("0"),
+    Spec::seconds(
         "stonith_status_sleep",
-        None,
-        "stonith-status-sleep",
-        "seconds",
-        Seconds,
-        Some("0.1"),
         "Initial polling interval for the power state; backs off to 1 s",
-    ),
-    spec(
-        "retry_on",
-        None,
-        "retry-on",
-        "attempts",
-        Integer,
-        Some("1"),
-        "Number of attempts to power on",
-    ),
-    spec("delay", None, "delay", "seconds", Seconds, Some("0"), "Delay before fencing"),
-    spec("quiet", Some('q'), "quiet", "", Switch, None, "Suppress warnings and errors"),
-    spec("version", Some('V'), "version", "", Switch, None, "Print the version"),
-    spec("help", Some('h'), "help", "", Switch, None, "Print this help"),
-    spec("verbose", Some('v'), "verbose", "", Switch, None, "Ignored"),
-    spec("verbose_level", None, "verbose-level", "level", Integer, None, "Ignored"),
-    spec("debug_file", Some('D'), "debug-file", "file", Text, None, "Ignored").formerly("debug"),
-    spec("plug_separator", None, "plug-separator", "char", Text, Some(","), "Ignored"),
-    spec(
+    )
+    .by_default("0.1"),
+    Spec::integer("retry_on", "attempts", "Number of attempts to power on").by_default("1"),
+    Spec::seconds("delay", "Delay before fencing").by_default("0"),
+    Spec::switch("quiet", "Suppress warnings and errors").short('q'),
+    Spec::switch("version", "Print the version").short('V'),
+    Spec::switch("help", "Print this help").short('h'),
+    Spec::switch("verbose", "Ignored").short('v'),
+    Spec::integer("verbose_level", "level", "Ignored"),
+    Spec::text("debug_file", "file", "Ignored").short('D').formerly("debug"),
+    Spec::text("plug_separator", "char", "Ignored").by_default(","),
+    Spec::text(
         "disable_timeout",
-        None,
-        "disable-timeout",
         "true/false",
-        Text,
-        None,
         "Disable login_timeout, shell_timeout and power_timeout. By default, the cluster's own timeout \
          replaces them",
     ),

@@ -1,7 +1,6 @@
 //! Options with the names of `fence_redfish`.
 
-use fence_agents_options::Kind::{Integer, Seconds, Switch, Text};
-use fence_agents_options::{Agent, RawOptions, Spec, join, spec};
+use fence_agents_options::{Agent, RawOptions, Spec, join};
 
 pub(crate) const AGENT: Agent = Agent {
     short: "Fence agent for Redfish",
@@ -13,76 +12,20 @@ pub(crate) const AGENT: Agent = Agent {
 
 /// The options that only this agent has.
 const AGENT_OPTIONS: [Spec; 10] = [
-    spec("ipport", Some('u'), "ipport", "port", Integer, Some("443"), "TCP port of the BMC"),
-    spec(
-        "plug",
-        Some('n'),
-        "plug",
-        "system",
-        Text,
-        None,
-        "System to fence if the BMC manages several: the last segment of its URI. With port_as_ip, the \
-         BMC's address",
-    )
+    Spec::integer("ipport", "port", "TCP port of the BMC").short('u').by_default("443"),
+    Spec::text("plug", "system", "System to fence if the BMC manages several: the last segment of its URI. With port_as_ip, the \
+         BMC's address").short('n')
     .formerly("port"),
-    spec("nodename", None, "nodename", "name", Text, None, "Name of the node; the cluster sets it"),
-    spec(
-        "redfish_uri",
-        None,
-        "redfish-uri",
-        "uri",
-        Text,
-        Some("/redfish/v1"),
-        "Base URI of the BMC's Redfish service",
-    )
+    Spec::text("nodename", "name", "Name of the node; the cluster sets it"),
+    Spec::text("redfish_uri", "uri", "Base URI of the BMC's Redfish service").by_default("/redfish/v1")
     .formerly("redfish-uri"),
-    spec(
-        "systems_uri",
-        None,
-        "systems-uri",
-        "uri",
-        Text,
-        None,
-        "URI of the system, such as /redfish/v1/Systems/1. By default it is queried from the BMC",
-    )
+    Spec::text("systems_uri", "uri", "URI of the system, such as /redfish/v1/Systems/1. By default it is queried from the BMC")
     .formerly("systems-uri"),
-    spec("ssl", Some('z'), "ssl", "", Switch, Some("1"), "Use HTTPS (always enabled)"),
-    spec(
-        "ssl_secure",
-        None,
-        "ssl-secure",
-        "",
-        Switch,
-        None,
-        "Verify the BMC's certificate: the default, unless ssl_insecure is set",
-    ),
-    spec(
-        "ssl_insecure",
-        None,
-        "ssl-insecure",
-        "",
-        Switch,
-        None,
-        "Accept any certificate, such as the self-signed one of a new BMC",
-    ),
-    spec(
-        "shell_timeout",
-        None,
-        "shell-timeout",
-        "seconds",
-        Seconds,
-        Some("10"),
-        "Request timeout; 0 disables it",
-    ),
-    spec(
-        "gnutlscli_path",
-        None,
-        "gnutlscli-path",
-        "path",
-        Text,
-        None,
-        "Ignored: no external tool is used",
-    ),
+    Spec::switch("ssl", "Use HTTPS (always enabled)").short('z').by_default("1"),
+    Spec::switch("ssl_secure", "Verify the BMC's certificate: the default, unless ssl_insecure is set"),
+    Spec::switch("ssl_insecure", "Accept any certificate, such as the self-signed one of a new BMC"),
+    Spec::seconds("shell_timeout", "Request timeout; 0 disables it").by_default("10"),
+    Spec::text("gnutlscli_path", "path", "Ignored: no external tool is used"),
 ];
 
 /// Connection settings for the system.

@@ -1,103 +1,50 @@
 //! Options from the command line or standard input, with the names of `fence_ipmilan`.
 
-use fence_agents_options::{Kind, RawOptions, Spec, join, spec};
+use fence_agents_options::{RawOptions, Spec, join};
 
 use crate::crypto::CipherSuite;
 use crate::rakp::Privilege;
 use crate::secret::Secret;
 
-use Kind::{Choice, Integer, Seconds, Switch, Text};
-
 /// The options that only this agent has.
 const AGENT_OPTIONS: [Spec; 14] = [
-    spec(
-        "auth",
-        Some('A'),
-        "auth",
-        "auth",
-        Choice(&["md5", "password", "none"]),
-        None,
-        "Ignored: applies to IPMI 1.5, and IPMI 2.0 is always used",
-    ),
-    spec(
-        "cipher",
-        Some('C'),
+    Spec::text("auth", "auth", "Ignored: applies to IPMI 1.5, and IPMI 2.0 is always used")
+        .one_of(&["md5", "password", "none"])
+        .short('A'),
+    Spec::text(
         "cipher",
         "cipher",
-        Text,
-        None,
         "Cipher suite, 3 or 17. Defaults to 17, or 3 if the BMC rejects 17",
-    ),
-    spec(
-        "hexadecimal_kg",
-        None,
-        "hexadecimal-kg",
-        "key",
-        Text,
-        None,
-        "BMC key (Kg) in hexadecimal",
-    ),
-    spec("ipport", Some('u'), "ipport", "port", Integer, Some("623"), "UDP port of the BMC"),
-    spec(
-        "lanplus",
-        Some('P'),
-        "lanplus",
-        "",
-        Switch,
-        Some("1"),
-        "Use IPMI 2.0; ignored, it is always used",
-    ),
-    spec(
-        "method",
-        Some('m'),
+    )
+    .short('C'),
+    Spec::text("hexadecimal_kg", "key", "BMC key (Kg) in hexadecimal"),
+    Spec::integer("ipport", "port", "UDP port of the BMC").short('u').by_default("623"),
+    Spec::switch("lanplus", "Use IPMI 2.0; ignored, it is always used").short('P').by_default("1"),
+    Spec::text(
         "method",
         "method",
-        Choice(&["onoff", "cycle"]),
-        Some("onoff"),
         "Reboot method. cycle succeeds only if the BMC reports the power off",
-    ),
-    spec(
-        "plug",
-        Some('n'),
+    )
+    .one_of(&["onoff", "cycle"])
+    .short('m')
+    .by_default("onoff"),
+    Spec::text(
         "plug",
         "ip",
-        Text,
-        None,
         "Name of the host; ignored, except as the BMC's address with port_as_ip",
     )
+    .short('n')
     .formerly("port"),
-    spec(
-        "privlvl",
-        Some('L'),
-        "privlvl",
-        "level",
-        Choice(&["callback", "user", "operator", "administrator"]),
-        Some("administrator"),
-        "Privilege level to log in with; operator suffices for fencing",
-    ),
-    spec("target", None, "target", "address", Text, None, "Bridging; not supported"),
-    spec(
-        "shell_timeout",
-        None,
-        "shell-timeout",
-        "seconds",
-        Seconds,
-        Some("3"),
-        "Command timeout; 0 disables it",
-    ),
-    spec(
-        "ipmitool_path",
-        None,
-        "ipmitool-path",
-        "path",
-        Text,
-        None,
-        "Ignored: no external tool is used",
-    ),
-    spec("ipmitool_timeout", None, "ipmitool-timeout", "timeout", Text, None, "Ignored"),
-    spec("use_sudo", None, "use-sudo", "", Switch, None, "Ignored: no external tool is used")
-        .formerly("sudo"),
-    spec("sudo_path", None, "sudo-path", "path", Text, None, "Ignored: no external tool is used"),
+    Spec::text("privlvl", "level", "Privilege level to log in with; operator suffices for fencing")
+        .one_of(&["callback", "user", "operator", "administrator"])
+        .short('L')
+        .by_default("administrator"),
+    Spec::text("target", "address", "Bridging; not supported"),
+    Spec::seconds("shell_timeout", "Command timeout; 0 disables it").by_default("3"),
+    Spec::text("ipmitool_path", "path", "Ignored: no external tool is used"),
+    Spec::text("ipmitool_timeout", "timeout", "Ignored"),
+    Spec::switch("use_sudo", "Ignored: no external tool is used").formerly("sudo"),
+    Spec::text("sudo_path", "path", "Ignored: no external tool is used"),
 ];
 
 /// All options, in the order of the metadata.

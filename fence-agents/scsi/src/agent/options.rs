@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use fence_agents_options::Kind::{Choice, Integer, Seconds, Switch, Text};
-use fence_agents_options::{Agent, RawOptions, Spec, spec};
+use fence_agents_options::{Agent, RawOptions, Spec};
 
 use super::Key;
 
@@ -27,129 +26,41 @@ pub(super) const AGENT: Agent = Agent {
 
 /// All options, in the order of the metadata.
 const SPECS: &[Spec] = &[
-    spec("action", Some('o'), "action", "action", Text, Some("off"), "Fencing action").required(),
-    spec(
-        "aptpl",
-        Some('a'),
-        "aptpl",
-        "",
-        Switch,
-        None,
-        "Preserve registrations and reservations across a power loss. Not all disks support this",
-    ),
-    spec(
-        "devices",
-        Some('d'),
-        "devices",
-        "devices",
-        Text,
-        None,
-        "Comma-separated list of shared disks, such as /dev/disk/by-id/…. Defaults to the disks of LVM's \
-         shared volume groups",
-    ),
-    spec(
-        "key",
-        Some('k'),
-        "key",
-        "key",
-        Text,
-        None,
-        "The node's key, in hexadecimal. By default it is derived from the node name",
-    ),
-    spec("plug", Some('n'), "plug", "nodename", Text, None, "Name of the node")
+    Spec::text("action", "action", "Fencing action").short('o').by_default("off").required(),
+    Spec::switch("aptpl", "Preserve registrations and reservations across a power loss. Not all disks support this").short('a'),
+    Spec::text("devices", "devices", "Comma-separated list of shared disks, such as /dev/disk/by-id/…. Defaults to the disks of LVM's \
+         shared volume groups").short('d'),
+    Spec::text("key", "key", "The node's key, in hexadecimal. By default it is derived from the node name").short('k'),
+    Spec::text("plug", "nodename", "Name of the node").short('n')
         .formerly("port")
         .required(),
-    spec(
-        "nodename",
-        None,
-        "nodename",
-        "name",
-        Text,
-        None,
-        "Name of the node, which takes precedence over plug; the cluster sets it",
-    ),
-    spec(
-        "mpath_register_method",
-        None,
-        "mpath-register-method",
-        "method",
-        Text,
-        None,
-        "Ignored: each path is registered",
-    ),
-    spec(
-        "readonly",
-        None,
-        "readonly",
-        "",
-        Switch,
-        None,
-        "Ignored: disks are always opened read-only",
-    ),
-    spec("suppress_errors", None, "suppress-errors", "", Switch, None, "Ignored")
+    Spec::text("nodename", "name", "Name of the node, which takes precedence over plug; the cluster sets it"),
+    Spec::text("mpath_register_method", "method", "Ignored: each path is registered"),
+    Spec::switch("readonly", "Ignored: disks are always opened read-only"),
+    Spec::switch("suppress_errors", "Ignored")
         .formerly("suppress-errors"),
-    spec("logfile", Some('f'), "logfile", "file", Text, None, "Ignored"),
-    spec("quiet", Some('q'), "quiet", "", Switch, None, "Ignored"),
-    spec("verbose", Some('v'), "verbose", "", Switch, None, "Ignored"),
-    spec("verbose_level", None, "verbose-level", "level", Integer, None, "Ignored"),
-    spec("debug_file", Some('D'), "debug-file", "file", Text, None, "Ignored").formerly("debug"),
-    spec("version", Some('V'), "version", "", Switch, None, "Print the version"),
-    spec("help", Some('h'), "help", "", Switch, None, "Print this help"),
-    spec("plug_separator", None, "plug-separator", "char", Text, Some(","), "Ignored"),
-    spec("delay", None, "delay", "seconds", Seconds, Some("0"), "Delay before fencing"),
-    spec("disable_timeout", None, "disable-timeout", "true/false", Text, None, "Ignored"),
-    spec("login_timeout", None, "login-timeout", "seconds", Seconds, Some("5"), "Ignored"),
-    spec(
-        "power_timeout",
-        None,
-        "power-timeout",
-        "seconds",
-        Seconds,
-        Some("20"),
-        "Timeout for a disk command. If a path hangs, the next path is tried after this timeout",
-    ),
-    spec("power_wait", None, "power-wait", "seconds", Seconds, Some("0"), "Ignored"),
-    spec("shell_timeout", None, "shell-timeout", "seconds", Seconds, Some("3"), "Ignored"),
-    spec(
-        "stonith_status_sleep",
-        None,
-        "stonith-status-sleep",
-        "seconds",
-        Seconds,
-        Some("1"),
-        "Ignored",
-    ),
-    spec("retry_on", None, "retry-on", "attempts", Integer, Some("1"), "Ignored"),
-    spec(
-        "corosync_cmap_path",
-        None,
-        "corosync-cmap-path",
-        "path",
-        Text,
-        None,
-        "Path of a corosync-cmapctl program to use instead of the built-in one",
-    ),
-    spec(
-        "key_value",
-        None,
-        "key-value",
-        "id|hash",
-        Choice(&["id", "hash"]),
-        Some("id"),
-        "Source of the keys: the node's position in corosync.conf, which changes when an earlier node is \
-         removed, or a hash of its name",
-    ),
-    spec("sg_persist_path", None, "sg_persist-path", "path", Text, None, "Ignored"),
-    spec("sg_turs_path", None, "sg_turs-path", "path", Text, None, "Ignored"),
-    spec(
-        "vgs_path",
-        None,
-        "vgs-path",
-        "path",
-        Text,
-        Some("/sbin/vgs"),
-        "Path of LVM's vgs program",
-    ),
+    Spec::text("logfile", "file", "Ignored").short('f'),
+    Spec::switch("quiet", "Ignored").short('q'),
+    Spec::switch("verbose", "Ignored").short('v'),
+    Spec::integer("verbose_level", "level", "Ignored"),
+    Spec::text("debug_file", "file", "Ignored").short('D').formerly("debug"),
+    Spec::switch("version", "Print the version").short('V'),
+    Spec::switch("help", "Print this help").short('h'),
+    Spec::text("plug_separator", "char", "Ignored").by_default(","),
+    Spec::seconds("delay", "Delay before fencing").by_default("0"),
+    Spec::text("disable_timeout", "true/false", "Ignored"),
+    Spec::seconds("login_timeout", "Ignored").by_default("5"),
+    Spec::seconds("power_timeout", "Timeout for a disk command. If a path hangs, the next path is tried after this timeout").by_default("20"),
+    Spec::seconds("power_wait", "Ignored").by_default("0"),
+    Spec::seconds("shell_timeout", "Ignored").by_default("3"),
+    Spec::seconds("stonith_status_sleep", "Ignored").by_default("1"),
+    Spec::integer("retry_on", "attempts", "Ignored").by_default("1"),
+    Spec::text("corosync_cmap_path", "path", "Path of a corosync-cmapctl program to use instead of the built-in one"),
+    Spec::text("key_value", "id|hash", "Source of the keys: the node's position in corosync.conf, which changes when an earlier node is \
+         removed, or a hash of its name").one_of(&["id", "hash"]).by_default("id"),
+    Spec::text("sg_persist_path", "path", "Ignored").long("sg_persist-path"),
+    Spec::text("sg_turs_path", "path", "Ignored").long("sg_turs-path"),
+    Spec::text("vgs_path", "path", "Path of LVM's vgs program").by_default("/sbin/vgs"),
 ];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
