@@ -6,10 +6,10 @@
 #![forbid(unsafe_code)]
 
 mod describe;
-mod given;
+mod parse;
 
 pub use describe::{Agent, metadata, usage};
-pub use given::RawOptions;
+pub use parse::RawOptions;
 
 /// The main function of a stand-alone agent. `run` receives the program name and arguments and returns the
 /// exit code.

@@ -189,8 +189,8 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 /// An interface to the container runtime.
 trait Runtime {
     fn state(&self, name: &str) -> Result<State, Failure>;
-    /// Stops the container, killing it after the grace period `patience`.
-    fn stop(&self, name: &str, patience: Duration) -> Result<(), Failure>;
+    /// Stops the container, killing it after the grace period.
+    fn stop(&self, name: &str, grace_period: Duration) -> Result<(), Failure>;
     fn kill(&self, name: &str) -> Result<(), Failure>;
     fn remove(&self, name: &str) -> Result<(), Failure>;
     fn resume(&self, name: &str) -> Result<(), Failure>;

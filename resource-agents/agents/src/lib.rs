@@ -17,11 +17,11 @@
 
 mod container;
 mod dummy;
-mod family;
 mod metadata;
 mod ocf;
 mod postgresql;
 mod process;
+mod process_tree;
 mod statefile;
 mod stateful;
 mod vip;

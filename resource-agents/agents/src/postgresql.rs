@@ -12,6 +12,7 @@ mod directory;
 mod installation;
 mod jobs;
 mod journal;
+mod maintenance;
 mod metadata;
 mod observe;
 mod processes;
@@ -20,7 +21,6 @@ mod settings;
 mod sql;
 mod supervisor;
 mod survey;
-mod upkeep;
 mod wal;
 mod watchdog;
 

@@ -10,9 +10,9 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, setsid};
 
-use crate::family::{self, Process, ProcessTree};
 use crate::metadata::{Action, Kind, Metadata, Parameter};
 use crate::ocf::{self, Context, ExitCode, Failure};
+use crate::process_tree::{self, Process, ProcessTree};
 use crate::statefile::StateFile;
 
 /// A program that exits within this time after its start has failed to start.
@@ -95,16 +95,16 @@ pub(crate) fn act(context: &Context, action: &str) -> Result<(), Failure> {
 }
 
 fn monitor(context: &Context, state: &StateFile) -> Result<(), Failure> {
-    let Some(mut family) = recorded(state)? else {
+    let Some(mut tree) = recorded(state)? else {
         return Err(Failure::answer(ExitCode::NotRunning));
     };
-    if let Some(pid) = family.living_leader() {
+    if let Some(pid) = tree.living_leader() {
         ocf::name_process(pid);
         return Ok(());
     }
     let program = context.parameter("command").unwrap_or_default();
     let program = program.split_whitespace().next().unwrap_or("the program");
-    match living(&mut family)?.first() {
+    match living(&mut tree)?.first() {
         Some(pid) => Err(Failure::generic(format!(
             "{program} has exited, but its process {pid} is still running"
         ))),
@@ -114,13 +114,13 @@ fn monitor(context: &Context, state: &StateFile) -> Result<(), Failure> {
 }
 
 fn recorded(state: &StateFile) -> Result<Option<ProcessTree>, Failure> {
-    Ok(state.read()?.and_then(|text| ProcessTree::from_record(&text, &family::boot_id())))
+    Ok(state.read()?.and_then(|text| ProcessTree::from_record(&text, &process_tree::boot_id())))
 }
 
-fn living(family: &mut ProcessTree) -> Result<Vec<i32>, Failure> {
+fn living(tree: &mut ProcessTree) -> Result<Vec<i32>, Failure> {
     let all = Process::all()
         .map_err(|error| Failure::generic(format!("Cannot list the processes: {error}")))?;
-    Ok(family.living(&all))
+    Ok(tree.living(&all))
 }
 
 fn start<'a>(
@@ -129,7 +129,7 @@ fn start<'a>(
     program: &str,
     arguments: impl Iterator<Item = &'a str>,
 ) -> Result<(), Failure> {
-    if recorded(state)?.is_some_and(|family| family.living_leader().is_some()) {
+    if recorded(state)?.is_some_and(|tree| tree.living_leader().is_some()) {
         return Ok(());
     }
     // Stop any processes left from an earlier run first.
@@ -149,7 +149,7 @@ fn start<'a>(
         .map_err(|error| Failure::generic(format!("{program} cannot be started: {error}")))?;
     let pid = i32::try_from(child.id()).unwrap_or(0);
     let started = Process::read(pid).map_or(0, |process| process.started);
-    if let Err(failure) = state.write(&format!("{pid} {started} {}", family::boot_id())) {
+    if let Err(failure) = state.write(&format!("{pid} {started} {}", process_tree::boot_id())) {
         // Without the state file, a later stop could not find the process.
         end(context, ProcessTree::new(pid, started))?;
         return Err(failure);
@@ -166,18 +166,18 @@ fn start<'a>(
 }
 
 fn stop(context: &Context, state: &StateFile) -> Result<(), Failure> {
-    if let Some(family) = recorded(state)? {
-        end(context, family)?;
+    if let Some(tree) = recorded(state)? {
+        end(context, tree)?;
     }
     state.remove()
 }
 
-/// Returns once no process of the family is left.
-fn end(context: &Context, mut family: ProcessTree) -> Result<(), Failure> {
+/// Returns once no process of the tree is left.
+fn end(context: &Context, mut tree: ProcessTree) -> Result<(), Failure> {
     let grace_s = context.parsed_or_default::<u64>("stop_timeout").unwrap_or(STOP_TIMEOUT_S);
     let grace = Duration::from_secs(grace_s).min(context.timeout() / 10 * 9);
     let begun = Instant::now();
-    let mut left = living(&mut family)?;
+    let mut left = living(&mut tree)?;
     signal(&left, Signal::SIGTERM)?;
     // A stopped process does not act on SIGTERM.
     signal(&left, Signal::SIGCONT)?;
@@ -191,10 +191,10 @@ fn end(context: &Context, mut family: ProcessTree) -> Result<(), Failure> {
         }
         sleep(pause);
         pause = (pause * 2).min(Duration::from_millis(50));
-        left = living(&mut family)?;
+        left = living(&mut tree)?;
         if left.is_empty() {
             // The list is not atomic: a process may have forked and exited while it was read.
-            left = living(&mut family)?;
+            left = living(&mut tree)?;
         }
     }
     Ok(())

@@ -107,9 +107,9 @@ impl Runtime for Socket {
         })
     }
 
-    fn stop(&self, name: &str, patience: Duration) -> Result<(), Failure> {
-        let target = format!("/containers/{name}/stop?t={}", patience.as_secs());
-        self.change("POST", &target, patience, true)
+    fn stop(&self, name: &str, grace_period: Duration) -> Result<(), Failure> {
+        let target = format!("/containers/{name}/stop?t={}", grace_period.as_secs());
+        self.change("POST", &target, grace_period, true)
     }
 
     fn kill(&self, name: &str) -> Result<(), Failure> {

@@ -183,8 +183,8 @@ impl Runtime for Command {
         }
     }
 
-    fn stop(&self, name: &str, patience: Duration) -> Result<(), Failure> {
-        let seconds = patience.as_secs().to_string();
+    fn stop(&self, name: &str, grace_period: Duration) -> Result<(), Failure> {
+        let seconds = grace_period.as_secs().to_string();
         self.call_successfully(&["stop", "--time", &seconds, name]).map(|_| ())
     }
 

@@ -13,8 +13,8 @@ use super::control::{self, Order, Status};
 use super::directory::Marker;
 use super::installation::Installation;
 use super::{cluster, processes};
-use crate::family::{self, Process, ProcessTree};
 use crate::ocf::{self, Context, ExitCode, Failure};
+use crate::process_tree::{self, Process, ProcessTree};
 use crate::statefile::StateFile;
 
 const POLL: Duration = Duration::from_millis(5);
@@ -29,7 +29,7 @@ fn state_file(context: &Context) -> StateFile {
 fn supervisor(context: &Context) -> Result<Option<ProcessTree>, Failure> {
     Ok(state_file(context)
         .read()?
-        .and_then(|text| ProcessTree::from_record(&text, &family::boot_id())))
+        .and_then(|text| ProcessTree::from_record(&text, &process_tree::boot_id())))
 }
 
 fn ask(context: &Context, order: &Order) -> Result<Status, Failure> {
@@ -67,7 +67,7 @@ pub(super) fn start(context: &Context) -> Result<(), Failure> {
         return Err(Failure::new(ExitCode::Configured, reason));
     }
     installed(&Config::of(context)?)?;
-    if supervisor(context)?.is_some_and(|family| family.living_leader().is_some()) {
+    if supervisor(context)?.is_some_and(|tree| tree.living_leader().is_some()) {
         return monitor(context);
     }
     stop(context)?;
@@ -91,7 +91,7 @@ pub(super) fn start(context: &Context) -> Result<(), Failure> {
     let pid = i32::try_from(child.id()).unwrap_or(0);
     let started = Process::read(pid).map_or(0, |process| process.started);
     // The supervisor does nothing until it has its parameters, so it cannot run before its pid is recorded.
-    state_file(context).write(&format!("{pid} {started} {}", family::boot_id()))?;
+    state_file(context).write(&format!("{pid} {started} {}", process_tree::boot_id()))?;
     let input =
         child.stdin.take().ok_or_else(|| Failure::generic("The supervisor has no input"))?;
     control::send(input, &Order::Configure(context.environment().clone())).map_err(failed)?;
@@ -115,7 +115,7 @@ fn managed(context: &Context) -> Option<Place> {
 }
 
 pub(super) fn monitor(context: &Context) -> Result<(), Failure> {
-    let Some(pid) = supervisor(context)?.and_then(|family| family.living_leader()) else {
+    let Some(pid) = supervisor(context)?.and_then(|tree| tree.living_leader()) else {
         return match managed(context)
             .is_some_and(|place| !processes::of_server(&place.data).is_empty())
         {
@@ -167,12 +167,12 @@ pub(super) fn stop(context: &Context) -> Result<(), Failure> {
 /// Stops all of the instance's processes, allowing `grace` for a clean shutdown.
 fn end(context: &Context, grace: Duration) -> Result<(), Failure> {
     let began = Instant::now();
-    let family = supervisor(context)?;
-    let has_run = family.is_some();
-    if let Some(mut family) = family {
+    let tree = supervisor(context)?;
+    let has_run = tree.is_some();
+    if let Some(mut tree) = tree {
         let is_orderly =
             !grace.is_zero() && ask(context, &Order::Stop).is_ok_and(|status| !is_broken(&status));
-        let mut list = || Process::all().map(|all| family.living(&all)).map_err(Failure::generic);
+        let mut list = || Process::all().map(|all| tree.living(&all)).map_err(Failure::generic);
         // The supervisor exits after the server, but its jobs do not.
         let is_running =
             || supervisor(context).ok().flatten().is_some_and(|own| own.living_leader().is_some());

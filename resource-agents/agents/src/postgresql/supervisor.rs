@@ -19,11 +19,11 @@ use super::control::{self, Order, Status};
 use super::directory::{Directory, space};
 use super::installation::Installation;
 use super::journal::Journal;
+use super::maintenance::{self, Checked};
 use super::observe::{Known, Observer, QUERY_TIME};
 use super::server::Postmaster;
 use super::settings::{self, Replication};
 use super::sql::Connection;
-use super::upkeep::{self, Checked};
 use super::watchdog::Watchdog;
 use super::{METADATA, jobs};
 use crate::ocf::Context;
@@ -33,7 +33,7 @@ const PAUSES: [Duration; 3] =
     [Duration::from_millis(10), Duration::from_millis(100), Duration::from_millis(500)];
 const BUSY_TIME: Duration = Duration::from_secs(2);
 const UPKEEP_EVERY: Duration = Duration::from_secs(1);
-/// Settings are checked this often, and in each upkeep for some time after a reload.
+/// Settings are checked this often, and in each maintenance run for some time after a reload.
 const CHECK_EVERY: Duration = Duration::from_secs(10);
 /// The loop counts as hung after an iteration this long. It may have to wait for an adopted server to shut
 /// down.
@@ -314,7 +314,7 @@ impl Supervisor {
         let has_acted = action.is_some();
         let done = action.map_or(Ok(()), |action| self.carry_out(action, shared.as_ref()));
         // Standbys connect as soon as they learn of a new primary.
-        self.upkeep(&local, shared.as_ref(), report.state)
+        self.maintenance(&local, shared.as_ref(), report.state)
             .unwrap_or_else(|error| self.failed(&error));
         let is_published = shared.as_ref().is_some_and(|shared| {
             let is_missing = !shared.reports.contains_key(&self.node);
@@ -472,7 +472,7 @@ impl Supervisor {
         report.problem = Some(problems.join("; ")).filter(|text| !text.is_empty());
     }
 
-    fn upkeep(
+    fn maintenance(
         &mut self,
         local: &Local,
         shared: Option<&Shared>,
@@ -497,7 +497,7 @@ impl Supervisor {
         self.write_settings(!removed.is_empty())?;
         let Some(sql) = &self.sql else { return Ok(()) };
         if needs_role {
-            upkeep::ensure_role(sql, &self.config)
+            maintenance::ensure_role(sql, &self.config)
                 .context("cannot create the role for replication")?;
             self.has_role = true;
         }
@@ -505,13 +505,13 @@ impl Supervisor {
             .checked_at
             .is_none_or(|at| at < self.reloaded_at + UPKEEP_EVERY || at.elapsed() >= CHECK_EVERY)
         {
-            self.checked = upkeep::check_settings(sql, &self.config)?;
+            self.checked = maintenance::check_settings(sql, &self.config)?;
             (self.checked_at, self.replication.is_logical) =
                 (Some(Instant::now()), self.checked.is_logical);
             jobs::expire_diverged(&self.config);
         }
         let Some(Shared { reports, .. }) = shared else { return Ok(()) };
-        upkeep::maintain_slots(sql, &self.node, &self.cluster.nodes, reports, local.has_room)
+        maintenance::maintain_slots(sql, &self.node, &self.cluster.nodes, reports, local.has_room)
             .context("cannot update the replication slots")
     }
 }

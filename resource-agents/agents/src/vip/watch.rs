@@ -4,7 +4,7 @@
 //! immediately which other nodes could serve an address. This thread does the I/O for that: it reads the
 //! interfaces, pings gateways, and sends announcements and tickle ACKs. The policy is in `machine.rs`.
 
-mod damper;
+mod debounce;
 mod machine;
 
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ use super::{METADATA, announce, tickle};
 use crate::ocf::Context;
 use machine::{Action, Snapshot, Watched};
 
-pub use damper::Fault;
+pub use debounce::Fault;
 
 /// Minimum interval between rounds, regardless of the event rate.
 const ROUND_MIN: Duration = Duration::from_millis(20);

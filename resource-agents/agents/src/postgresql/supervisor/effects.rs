@@ -8,9 +8,9 @@ use database_replication::{Action, Job, Quorum, Report, Role, Shared};
 
 use super::{Event, Supervisor, setup};
 use crate::postgresql::jobs::Work;
+use crate::postgresql::maintenance::Checked;
 use crate::postgresql::observe::{Observer, QUERY_TIME};
 use crate::postgresql::server::Postmaster;
-use crate::postgresql::upkeep::Checked;
 use crate::postgresql::{cluster, settings};
 
 impl Supervisor {

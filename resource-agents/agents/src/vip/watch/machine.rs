@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use resource_agents_netlink::{Address, Link, Route};
 
-use super::damper::{Damper, Fault};
+use super::debounce::{Debouncer, Fault};
 use crate::vip::announce::has_neighbours;
 use crate::vip::config::{Config, Gateway};
 use crate::vip::gateway::Target;
@@ -39,7 +39,7 @@ pub(super) struct Watched {
     nic: Option<String>,
     /// When the interface last had no link.
     link_lost: Option<Duration>,
-    damper: Damper,
+    debouncer: Debouncer,
     is_here: bool,
     announcements: Vec<Duration>,
     tickles: Vec<Duration>,
@@ -54,7 +54,7 @@ impl Watched {
                 config,
                 nic: None,
                 link_lost: None,
-                damper: Damper::default(),
+                debouncer: Debouncer::default(),
                 is_here: false,
                 announcements: Vec::new(),
                 tickles: Vec::new(),
@@ -141,8 +141,9 @@ impl Watched {
         network: &Snapshot,
         missed: impl Fn(&Target) -> u32,
     ) -> Vec<Action> {
-        let (problem, was_failing) = (self.problem(now, network, missed), self.damper.is_failing());
-        self.damper.observe(now, problem);
+        let (problem, was_failing) =
+            (self.problem(now, network, missed), self.debouncer.is_failing());
+        self.debouncer.observe(now, problem);
         let holder = self.holder(network);
         let was_here = std::mem::replace(&mut self.is_here, holder.is_some());
         let Some(link) = holder else {
@@ -150,7 +151,7 @@ impl Watched {
             self.tickles.clear();
             return Vec::new();
         };
-        if was_failing && !self.damper.is_failing() {
+        if was_failing && !self.debouncer.is_failing() {
             self.announce_again(now);
         }
         if !was_here && self.config.tickle {
@@ -175,7 +176,7 @@ impl Watched {
     }
 
     pub(super) fn fault(&self) -> Option<Fault> {
-        self.damper.fault()
+        self.debouncer.fault()
     }
 
     /// The address, if the other nodes need to know its connections.
@@ -185,7 +186,12 @@ impl Watched {
 
     /// When the next step is due, even if nothing changes.
     pub(super) fn deadline(&self) -> Option<Duration> {
-        self.announcements.iter().chain(&self.tickles).copied().chain(self.damper.deadline()).min()
+        self.announcements
+            .iter()
+            .chain(&self.tickles)
+            .copied()
+            .chain(self.debouncer.deadline())
+            .min()
     }
 }
 

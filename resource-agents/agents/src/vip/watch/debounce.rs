@@ -32,14 +32,14 @@ struct Episode {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Damper {
+pub(super) struct Debouncer {
     episode: Option<Episode>,
     hold: Duration,
     cleared: Option<Duration>,
     now: Duration,
 }
 
-impl Damper {
+impl Debouncer {
     /// Records the current problem, if any.
     pub(super) fn observe(&mut self, now: Duration, problem: Option<String>) {
         self.now = now;
@@ -92,15 +92,15 @@ mod tests {
 
     /// The state changes, in milliseconds, for a link that fails in these periods.
     fn verdicts(outages: &[(u64, u64)]) -> Vec<(u64, Option<bool>)> {
-        let (mut damper, mut changes, mut last) = (Damper::default(), Vec::new(), None);
+        let (mut debouncer, mut changes, mut last) = (Debouncer::default(), Vec::new(), None);
         for ms in 0..30_000 {
             let now = Duration::from_millis(ms);
             let is_edge = outages.iter().any(|(from, to)| ms == *from || ms == *to);
-            if is_edge || damper.deadline() == Some(now) {
+            if is_edge || debouncer.deadline() == Some(now) {
                 let fails = outages.iter().any(|(from, to)| (*from..*to).contains(&ms));
-                damper.observe(now, fails.then(String::new));
+                debouncer.observe(now, fails.then(String::new));
             }
-            let verdict = damper.fault().map(|fault| fault.is_confirmed);
+            let verdict = debouncer.fault().map(|fault| fault.is_confirmed);
             if std::mem::replace(&mut last, verdict) != verdict {
                 changes.push((ms, verdict));
             }

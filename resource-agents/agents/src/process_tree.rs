@@ -111,11 +111,11 @@ mod tests {
 
     #[test]
     fn descendants_in_other_sessions_stay_members_after_the_leader_has_ended() {
-        let mut family = ProcessTree::new(10, 500);
+        let mut tree = ProcessTree::new(10, 500);
         let all = [process(10, 1, 10, 500), process(9, 10, 9, 501), process(12, 1, 12, 502)];
-        assert_eq!(family.living(&all), [10, 9]);
-        assert_eq!(family.living(&[process(9, 1, 9, 501), all[2]]), [9]);
-        assert_eq!(family.living(&[process(9, 1, 9, 900)]), [0; 0]);
+        assert_eq!(tree.living(&all), [10, 9]);
+        assert_eq!(tree.living(&[process(9, 1, 9, 501), all[2]]), [9]);
+        assert_eq!(tree.living(&[process(9, 1, 9, 900)]), [0; 0]);
     }
 
     #[test]
