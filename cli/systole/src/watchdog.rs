@@ -2,8 +2,7 @@
 //! itself, since only it knows whether a lost node's watchdog has fired.
 
 use admin_base::print::{complain, exit_status, print};
-use fence_agents_options::Kind::{Switch, Text};
-use fence_agents_options::{Agent, RawOptions, Spec, metadata, spec, usage};
+use fence_agents_options::{Agent, RawOptions, Spec, metadata, usage};
 
 pub(crate) const NAMES: &[&str] = &["fence_watchdog"];
 
@@ -23,9 +22,9 @@ const AGENT: Agent = Agent {
 };
 
 const SPECS: &[Spec] = &[
-    spec("action", Some('o'), "action", "action", Text, Some("off"), "Fencing action"),
-    spec("version", Some('V'), "version", "", Switch, None, "Print the version"),
-    spec("usage", Some('h'), "help", "", Switch, None, "Print this help"),
+    Spec::text("action", "action", "Fencing action").short('o').by_default("off"),
+    Spec::switch("version", "Print the version").short('V'),
+    Spec::switch("usage", "Print this help").short('h').long("help"),
 ];
 
 /// Runs the agent with the command line `args`, or with options from standard input if there is none.
