@@ -18,10 +18,13 @@ mod bans;
 mod cache;
 mod constraint;
 mod duration;
+pub mod exit;
 mod fence_agent;
 mod fencing;
 mod maintained;
+mod metadata;
 mod model;
+pub mod moves;
 mod nvpair;
 mod options;
 mod reader;
@@ -47,6 +50,7 @@ pub use constraint::{
     TicketConstraint,
 };
 pub use duration::misread_duration;
+pub use exit::exit_status_text;
 pub use fence_agent::FenceAgent;
 pub use fencing::{
     FenceDevice, FenceLevel, FenceTarget, Fencing, NamePattern, WATCHDOG_AGENT, fencing,
@@ -56,6 +60,7 @@ pub use maintained::{
     AttributeEdit, MaintainedChange, RecordedNode, RemoteNode, TransientAttribute,
     has_maintained_configuration, node_names, remote_nodes,
 };
+pub use metadata::{AgentAction, AgentMetadata, AgentParameter, SUPPLIED_FENCE_PARAMETERS};
 pub use model::{
     Configuration, Model, NodeDef, NodeType, TicketState, cluster_options, depends_on_time,
     has_access_control, has_resource_value, remote_port,
@@ -81,14 +86,16 @@ pub use settings::{
     without_effect,
 };
 pub use status::{
-    ExecStatus, HistoryOp, NodeHistory, NodeState, ResourceHistory, exit_status_text,
-    expected_status, parse_op_key,
+    ExecStatus, HistoryOp, NodeHistory, NodeState, ResourceHistory, expected_status, parse_op_key,
 };
 pub use text::{
     base_name, compare_versions, eq_ci, is_true, numeric_cmp, parse_bool, parse_ms, scan_int,
     scan_min_int, seconds_of_ms, timeout_ms,
 };
-pub use time::{Time, ctime_text, parse_duration_seconds, parse_interval_ms};
+pub use time::{
+    Fields, IsoDuration, IsoError, Syntax, Time, ctime_text, parse_duration_seconds,
+    parse_interval_ms,
+};
 pub use unsupported::unsupported;
 
 /// Maximum length of an agent's exit reason, in bytes. All nodes store and log it.

@@ -7,10 +7,9 @@ use regex::Regex;
 
 use crate::attrs::{Attrs, Str};
 use crate::reader::Reader;
-use crate::role::Role;
 use crate::score::parse_score;
 use crate::text::{compare_versions, eq_ci, scan_int, scan_prefix};
-use crate::time::{Time, parse_interval_ms};
+use crate::time::{IsoDuration, Time, parse_interval_ms};
 
 /// The earliest time at which an evaluated rule's result changes, in seconds since the epoch.
 pub type NextChange = Option<i64>;
@@ -224,12 +223,6 @@ impl Rule {
         self.score.as_deref().and_then(parse_score)
     }
 
-    /// The role that it applies to; `Err` if that is not valid.
-    #[allow(clippy::result_unit_err, reason = "there is just one thing to say")]
-    pub fn role_value(&self) -> Result<Role, ()> {
-        self.role.as_deref().map_or(Ok(Role::Unknown), |r| Role::parse(r).ok_or(()))
-    }
-
     /// Evaluates the rule, lowering `next` to the next time its result changes.
     pub fn evaluate(&self, input: &RuleInput<'_>, next: &mut NextChange) -> bool {
         let Some(combine) = self.combine else { return false };
@@ -411,18 +404,9 @@ fn read_date(reader: &Reader<'_>, node: Node<'_>) -> Result<Condition, Invalid> 
 
 fn add_duration(start: Time, duration: Node<'_>) -> Option<Time> {
     duration.attr("id")?;
-    let get = |name: &str| match duration.attr(name) {
-        None => Some(0),
-        Some(text) => scan_int(text),
-    };
-    let (years, months) = (get("years")?, get("months")?);
-    let days = get("weeks")?.saturating_mul(7).saturating_add(get("days")?);
-    let seconds = days
-        .saturating_mul(86_400)
-        .saturating_add(get("hours")?.saturating_mul(3600))
-        .saturating_add(get("minutes")?.saturating_mul(60))
-        .saturating_add(get("seconds")?);
-    Some(start.plus_years(years).plus_months(months.clamp(-100_000, 100_000)).plus(seconds))
+    let duration = IsoDuration::of_element(duration)?;
+    let months = duration.months.clamp(-100_000, 100_000);
+    Some(start.plus_duration(IsoDuration { months, ..duration }, 1))
 }
 
 /// Fields of a date with the bounds of each.

@@ -1,5 +1,7 @@
 //! An agent's help and metadata.
 
+use cib_xml::{escaped_attribute, escaped_text};
+
 use crate::{Kind, Spec};
 
 /// An agent's self-description.
@@ -14,10 +16,6 @@ pub struct Agent {
     pub actions: &'static [&'static str],
 }
 
-fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
-}
-
 /// One `parameter` element; `old` for the deprecated name of the same option.
 fn parameter(spec: &Spec, old: bool) -> String {
     let (name, note) = match (spec.old_name, old) {
@@ -26,8 +24,6 @@ fn parameter(spec: &Spec, old: bool) -> String {
         (None, _) => (spec.name, String::new()),
     };
     let required = u8::from(spec.required);
-    let short = spec.short.map(|letter| format!("-{letter}, ")).unwrap_or_default();
-    let value = if spec.takes_value() { format!("=[{}]", spec.value) } else { String::new() };
     let kind = match spec.kind {
         Kind::Text => "string",
         Kind::Integer => "integer",
@@ -35,7 +31,7 @@ fn parameter(spec: &Spec, old: bool) -> String {
         Kind::Switch => "boolean",
         Kind::Choice(_) => "select",
     };
-    let default = spec.default.map(|text| format!(" default=\"{}\"", escape(text)));
+    let default = spec.default.map(|text| format!(" default=\"{}\"", escaped_attribute(text)));
     let default = default.unwrap_or_default();
     let content = match spec.kind {
         Kind::Choice(choices) => {
@@ -49,12 +45,12 @@ fn parameter(spec: &Spec, old: bool) -> String {
     };
     format!(
         "\t<parameter name=\"{name}\" unique=\"0\" required=\"{required}\"{note}>\n\
-         \t\t<getopt mixed=\"{short}--{}{value}\" />\n\
+         \t\t<getopt mixed=\"{}\" />\n\
          \t\t{content}\n\
          \t\t<shortdesc lang=\"en\">{}</shortdesc>\n\
          \t</parameter>\n",
-        spec.long,
-        escape(spec.text)
+        spec.synopsis(),
+        escaped_text(spec.text)
     )
 }
 
@@ -77,8 +73,8 @@ pub fn metadata(name: &str, agent: &Agent) -> String {
          <parameters>\n{parameters}</parameters>\n\
          <actions>\n{actions}</actions>\n\
          </resource-agent>",
-        escape(agent.short),
-        escape(agent.long)
+        escaped_attribute(agent.short),
+        escaped_text(agent.long)
     )
 }
 
@@ -86,10 +82,7 @@ pub fn metadata(name: &str, agent: &Agent) -> String {
 pub fn usage(name: &str, agent: &Agent) -> String {
     let mut text = format!("Usage:\n\t{name} [options]\nOptions:\n");
     for spec in agent.specs {
-        let short = spec.short.map(|letter| format!("-{letter}, ")).unwrap_or_default();
-        let value = if spec.takes_value() { format!("=[{}]", spec.value) } else { String::new() };
-        let option = format!("{short}--{}{value}", spec.long);
-        text.push_str(&format!("   {option:<34} {}\n", spec.text));
+        text.push_str(&format!("   {:<34} {}\n", spec.synopsis(), spec.text));
     }
     let name_of = |action: &&str| action.split('"').nth(1).unwrap_or_default().to_owned();
     let actions: Vec<String> = agent.actions.iter().map(name_of).collect();
