@@ -4,14 +4,7 @@ use std::collections::BTreeMap;
 
 use cib_model::parse_bool;
 use text_base::Lookalike;
-
-/// Distribution-specific paths. Existing files are read in this order, and the last assignment wins.
-pub const FILES: [&str; 4] = [
-    "/etc/default/pacemaker",
-    "/etc/sysconfig/pacemaker",
-    "/etc/default/sbd",
-    "/etc/sysconfig/sbd",
-];
+pub use text_environment::FILES;
 
 /// One known variable.
 pub struct Variable {
@@ -252,17 +245,9 @@ impl Environment {
         Ok(environment)
     }
 
-    /// Parses a file. Lines that are not assignments are skipped, as systemd does.
+    /// Applies the assignments in a file.
     pub fn read(&mut self, text: &str) {
-        for line in text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';'])) {
-            let Some((name, value)) = line.split_once('=') else { continue };
-            let exported =
-                name.strip_prefix("export").filter(|n| n.starts_with(char::is_whitespace));
-            let name = exported.unwrap_or(name).trim();
-            let value = value.trim();
-            let quoted = ['"', '\''].iter().find_map(|q| value.strip_prefix(*q)?.split(*q).next());
-            self.set(name, quoted.unwrap_or(value));
-        }
+        text_environment::assignments(text).for_each(|(name, value)| self.set(name, value));
     }
 
     /// Sets a variable. One without a name or a value counts as not set.

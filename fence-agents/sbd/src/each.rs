@@ -6,7 +6,7 @@ use std::sync::mpsc::channel;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crm_settings::environment::Environment;
+use text_environment::{FILES, assignments};
 
 use crate::disk::Error;
 
@@ -26,8 +26,12 @@ pub fn disks_named(list: &str) -> Vec<PathBuf> {
 /// # Errors
 /// If one of them cannot be read.
 pub fn configured_disks() -> Result<Vec<PathBuf>, text_files::Error> {
-    let environment = Environment::from_files(text_files::read_optional)?;
-    Ok(disks_named(environment.get("SBD_DEVICE").unwrap_or_default()))
+    let mut text = String::new();
+    for file in FILES {
+        text.extend([text_files::read_optional(file)?.unwrap_or_default(), "\n".to_owned()]);
+    }
+    let last = assignments(&text).filter(|(name, _)| *name == "SBD_DEVICE").last();
+    Ok(disks_named(last.map_or("", |(_, list)| list)))
 }
 
 /// Runs `work` on all disks in parallel. A hung disk costs at most the timeout. Results are in disk order.

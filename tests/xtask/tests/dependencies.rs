@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::Value;
 
 /// Crates without clock, socket, file, environment or randomness of their own.
-const PURE: [&str; 26] = [
+const PURE: [&str; 27] = [
     "cib-model",
     "cib-schema",
     "cib-store",
@@ -34,6 +34,7 @@ const PURE: [&str; 26] = [
     "membership-synchrony",
     "membership-totem",
     "text-base",
+    "text-environment",
 ];
 
 /// External crates that pure crates may use: data and computation only.
@@ -154,6 +155,11 @@ fn membership_does_not_depend_on_cib_or_crm() {
 #[test]
 fn cib_does_not_depend_on_crm() {
     check("rule 2", |name, used| !name.starts_with("cib-") || !used.starts_with("crm-"));
+}
+
+#[test]
+fn fence_agents_do_not_depend_on_crm() {
+    check("rule 9", |name, used| !name.starts_with("fence-agents-") || !used.starts_with("crm-"));
 }
 
 /// `cib-model` reads and writes CIBs for them.
