@@ -11,10 +11,9 @@ use crm_api::{LinkHealth, Membership, PeerHealth, Response, RingHealth, exit};
 use crm_node::Input;
 use membership_base::{Incarnation, NodeId};
 use membership_clients::{Clients, Order};
-use membership_conf::agreement::{BUSY, VIEW_CHANGED};
 use membership_conf::{CmapEntry, Config, Logging, Watchdog};
 use membership_transport::{
-    self as transport, Event, Guarantee, Liveness, Pulse, SubmitError, Transport,
+    self as transport, Event, Guarantee, Liveness, Pulse, ReloadError, SubmitError, Transport,
 };
 use membership_witness::Device;
 use tokio::sync::mpsc;
@@ -253,16 +252,15 @@ impl Ring {
     /// Changes the configuration on all members.
     pub(crate) fn reload(&self, request: transport::Reload, answer: mpsc::Sender<Response>) {
         let to = answer.clone();
-        let done = move |result: Result<Vec<_>, String>| {
+        let done = move |result: Result<Vec<_>, ReloadError>| {
             // The client may have disconnected.
             let _ = to.try_send(match result {
                 Ok(changes) => {
                     Response::Reloaded(changes.iter().map(ToString::to_string).collect())
                 }
-                Err(reason) => {
-                    let passes = [BUSY, VIEW_CHANGED].contains(&&*reason);
-                    let code = if passes { exit::BUSY } else { exit::ERROR };
-                    Response::Failed { code, reason }
+                Err(ReloadError::Conflict(reason)) => Response::Failed { code: exit::BUSY, reason },
+                Err(ReloadError::Rejected(reason)) => {
+                    Response::Failed { code: exit::ERROR, reason }
                 }
             });
         };
@@ -558,8 +556,6 @@ fn health(status: &transport::Status, names: &BTreeMap<NodeId, String>) -> RingH
 
 #[cfg(test)]
 mod tests {
-    use membership_conf::Change;
-
     use super::*;
 
     /// Accepts all messages.
@@ -585,7 +581,7 @@ mod tests {
         fn reload(
             &self,
             _: transport::Reload,
-            _: Box<dyn FnOnce(Result<Vec<Change>, String>) + Send>,
+            _: transport::ReloadAnswer,
         ) -> Result<(), SubmitError> {
             Err(SubmitError::Stopped)
         }

@@ -17,7 +17,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use membership_base::{Guarantee, Instant, NodeId, Versions};
-use membership_conf::{Change, Config};
+use membership_conf::Config;
 use membership_quorum::NodeVotes;
 use membership_totem::RingId;
 use membership_transport::{Event, Membership, Pulse, Reload, Status, SubmitError, rules};
@@ -179,11 +179,7 @@ impl Membership for Corosync {
         self.post(DriverRequest::Unblock)
     }
 
-    fn reload(
-        &self,
-        _: Reload,
-        _: Box<dyn FnOnce(Result<Vec<Change>, String>) + Send>,
-    ) -> Result<(), SubmitError> {
+    fn reload(&self, _: Reload, _: membership_transport::ReloadAnswer) -> Result<(), SubmitError> {
         Err(SubmitError::Elsewhere(
             "the configuration is managed by Corosync: change the file on all nodes and run \
              'corosync-cfgtool -R'",

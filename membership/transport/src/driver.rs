@@ -31,7 +31,8 @@ use crate::mail::Mailbox;
 use crate::pulse::Pulse;
 use crate::realtime;
 use crate::shared::{
-    Event, GROUPS_MAX, Options, Reload, Shared, SilenceLimit, Sink, StartError, Status, silence,
+    Event, GROUPS_MAX, Options, Reload, ReloadAnswer, Shared, SilenceLimit, Sink, StartError,
+    Status, silence,
 };
 use crate::socket::{LinkSocket, SegmentBatch};
 use crate::state::{self, Saved};
@@ -52,7 +53,6 @@ const REALIGN_DELAY: Duration = Duration::from_secs(30);
 const LEAVE_TIMEOUT: Duration = Duration::from_millis(500);
 const LEAVE_LINGER: Duration = Duration::from_millis(20);
 
-pub(crate) use reload::Answer;
 use reload::{Candidate, Read};
 pub use settings::rules;
 use settings::settings;
@@ -72,9 +72,9 @@ pub(crate) enum DriverRequest {
     Status(Box<dyn FnOnce(Status) + Send>),
     /// A previously unresolved address was resolved.
     Resolved(Unresolved, SocketAddr),
-    Reload(Reload, Answer),
+    Reload(Reload, ReloadAnswer),
     /// The configuration that a tool wants to load has been read.
-    Read(Box<Result<(Read, Reload), String>>, Answer),
+    Read(Box<Result<(Read, Reload), String>>, ReloadAnswer),
     /// The local file has been read to propose it to members with another configuration.
     Align(Result<Proposal, String>),
     /// A proposal has been validated.
@@ -150,7 +150,7 @@ pub(crate) struct Driver {
     checking: bool,
     agreement: Agreement,
     /// Reply callback of the local tool that proposed a configuration.
-    asker: Option<Answer>,
+    asker: Option<ReloadAnswer>,
     /// The configuration this node has declared itself ready to adopt.
     candidate: Option<Candidate>,
     /// The changes made by the last agreement.

@@ -10,7 +10,6 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use membership_base::{Incarnation, NodeId};
-use membership_conf::Change;
 use membership_qdevice::wire;
 use membership_quorum::Control;
 use membership_totem::Guarantee;
@@ -21,7 +20,9 @@ use crate::driver::{Driver, DriverRequest, DriverShared};
 use crate::keyfile;
 use crate::mail::{Mailbox, Refusal};
 use crate::pulse::Pulse;
-use crate::shared::{BACKLOG_MAX, GROUPS_MAX, Options, Reload, Shared, Sink, StartError, Status};
+use crate::shared::{
+    BACKLOG_MAX, GROUPS_MAX, Options, Reload, ReloadAnswer, Shared, Sink, StartError, Status,
+};
 use crate::state;
 
 /// Maximum message size.
@@ -97,11 +98,7 @@ pub trait Membership: Send + Sync {
     ///
     /// # Errors
     /// If the node has left the ring.
-    fn reload(
-        &self,
-        request: Reload,
-        answer: Box<dyn FnOnce(Result<Vec<Change>, String>) + Send>,
-    ) -> Result<(), SubmitError>;
+    fn reload(&self, request: Reload, answer: ReloadAnswer) -> Result<(), SubmitError>;
 
     /// Requests the status, which is passed to `answer` on the ring thread.
     ///
@@ -296,11 +293,7 @@ impl Membership for Transport {
         self.post(DriverRequest::Control(Control::CancelWaitForAll))
     }
 
-    fn reload(
-        &self,
-        request: Reload,
-        answer: Box<dyn FnOnce(Result<Vec<Change>, String>) + Send>,
-    ) -> Result<(), SubmitError> {
+    fn reload(&self, request: Reload, answer: ReloadAnswer) -> Result<(), SubmitError> {
         self.post(DriverRequest::Reload(request, answer))
     }
 

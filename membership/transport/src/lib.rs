@@ -23,5 +23,7 @@ pub use handle::{Membership, SubmitError, Transport, begin_incarnation};
 pub use keyfile::{Key, KeyError, keygen, load_key};
 pub use membership_totem::{Guarantee, Liveness, Phase, Reason, RingId};
 pub use pulse::Pulse;
-pub use shared::{Event, LinkStatus, Options, Reload, SilenceLimit, StartError, Status};
+pub use shared::{
+    Event, LinkStatus, Options, Reload, ReloadAnswer, ReloadError, SilenceLimit, StartError, Status,
+};
 pub use socket::unread_bytes;

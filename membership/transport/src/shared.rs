@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use membership_base::{Delivered, Incarnation, NodeId, PROTOCOL, Versions, View};
-use membership_conf::{CmapEntry, Config};
+use membership_conf::{Change, CmapEntry, Config};
 use membership_qdevice::wire::RingId;
 use membership_totem::Reason;
 use nix::sys::eventfd::EventFd;
@@ -86,6 +86,20 @@ pub struct Reload {
     /// Nodes that are not members and not known to be down: they cannot be removed.
     pub lost: BTreeSet<NodeId>,
 }
+
+/// Why a reload changed nothing.
+#[derive(Debug, thiserror::Error)]
+pub enum ReloadError {
+    /// Another reload or a membership change interfered; a retry may succeed.
+    #[error("{0}")]
+    Conflict(String),
+    /// The configuration is invalid, or a member cannot apply it.
+    #[error("{0}")]
+    Rejected(String),
+}
+
+/// Receives the changes that all members have made.
+pub type ReloadAnswer = Box<dyn FnOnce(Result<Vec<Change>, ReloadError>) + Send>;
 
 /// Why the ring cannot be started.
 #[derive(Debug, thiserror::Error)]

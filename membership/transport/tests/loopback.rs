@@ -252,7 +252,8 @@ fn start_from_file(port: u16, text: &str, me: u32) -> (End, std::path::PathBuf) 
 
 fn reload(end: &End, request: Reload) -> Result<Vec<String>, String> {
     let (sender, answer) = channel();
-    let answered = move |result: Result<Vec<membership_conf::Change>, String>| {
+    let answered = move |result: Result<Vec<membership_conf::Change>, _>| {
+        let result = result.map_err(|error: membership_transport::ReloadError| error.to_string());
         let texts = result.map(|all| all.iter().map(ToString::to_string).collect());
         let _ = sender.send(texts);
     };

@@ -24,16 +24,13 @@ use super::settings::{rules, settings};
 use super::{Driver, DriverRequest, FOR_CONFIGURATION};
 use crate::address::{self, PeerAddresses, Unresolved};
 use crate::keyfile::{self, Key};
-use crate::shared::{Event, Reload};
+use crate::shared::{Event, Reload, ReloadAnswer, ReloadError};
 use crate::socket::LinkSocket;
 
 /// Polling interval while files are being installed.
 const INSTALL_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Maximum size of a configuration file distributed to the members.
 const TEXT_MAX: usize = 1 << 20;
-
-/// Receives the changes that all members have made, or why nothing was changed.
-pub(crate) type Answer = Box<dyn FnOnce(Result<Vec<Change>, String>) + Send>;
 
 /// The current files and the changes they imply.
 pub(crate) struct Read {
@@ -237,14 +234,15 @@ impl Driver {
     }
 
     /// Handles a tool's reload request, validating the local file before involving other nodes.
-    pub(super) fn reload(&mut self, request: Reload, answer: Answer) {
+    pub(super) fn reload(&mut self, request: Reload, answer: ReloadAnswer) {
         let reader = match self.reader() {
-            _ if self.reading => return answer(Err(BUSY.to_owned())),
+            _ if self.reading => return answer(Err(ReloadError::Conflict(BUSY.to_owned()))),
             _ if request.text.as_ref().is_some_and(|text| text.len() > TEXT_MAX) => {
-                return answer(Err(format!("the file is larger than {TEXT_MAX} bytes")));
+                let reason = format!("the file is larger than {TEXT_MAX} bytes");
+                return answer(Err(ReloadError::Rejected(reason)));
             }
             Ok(reader) => reader,
-            Err(reason) => return answer(Err(reason)),
+            Err(reason) => return answer(Err(ReloadError::Rejected(reason))),
         };
         self.reading = true;
         self.spawn_read(move || {
@@ -263,7 +261,7 @@ impl Driver {
     }
 
     /// Proposes the configuration that was read for a tool.
-    pub(super) fn propose(&mut self, read: Result<(Read, Reload), String>, answer: Answer) {
+    pub(super) fn propose(&mut self, read: Result<(Read, Reload), String>, answer: ReloadAnswer) {
         self.reading = false;
         let checked = read.and_then(|(read, request)| {
             self.check_safe(&read, &request.lost)?;
@@ -274,13 +272,13 @@ impl Driver {
         self.propose_checked(checked, answer);
     }
 
-    fn propose_checked(&mut self, checked: Result<Proposal, String>, answer: Answer) {
+    fn propose_checked(&mut self, checked: Result<Proposal, String>, answer: ReloadAnswer) {
         match checked {
-            Err(reason) => answer(Err(reason)),
+            Err(reason) => answer(Err(ReloadError::Rejected(reason))),
             Ok(mut proposal) => {
                 proposal.generation = self.generation + u64::from(!proposal.aligns);
                 if !self.agreement.propose(proposal) {
-                    return answer(Err(BUSY.to_owned()));
+                    return answer(Err(ReloadError::Conflict(BUSY.to_owned())));
                 }
                 self.asker = Some(answer);
                 self.agree();
@@ -366,7 +364,7 @@ impl Driver {
     }
 
     pub(super) fn propose_own(&mut self, proposal: Result<Proposal, String>) {
-        let log = |result: Result<_, String>| match result {
+        let log = |result: Result<_, ReloadError>| match result {
             Ok(_) => tracing::info!("all members have the same configuration again"),
             Err(reason) => tracing::warn!(
                 "the members have different configurations; make their corosync.conf the same and \
@@ -445,13 +443,13 @@ impl Driver {
                 Effect::Answer(result) => {
                     let Some(answer) = self.asker.take() else { continue };
                     let changes = std::mem::take(&mut self.adopted);
-                    answer(result.map(|()| changes).map_err(|all| self.format_problems(&all)));
+                    answer(result.map(|()| changes).map_err(|all| self.reload_error(&all)));
                 }
             }
         }
     }
 
-    fn format_problems(&self, problems: &[Problem]) -> String {
+    fn reload_error(&self, problems: &[Problem]) -> ReloadError {
         let mut by_text: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for Problem { node, text } in problems {
             let name = node.and_then(|id| self.config.node_name(id));
@@ -461,7 +459,12 @@ impl Driver {
             true => text.to_owned(),
             false => format!("{}: {text}", nodes.join(", ")),
         };
-        by_text.into_iter().map(line).collect::<Vec<_>>().join("\n")
+        let text = by_text.into_iter().map(line).collect::<Vec<_>>().join("\n");
+        // Only the agreement protocol itself reports a problem without a node.
+        match problems.iter().all(|problem| problem.node.is_none()) {
+            true => ReloadError::Conflict(text),
+            false => ReloadError::Rejected(text),
+        }
     }
 
     /// The result of [`Effect::Check`].
