@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::Context;
 use cib_store::Requester;
 use crm_api::{EventKind, Request, Response, exit};
-use crm_node::{Driver, Input, Node, Question};
+use crm_node::{Authorization, Driver, Input, Node, Question};
 use crm_settings::environment::Environment;
 use membership_base::Instant;
 use membership_conf::CmapEntry;
@@ -28,6 +28,7 @@ use crate::disks::{self, Disks};
 use crate::errands::FileWorker;
 use crate::files::CibFiles;
 use crate::idle::IgnoredSettings;
+use crate::ipc::{failed, reply};
 use crate::kept_attributes::AttributeFile;
 use crate::load::LoadMeter;
 use crate::log::Log;
@@ -493,74 +494,52 @@ impl Daemon {
         }
     }
 
+    /// Answers requests about the ring and the history, and passes all others to the node.
     fn asked(&mut self, asked: ipc::ClientRequest) {
         let ipc::ClientRequest { who, request, answer } = asked;
-        let to = answer.clone();
-        let reply = move |response| {
-            // The client may have disconnected.
-            let _ = to.try_send(response);
-        };
+        match self.node.authorize(&who, &request) {
+            Authorization::Allowed => {}
+            Authorization::SubjectToAcls => return self.submit(who, request, answer),
+            Authorization::Denied(response) => return reply(&answer, response),
+        }
         match request {
             Request::Subscribe => {
-                reply(Response::Done);
+                reply(&answer, Response::Done);
                 self.subscribers.push((who, answer));
-            }
-            Request::Membership
-            | Request::Cmap { .. }
-            | Request::Absences
-            | Request::History { .. }
-            | Request::Log { .. }
-                if self.node.restricts(&who) =>
-            {
-                let what = match request {
-                    Request::History { .. } => "history",
-                    Request::Log { .. } => "log",
-                    _ => "membership",
-                };
-                let reason = format!(
-                    "user {} is not permitted to view the {what}: ACLs cannot be applied to it",
-                    who.user
-                );
-                reply(Response::Failed { code: exit::INSUFFICIENT_PRIVILEGES, reason });
             }
             Request::History { id, limit } => self.archive.read(id, limit, answer),
             Request::Membership => self.ring.membership(self.node.names().clone(), answer),
             Request::Cmap { prefix } => self.ring.cmap(prefix, self.statistics(), answer),
-            Request::ExpectVotes(votes) if who.user == "root" => {
-                reply(self.ring.expect_votes(votes));
-            }
-            Request::CancelWaitForAll if who.user == "root" => {
-                reply(self.ring.cancel_wait_for_all());
-            }
-            Request::Reload { text, new_key } if who.user == "root" => {
+            Request::ExpectVotes(votes) => reply(&answer, self.ring.expect_votes(votes)),
+            Request::CancelWaitForAll => reply(&answer, self.ring.cancel_wait_for_all()),
+            Request::Reload { text, new_key } => {
                 let lost = self.node.lost(self.clock.now());
                 self.ring.reload(transport::Reload { text, new_key, lost }, answer);
             }
-            request => {
-                if self.ring.is_busy() {
-                    let reason = "too many messages to other members are queued; try again later";
-                    reply(Response::Failed { code: exit::BUSY, reason: reason.to_owned() });
-                    return;
-                }
-                if self.clients.len() >= CLIENTS_MAX {
-                    self.clients.retain(|_, client| !client.is_closed());
-                }
-                if self.clients.len() >= CLIENTS_MAX {
-                    let reason =
-                        format!("{CLIENTS_MAX} requests are already pending; try again later");
-                    reply(Response::Failed { code: exit::BUSY, reason });
-                    return;
-                }
-                // From here on, a start by the service manager waits until the daemon has left.
-                if request == Request::Shutdown && !cib_store::acl::required(&who) {
-                    self.alive.stopping();
-                }
-                self.client_count += 1;
-                let id = self.client_count;
-                self.clients.insert(id, answer);
-                self.input(Input::Client { id, who, request });
-            }
+            request => self.submit(who, request, answer),
         }
+    }
+
+    /// Passes a request to the node, unless the daemon is overloaded.
+    fn submit(&mut self, who: Requester, request: Request, answer: mpsc::Sender<Response>) {
+        if self.ring.is_busy() {
+            let reason = "too many messages to other members are queued; try again later";
+            return reply(&answer, failed(exit::BUSY, reason));
+        }
+        if self.clients.len() >= CLIENTS_MAX {
+            self.clients.retain(|_, client| !client.is_closed());
+        }
+        if self.clients.len() >= CLIENTS_MAX {
+            let reason = format!("{CLIENTS_MAX} requests are already pending; try again later");
+            return reply(&answer, failed(exit::BUSY, reason));
+        }
+        // From here on, a start by the service manager waits until the daemon has left.
+        if request == Request::Shutdown {
+            self.alive.stopping();
+        }
+        self.client_count += 1;
+        self.clients.insert(self.client_count, answer);
+        self.input(Input::Client { id: self.client_count, who, request });
     }
 
     /// The daemon's statistics for monitoring.

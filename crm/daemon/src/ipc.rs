@@ -59,6 +59,15 @@ pub(crate) struct ClientRequest {
     pub(crate) answer: mpsc::Sender<Response>,
 }
 
+/// Sends a response, unless the client has disconnected.
+pub(crate) fn reply(client: &mpsc::Sender<Response>, response: Response) {
+    let _ = client.try_send(response);
+}
+
+pub(crate) fn failed(code: i32, reason: impl ToString) -> Response {
+    Response::Failed { code, reason: reason.to_string() }
+}
+
 /// The requests for the main loop.
 pub(crate) struct Requests {
     trusted: mpsc::Receiver<ClientRequest>,
@@ -315,7 +324,7 @@ async fn take(
             Ok(Some(request)) if limits.remote && !remote::serves(&request) => {
                 let reason = "this request is supported only on a cluster node".to_owned();
                 let code = exit::INSUFFICIENT_PRIVILEGES;
-                reply(&turns, Response::Failed { code, reason }).await?;
+                reply_in_order(&turns, Response::Failed { code, reason }).await?;
                 continue;
             }
             Ok(Some(Request::ActFor { user, groups })) => {
@@ -326,17 +335,17 @@ async fn take(
                     }
                     Err((code, reason)) => Response::Failed { code, reason },
                 };
-                reply(&turns, response).await?;
+                reply_in_order(&turns, response).await?;
                 continue;
             }
             Ok(Some(Request::CheckLogin { login, from })) => {
-                reply(&turns, peer.check_login(login, &from).await).await?;
+                reply_in_order(&turns, peer.check_login(login, &from).await).await?;
                 continue;
             }
             Ok(Some(request)) => request,
             Ok(None) => return Ok(()),
             Err((code, reason)) => {
-                return reply(&turns, Response::Failed { code, reason }).await;
+                return reply_in_order(&turns, Response::Failed { code, reason }).await;
             }
         };
         let subscribes = request.subscribes();
@@ -347,7 +356,7 @@ async fn take(
 }
 
 /// Replies in request order without involving the main loop.
-async fn reply(turns: &mpsc::Sender<Answers>, response: Response) -> anyhow::Result<()> {
+async fn reply_in_order(turns: &mpsc::Sender<Answers>, response: Response) -> anyhow::Result<()> {
     let (answer, answers) = mpsc::channel(1);
     answer.send(response).await?;
     turns.send(answers).await?;

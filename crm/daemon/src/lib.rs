@@ -1,6 +1,6 @@
 //! The daemon: executes the effects of one node's machines.
 //!
-//! It translates and routes, and authorizes some requests. All other decisions are made in `crm-node` and below.
+//! It authenticates, translates and routes. Decisions, including authorization, are made in `crm-node` and below.
 
 mod addresses;
 mod agents;

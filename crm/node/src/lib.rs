@@ -5,11 +5,12 @@
 //! ring messages, files, processes, replies to tools. The ring is not part of the node; it provides
 //! [`Input::View`] and [`Input::Delivered`].
 //!
-//! The node contains no policy, with one exception: a plan is computed only from a CIB that contains all of
-//! this node's earlier writes.
+//! The node itself authorizes requests ([`Node::authorize`]), and ensures that a plan is computed only from a
+//! CIB that contains all of this node's earlier writes.
 
 #![forbid(unsafe_code)]
 
+mod authorization;
 mod cib;
 mod driver;
 mod errand;
@@ -35,6 +36,7 @@ use crm_history::{Fact, Note};
 use membership_base::{Delivered, Guarantee, Incarnation, NodeId, View};
 use serde::{Deserialize, Serialize};
 
+pub use authorization::Authorization;
 pub use crm_alerts::{Call as AlertCall, CallId as AlertCallId};
 pub use crm_controller::Load;
 pub use crm_fencer::AgentFailure;

@@ -11,12 +11,12 @@
 //!
 //! [`Node::snapshot`]: crate::Node::snapshot
 
-use cib_store::acl::{self, AclView, StatePart};
+use cib_store::acl::AclView;
 use cib_store::{Context, Operation, Requester, StoreError};
 use cib_xml::{Doc, Style};
-use crm_api::{Request, Response, exit};
-use crm_attributes::Dampening;
+use crm_api::{Request, Response};
 
+use crate::authorization::check_acls;
 use crate::visible::readable_part;
 
 /// A query from a tool.
@@ -75,41 +75,11 @@ impl Question {
                 Ok(()) => Outcome::Change { who, operation, force },
                 Err(error) => Outcome::Reply(refusal(error)),
             },
-            Asked::Act(request) if may_act(cib, &who, &request) => Outcome::Act { who, request },
-            Asked::Act(_) => Outcome::Reply(Response::Failed {
-                code: exit::INSUFFICIENT_PRIVILEGES,
-                reason: format!(
-                    "user {} is not permitted to make this request: it requires an ACL (acl_permission) \
-                     that grants write access to the affected part of the status section",
-                    who.user
-                ),
-            }),
+            Asked::Act(request) => match check_acls(cib, &who, &request) {
+                Ok(()) => Outcome::Act { who, request },
+                Err(denial) => Outcome::Reply(denial),
+            },
         })
-    }
-}
-
-/// Whether the ACLs permit a request that is not itself a CIB change. The user needs write access to the
-/// parts of the status that it affects.
-fn may_act(cib: &Doc, who: &Requester, request: &Request) -> bool {
-    let may = |node: Option<&str>, part| acl::may_write_state(cib, who, node, part);
-    match request {
-        Request::UpdateAttributes(updates) => updates.iter().all(|update| {
-            // These properties apply to the attribute on all nodes.
-            let all = update.private || update.dampening != Dampening::Keep || update.set.is_some();
-            may(Some(&*update.node).filter(|_| !all), StatePart::Attributes)
-        }),
-        Request::ClearAttributes { node, .. } => may(Some(node), StatePart::Attributes),
-        Request::RefreshAttributes => may(None, StatePart::Attributes),
-        Request::ForgetResource { node, resource: Some(resource) } => {
-            may(node.as_deref(), StatePart::Resource(resource))
-        }
-        Request::ForgetResource { node, resource: None } => may(node.as_deref(), StatePart::All),
-        Request::FailResource { node, resource } => may(Some(node), StatePart::Resource(resource)),
-        Request::Fence { target, .. } | Request::ConfirmFenced { target } => {
-            may(Some(target), StatePart::All)
-        }
-        Request::ClearFencingHistory { target } => may(target.as_deref(), StatePart::All),
-        _ => false,
     }
 }
 

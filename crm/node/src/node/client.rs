@@ -1,11 +1,12 @@
 //! Handles client requests.
 
-use cib_store::{Requester, acl};
+use cib_store::Requester;
 use crm_api::{EventKind, Info, Request, Response, exit};
 use crm_attributes::Update;
 use membership_base::{Instant, NodeId};
 
 use super::Node;
+use crate::authorization::{self, Authorization, is_restricted};
 use crate::question::{Answer, Asked, Outcome, Question};
 use crate::{Effect, Message, REQUEST_MAX};
 
@@ -27,44 +28,31 @@ impl Node {
                 status: run this command on another node";
             return self.fail(id, exit::DISCONNECT, reason);
         }
-        if let Request::Cib { operation, force } = request {
-            if operation.is_query() || acl::required(&who) {
-                let question = Question { who, asked: Asked::Cib { operation, force } };
-                self.effects.push_back(Effect::Ask { id, question });
-            } else {
-                self.cib_request(now, id, who, operation, force);
-            }
-            return;
-        }
-        if let Request::KeepSecret(change) = request {
-            self.store_secret(now, id, &who.user, change);
-            return;
-        }
-        if let Some(who_may) = reserved_for(&who, &request) {
-            let reason = format!(
-                "user {} is not permitted to make this request: it is restricted to \
-                {who_may}",
-                who.user
-            );
-            return self.fail(id, exit::INSUFFICIENT_PRIVILEGES, &reason);
-        }
         let request = self.with_known_names(request);
-        if !reads(&request) && self.restricts(&who) {
-            let question = Question { who, asked: Asked::Act(request) };
-            return self.effects.push_back(Effect::Ask { id, question });
-        }
-        self.permitted(now, id, who, request);
+        let asked = match (self.authorize(&who, &request), request) {
+            (Authorization::Denied(response), _) => return self.reply(id, response),
+            (Authorization::SubjectToAcls, Request::Cib { operation, force }) => {
+                Asked::Cib { operation, force }
+            }
+            (Authorization::SubjectToAcls, request) => Asked::Act(request),
+            (Authorization::Allowed, Request::Cib { operation, force }) if operation.is_query() => {
+                Asked::Cib { operation, force }
+            }
+            (Authorization::Allowed, request) => return self.permitted(now, id, who, request),
+        };
+        self.effects.push_back(Effect::Ask { id, question: Question { who, asked } });
     }
 
-    /// Whether ACLs apply to a user, so that responses may need filtering.
-    pub fn restricts(&self, who: &Requester) -> bool {
-        acl::required(who) && acl::enabled(self.cib())
+    /// Decides whether a user may make a request. The node applies this to every [`crate::Input::Client`]; a
+    /// driver may answer a request itself only if it is [`Authorization::Allowed`].
+    pub fn authorize(&self, who: &Requester, request: &Request) -> Authorization {
+        authorization::authorize(self.cib(), who, request)
     }
 
     /// Filters an event for a subscriber; `None` if it is hidden entirely.
     pub fn visible_event(&self, who: &Requester, event: &EventKind) -> Option<EventKind> {
         match event {
-            _ if !self.restricts(who) => Some(event.clone()),
+            _ if !is_restricted(self.cib(), who) => Some(event.clone()),
             // For details, the subscriber reads the CIB, subject to its ACLs.
             EventKind::CibChanged(_) => Some(EventKind::CibChanged(None)),
             _ => None,
@@ -84,7 +72,7 @@ impl Node {
 
     /// Sends the part of `response` that the user may see.
     pub(super) fn show(&mut self, id: u64, who: Requester, response: Response) {
-        if self.restricts(&who) {
+        if is_restricted(self.cib(), &who) {
             let question = Question { who, asked: Asked::PartOf(response) };
             self.effects.push_back(Effect::Ask { id, question });
         } else {
@@ -93,11 +81,13 @@ impl Node {
     }
 
     fn permitted(&mut self, now: Instant, id: u64, who: Requester, request: Request) {
-        if !reads(&request) && self.is_behind() {
+        if is_subject_to_backpressure(&request) && self.is_behind() {
             let reason = "too many requests are queued for the ring; try again in a moment";
             return self.fail(id, exit::BUSY, reason);
         }
         match request {
+            Request::Cib { operation, force } => self.cib_request(now, id, who, operation, force),
+            Request::KeepSecret(change) => self.store_secret(now, id, change),
             Request::UpdateAttributes(updates) => {
                 let is_known = |u: &Update| self.knows(&u.node);
                 if let Some(unknown) = updates.iter().find(|u| !is_known(u)) {
@@ -182,9 +172,7 @@ impl Node {
                     "this request is only for stand-alone daemons: in a cluster, change the CIB";
                 self.fail(id, exit::ERROR, reason);
             }
-            Request::Cib { .. }
-            | Request::KeepSecret(_)
-            | Request::Membership
+            Request::Membership
             | Request::Cmap { .. }
             | Request::ExpectVotes(_)
             | Request::CancelWaitForAll
@@ -397,11 +385,14 @@ impl Node {
     }
 }
 
-/// Whether a request changes nothing, and adds no message of its own to the ring's queue.
-fn reads(request: &Request) -> bool {
-    matches!(
+/// Whether a request is refused while too many replies wait for the ring. Queries are not, and changes of
+/// the CIB or of secrets do not use that queue.
+fn is_subject_to_backpressure(request: &Request) -> bool {
+    !matches!(
         request,
-        Request::QueryAttributes { .. }
+        Request::Cib { .. }
+            | Request::KeepSecret(_)
+            | Request::QueryAttributes { .. }
             | Request::FencingHistory
             | Request::FencingDevices { .. }
             | Request::Readiness
@@ -410,16 +401,4 @@ fn reads(request: &Request) -> bool {
             | Request::AwaitIdle { .. }
             | Request::Ping { .. }
     )
-}
-
-/// If `who` lacks the privilege for this request, returns who may make it. Applies to requests about the
-/// daemon or the ring, which ACLs cannot permit.
-fn reserved_for(who: &Requester, request: &Request) -> Option<&'static str> {
-    match request {
-        Request::ExpectVotes(_) | Request::CancelWaitForAll | Request::Reload { .. } => {
-            (who.user != "root").then_some("root")
-        }
-        Request::Shutdown => acl::required(who).then_some("root and hacluster"),
-        _ => None,
-    }
 }

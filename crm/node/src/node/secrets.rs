@@ -85,13 +85,8 @@ impl Secrets {
 }
 
 impl Node {
-    /// Handles a request to change a secret. Requires root and an encrypted ring.
-    pub(super) fn store_secret(&mut self, now: Instant, client: u64, user: &str, change: Change) {
-        if user != "root" {
-            let reason =
-                format!("user {user} is not permitted to change secrets: root is required");
-            return self.fail(client, exit::INSUFFICIENT_PRIVILEGES, &reason);
-        }
+    /// Handles an authorized request to change a secret.
+    pub(super) fn store_secret(&mut self, now: Instant, client: u64, change: Change) {
         if !self.setup.encrypted {
             let reason = "cannot send secrets over an unencrypted ring: set crypto_cipher and crypto_hash \
                 in corosync.conf";

@@ -1,5 +1,7 @@
 //! ACL enforcement.
 
+use crm_node::Authorization;
+
 use super::*;
 
 /// Three nodes on which `ann` may read everything and change one resource.
@@ -126,4 +128,80 @@ fn acl_restricted_users_get_cib_events_without_details() {
     let other = EventKind::Gathering { reason: "n2 is silent".into() };
     assert_eq!(visible("root", &other), Some(other.clone()));
     assert_eq!(visible("ann", &other), None);
+}
+
+/// Each kind of request, with its authorization for root, for `hacluster`, for another user without
+/// `enable-acl`, and for a user whom ACLs restrict: allowed (`+`), denied (`-`) or subject to ACLs (`?`).
+fn all_requests() -> Vec<(Request, &'static str)> {
+    let (node, resource) = (|| "n1".to_owned(), || "r".to_owned());
+    let cib = |operation| Request::Cib { operation, force: false };
+    let action = "off".to_owned();
+    let fence = Request::Fence { target: node(), action, timeout_ms: 1, delay_ms: None, tag: None };
+    let secret = Change { place: Place::new("r", "p").expect("the names are valid"), value: None };
+    let login = crm_api::Login { user: "ann".into(), password: "x".into() };
+    vec![
+        (cib(cib_store::Operation::query_all()), "++??"),
+        (cib(modify("resources", "<primitive id='r'/>")), "++??"),
+        (Request::QueryAttributes { name: None, node: None }, "++++"),
+        (Request::FencingHistory, "++++"),
+        (Request::FencingDevices { target: None }, "++++"),
+        (Request::Readiness, "++++"),
+        (Request::Info, "++++"),
+        (Request::AwaitIdle { timeout_ms: 1 }, "++++"),
+        (Request::Ping { node: node(), timeout_ms: 1 }, "++++"),
+        (Request::Subscribe, "++++"),
+        (Request::Membership, "+++-"),
+        (Request::Cmap { prefix: String::new() }, "+++-"),
+        (Request::Absences, "+++-"),
+        (Request::History { id: None, limit: 1 }, "+++-"),
+        (Request::Log { from_ms: 0, to_ms: 1 }, "+++-"),
+        (Request::UpdateAttributes(vec![crm_attributes::Update::set("n1", "a", "1")]), "+++?"),
+        (Request::ClearAttributes { node: node(), prefix: String::new() }, "+++?"),
+        (Request::RefreshAttributes, "+++?"),
+        (fence, "+++?"),
+        (Request::ConfirmFenced { target: node() }, "+++?"),
+        (Request::ClearFencingHistory { target: None }, "+++?"),
+        (Request::ForgetResource { node: None, resource: None }, "+++?"),
+        (Request::FailResource { node: node(), resource: resource() }, "+++?"),
+        (Request::Alone(crm_api::alone::Command::RemoveDevice { id: resource() }), "+++?"),
+        (Request::ActFor { user: "root".into(), groups: None }, "+++?"),
+        (Request::CheckLogin { login, from: String::new() }, "+++?"),
+        (Request::Shutdown, "++--"),
+        (Request::ExpectVotes(1), "+---"),
+        (Request::CancelWaitForAll, "+---"),
+        (Request::Reload { text: None, new_key: false }, "+---"),
+        (Request::KeepSecret(secret), "+---"),
+    ]
+}
+
+#[test]
+fn each_request_is_authorized_by_user_and_acls() {
+    let (open, restricted) = (started(), with_reader());
+    let users =
+        [(&restricted, "root"), (&restricted, "hacluster"), (&open, "ann"), (&restricted, "ann")];
+    for (request, expected) in all_requests() {
+        let found = users.map(|(cluster, user)| {
+            let who = cib_store::Requester { user: user.into(), ..cib_store::Requester::default() };
+            match cluster.nodes[&NodeId(1)].authorize(&who, &request) {
+                Authorization::Allowed => '+',
+                Authorization::SubjectToAcls => '?',
+                Authorization::Denied(_) => '-',
+            }
+        });
+        assert_eq!(String::from_iter(found), expected, "{request:?}");
+    }
+}
+
+#[test]
+fn user_without_acl_permissions_is_refused_everything_that_is_not_allowed_to_all() {
+    let mut cluster = with_reader();
+    for (request, _) in all_requests().into_iter().filter(|(_, users)| !users.ends_with('+')) {
+        let who = cib_store::Requester { user: "bob".into(), ..cib_store::Requester::default() };
+        cluster.input(NodeId(1), Input::Client { id: 9, who, request: request.clone() });
+        let reply = cluster.replies.pop();
+        let code = exit::INSUFFICIENT_PRIVILEGES;
+        let is_refused = matches!(reply, Some((_, Response::Failed { code: c, .. })) if c == code);
+        assert!(is_refused, "{request:?}: {reply:?}");
+        assert!(cluster.rings.values().all(VecDeque::is_empty), "{request:?} is sent");
+    }
 }
