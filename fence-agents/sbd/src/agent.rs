@@ -32,45 +32,19 @@ const STATUS_OFF: i32 = 2;
 /// Maximum size of standard input.
 const INPUT_BYTES_MAX: u64 = 64 << 10;
 
-/// An option: its names, short flag and description.
-struct OptionSpec<'a> {
-    names: &'a [&'static str],
-    short: &'static str,
-    about: &'static str,
-    is_required: bool,
-}
+/// An option: its names, its command-line flag and its description.
+type OptionSpec = (&'static [&'static str], &'static str, &'static str);
 
-const OPTIONS: [OptionSpec<'static>; 5] = [
-    OptionSpec {
-        names: &["action", "option"],
-        short: "-o",
-        about: "Fencing action",
-        is_required: false,
-    },
-    OptionSpec {
-        names: &["devices", "sbd_device"],
-        short: "--devices",
-        about: "Comma-separated list of disks. Defaults to SBD_DEVICE",
-        is_required: false,
-    },
-    OptionSpec {
-        names: &["plug", "port", "nodename"],
-        short: "-n",
-        about: "The node to fence",
-        is_required: false,
-    },
-    OptionSpec {
-        names: &["delay"],
-        short: "--delay",
-        about: "Delay before fencing, in seconds",
-        is_required: false,
-    },
-    OptionSpec {
-        names: &["crashdump"],
-        short: "--crashdump",
-        about: "Whether the fenced node writes a kernel crash dump",
-        is_required: false,
-    },
+const OPTIONS: [OptionSpec; 5] = [
+    (&["action", "option"], "-o", "Fencing action"),
+    (
+        &["devices", "sbd_device"],
+        "--devices",
+        "Comma-separated list of disks. Defaults to SBD_DEVICE",
+    ),
+    (&["plug", "port", "nodename"], "-n", "The node to fence"),
+    (&["delay"], "--delay", "Delay before fencing, in seconds"),
+    (&["crashdump"], "--crashdump", "Whether the fenced node writes a kernel crash dump"),
 ];
 
 /// Options of `fence_sbd` that are accepted but do not apply to this agent.
@@ -155,7 +129,7 @@ pub fn run(name: &str, args: &[String]) -> i32 {
     } else {
         arguments(args)
     };
-    let result = given.and_then(|given| options(name, &given)).and_then(|opts| act(name, &opts));
+    let result = given.and_then(|given| act(name, &options(name, &given)));
     result.unwrap_or_else(|reason| {
         eprintln!("{name}: Failed: {reason}");
         FAILURE
@@ -190,10 +164,11 @@ fn arguments(args: &[String]) -> Result<Vec<(String, String)>, String> {
                 None => (long.replace('-', "_"), None),
             },
             None => {
-                let known = OPTIONS.iter().find(|o| o.short.len() == 2 && arg.starts_with(o.short));
-                let known = known.ok_or_else(|| format!("unknown option {arg}"))?;
+                let known =
+                    OPTIONS.iter().find(|(_, flag, _)| flag.len() == 2 && arg.starts_with(flag));
+                let (names, ..) = known.ok_or_else(|| format!("unknown option {arg}"))?;
                 let value = Some(arg[2..].to_owned()).filter(|value| !value.is_empty());
-                (known.names[0].to_owned(), value)
+                (names[0].to_owned(), value)
             }
         };
         let value = value.or_else(|| args.next().cloned());
@@ -202,21 +177,21 @@ fn arguments(args: &[String]) -> Result<Vec<(String, String)>, String> {
     Ok(given)
 }
 
-fn options(name: &str, given: &[(String, String)]) -> Result<Options, String> {
+fn options(name: &str, given: &[(String, String)]) -> Options {
     let is_known = |option: &str| {
         IGNORED_OPTIONS.contains(&option)
-            || OPTIONS.iter().any(|known| known.names.contains(&option))
+            || OPTIONS.iter().any(|(names, ..)| names.contains(&option))
     };
     for (option, _) in given.iter().filter(|(option, _)| !is_known(option)) {
         eprintln!("{name}: ignoring unknown option {option}");
     }
     // The first name in the table takes precedence: `nodename` is always present, and `port` may have been
     // mapped.
-    let value = |known: &OptionSpec<'static>| {
+    let value = |(names, ..): &OptionSpec| {
         let of = |name: &&str| given.iter().rev().find(|(option, _)| option == name);
-        Some((known.names[0], known.names.iter().find_map(of)?.1.clone()))
+        Some((names[0], names.iter().find_map(of)?.1.clone()))
     };
-    Ok(OPTIONS.iter().filter_map(value).collect())
+    OPTIONS.iter().filter_map(value).collect()
 }
 
 fn act(name: &str, options: &Options) -> Result<i32, String> {
@@ -304,27 +279,21 @@ fn print(text: &str) {
 }
 
 fn metadata(name: &str) -> String {
-    let parameter = |known: &OptionSpec<'_>| {
+    let parameter = |(name, flag, about): (&str, &str, &str)| {
         format!(
-            "\t<parameter name=\"{}\" unique=\"0\" required=\"{}\">\n\
-             \t\t<getopt mixed=\"{}\" />\n\
+            "\t<parameter name=\"{name}\" unique=\"0\" required=\"0\">\n\
+             \t\t<getopt mixed=\"{flag}\" />\n\
              \t\t<content type=\"string\" />\n\
-             \t\t<shortdesc lang=\"en\">{}</shortdesc>\n\
-             \t</parameter>\n",
-            known.names[0],
-            u8::from(known.is_required),
-            known.short,
-            known.about
+             \t\t<shortdesc lang=\"en\">{about}</shortdesc>\n\
+             \t</parameter>\n"
         )
     };
-    let mut parameters: String = OPTIONS.iter().map(parameter).collect();
+    let own = OPTIONS.map(|(names, flag, about)| (names[0], flag, about));
     // Otherwise a device that is configured for `fence_sbd` would be refused.
-    let old = [("sbd_device", "Legacy alias for devices")];
-    let idle = IGNORED_OPTIONS.map(|name| (name, "No effect; for compatibility with fence_sbd"));
-    for (name, about) in old.into_iter().chain(idle) {
-        let names = &[name];
-        parameters += &parameter(&OptionSpec { names, short: "", about, is_required: false });
-    }
+    let old = [("sbd_device", "", "Legacy alias for devices")];
+    let ignored =
+        IGNORED_OPTIONS.map(|name| (name, "", "No effect; for compatibility with fence_sbd"));
+    let parameters: String = own.into_iter().chain(old).chain(ignored).map(parameter).collect();
     let actions = [
         "on",
         "off",
