@@ -11,16 +11,16 @@ use resource_agents_netlink::{AddressRemovals, Error};
 use tracing::{debug, warn};
 
 use crate::panics;
-use crate::queue::{Incoming, Sender};
+use crate::sink::Inputs;
 
 /// Backoff after missed events, usually caused by an overflow.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Starts reporting lost addresses. If that fails, detection falls back to the recurring monitors.
-pub(crate) fn watch(sender: Sender) {
+pub(crate) fn watch(inputs: Inputs) {
     const EFFECT: &str = "a lost IP address is detected only by its next monitor";
     let work = move || {
-        let Err(error) = report(&sender);
+        let Err(error) = report(&inputs);
         warn!("cannot watch network interfaces, so {EFFECT}: {error}");
     };
     if let Err(error) = thread::Builder::new().name("systole-address".to_owned()).spawn(work) {
@@ -28,8 +28,8 @@ pub(crate) fn watch(sender: Sender) {
     }
 }
 
-fn report(sender: &Sender) -> Result<Infallible, Error> {
-    let check = |suspect| sender.send_from_thread(Incoming::Node(Input::CheckNow(suspect)));
+fn report(inputs: &Inputs) -> Result<Infallible, Error> {
+    let check = |suspect| inputs.send_from_thread(Input::CheckNow(suspect));
     loop {
         let mut losses = AddressRemovals::open()?;
         // Addresses may have been lost before the watch started.

@@ -21,8 +21,8 @@ use tracing::{info, warn};
 use crate::deaths::ExitWatcher;
 use crate::errands::FileWorker;
 use crate::process::{self, Ended};
-use crate::queue::{self, Incoming};
 use crate::secrets::Secrets;
+use crate::sink::Inputs;
 use crate::{Log, bundles, complaints, fence, systemd, tasks};
 
 /// Directory for agent state that must not survive a reboot (`HA_RSCTMP`). Usually created by systemd.
@@ -43,43 +43,36 @@ pub(crate) struct Agents {
     /// Fence devices that are started here; probes find only these.
     devices: Arc<Mutex<BTreeSet<String>>>,
     deaths: ExitWatcher,
-    sender: queue::Sender,
+    inputs: Inputs,
     /// Agents whose metadata was requested.
-    asked: Arc<Mutex<BTreeSet<Agent>>>,
+    described: Arc<Mutex<BTreeSet<Agent>>>,
     secrets: Secrets,
     errands: FileWorker,
     log: Log,
 }
 
 impl Agents {
-    pub(crate) fn new(
-        sender: queue::Sender,
-        secrets: Secrets,
-        errands: FileWorker,
-        log: Log,
-    ) -> Agents {
+    pub(crate) fn new(inputs: Inputs, secrets: Secrets, errands: FileWorker, log: Log) -> Agents {
         if let Err(error) = std::fs::create_dir_all(TEMPORARY) {
             warn!("cannot create {TEMPORARY}, which some agents need: {error}");
         }
-        let (devices, asked) = Default::default();
-        let deaths = ExitWatcher::new(sender.clone());
-        Agents { devices, deaths, sender, asked, secrets, errands, log }
+        let (devices, described) = Default::default();
+        let deaths = ExitWatcher::new(inputs.clone());
+        Agents { devices, deaths, inputs, described, secrets, errands, log }
     }
 
-    /// Runs the agent. The result is sent to the main loop; a message on the returned channel kills
-    /// the agent.
-    pub(crate) fn start(&self, run: RunId, operation: Operation) -> oneshot::Sender<()> {
-        let (kill, killed) = oneshot::channel();
+    /// Runs the agent, and sends its result to the main loop.
+    pub(crate) fn start(&self, run: RunId, operation: Operation, kill: oneshot::Receiver<()>) {
         let agents = self.clone();
         tasks::spawn(async move {
-            let (agent, metadata) = (operation.agent.clone(), agents.metadata(&operation));
-            let (outcome, metadata) = tokio::join!(agents.run(operation, killed), metadata);
+            let agent = operation.agent.clone();
+            let (outcome, metadata) =
+                tokio::join!(agents.run(operation, kill), agents.metadata(&agent));
             if let Some(text) = metadata {
-                agents.sender.send(Incoming::Node(Input::Metadata { agent, text })).await;
+                agents.inputs.send(Input::Metadata { agent, text }).await;
             }
-            agents.sender.send(Incoming::Node(Input::AgentFinished { run, outcome })).await;
+            agents.inputs.send(Input::AgentFinished { run, outcome }).await;
         });
-        kill
     }
 
     /// Runs the agent and waits until it exits, logging reminders if it is slow.
@@ -119,12 +112,13 @@ impl Agents {
         match operation.agent.class.as_str() {
             "ocf" => deaths.during(&operation, ocf(&operation, &hidden, &self.log, kill)).await,
             "stonith" => self.device(&operation, &hidden, kill).await,
-            "systemd" => deaths.during(&operation, systemd::run(&operation, kill)).await,
             "lsb" => lsb(&operation, &hidden, kill).await,
             "service" if Path::new("/etc/init.d").join(&operation.agent.name).exists() => {
                 lsb(&operation, &hidden, kill).await
             }
-            "service" => deaths.during(&operation, systemd::run(&operation, kill)).await,
+            "systemd" | "service" => {
+                deaths.during(&operation, systemd::run(&operation, kill)).await
+            }
             class => Outcome::broken(
                 Status::NotInstalled,
                 code::NOT_INSTALLED,
@@ -134,45 +128,20 @@ impl Agents {
     }
 
     /// Returns the output of the agent's `meta-data` on its first use.
-    pub(crate) fn metadata(
-        &self,
-        operation: &Operation,
-    ) -> impl Future<Output = Option<String>> + Send + use<> {
-        let (agent, asked) = (operation.agent.clone(), Arc::clone(&self.asked));
-        let new = agent.class == "ocf"
-            && agent.flaw().is_none()
-            && asked.lock().unwrap_or_else(|e| e.into_inner()).insert(agent.clone());
-        let question = Operation {
-            resource: agent.name.clone(),
-            action: "meta-data".to_owned(),
-            interval_ms: 0,
-            timeout_ms: 0,
-            start_delay_ms: 0,
-            agent,
-            params: Vec::new(),
-            tag: String::new(),
-        };
-        let log = self.log.clone();
-        async move {
-            if !new {
-                return None;
-            }
-            let (kill, killed) = oneshot::channel();
-            let timer = tasks::spawn(async move {
-                tokio::time::sleep(METADATA_TIMEOUT).await;
-                let _ = kill.send(());
-                // Keep the sender alive until the run has ended.
-                std::future::pending::<()>().await;
-            });
-            let answer = ocf(&question, &[], &log, killed).await;
-            timer.abort();
-            if answer.code != code::OK {
-                // The agent may be installed or fixed later.
-                asked.lock().unwrap_or_else(|e| e.into_inner()).remove(&question.agent);
-                return None;
-            }
-            Some(answer.output)
+    async fn metadata(&self, agent: &Agent) -> Option<String> {
+        let described = || self.described.lock().unwrap_or_else(|e| e.into_inner());
+        if agent.class != "ocf" || agent.flaw().is_some() || !described().insert(agent.clone()) {
+            return None;
         }
+        let operation = query(agent.clone(), agent.name.clone(), "meta-data");
+        let call = |kill| ocf(&operation, &[], &self.log, kill);
+        let (outcome, _) = process::kill_on(tokio::time::sleep(METADATA_TIMEOUT), call).await;
+        if outcome.code != code::OK {
+            // The agent may be installed or fixed later.
+            described().remove(agent);
+            return None;
+        }
+        Some(outcome.output)
     }
 
     async fn device(
@@ -182,27 +151,48 @@ impl Agents {
         kill: oneshot::Receiver<()>,
     ) -> Outcome {
         let id = operation.resource.clone();
-        let probe = operation.action == "monitor" && operation.interval_ms == 0;
         let started = || self.devices.lock().unwrap_or_else(|e| e.into_inner());
         match operation.action.as_str() {
             "stop" => {
                 started().remove(&id);
                 return Outcome::done(code::OK);
             }
-            "monitor" if probe => {
+            "monitor" if operation.interval_ms == 0 => {
                 let here = started().contains(&id);
                 return Outcome::done(if here { code::OK } else { code::NOT_RUNNING });
             }
             "start" | "monitor" => {}
             _ => return Outcome::done(code::UNIMPLEMENTED),
         }
-        match fence::monitor(operation, secrets, kill).await {
+        match fence::query(
+            &fence::device(operation),
+            "monitor",
+            operation.timeout_ms,
+            secrets,
+            kill,
+        )
+        .await
+        {
             Ok(_) => {
                 started().insert(id);
                 Outcome::done(code::OK)
             }
             Err(failure) => Outcome::broken(Status::Done, code::ERROR, failure.reason),
         }
+    }
+}
+
+/// An operation without parameters that the daemon runs for itself, outside the executor.
+pub(crate) fn query(agent: Agent, resource: String, action: &str) -> Operation {
+    Operation {
+        resource,
+        action: action.to_owned(),
+        interval_ms: 0,
+        timeout_ms: 0,
+        start_delay_ms: 0,
+        agent,
+        params: Vec::new(),
+        tag: String::new(),
     }
 }
 
@@ -418,10 +408,10 @@ mod tests {
     async fn a_missing_agent_is_named() {
         let operation = operation("nobody", "Nothing");
         let (_kill, killed) = oneshot::channel();
-        let (sender, _receiver) = queue::channel();
+        let (inputs, _receiver) = crate::sink::input_channel();
         let secrets = Secrets::new(Path::new("/nowhere"));
-        let errands = FileWorker::start(sender.clone()).unwrap();
-        let agents = Agents::new(sender, secrets, errands, Log::start());
+        let errands = FileWorker::start().unwrap();
+        let agents = Agents::new(inputs, secrets, errands, Log::start());
         let outcome = agents.run(operation, killed).await;
         assert_eq!(outcome.code, code::NOT_INSTALLED);
         assert!(outcome.reason.contains("ocf:nobody:Nothing"), "{}", outcome.reason);

@@ -10,7 +10,6 @@ use crm_executor::environment::INHERITED;
 use crm_node::AlertCall;
 use nix::unistd::User;
 use tokio::process::Command;
-use tokio::sync::oneshot;
 
 use crate::process;
 
@@ -31,19 +30,9 @@ pub(crate) async fn call(call: AlertCall) -> Result<(), String> {
     let mut command = Command::new(&call.path);
     command.uid(user.uid.as_raw()).gid(user.gid.as_raw()).current_dir("/");
     command.envs(INHERITED).envs(call.variables(formatted(&call.timestamp_format, call.at_ms)));
-    let (kill, killed) = oneshot::channel::<()>();
-    let run = process::run(command, Vec::new(), killed);
-    tokio::pin!(run);
-    let ended = tokio::select! {
-        ended = &mut run => ended,
-        () = tokio::time::sleep(Duration::from_millis(call.timeout_ms)) => {
-            // This kills the agent.
-            drop(kill);
-            // The exit status is irrelevant after a timeout.
-            let _ = run.await;
-            return Err(format!("timed out after {} ms", call.timeout_ms));
-        }
-    };
+    let ended =
+        process::run_within(Duration::from_millis(call.timeout_ms), command, Vec::new()).await;
+    let ended = ended.ok_or_else(|| format!("timed out after {} ms", call.timeout_ms))?;
     let ended = ended.map_err(|error| format!("cannot run the agent: {error}"))?;
     if ended.status.success() {
         return Ok(());

@@ -2,7 +2,7 @@
 //! in isolation, and can be driven by the test suites for Pacemaker's daemons.
 //!
 //! They use the same machines and agent runners as the cluster daemon. Broadcasts are delivered back to the
-//! sender.
+//! inputs.
 
 mod attributes;
 mod executor;
@@ -10,7 +10,7 @@ mod fencer;
 
 use std::path::Path;
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use crm_api::{Response, exit};
 use crm_node::Input;
 use membership_base::Instant;
@@ -19,9 +19,9 @@ use tracing::info;
 
 use crate::alive::BEAT;
 use crate::clock::Clock;
-use crate::daemon::{Signals, runtime};
+use crate::environment::host_name;
 use crate::ipc::{self, ClientRequest};
-use crate::queue::{self, Incoming};
+use crate::runtime::{self, Signals};
 use crate::{Log, environment, lock, panics};
 
 /// A state machine together with its driver state.
@@ -39,21 +39,19 @@ trait Machine {
 /// If it cannot start, for instance because the cluster daemon runs on this host.
 pub fn run_standalone(name: &str, run_dir: &Path, log: &Log) -> anyhow::Result<i32> {
     panics::abort_unless_contained(log.clone());
-    let runtime = runtime()?;
-    let status = runtime.block_on(async {
-        let signals = Signals::catch().context("cannot install signal handlers")?;
+    runtime::block_on(runtime::with_workers(), async |signals| {
         let _lock = lock::share(run_dir)?;
         let (requests, _) =
             ipc::listen(&crm_ipc::socket_of(run_dir, name), environment::PAM_SERVICE)?;
-        let (sender, receiver) = queue::channel();
+        let (inputs, receiver) = crate::sink::input_channel();
         let clock = Clock::start();
         let machine: Box<dyn Machine> = match name {
             crm_ipc::ATTRIBUTES => {
                 Box::new(attributes::StandaloneAttributes::new(&host_name()?, clock.now()))
             }
-            crm_ipc::EXECUTOR => Box::new(executor::StandaloneExecutor::new(sender, log.clone())?),
+            crm_ipc::EXECUTOR => Box::new(executor::StandaloneExecutor::new(inputs, log.clone())?),
             crm_ipc::FENCER => {
-                Box::new(fencer::StandaloneFencer::new(&host_name()?, &clock, sender))
+                Box::new(fencer::StandaloneFencer::new(&host_name()?, &clock, inputs))
             }
             _ => bail!("{name} cannot run in stand-alone mode"),
         };
@@ -61,21 +59,14 @@ pub fn run_standalone(name: &str, run_dir: &Path, log: &Log) -> anyhow::Result<i
         serve(machine, &clock, requests, receiver, signals).await;
         info!("{name} ends");
         Ok(0)
-    });
-    runtime.shutdown_background();
-    status
-}
-
-fn host_name() -> anyhow::Result<String> {
-    let name = nix::unistd::gethostname().context("cannot read the hostname")?;
-    Ok(name.to_string_lossy().into_owned())
+    })
 }
 
 async fn serve(
     mut machine: Box<dyn Machine>,
     clock: &Clock,
     mut requests: ipc::Requests,
-    mut receiver: queue::Receiver,
+    mut receiver: mpsc::Receiver<Input>,
     mut signals: Signals,
 ) {
     loop {
@@ -87,20 +78,11 @@ async fn serve(
         tokio::select! {
             biased;
             () = signals.end() => return,
-            Some(incoming) = receiver.recv() => {
-                if let Incoming::Node(input) = incoming {
-                    machine.input(clock.now(), input);
-                }
-            }
+            Some(input) = receiver.recv() => machine.input(clock.now(), input),
             Some(asked) = requests.next() => machine.asked(clock.now(), asked),
             () = tokio::time::sleep(wait) => {}
         }
     }
-}
-
-/// Ignores errors: the client may have disconnected.
-fn reply(client: &mpsc::Sender<Response>, response: Response) {
-    let _ = client.try_send(response);
 }
 
 /// The response to a request that needs a cluster.

@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc::{self, Receiver, SyncSender, TrySendError};
+use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::time::Duration;
 
 use cib_model::Time;
@@ -19,7 +19,7 @@ use tracing::{info, warn};
 
 use crate::directory::Owner;
 use crate::inputs::{self, New, Numbers, Series};
-use crate::plan::Computed;
+use crate::ipc::reply;
 use crate::record::{self, Record};
 
 /// Maximum number of queued history entries and inputs.
@@ -86,8 +86,7 @@ impl Archive {
                 let reason = format!("cannot read the history in {}: {error}", directory.display());
                 Response::Failed { code: exit::ERROR, reason }
             });
-            // The client may have disconnected.
-            let _ = answer.try_send(response);
+            reply(&answer, response);
         });
     }
 
@@ -106,26 +105,24 @@ impl Archive {
 
     /// Assigns a file to the input of a plan, if such inputs are kept. Until the next plan,
     /// [`Archive::keep`] writes it.
-    pub(crate) fn offer(&mut self, plan: &Computed) -> Option<PathBuf> {
+    pub(crate) fn offer(
+        &mut self,
+        cib: Arc<Doc>,
+        now: Time,
+        series: Series,
+        max: i64,
+    ) -> Option<PathBuf> {
         if let Some(refused) = self.offered.take() {
             self.numbers.take_back(refused.new);
         }
-        let version = Version::of(&plan.cib);
-        let (path, new) = self.numbers.file(version, plan.series, plan.series_max)?;
-        let offer = |new| Offered { new, cib: Arc::clone(&plan.cib), now: plan.now };
-        self.offered = new.map(offer);
+        let (path, new) = self.numbers.file(Version::of(&cib), series, max)?;
+        self.offered = new.map(|new| Offered { new, cib, now });
         Some(path)
     }
 
     /// Queues the input of a failed plan for writing, and returns its path.
-    pub(crate) fn save_failed_input(&mut self, cib: &Arc<Doc>, now: Time) -> Option<PathBuf> {
-        if let Some(refused) = self.offered.take() {
-            self.numbers.take_back(refused.new);
-        }
-        let (path, new) = self.numbers.file(Version::of(cib), Series::Error, FAILED_MAX)?;
-        self.offered = new.map(|new| Offered { new, cib: Arc::clone(cib), now });
-        self.keep();
-        Some(path)
+    pub(crate) fn save_failed_input(&mut self, cib: Arc<Doc>, now: Time) -> Option<PathBuf> {
+        self.offer(cib, now, Series::Error, FAILED_MAX).inspect(|_| self.keep())
     }
 
     /// Queues the latest input for writing, unless that was already done.
@@ -145,9 +142,8 @@ impl Archive {
     /// Flushes the queue, with a timeout.
     pub(crate) fn finish(&self) {
         let (done, finished) = mpsc::channel();
-        match self.jobs.try_send(Job::Finish(done)) {
-            Ok(()) => drop(finished.recv_timeout(FLUSH_TIMEOUT)),
-            Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => {}
+        if self.jobs.try_send(Job::Finish(done)).is_ok() {
+            let _ = finished.recv_timeout(FLUSH_TIMEOUT);
         }
     }
 }

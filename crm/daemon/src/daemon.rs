@@ -15,9 +15,7 @@ use crm_settings::environment::Environment;
 use membership_base::Instant;
 use membership_conf::CmapEntry;
 use membership_transport as transport;
-use tokio::runtime::Runtime;
-use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tracing::{error, info, warn};
 
 use crate::agents::Agents;
@@ -33,10 +31,12 @@ use crate::kept_attributes::AttributeFile;
 use crate::load::LoadMeter;
 use crate::log::Log;
 use crate::plan::{Computed, Failed, Planner};
+use crate::process::KillHandles;
 use crate::queue::Incoming;
 use crate::remote_nodes::RemoteNodes;
 use crate::ring::{Ring, RingEvent};
 use crate::running::Running;
+use crate::runtime::{self, Signalled, Signals};
 use crate::secrets::Secrets;
 use crate::started::StartedFiles;
 use crate::statistics::{self, Durations};
@@ -64,77 +64,10 @@ const CLIENTS_MAX: usize = 10_000;
 pub fn run(options: Options, log: &Log) -> anyhow::Result<i32> {
     panics::abort_unless_contained(log.clone());
     log.keep_recent();
-    // The memory contains secrets, so it is protected from other users' debuggers and core dumps.
-    if let Err(error) = nix::sys::prctl::set_dumpable(false) {
-        warn!("other processes of this user may be able to read the daemon's memory: {error}");
-    }
-    let runtime = runtime()?;
-    let status = runtime.block_on(async {
-        let signals = Signals::catch().context("cannot install signal handlers")?;
+    runtime::protect_memory();
+    runtime::block_on(runtime::with_workers(), async |signals| {
         Daemon::start(options, log.clone())?.serve(signals).await
-    });
-    // Do not wait for threads that are still reading agent output.
-    runtime.shutdown_background();
-    status
-}
-
-pub(crate) fn runtime() -> anyhow::Result<Runtime> {
-    tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .thread_name("systole-worker")
-        .enable_all()
-        .build()
-        .context("cannot start the runtime")
-}
-
-/// The signals that the daemon handles from startup.
-pub(crate) struct Signals {
-    terminate: Signal,
-    interrupt: Signal,
-    /// As in Pacemaker's daemons, `SIGUSR1` enables verbose logging and `SIGUSR2` disables it.
-    more: Signal,
-    less: Signal,
-    /// Pacemaker's daemons dump their recorded messages on one of these, and scripts send the other after log
-    /// rotation. They must not terminate this daemon.
-    _ignored: [Signal; 2],
-}
-
-/// The action requested by a signal.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Signalled {
-    /// Shut down.
-    End,
-    /// Enable or disable verbose logging.
-    Details(bool),
-}
-
-impl Signals {
-    pub(crate) fn catch() -> std::io::Result<Signals> {
-        Ok(Signals {
-            terminate: signal(SignalKind::terminate())?,
-            interrupt: signal(SignalKind::interrupt())?,
-            more: signal(SignalKind::user_defined1())?,
-            less: signal(SignalKind::user_defined2())?,
-            _ignored: [signal(SignalKind::hangup())?, signal(SignalKind::from_raw(libc::SIGTRAP))?],
-        })
-    }
-
-    /// Waits for a signal that is not ignored.
-    pub(crate) async fn next(&mut self) -> Signalled {
-        tokio::select! {
-            // If SIGUSR1 and SIGUSR2 are both pending, verbose logging ends up disabled.
-            biased;
-            _ = self.terminate.recv() => Signalled::End,
-            _ = self.interrupt.recv() => Signalled::End,
-            _ = self.more.recv() => Signalled::Details(true),
-            _ = self.less.recv() => Signalled::Details(false),
-        }
-    }
-
-    /// Waits for a shutdown signal.
-    pub(crate) async fn end(&mut self) {
-        while self.next().await != Signalled::End {}
-    }
+    })
 }
 
 struct Daemon {
@@ -176,10 +109,8 @@ struct Daemon {
     client_count: u64,
     questions: FairQueue<Question>,
     subscribers: Vec<(Requester, mpsc::Sender<Response>)>,
-    /// The handles to kill running resource agents.
-    kills: BTreeMap<crm_executor::RunId, oneshot::Sender<()>>,
-    /// The handles to kill running fence agents.
-    fence_kills: BTreeMap<crm_fencer::RunId, oneshot::Sender<()>>,
+    kills: KillHandles<crm_executor::RunId>,
+    fence_kills: KillHandles<crm_fencer::RunId>,
     exit: Option<i32>,
     _running: Running,
     /// While these locks are held, no other daemon can start here.
@@ -206,9 +137,10 @@ impl Daemon {
         })?;
         let prepared = Ring::prepare(&options)?;
         let mut environment = environment::read()?;
-        log.configure(prepared.logging(), &environment);
+        let config = &prepared.config;
+        log.configure(&config.logging, &environment);
         environment.without_effect().iter().for_each(|text| warn!("{text}"));
-        watchdog::settle(&mut environment, watchdog::sbd_is_enabled(), prepared.watchdog());
+        watchdog::settle(&mut environment, watchdog::sbd_is_enabled(), &config.watchdog);
         crate::fence::use_environment(&environment);
         let running = Running::begin(&options.run_dir, &environment, &log)?;
         let idle = IgnoredSettings::default();
@@ -226,27 +158,27 @@ impl Daemon {
         let (watchdog, disks) = disks::configured(&environment, &name, continues, move || {
             to_loop.wake_for_disks();
         })?;
-        let token = prepared.token();
+        let token = config.totem.token;
         let (attribute_file, attributes) =
             AttributeFile::open(&options.run_dir, running.follows_crash)
                 .context("cannot read the boot id of this host")?;
-        let vips = Vips::start(sender.clone(), started.values());
+        let vips = Vips::start(sender.inputs(), started.values());
         let node = Node::new(crm_node::Setup {
             local: prepared.local,
             nodes: prepared.nodes.clone(),
-            unnamed: prepared.unnamed.clone(),
-            votes: prepared.votes.clone(),
-            expected_votes: prepared.expected_votes,
-            votes_only: prepared.votes_only.clone(),
-            cluster: prepared.cluster.clone(),
+            unnamed: config.unnamed(),
+            votes: config.votes(),
+            expected_votes: config.expected_votes(),
+            votes_only: config.votes_only(),
+            cluster: config.totem.cluster_name.clone(),
             incarnation: prepared.incarnation,
             wall_ms: clock.wall_ms(),
             zone_s: clock.zone_s(),
             cib: loaded.doc,
             started,
             left_by: started_files.left_by(),
-            encrypted: prepared.encrypted,
-            patience: prepared.patience,
+            encrypted: config.totem.encrypted,
+            patience: config.totem.patience,
             start_standby: environment::start_standby(&environment),
             // Twice the timeout, because a crash closes the device, which feeds it once more. With SBD disks,
             // the node is fenced through those and need not reset on quorum loss.
@@ -259,7 +191,7 @@ impl Daemon {
         let socket = options.run_dir.join("systole.sock");
         let (requests, mut remote) = ipc::listen(&socket, environment::pam_service(&environment))?;
         remote.listen_on(remote_port, &environment);
-        info!("starting node {} of cluster '{}'", node.name(), prepared.cluster);
+        info!("starting node {} of cluster '{}'", node.name(), config.totem.cluster_name);
         let to_loop = sender.clone();
         let orders = libraries::orders(sender.clone());
         let leeway = disks.as_ref().map(Disks::leeway);
@@ -267,18 +199,17 @@ impl Daemon {
         let ring = prepared.start(alive.pulse(), limit, orders, move |event| {
             to_loop.send_message(Incoming::Ring(event));
         })?;
-        let errands =
-            FileWorker::start(sender.clone()).context("cannot start the file writer thread")?;
+        let errands = FileWorker::start().context("cannot start the file writer thread")?;
         let secrets = Secrets::new(&options.state_dir);
         let remote_nodes = RemoteNodes::new(
-            sender.clone(),
+            sender.inputs(),
             &environment,
             secrets.clone(),
             errands.clone(),
             remote.ipc_context(),
         );
         let load = LoadMeter::new(environment::action_limit(&environment));
-        let agents = Agents::new(sender.clone(), secrets.clone(), errands.clone(), log.clone());
+        let agents = Agents::new(sender.inputs(), secrets.clone(), errands.clone(), log.clone());
         Ok(Daemon {
             node,
             ring,
@@ -289,9 +220,9 @@ impl Daemon {
             started: started_files,
             attribute_file,
             archive,
+            surveys: Surveys::new(agents.clone(), sender.inputs()),
             agents,
             vips,
-            surveys: Surveys::default(),
             remote_nodes,
             secrets,
             clock,
@@ -313,8 +244,8 @@ impl Daemon {
             client_count: 0,
             questions: FairQueue::default(),
             subscribers: Vec::new(),
-            kills: BTreeMap::new(),
-            fence_kills: BTreeMap::new(),
+            kills: KillHandles::default(),
+            fence_kills: KillHandles::default(),
             exit: None,
             _running: running,
             _locks: locks,
@@ -335,7 +266,7 @@ impl Daemon {
                 self.input(Input::Load(load));
             }
             self.poll_problems();
-            self.surveys.update(&self.node, &self.agents, &self.sender);
+            self.surveys.update(&self.node);
             let wait = match self.node.poll_timeout() {
                 Some(at) => at.since(self.clock.now()).min(BEAT),
                 None => BEAT,
@@ -574,13 +505,13 @@ impl Daemon {
 
     fn planned(&mut self, plan: u32, computed: Result<Computed, Failed>) {
         let (result, input) = match computed {
-            Ok(computed) => {
-                self.planning.add(computed.took);
-                let path = self.archive.offer(&computed);
-                (Ok(computed.transition), path.map(|path| path.to_string_lossy().into_owned()))
+            Ok(Computed { cib, now, took, transition, series, series_max }) => {
+                self.planning.add(took);
+                let path = self.archive.offer(cib, now, series, series_max);
+                (Ok(transition), path.map(|path| path.to_string_lossy().into_owned()))
             }
             Err(Failed { mut reason, input }) => {
-                let keep = |(cib, now)| self.archive.save_failed_input(&cib, now);
+                let keep = |(cib, now)| self.archive.save_failed_input(cib, now);
                 if let Some(path) = input.and_then(keep) {
                     reason = format!(
                         "{reason}; the scheduler input was saved as {}: please report this with that file. \

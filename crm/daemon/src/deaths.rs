@@ -7,7 +7,6 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -17,12 +16,10 @@ use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::process::Command;
-use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
-use tokio::time::timeout;
 use tracing::debug;
 
-use crate::queue::{Incoming, Sender};
+use crate::sink::Inputs;
 use crate::{addresses, bundles, process, systemd, tasks};
 
 /// Prefix of the line with which an agent names a process.
@@ -36,13 +33,13 @@ pub(crate) struct ExitWatcher {
     /// The watches by resource.
     watches: Arc<Mutex<BTreeMap<String, AbortHandle>>>,
     /// Channel for reporting exits.
-    sender: Sender,
+    inputs: Inputs,
 }
 
 impl ExitWatcher {
-    pub(crate) fn new(sender: Sender) -> ExitWatcher {
-        addresses::watch(sender.clone());
-        ExitWatcher { watches: Arc::default(), sender }
+    pub(crate) fn new(inputs: Inputs) -> ExitWatcher {
+        addresses::watch(inputs.clone());
+        ExitWatcher { watches: Arc::default(), inputs }
     }
 
     fn watches(&self) -> MutexGuard<'_, BTreeMap<String, AbortHandle>> {
@@ -74,12 +71,12 @@ impl ExitWatcher {
 
     fn watch(&self, operation: &Operation, outcome: &Outcome) -> Option<AbortHandle> {
         let life = WatchTarget::of(operation, outcome)?;
-        let (resource, sender) = (operation.resource.clone(), self.sender.clone());
+        let (resource, inputs) = (operation.resource.clone(), self.inputs.clone());
         let watch = tasks::spawn(async move {
             match life.has_ended().await {
                 Ok(()) => {
                     let suspect = Suspect::Resource(resource);
-                    sender.send(Incoming::Node(Input::CheckNow(suspect))).await;
+                    inputs.send(Input::CheckNow(suspect)).await;
                 }
                 Err(error) => debug!("no longer watching the process of {resource}: {error}"),
             }
@@ -136,17 +133,9 @@ async fn first_process(runtime: &str, name: &str) -> io::Result<Pid> {
     let mut command = Command::new(bundles::own_program());
     command.args(["agent", "container", "monitor"]);
     command.env("OCF_RESKEY_runtime", runtime).env("OCF_RESKEY_name", name);
-    let (kill, killed) = oneshot::channel();
-    let mut run = pin!(process::run(command, Vec::new(), killed));
-    let ended = match timeout(RESPONSE_TIMEOUT, run.as_mut()).await {
-        Ok(ended) => ended?,
-        Err(_) => {
-            drop(kill);
-            run.await?
-        }
-    };
+    let ended = process::run_within(RESPONSE_TIMEOUT, command, Vec::new()).await.transpose()?;
     let unknown = || io::Error::other(format!("{runtime} reported no process for {name}"));
-    named_process(&ended.stdout).ok_or_else(unknown)
+    ended.and_then(|ended| named_process(&ended.stdout)).ok_or_else(unknown)
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! The local settings of this node: the environment file.
 
+use anyhow::Context;
 use crm_settings::environment::{Environment, VARIABLES};
 
 /// Reads the environment files. The process environment takes precedence: systemd loads the same files, and a
@@ -15,6 +16,11 @@ pub(crate) fn read() -> Result<Environment, text_files::Error> {
         }
     }
     Ok(environment)
+}
+
+pub(crate) fn host_name() -> anyhow::Result<String> {
+    let name = nix::unistd::gethostname().context("cannot read the hostname")?;
+    Ok(name.to_string_lossy().into_owned())
 }
 
 /// Whether this node joins in standby; `None` keeps its previous state.

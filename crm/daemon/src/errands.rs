@@ -5,37 +5,29 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 
 use tokio::sync::oneshot;
 
-use crate::queue::{self, Incoming};
-
 /// Maximum number of queued jobs.
 const WAITING_MAX: usize = 1024;
 
-type FileJob = Box<dyn FnOnce() -> Vec<Incoming> + Send>;
+type FileJob = Box<dyn FnOnce() + Send>;
 
 /// Handle to the worker thread.
 #[derive(Clone)]
 pub(crate) struct FileWorker(SyncSender<FileJob>);
 
 impl FileWorker {
-    /// Starts the thread, which sends its results to `sender`.
-    pub(crate) fn start(sender: queue::Sender) -> std::io::Result<FileWorker> {
-        let (errands, queue) = sync_channel::<FileJob>(WAITING_MAX);
-        std::thread::Builder::new().name("systole-files".to_owned()).spawn(move || {
-            while let Ok(errand) = queue.recv() {
-                errand().into_iter().for_each(|incoming| sender.send_from_thread(incoming));
-            }
-        })?;
-        Ok(FileWorker(errands))
+    /// Starts the thread.
+    pub(crate) fn start() -> std::io::Result<FileWorker> {
+        let (jobs, queue) = sync_channel::<FileJob>(WAITING_MAX);
+        let thread = std::thread::Builder::new().name("systole-files".to_owned());
+        thread.spawn(move || queue.into_iter().for_each(|job| job()))?;
+        Ok(FileWorker(jobs))
     }
 
     /// Queues a job.
     ///
     /// # Errors
     /// If the job cannot be queued, as when the queue is full.
-    pub(crate) fn send(
-        &self,
-        errand: impl FnOnce() -> Vec<Incoming> + Send + 'static,
-    ) -> Result<(), String> {
+    pub(crate) fn send(&self, errand: impl FnOnce() + Send + 'static) -> Result<(), String> {
         self.0.try_send(Box::new(errand)).map_err(|_| {
             format!("{WAITING_MAX} file writes are already queued: the disk is too slow")
         })
@@ -50,11 +42,8 @@ impl FileWorker {
         question: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, String> {
         let (sender, answer) = oneshot::channel();
-        self.send(move || {
-            // The receiver may be gone.
-            let _ = sender.send(question());
-            Vec::new()
-        })?;
+        // The receiver may be gone.
+        self.send(move || _ = sender.send(question()))?;
         answer.await.map_err(|_| "the file I/O thread has exited".to_owned())
     }
 }
@@ -65,24 +54,15 @@ mod tests {
 
     #[test]
     fn jobs_run_in_order_and_a_full_queue_rejects_more() {
-        let (sender, _receiver) = queue::channel();
-        let errands = FileWorker::start(sender).unwrap();
+        let errands = FileWorker::start().unwrap();
         let (go, wait) = sync_channel::<()>(0);
         let begun = Box::new(move || _ = wait.recv());
-        errands
-            .send(move || {
-                begun();
-                Vec::new()
-            })
-            .unwrap();
+        errands.send(begun).unwrap();
         let (done, order) = std::sync::mpsc::channel();
         let mut fits = 0;
         let refused = loop {
             let (done, number) = (done.clone(), fits);
-            let errand = move || {
-                done.send(number).unwrap();
-                Vec::new()
-            };
+            let errand = move || done.send(number).unwrap();
             match errands.send(errand) {
                 Ok(()) => fits += 1,
                 Err(reason) => break reason,

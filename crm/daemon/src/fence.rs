@@ -16,10 +16,11 @@ use fence_agents_sbd::disks_named;
 use text_base::shortened;
 use tokio::process::Command;
 use tokio::sync::oneshot;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, sleep_until};
 use tracing::info;
 
-use crate::{complaints, environment, process};
+use crate::process::{self, kill_on};
+use crate::{complaints, environment};
 
 /// Signals to stock fence agents that the cluster enforces a timeout, so they disable their own. Pacemaker 2
 /// sets both names.
@@ -46,29 +47,26 @@ pub(crate) fn system_uuid() -> String {
 
 /// Runs a fence agent, and kills it on timeout or on a message on `stop`. The values in `secrets` are masked.
 pub(crate) async fn run_within(
-    timeout: Duration,
+    timeout_ms: u64,
     agent: &str,
     options: Vec<(String, String)>,
     secrets: &[String],
     stop: oneshot::Receiver<()>,
 ) -> Result<String, AgentFailure> {
-    let (kill, killed) = oneshot::channel();
-    let run = run(agent, options, secrets, killed);
-    tokio::pin!(run);
-    tokio::select! {
-        result = &mut run => return result,
-        Ok(()) = stop => {
-            drop(kill);
-            return run.await;
+    let is_timeout = async {
+        tokio::select! {
+            Ok(()) = stop => false,
+            () = sleep(Duration::from_millis(timeout_ms)) => true,
         }
-        () = tokio::time::sleep(timeout) => drop(kill),
+    };
+    match kill_on(is_timeout, |kill| run(agent, options, secrets, kill)).await {
+        (Err(failure), Some(true)) => Err(timed_out(agent, timeout_ms, &failure)),
+        (result, _) => result,
     }
-    // The agent may have just succeeded.
-    run.await.map_err(|failure| timed_out(agent, timeout.as_millis(), &failure))
 }
 
 /// The failure of an agent that was killed on timeout, including its last output.
-fn timed_out(agent: &str, timeout_ms: u128, killed: &AgentFailure) -> AgentFailure {
+fn timed_out(agent: &str, timeout_ms: u64, killed: &AgentFailure) -> AgentFailure {
     let said = killed.reason.split_once(KILLED).map_or("", |(_, said)| said);
     let reason = format!("{agent} did not respond within {timeout_ms} ms{said}");
     AgentFailure { code: None, cause: Cause::TimedOut, reason }
@@ -76,7 +74,7 @@ fn timed_out(agent: &str, timeout_ms: u128, killed: &AgentFailure) -> AgentFailu
 
 /// Runs a fence agent. Returns its standard output if it exits with 0, otherwise the reason of the
 /// failure.
-pub(crate) async fn run(
+async fn run(
     agent: &str,
     options: Vec<(String, String)>,
     secrets: &[String],
@@ -136,12 +134,8 @@ async fn call(
                 Some(line) => shortened(line, EXIT_REASON_MAX).into_owned(),
                 None => format!("{agent} exited with code {code}"),
             };
-            complaints::log_device(
-                &format!("{agent} {action}{target}"),
-                &action,
-                &said[0],
-                &reason,
-            );
+            let call = format!("{agent} {action}{target}");
+            complaints::log_device(&call, &action, &said[0], &reason);
             Err(AgentFailure { code: Some(code), cause: Cause::Refused, reason })
         }
         None => {
@@ -176,7 +170,7 @@ fn installed(agent: &str) -> Option<PathBuf> {
 }
 
 /// Builds the device from an operation on a fence device resource.
-fn device(operation: &Operation) -> Device {
+pub(crate) fn device(operation: &Operation) -> Device {
     let own = |name: &str| !name.starts_with("CRM_meta_") && name != "crm_feature_set";
     Device {
         id: operation.resource.clone(),
@@ -187,17 +181,8 @@ fn device(operation: &Operation) -> Device {
     }
 }
 
-/// Runs the monitor of a device.
-pub(crate) async fn monitor(
-    operation: &Operation,
-    secrets: &[String],
-    kill: oneshot::Receiver<()>,
-) -> Result<String, AgentFailure> {
-    ask(&device(operation), "monitor", operation.timeout_ms, secrets, kill).await
-}
-
 /// Runs a device action that has no target, with the device's own timeout and retries.
-pub(crate) async fn ask(
+pub(crate) async fn query(
     device: &Device,
     action: &str,
     timeout_ms: u64,
@@ -210,23 +195,18 @@ pub(crate) async fn ask(
     let (agent, tries) = (&device.agent, device.tries(action));
     let mut number = 1;
     loop {
-        let (stop, stopped) = oneshot::channel::<()>();
-        let run = run(agent, options.clone(), secrets, stopped);
-        tokio::pin!(run);
-        let result = tokio::select! {
-            result = &mut run => result,
-            _ = &mut kill => {
-                drop(stop);
-                return run.await;
-            }
-            () = tokio::time::sleep_until(until) => {
-                drop(stop);
-                return run.await.map_err(|failure| timed_out(agent, timeout_ms.into(), &failure));
+        let is_timeout = async {
+            tokio::select! {
+                _ = &mut kill => false,
+                () = sleep_until(until) => true,
             }
         };
-        if result.is_ok() {
-            return result;
-        }
+        let result =
+            match kill_on(is_timeout, |kill| run(agent, options.clone(), secrets, kill)).await {
+                (Err(failure), Some(true)) => return Err(timed_out(agent, timeout_ms, &failure)),
+                (result @ Err(_), None) => result,
+                (result, _) => return result,
+            };
         if number == tries {
             info!(
                 "Attempted to execute agent {agent} ({action}) the maximum number of times \

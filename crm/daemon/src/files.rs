@@ -17,6 +17,7 @@ use cib_xml::{Doc, Style};
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 
 use crate::directory::{Directory, Owner};
+use crate::fs::if_exists;
 
 /// The changes since `cib.xml` was written.
 const JOURNAL: &str = "cib.journal";
@@ -83,23 +84,19 @@ impl CibFiles {
     /// would lose it.
     pub fn load(&self) -> io::Result<Loaded> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let journal = read_if_there(&self.path(JOURNAL))?.unwrap_or_default();
+        let journal = if_exists(fs::read(self.path(JOURNAL)))?.unwrap_or_default();
         let mut warnings = Vec::new();
         let path = self.path("cib.xml");
-        let error = match read_checked(&path, &journal) {
+        match read_checked(&path, &journal) {
             Ok(Some(found)) => return self.loaded(&mut state, found, warnings),
-            Ok(None) => None,
+            Ok(None) => {}
             Err(ReadError::Io(error)) => return Err(error),
-            Err(ReadError::Damaged(reason)) => Some(reason),
-        };
-        if let Some(reason) = error {
-            let aside = self.set_aside_name("cib.xml.damaged");
-            fs::rename(&path, &aside)?;
-            warnings.push(format!(
-                "{} is damaged ({reason}); it was saved as {}",
-                path.display(),
-                aside.display()
-            ));
+            Err(ReadError::Damaged(reason)) => {
+                let aside = self.set_aside_name("cib.xml.damaged");
+                fs::rename(&path, &aside)?;
+                let (path, aside) = (path.display(), aside.display());
+                warnings.push(format!("{path} is damaged ({reason}); it was saved as {aside}"));
+            }
         }
         for name in self.backups()? {
             if let Ok(Some(found)) = read_checked(&self.path(&name), &journal) {
@@ -163,10 +160,7 @@ impl CibFiles {
         if matches!(found.journal, ReplayResult::Changes { lost: true, .. }) {
             return fs::rename(self.path(JOURNAL), self.set_aside_name("cib.journal.lost"));
         }
-        match fs::remove_file(self.path(JOURNAL)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
-        }
+        if_exists(fs::remove_file(self.path(JOURNAL))).map(drop)
     }
 
     /// Backs up a journal that belongs to a different `cib.xml`, and returns a warning.
@@ -201,7 +195,7 @@ impl CibFiles {
     /// If the disk is full or fails. The next daemon then does the checkpoint.
     pub fn finish(&self) -> io::Result<()> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let journal = read_if_there(&self.path(JOURNAL))?.unwrap_or_default();
+        let journal = if_exists(fs::read(self.path(JOURNAL)))?.unwrap_or_default();
         match read_checked(&self.path("cib.xml"), &journal) {
             Ok(Some(found)) if found.journal != ReplayResult::Foreign => {
                 self.move_journal(&mut state, &found)?;
@@ -293,28 +287,17 @@ impl CibFiles {
         if state.backed_up.is_some_and(|at| at.elapsed() < BACKUP_PAUSE) {
             return Ok(());
         }
-        let Ok(seq) = fs::read_to_string(self.path("cib.last")).or_else(|e| match e.kind() {
-            io::ErrorKind::NotFound => Ok("0".to_owned()),
-            _ => Err(e),
-        }) else {
-            return Ok(());
-        };
+        let Ok(last) = if_exists(fs::read_to_string(self.path("cib.last"))) else { return Ok(()) };
         if !path.exists() {
             return Ok(());
         }
-        let next = (seq.trim().parse::<u32>().unwrap_or(0) + 1) % BACKUPS;
+        let next = (last.unwrap_or_default().trim().parse::<u32>().unwrap_or(0) + 1) % BACKUPS;
         for (from, to) in [
             (path.to_owned(), self.path(&format!("cib-{next}.raw"))),
             (self.path("cib.xml.sig"), self.path(&format!("cib-{next}.raw.sig"))),
         ] {
-            match fs::remove_file(&to) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                _ => {}
-            }
-            match fs::hard_link(&from, &to) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                _ => {}
-            }
+            if_exists(fs::remove_file(&to))?;
+            if_exists(fs::hard_link(&from, &to))?;
         }
         let mut last = Directory::open(&self.dir)?.create("cib.last")?;
         last.write_all(next.to_string().as_bytes())?;
@@ -344,20 +327,12 @@ enum ReadError {
 
 /// Reads a CIB and replays the journal if it belongs to that CIB.
 fn read_checked(path: &Path, journal: &[u8]) -> Result<Option<Recovered>, ReadError> {
-    let Some(xml) = read_if_there(path).map_err(ReadError::Io)? else { return Ok(None) };
+    let Some(xml) = if_exists(fs::read(path)).map_err(ReadError::Io)? else { return Ok(None) };
     let mut sig_path = path.as_os_str().to_owned();
     sig_path.push(".sig");
-    let sigs = read_if_there(Path::new(&sig_path)).map_err(ReadError::Io)?.unwrap_or_default();
+    let sigs = if_exists(fs::read(sig_path)).map_err(ReadError::Io)?.unwrap_or_default();
     let found = disk::recover(&xml, &sigs, journal);
     found.map(Some).map_err(|error| ReadError::Damaged(error.to_string()))
-}
-
-fn read_if_there(path: &Path) -> io::Result<Option<Vec<u8>>> {
-    match fs::read(path) {
-        Ok(bytes) => Ok(Some(bytes)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error),
-    }
 }
 
 fn append(state: &mut State, changes: &[Change]) -> io::Result<()> {
@@ -409,10 +384,8 @@ fn open_to_write(path: &Path) -> io::Result<File> {
 /// Renames `new` to `path`. The old file is swapped to `new` if the file system supports an atomic exchange;
 /// otherwise it is deleted.
 fn rename_into_place(new: &Path, path: &Path) -> io::Result<()> {
-    match renameat2(AT_FDCWD, new, AT_FDCWD, path, RenameFlags::RENAME_EXCHANGE) {
-        Ok(()) => Ok(()),
-        Err(_) => fs::rename(new, path),
-    }
+    renameat2(AT_FDCWD, new, AT_FDCWD, path, RenameFlags::RENAME_EXCHANGE)
+        .or_else(|_| fs::rename(new, path))
 }
 
 #[cfg(test)]

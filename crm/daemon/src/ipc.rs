@@ -31,6 +31,7 @@ pub(crate) use peer::is_trusted;
 pub(crate) use remote::Remote;
 use slots::{Slot, Slots};
 
+use crate::fs::if_exists;
 use crate::tasks;
 
 /// Maximum number of queued replies and events before a slow reader is disconnected.
@@ -233,12 +234,8 @@ impl Limits {
 
 /// Listens on `path`, and later on a port as well. Passwords are checked by this PAM service.
 pub(crate) fn listen(path: &Path, pam_service: &str) -> anyhow::Result<(Requests, Remote)> {
-    match std::fs::remove_file(path) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            return Err(error).with_context(|| format!("cannot replace {}", path.display()));
-        }
-        _ => {}
-    }
+    if_exists(std::fs::remove_file(path))
+        .with_context(|| format!("cannot replace {}", path.display()))?;
     let listener =
         UnixListener::bind(path).with_context(|| format!("cannot listen on {}", path.display()))?;
     // Any user may connect, so that rejected users get an error message.
@@ -295,8 +292,7 @@ impl Peer<'_> {
             return Response::Failed { code: exit::INSUFFICIENT_PRIVILEGES, reason };
         }
         let Ok(from) = from.parse::<IpAddr>() else {
-            let reason = format!("'{from}' is not an IP address");
-            return Response::Failed { code: exit::USAGE, reason };
+            return failed(exit::USAGE, format!("'{from}' is not an IP address"));
         };
         let user = login.user.clone();
         match login::check(self.register, self.pam_service, login, from).await {
@@ -320,38 +316,32 @@ async fn take(
     let mut begin = limits.begin;
     let mut who = peer.who.clone();
     loop {
-        let request = match next_request(&mut stream, limits.frame, begin.take()).await {
+        let response = match next_request(&mut stream, limits.frame, begin.take()).await {
             Ok(Some(request)) if limits.remote && !remote::serves(&request) => {
-                let reason = "this request is supported only on a cluster node".to_owned();
-                let code = exit::INSUFFICIENT_PRIVILEGES;
-                reply_in_order(&turns, Response::Failed { code, reason }).await?;
-                continue;
+                let reason = "this request is supported only on a cluster node";
+                failed(exit::INSUFFICIENT_PRIVILEGES, reason)
             }
             Ok(Some(Request::ActFor { user, groups })) => {
-                let response = match peer.register.on_behalf_of(&peer.who, user, groups).await {
+                match peer.register.on_behalf_of(&peer.who, user, groups).await {
                     Ok(other) => {
                         who = other;
                         Response::Done
                     }
-                    Err((code, reason)) => Response::Failed { code, reason },
-                };
-                reply_in_order(&turns, response).await?;
+                    Err((code, reason)) => failed(code, reason),
+                }
+            }
+            Ok(Some(Request::CheckLogin { login, from })) => peer.check_login(login, &from).await,
+            Ok(Some(request)) => {
+                let (answer, answers) =
+                    mpsc::channel(if request.subscribes() { BACKLOG_MAX } else { 1 });
+                turns.send(answers).await?;
+                sink.send(ClientRequest { who: who.clone(), request, answer }).await?;
                 continue;
             }
-            Ok(Some(Request::CheckLogin { login, from })) => {
-                reply_in_order(&turns, peer.check_login(login, &from).await).await?;
-                continue;
-            }
-            Ok(Some(request)) => request,
             Ok(None) => return Ok(()),
-            Err((code, reason)) => {
-                return reply_in_order(&turns, Response::Failed { code, reason }).await;
-            }
+            Err((code, reason)) => return reply_in_order(&turns, failed(code, reason)).await,
         };
-        let subscribes = request.subscribes();
-        let (answer, answers) = mpsc::channel(if subscribes { BACKLOG_MAX } else { 1 });
-        turns.send(answers).await?;
-        sink.send(ClientRequest { who: who.clone(), request, answer }).await?;
+        reply_in_order(&turns, response).await?;
     }
 }
 

@@ -2,16 +2,15 @@
 //!
 //! The file is readable only by root, and is not fsynced: a power failure clears the attributes anyway.
 
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use crm_attributes::Update;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
-use crate::started::start_of_host;
+use crate::fs::replace_json;
+use crate::procfs::boot_id;
 
 #[derive(Serialize, Deserialize)]
 struct Record {
@@ -31,7 +30,7 @@ impl AttributeFile {
     /// # Errors
     /// If the boot of the host cannot be identified.
     pub(crate) fn open(directory: &Path, follows_crash: bool) -> io::Result<(Self, Vec<Update>)> {
-        let (path, host) = (directory.join("attributes.json"), start_of_host()?);
+        let (path, host) = (directory.join("attributes.json"), boot_id()?);
         let read = || -> io::Result<Record> { Ok(serde_json::from_slice(&fs::read(&path)?)?) };
         let attributes = match read() {
             Ok(record) if follows_crash && record.host == host => record.attributes,
@@ -57,20 +56,12 @@ impl AttributeFile {
             return;
         }
         self.kept.attributes = attributes;
-        if let Err(error) = self.write()
+        if let Err(error) = replace_json(&self.path, &self.path.with_extension("new"), &self.kept)
             && fs::remove_file(&self.path).is_ok()
         {
             let path = self.path.display();
             warn!("cannot write {path}: {error}; a daemon crash would lose the node's attributes");
         }
-    }
-
-    fn write(&self) -> io::Result<()> {
-        let new = self.path.with_extension("new");
-        let mut options = OpenOptions::new();
-        options.write(true).create(true).truncate(true).mode(0o600);
-        options.open(&new)?.write_all(&serde_json::to_vec(&self.kept)?)?;
-        fs::rename(&new, &self.path)
     }
 }
 

@@ -28,8 +28,7 @@ use tokio::process::Command;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
-use crate::procfs::{self, Process};
-use crate::started::start_of_host;
+use crate::procfs::{self, Process, boot_id};
 use record::{Action, Leader, Record};
 
 /// The environment variable that marks the processes of an action.
@@ -85,7 +84,7 @@ impl Actions {
     /// Kills the processes of the records in `directory`. A thread waits for them to exit.
     pub(crate) fn open(directory: PathBuf) -> io::Result<Actions> {
         DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
-        let host = start_of_host()?;
+        let host = boot_id()?;
         let daemon = Process::read(getpid().as_raw())
             .ok_or_else(|| io::Error::other("/proc does not list this process"))?;
         let mut interrupted = Vec::new();

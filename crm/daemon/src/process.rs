@@ -1,6 +1,8 @@
 //! Runs child processes in their own process group and captures their output.
 
+use std::collections::BTreeMap;
 use std::io;
+use std::pin::pin;
 use std::process::{ExitStatus, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -13,6 +15,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
+use tokio::time::sleep;
 
 use crate::orphans::{self, Actions, Recorded};
 use crate::{procfs, tasks};
@@ -33,6 +36,30 @@ pub(crate) struct Ended {
     pub(crate) stderr: String,
 }
 
+/// The handles that kill running agents, by run id.
+pub(crate) struct KillHandles<K>(BTreeMap<K, oneshot::Sender<()>>);
+
+impl<K> Default for KillHandles<K> {
+    fn default() -> Self {
+        KillHandles(BTreeMap::new())
+    }
+}
+
+impl<K: Ord> KillHandles<K> {
+    /// Returns the kill channel of a new run, and forgets the runs that have ended.
+    pub(crate) fn register(&mut self, run: K) -> oneshot::Receiver<()> {
+        let (kill, killed) = oneshot::channel();
+        self.0.retain(|_, kill| !kill.is_closed());
+        self.0.insert(run, kill);
+        killed
+    }
+
+    /// Kills a run, unless it has ended.
+    pub(crate) fn kill(&mut self, run: &K) {
+        let _ = self.0.remove(run).map(|kill| kill.send(()));
+    }
+}
+
 /// Runs `command`, with `input` on its standard input, until it exits. A message on `kill`, or dropping its
 /// sender, kills the whole process group and waits for it to exit; the daemon drops the sender only on exit.
 ///
@@ -45,6 +72,34 @@ pub(crate) async fn run(
     kill: oneshot::Receiver<()>,
 ) -> io::Result<Ended> {
     run_recorded(orphans::of_daemon(), command, input, kill).await
+}
+
+/// Runs `work`, and kills it through its channel when `trigger` completes. Also returns the trigger's output
+/// in that case.
+pub(crate) async fn kill_on<W: Future, T>(
+    trigger: impl Future<Output = T>,
+    work: impl FnOnce(oneshot::Receiver<()>) -> W,
+) -> (W::Output, Option<T>) {
+    let (kill, killed) = oneshot::channel();
+    let mut work = pin!(work(killed));
+    tokio::select! {
+        biased;
+        output = &mut work => (output, None),
+        cause = trigger => {
+            drop(kill);
+            (work.await, Some(cause))
+        }
+    }
+}
+
+/// Like [`run`], but kills the process after `timeout`, and then returns `None`.
+pub(crate) async fn run_within(
+    timeout: Duration,
+    command: Command,
+    input: Vec<u8>,
+) -> Option<io::Result<Ended>> {
+    let (ended, timed_out) = kill_on(sleep(timeout), |kill| run(command, input, kill)).await;
+    timed_out.is_none().then_some(ended)
 }
 
 async fn run_recorded(
@@ -143,7 +198,7 @@ fn end_exemption_from_oom() -> nix::Result<()> {
 async fn has_ended(group: Pid) {
     let mut pause = Duration::from_millis(5);
     while killpg(group, None).is_ok() && has_living_process(group) {
-        tokio::time::sleep(pause).await;
+        sleep(pause).await;
         pause = (pause * 2).min(Duration::from_secs(1));
     }
 }

@@ -1,6 +1,6 @@
 //! The host's processes, as proc(5) lists them.
 
-use std::fs;
+use std::{fs, io};
 
 use nix::unistd::Pid;
 
@@ -56,6 +56,14 @@ impl Process {
             entries.find_map(|entry| entry.strip_prefix(name.as_bytes())?.strip_prefix(b"="))?;
         Some(String::from_utf8_lossy(value).into_owned())
     }
+}
+
+/// Identifies the current boot of the host: a machine by the kernel's boot id, a host made of namespaces by
+/// the start time of its process 1.
+pub(crate) fn boot_id() -> io::Result<String> {
+    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
+    let init = Process::parse(1, &fs::read_to_string("/proc/1/stat")?);
+    Ok(format!("{} {}", boot.trim(), init.map(|init| init.started.to_string()).unwrap_or_default()))
 }
 
 pub(crate) fn all() -> Vec<Process> {

@@ -14,6 +14,7 @@ use tokio::sync::mpsc;
 use crate::ipc;
 use crate::plan::{Computed, Failed};
 use crate::ring::RingEvent;
+use crate::sink::Inputs;
 
 /// The maximum number of events.
 const WAITING_MAX: usize = 4096;
@@ -34,6 +35,12 @@ pub(crate) enum Incoming {
     Answered(u64, Answer),
     /// There is a message for this node on a disk.
     DiskMessage,
+}
+
+impl From<Input> for Incoming {
+    fn from(input: Input) -> Incoming {
+        Incoming::Node(input)
+    }
 }
 
 impl Incoming {
@@ -70,6 +77,11 @@ pub(crate) fn channel() -> (Sender, Receiver) {
 
 // In all these functions, an error means that the loop has ended and no longer needs any events.
 impl Sender {
+    /// A sender of node inputs only.
+    pub(crate) fn inputs(&self) -> Inputs {
+        Arc::new(self.sender.clone())
+    }
+
     /// Sends from a task.
     pub(crate) async fn send(&self, incoming: Incoming) {
         let _ = self.sender.send(incoming).await;

@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 
 use crm_history::Entry;
 
+use crate::fs::if_exists;
+
 /// The size in bytes at which a file is full.
 const FILE_MAX: u64 = 8 << 20;
 /// The number of full files that are kept.
@@ -48,10 +50,7 @@ impl Record {
         if size > 0 && size + line.len() as u64 > self.file_max {
             drop(file);
             for number in (0..FULL_FILES).rev() {
-                match fs::rename(self.path(number), self.path(number + 1)) {
-                    Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                    _ => {}
-                }
+                if_exists(fs::rename(self.path(number), self.path(number + 1)))?;
             }
             (file, size) = self.open()?;
         }
@@ -87,10 +86,7 @@ impl Record {
 pub(crate) fn newest(dir: &Path, id: Option<&str>, limit: usize) -> io::Result<Vec<String>> {
     let mut found = Vec::new();
     for number in 0..=FULL_FILES {
-        let bytes = match fs::read(Record::new(dir).path(number)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            bytes => bytes?,
-        };
+        let Some(bytes) = if_exists(fs::read(Record::new(dir).path(number)))? else { continue };
         let lines = bytes.split(|byte| *byte == b'\n').rev().filter(|line| {
             // Skip lines that were truncated by a crash or written by a later version.
             let entry = serde_json::from_slice::<Entry>(line);

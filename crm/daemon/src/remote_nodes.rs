@@ -21,8 +21,8 @@ use tracing::info;
 
 use crate::errands::FileWorker;
 use crate::ipc::IpcContext;
-use crate::queue::{self, Incoming};
 use crate::secrets::Secrets;
+use crate::sink::Inputs;
 use crate::{agents, environment, tasks};
 use link::{Link, Order};
 
@@ -62,7 +62,7 @@ struct RemoteConnection {
 /// The remote nodes that this node is, or was, connected to.
 #[derive(Clone)]
 pub(crate) struct RemoteNodes {
-    sender: queue::Sender,
+    inputs: Inputs,
     access: Access,
     /// Default port of remote nodes.
     port: u16,
@@ -75,42 +75,33 @@ pub(crate) struct RemoteNodes {
 
 impl RemoteNodes {
     pub(crate) fn new(
-        sender: queue::Sender,
+        inputs: Inputs,
         environment: &Environment,
         secrets: Secrets,
         errands: FileWorker,
         ipc_context: Arc<IpcContext>,
     ) -> RemoteNodes {
         let (access, port) = (Access::new(environment), environment::remote_port(environment));
-        RemoteNodes {
-            sender,
-            access,
-            port,
-            secrets,
-            errands,
-            ipc_context,
-            contacts: Arc::default(),
-        }
+        let contacts = Arc::default();
+        RemoteNodes { inputs, access, port, secrets, errands, ipc_context, contacts }
     }
 
-    /// Executes an operation of a connection resource. The result is sent to the main loop; a message on the
-    /// returned channel cancels the attempt.
-    pub(crate) fn start(&self, run: RunId, operation: Operation) -> oneshot::Sender<()> {
-        let (kill, killed) = oneshot::channel();
+    /// Executes an operation of a connection resource. The result is sent to the main loop; a message on
+    /// `kill` cancels the attempt.
+    pub(crate) fn start(&self, run: RunId, operation: Operation, kill: oneshot::Receiver<()>) {
         let nodes = self.clone();
         tasks::spawn(async move {
             let outcome = tokio::select! {
                 outcome = nodes.act(&operation) => outcome,
-                _ = killed => Outcome::broken(Status::TimedOut, code::ERROR, "timed out"),
+                _ = kill => Outcome::broken(Status::TimedOut, code::ERROR, "timed out"),
             };
             // The history of a start records which parameters can change without a restart.
             if matches!(operation.action.as_str(), "start" | "migrate_from") {
                 let (agent, text) = (operation.agent, METADATA.to_owned());
-                nodes.sender.send(Incoming::Node(Input::Metadata { agent, text })).await;
+                nodes.inputs.send(Input::Metadata { agent, text }).await;
             }
-            nodes.sender.send(Incoming::Node(Input::AgentFinished { run, outcome })).await;
+            nodes.inputs.send(Input::AgentFinished { run, outcome }).await;
         });
-        kill
     }
 
     /// Calls an agent on a remote node. If the connection breaks before the result arrives, no result is sent
@@ -120,7 +111,7 @@ impl RemoteNodes {
         let (nodes, node) = (self.clone(), node.to_owned());
         tasks::spawn(async move {
             let Err(outcome) = nodes.order(contact, &node, run, operation).await else { return };
-            nodes.sender.send(Incoming::Node(Input::RemoteFinished { node, run, outcome })).await;
+            nodes.inputs.send(Input::RemoteFinished { node, run, outcome }).await;
         });
     }
 
@@ -201,7 +192,7 @@ impl RemoteNodes {
                     let begins = operation.action == "start";
                     if let Some(standby) = link.start_standby.filter(|_| begins) {
                         let state = Input::RemoteStartState { node: node.clone(), standby };
-                        self.sender.send(Incoming::Node(state)).await;
+                        self.inputs.send(state).await;
                     }
                     self.add(node, link);
                     info!("connected to the remote node {node} at {server}, port {port}");
@@ -239,8 +230,8 @@ impl RemoteNodes {
         let (orders, received) = mpsc::channel(ORDERS_MAX);
         let (told, state) = watch::channel(State::Connected);
         self.contacts().insert(node.to_owned(), RemoteConnection { orders, state });
-        let (sender, ipc_context) = (self.sender.clone(), Arc::clone(&self.ipc_context));
-        tasks::spawn(link.serve(received, told, sender, ipc_context));
+        let (inputs, ipc_context) = (self.inputs.clone(), Arc::clone(&self.ipc_context));
+        tasks::spawn(link.serve(received, told, inputs, ipc_context));
     }
 
     /// Checks liveness. A probe only checks whether a connection exists.

@@ -11,27 +11,26 @@ mod tools;
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context;
-use crm_executor::{Operation, Outcome, RunId, StartedWith, Status, code};
-use crm_remote::message;
-use crm_remote::message::{Notice, Proxied};
+use crm_executor::{Operation, RunId, StartedWith};
+use crm_remote::message::{self, Notice, Proxied};
 use crm_remote::service::{Connection, Effect, Input, Service};
 use crm_tls::Access;
 use membership_conf::Logging;
 use sd_notify::NotifyState;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tracing::{error, info, warn};
 
 use crate::agents::Agents;
 use crate::clock::Clock;
-use crate::daemon::{Signalled, Signals};
 use crate::errands::FileWorker;
 use crate::ipc::{self, ClientRequest};
-use crate::queue::{self, Incoming};
+use crate::process::KillHandles;
+use crate::runtime::{self, Signalled, Signals};
 use crate::secrets::Secrets;
+use crate::sink::Inputs;
 use crate::started::StartedFiles;
 use crate::{Log, Options, alive, environment, lock, orphans, panics, tasks};
 use door::{Acceptor, FromCluster, Outbox};
@@ -52,20 +51,11 @@ const STAY_DOWN: i32 = 100;
 /// If it cannot start, for instance because this host is a cluster node.
 pub fn run_remote(options: &Options, port: Option<u16>, log: &Log) -> anyhow::Result<i32> {
     panics::abort_unless_contained(log.clone());
-    if let Err(error) = nix::sys::prctl::set_dumpable(false) {
-        warn!("other processes of this user may be able to read the daemon's memory: {error}");
-    }
+    runtime::protect_memory();
     // Agents run as separate processes, so one thread is enough, and a host may run many such daemons.
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .context("cannot start the runtime")?;
-    let status = runtime.block_on(async {
-        let signals = Signals::catch().context("cannot install signal handlers")?;
+    runtime::block_on(tokio::runtime::Builder::new_current_thread(), async |signals| {
         Daemon::start(options, port, log).await?.serve(signals).await
-    });
-    runtime.shutdown_background();
-    status
+    })
 }
 
 struct Daemon {
@@ -73,15 +63,15 @@ struct Daemon {
     tools: Tools,
     agents: Agents,
     started: StartedFiles,
-    kills: BTreeMap<RunId, oneshot::Sender<()>>,
+    kills: KillHandles<RunId>,
     clock: Clock,
     requests: ipc::Requests,
     /// The listener; `None` during shutdown.
     door: Option<Acceptor>,
     from_clusters: mpsc::Receiver<FromCluster>,
     outboxes: BTreeMap<Connection, Outbox>,
-    sender: queue::Sender,
-    receiver: queue::Receiver,
+    inputs: Inputs,
+    receiver: mpsc::Receiver<crm_node::Input>,
     /// Whether a rare event has recently paged in code that can be released again.
     is_bloated: bool,
     exit: Option<i32>,
@@ -111,15 +101,14 @@ impl Daemon {
         }
         let start_state = environment::start_standby(&environment)
             .map(|standby| if standby { "standby" } else { "online" }.to_owned());
-        let (sender, receiver) = queue::channel();
+        let (inputs, receiver) = crate::sink::input_channel();
         let (clusters, from_clusters) = mpsc::channel(door::WAITING_MAX);
         let address = environment.get("PCMK_remote_address");
         let port = port.unwrap_or_else(|| environment::remote_port(&environment));
         let door = Acceptor::open(address, port, Access::new(&environment), clusters).await?;
         let socket = options.run_dir.join("systole.sock");
         let (requests, _) = ipc::listen(&socket, environment::PAM_SERVICE)?;
-        let errands =
-            FileWorker::start(sender.clone()).context("cannot start the file reader thread")?;
+        let errands = FileWorker::start().context("cannot start the file reader thread")?;
         let secrets = Secrets::new(&options.state_dir);
         let clock = Clock::start();
         let mut service = Service::new(left, start_state);
@@ -129,15 +118,15 @@ impl Daemon {
         Ok(Daemon {
             service,
             tools: Tools::new(&session_prefix()?),
-            agents: Agents::new(sender.clone(), secrets, errands, log.clone()),
+            agents: Agents::new(inputs.clone(), secrets, errands, log.clone()),
             started,
-            kills: BTreeMap::new(),
+            kills: KillHandles::default(),
             clock,
             requests,
             door: Some(door),
             from_clusters,
             outboxes: BTreeMap::new(),
-            sender,
+            inputs,
             receiver,
             is_bloated: true,
             exit: None,
@@ -174,7 +163,7 @@ impl Daemon {
                     Signalled::Details(on) => self.log.log_details(on),
                 },
                 Some(event) = self.from_clusters.recv() => self.handle_cluster_event(event),
-                Some(Incoming::Node(input)) = self.receiver.recv() => self.agent_event(input),
+                Some(input) = self.receiver.recv() => self.agent_event(input),
                 Some(asked) = self.requests.next() => self.asked(asked),
                 () = tokio::time::sleep(wait) => {
                     if std::mem::take(&mut self.is_bloated) {
@@ -227,8 +216,7 @@ impl Daemon {
     fn agent_event(&mut self, input: crm_node::Input) {
         match input {
             crm_node::Input::AgentFinished { run, outcome } => {
-                self.kills.remove(&run);
-                self.input(Input::Finished { run, outcome });
+                self.input(Input::Finished { run, outcome })
             }
             crm_node::Input::CheckNow(suspect) => self.input(Input::CheckNow(suspect)),
             _ => {}
@@ -238,7 +226,7 @@ impl Daemon {
     /// Handles a tool's request.
     fn asked(&mut self, asked: ClientRequest) {
         if matches!(asked.request, crm_api::Request::Shutdown) && ipc::is_trusted(&asked.who.user) {
-            tools::reply(&asked.answer, crm_api::Response::Done);
+            ipc::reply(&asked.answer, crm_api::Response::Done);
             return self.end();
         }
         let node = self.service.node().map(str::to_owned);
@@ -263,10 +251,7 @@ impl Daemon {
                         );
                     }
                 }
-                Effect::Kill { run } => {
-                    // The run may have just ended.
-                    let _ = self.kills.remove(&run).map(|kill| kill.send(()));
-                }
+                Effect::Kill { run } => self.kills.kill(&run),
                 Effect::Log(text) => info!("{text}"),
                 Effect::Error(text) => error!("{text}"),
                 Effect::Exit { may_restart } => {
@@ -278,24 +263,14 @@ impl Daemon {
 
     fn run(&mut self, run: RunId, operation: Operation, keep: Option<StartedWith>) {
         let kept = keep.map_or(Ok(()), |with| self.started.keep(&operation.resource, Some(with)));
-        let (sender, agents) = (self.sender.clone(), self.agents.clone());
-        let (kill, killed) = oneshot::channel();
-        self.kills.insert(run, kill);
+        let (inputs, agents) = (self.inputs.clone(), self.agents.clone());
+        let killed = self.kills.register(run);
         tasks::spawn(async move {
             let outcome = match kept {
                 Ok(()) => agents.run(operation, killed).await,
-                // Without the record, a later daemon could not stop the resource.
-                Err(error) => Outcome::broken(
-                    Status::Error,
-                    code::ERROR,
-                    format!(
-                        "not starting {}: cannot record its start parameters: {error}",
-                        operation.resource
-                    ),
-                ),
+                Err(error) => crm_node::unrecorded_start(&operation.resource, &error),
             };
-            let finished = crm_node::Input::AgentFinished { run, outcome };
-            sender.send(Incoming::Node(finished)).await;
+            inputs.send(crm_node::Input::AgentFinished { run, outcome }).await;
         });
     }
 
@@ -320,7 +295,6 @@ impl Daemon {
 
 /// A prefix that makes session names unique across a cluster's remote nodes.
 fn session_prefix() -> anyhow::Result<String> {
-    let file = Path::new("/proc/sys/kernel/random/uuid");
-    let text = std::fs::read_to_string(file).context("cannot get a random number")?;
-    Ok(text.trim().to_owned())
+    let text = std::fs::read_to_string("/proc/sys/kernel/random/uuid");
+    Ok(text.context("cannot get a random number")?.trim().to_owned())
 }

@@ -1,7 +1,7 @@
 //! The daemon's interface to the ring: applies the configuration, delivers views and messages, and queues
 //! outgoing messages while the ring is full.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -19,7 +19,8 @@ use membership_witness::Device;
 use tokio::sync::mpsc;
 use tracing::{error, info, warn};
 
-use crate::Options;
+use crate::ipc::{failed, reply};
+use crate::{Options, environment};
 
 /// The subdirectory of the state directory that holds the ring's persistent state.
 const STATE: &str = "ring";
@@ -41,18 +42,9 @@ const BUSY_BYTES: usize = 8 << 20;
 pub(crate) struct Prepared {
     pub(crate) local: NodeId,
     pub(crate) nodes: BTreeMap<NodeId, String>,
-    /// Nodes that have only addresses in the file, each with its address.
-    pub(crate) unnamed: BTreeMap<NodeId, String>,
-    pub(crate) votes: BTreeMap<NodeId, u32>,
-    pub(crate) expected_votes: u32,
-    pub(crate) votes_only: BTreeSet<NodeId>,
-    pub(crate) cluster: String,
-    pub(crate) encrypted: bool,
-    /// Grace period for a missing node before it is fenced.
-    pub(crate) patience: Duration,
     /// The incarnation of this start.
     pub(crate) incarnation: Incarnation,
-    config: Config,
+    pub(crate) config: Config,
     options: Options,
 }
 
@@ -106,35 +98,17 @@ impl Ring {
             config.watchdog = Watchdog::default();
         }
         let local = transport::find_local(&config, options.node.as_deref())?;
-        let votes_only = config.votes_only();
-        if options.on_corosync && votes_only.contains(&local) {
+        if options.on_corosync && config.votes_only().contains(&local) {
             bail!(
                 "{path}: {VOTE_ONLY_ERROR}; disable the service here: systemctl disable --now systole"
             );
         }
-        let (mut nodes, unnamed, votes) = (config.names(), config.unnamed(), config.votes());
-        if unnamed.contains_key(&local) {
-            let host = nix::unistd::gethostname().context("cannot read the hostname")?;
-            nodes.insert(local, host.to_string_lossy().into_owned());
+        let mut nodes = config.names();
+        if config.unnamed().contains_key(&local) {
+            nodes.insert(local, environment::host_name()?);
         }
-        let cluster = config.totem.cluster_name.clone();
-        let (encrypted, patience) = (config.totem.encrypted, config.totem.patience);
         let incarnation = transport::begin_incarnation(&options.state_dir.join(STATE))?;
-        let options = options.clone();
-        Ok(Prepared {
-            local,
-            nodes,
-            unnamed,
-            votes,
-            expected_votes: config.expected_votes(),
-            votes_only,
-            cluster,
-            encrypted,
-            patience,
-            incarnation,
-            config,
-            options,
-        })
+        Ok(Prepared { local, nodes, incarnation, config, options: options.clone() })
     }
 
     /// Sends a message to all members, queueing it if the ring is full.
@@ -227,8 +201,7 @@ impl Ring {
         let _ = self.transport.status_with(Box::new(move |mut status| {
             // The resource manager does not know the vote-only nodes.
             status.names.extend(names);
-            // The client may have disconnected.
-            let _ = answer.try_send(Response::Membership(Box::new(membership(&status))));
+            reply(&answer, Response::Membership(Box::new(membership(&status))));
         }));
     }
 
@@ -242,10 +215,9 @@ impl Ring {
         let _ = self.transport.status_with(Box::new(move |status| {
             let entries = status.cmap.into_iter().chain(more);
             let entries = entries.filter(|e| e.key.starts_with(&prefix));
-            let keys = entries
-                .map(|e| (e.key, e.value.type_name().to_owned(), e.value.to_string()))
-                .collect();
-            let _ = answer.try_send(Response::Cmap(keys));
+            let keys =
+                entries.map(|e| (e.key, e.value.type_name().to_owned(), e.value.to_string()));
+            reply(&answer, Response::Cmap(keys.collect()));
         }));
     }
 
@@ -253,20 +225,17 @@ impl Ring {
     pub(crate) fn reload(&self, request: transport::Reload, answer: mpsc::Sender<Response>) {
         let to = answer.clone();
         let done = move |result: Result<Vec<_>, ReloadError>| {
-            // The client may have disconnected.
-            let _ = to.try_send(match result {
+            let response = match result {
                 Ok(changes) => {
                     Response::Reloaded(changes.iter().map(ToString::to_string).collect())
                 }
-                Err(ReloadError::Conflict(reason)) => Response::Failed { code: exit::BUSY, reason },
-                Err(ReloadError::Rejected(reason)) => {
-                    Response::Failed { code: exit::ERROR, reason }
-                }
-            });
+                Err(ReloadError::Conflict(reason)) => failed(exit::BUSY, reason),
+                Err(ReloadError::Rejected(reason)) => failed(exit::ERROR, reason),
+            };
+            reply(&to, response);
         };
         if let Err(error) = self.transport.reload(request, Box::new(done)) {
-            let reason = error.to_string();
-            let _ = answer.try_send(Response::Failed { code: exit::ERROR, reason });
+            reply(&answer, failed(exit::ERROR, error));
         }
     }
 
@@ -280,28 +249,10 @@ impl Ring {
 }
 
 fn done(result: Result<(), SubmitError>) -> Response {
-    match result {
-        Ok(()) => Response::Done,
-        Err(error) => Response::Failed { code: exit::ERROR, reason: error.to_string() },
-    }
+    result.map_or_else(|error| failed(exit::ERROR, error), |()| Response::Done)
 }
 
 impl Prepared {
-    /// The token timeout.
-    pub(crate) fn token(&self) -> Duration {
-        self.config.totem.token
-    }
-
-    /// The watchdog in `corosync.conf`.
-    pub(crate) fn watchdog(&self) -> &Watchdog {
-        &self.config.watchdog
-    }
-
-    /// `logging` of `corosync.conf`.
-    pub(crate) fn logging(&self) -> &Logging {
-        &self.config.logging
-    }
-
     /// Starts the ring's thread.
     pub(crate) fn start(
         self,
@@ -482,6 +433,12 @@ fn membership(status: &transport::Status) -> Membership {
     };
     let votes =
         |id: NodeId| status.quorum.nodes.iter().find(|n| n.node == id).map_or(1, |n| n.votes);
+    let name = |id: &NodeId| status.names.get(id).cloned().unwrap_or_default();
+    let members = status.view.members.iter().map(|id| (*id, name(id), votes(*id), address(*id)));
+    let links = status.links.iter().map(|l| {
+        let peers = l.peers.iter().map(|(id, _, up)| (*id, *up)).collect();
+        (u32::from(l.link), l.local.clone(), peers)
+    });
     Membership {
         local: status.me,
         ring: status.view.id,
@@ -492,37 +449,19 @@ fn membership(status: &transport::Status) -> Membership {
         total_votes: status.quorum.total_votes,
         quorum: status.quorum.quorum,
         flags: status.quorum.flags.iter().map(|f| (*f).to_owned()).collect(),
-        members: status
-            .view
-            .members
-            .iter()
-            .map(|id| {
-                (*id, status.names.get(id).cloned().unwrap_or_default(), votes(*id), address(*id))
-            })
-            .collect(),
+        members: members.collect(),
         device: status.quorum.device.clone(),
-        votes_only: status
-            .votes_only
-            .iter()
-            .map(|id| (*id, status.names.get(id).cloned().unwrap_or_default()))
-            .collect(),
-        links: status
-            .links
-            .iter()
-            .map(|l| {
-                let peers = l.peers.iter().map(|(id, _, up)| (*id, *up)).collect();
-                (u32::from(l.link), l.local.clone(), peers)
-            })
-            .collect(),
-        health: health(status, &status.names),
+        votes_only: status.votes_only.iter().map(|id| (*id, name(id))).collect(),
+        links: links.collect(),
+        health: health(status),
     }
 }
 
-fn health(status: &transport::Status, names: &BTreeMap<NodeId, String>) -> RingHealth {
+fn health(status: &transport::Status) -> RingHealth {
     let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
     let peers = status.ring.peers.iter().map(|peer| PeerHealth {
         node: peer.node,
-        name: names.get(&peer.node).cloned().unwrap_or_default(),
+        name: status.names.get(&peer.node).cloned().unwrap_or_default(),
         state: match peer.liveness {
             _ if peer.incompatible.is_some() => "incompatible",
             Liveness::Unheard => "never heard",

@@ -10,6 +10,8 @@ use std::time::{Duration, UNIX_EPOCH};
 use crm_api::secret::{Change, MARK, Place, Secret};
 use crm_node::{SecretFiles, fill_in_secrets};
 
+use crate::fs::if_exists;
+
 /// The directory of all secrets.
 #[derive(Clone)]
 pub(crate) struct Secrets {
@@ -111,10 +113,7 @@ fn write_beside(path: &Path, text: &str) -> io::Result<PathBuf> {
 }
 
 fn remove(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
+    if_exists(fs::remove_file(path)).map(drop)
 }
 
 #[cfg(test)]

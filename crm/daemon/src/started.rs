@@ -5,15 +5,18 @@
 //! boot, in case the directory survives a reboot.
 
 use std::collections::BTreeMap;
-use std::fs::{self, DirBuilder, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use crm_executor::StartedWith;
 use membership_base::Incarnation;
 use serde::{Deserialize, Serialize};
 use tracing::error;
+
+use crate::fs::{if_exists, replace_json};
+use crate::procfs::boot_id;
 
 /// The maximum length of a file name.
 const NAME_MAX: usize = 255;
@@ -50,8 +53,7 @@ impl StartedFiles {
         incarnation: Option<Incarnation>,
     ) -> io::Result<(StartedFiles, BTreeMap<String, StartedWith>)> {
         DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
-        let mut files =
-            StartedFiles { directory, host: start_of_host()?, incarnation, left_by: None };
+        let mut files = StartedFiles { directory, host: boot_id()?, incarnation, left_by: None };
         let (mut started, mut left_by) = (BTreeMap::new(), None::<Incarnation>);
         for entry in fs::read_dir(&files.directory)? {
             let path = entry?.path();
@@ -102,19 +104,10 @@ impl StartedFiles {
     /// If the record cannot be written or removed.
     pub(crate) fn keep(&self, resource: &str, with: Option<StartedWith>) -> io::Result<()> {
         let path = self.directory.join(file_name(resource)?);
-        let Some(with) = with else {
-            return match fs::remove_file(&path) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-                _ => Ok(()),
-            };
-        };
+        let Some(with) = with else { return if_exists(fs::remove_file(&path)).map(drop) };
         let (host, resource) = (self.host.clone(), resource.to_owned());
         let record = Record { host, incarnation: self.incarnation, resource, with };
-        let new = self.directory.join(UNFINISHED);
-        let mut options = OpenOptions::new();
-        options.write(true).create(true).truncate(true).mode(0o600);
-        options.open(&new)?.write_all(&serde_json::to_vec(&record)?)?;
-        fs::rename(&new, &path)
+        replace_json(&path, &self.directory.join(UNFINISHED), &record)
     }
 }
 
@@ -134,17 +127,6 @@ fn file_name(resource: &str) -> io::Result<String> {
         return Err(io::Error::new(io::ErrorKind::InvalidFilename, "the name is too long"));
     }
     Ok(name)
-}
-
-/// Identifies the current boot of the host: a machine by the kernel's boot id, a host made of
-/// namespaces by the start time of its process 1.
-pub(crate) fn start_of_host() -> io::Result<String> {
-    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
-    let stat = fs::read_to_string("/proc/1/stat")?;
-    // proc(5): after the name in parentheses come fields 3 and up; `starttime` is field 22.
-    let fields = stat.rsplit_once(')').map_or("", |(_, fields)| fields);
-    let begun = fields.split_ascii_whitespace().nth(22 - 3).unwrap_or_default();
-    Ok(format!("{} {begun}", boot.trim()))
 }
 
 #[cfg(test)]
@@ -224,7 +206,7 @@ mod tests {
     #[test]
     fn records_of_release_0_1_0_are_loaded_and_written_unchanged() {
         let recorded = include_str!("../../stored/fixtures/0.1.0/started/db");
-        let recorded = recorded.replace("BOOT", &start_of_host().unwrap());
+        let recorded = recorded.replace("BOOT", &boot_id().unwrap());
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("db");
         fs::write(&path, &recorded).unwrap();

@@ -16,7 +16,7 @@ use tracing::warn;
 
 use crate::clock::wall_ms;
 use crate::panics;
-use crate::queue::{Incoming, Sender};
+use crate::sink::Inputs;
 
 const AGENT: &str = "vip";
 /// Name prefix of the private attribute with a resource's TCP connections.
@@ -34,7 +34,7 @@ pub(crate) struct Vips {
 impl Vips {
     /// `started` holds the resources that an earlier daemon left running.
     pub(crate) fn start<'a>(
-        sender: Sender,
+        inputs: Inputs,
         started: impl Iterator<Item = &'a StartedWith>,
     ) -> Vips {
         for StartedWith { agent, params, .. } in started {
@@ -43,7 +43,7 @@ impl Vips {
                 given.filter_map(|(_, ip)| ip.trim().parse().ok()).for_each(adopt_address);
             }
         }
-        let watcher = watch(sender).inspect_err(|error| warn_unwatched(error)).ok();
+        let watcher = watch(inputs).inspect_err(|error| warn_unwatched(error)).ok();
         Vips { watcher, is_outdated: true, read_at: None, reading: None }
     }
 
@@ -91,8 +91,8 @@ fn warn_unwatched(reason: &dyn std::fmt::Display) {
     warn!("virtual IP addresses will not fail over if this node loses its link: {reason}");
 }
 
-fn watch(sender: Sender) -> std::io::Result<Watcher> {
-    let report = move |findings| sender.send_from_thread(Incoming::Node(observed(findings)));
+fn watch(inputs: Inputs) -> std::io::Result<Watcher> {
+    let report = move |findings| inputs.send_from_thread(observed(findings));
     let (watcher, work) = Watcher::new(report.clone(), |text| warn!("{text}"))?;
     thread::Builder::new().name("systole-vips".to_owned()).spawn(move || {
         if let Err(panic) = panics::contain(work) {

@@ -6,10 +6,9 @@ use std::path::PathBuf;
 use anyhow::{Context, bail};
 use tracing::info;
 
-use crate::daemon::{Signals, runtime};
 use crate::disks::{Order, POLL_INTERVAL, configured};
 use crate::watchdog::Watchdog;
-use crate::{Options, environment, lock};
+use crate::{Options, environment, lock, runtime};
 
 /// Watches the disks of a host without a cluster, as `sbd watch` does. `paths` defaults to `SBD_DEVICE`, and
 /// `node` to the host name.
@@ -17,8 +16,7 @@ use crate::{Options, environment, lock};
 /// # Errors
 /// If the disks cannot protect the host.
 pub fn watch_disks(paths: &[PathBuf], node: Option<String>) -> anyhow::Result<()> {
-    let host = || nix::unistd::gethostname().map(|name| name.to_string_lossy().into_owned());
-    let node = node.map_or_else(host, Ok).context("cannot read the hostname")?;
+    let node = node.map_or_else(environment::host_name, Ok)?;
     let directory = Options::default().run_dir;
     // The cluster daemon also watches the disks, and each would consume the other's messages.
     let _lock = lock::share(&directory)?;
@@ -27,9 +25,7 @@ pub fn watch_disks(paths: &[PathBuf], node: Option<String>) -> anyhow::Result<()
     let watched = directory.join("sbd-watched");
     let continues = watched.exists();
     fs::write(&watched, "").with_context(|| format!("cannot write {}", watched.display()))?;
-    let runtime = runtime()?;
-    let result = runtime.block_on(async {
-        let mut signals = Signals::catch().context("cannot install signal handlers")?;
+    runtime::block_on(runtime::with_workers(), async |mut signals| {
         let mut environment = environment::read()?;
         if !paths.is_empty() {
             let names: Vec<_> = paths.iter().map(|path| path.to_string_lossy()).collect();
@@ -61,7 +57,5 @@ pub fn watch_disks(paths: &[PathBuf], node: Option<String>) -> anyhow::Result<()
         }
         watchdog.into_iter().for_each(Watchdog::disarm);
         Ok(())
-    });
-    runtime.shutdown_background();
-    result
+    })
 }

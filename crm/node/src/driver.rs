@@ -193,8 +193,6 @@ pub fn execute(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
     None
 }
 
-/// The agent is not run if the start cannot be recorded: a later daemon could not stop the
-/// resource.
 fn run_agent(
     driver: &mut impl Driver,
     run: crm_executor::RunId,
@@ -207,8 +205,12 @@ fn run_agent(
         driver.run_agent(run, operation);
         return None;
     };
-    let reason =
-        format!("not starting {}: cannot record its start parameters: {error}", operation.resource);
-    let outcome = Outcome::broken(Status::Error, code::ERROR, reason);
-    Some(Input::AgentFinished { run, outcome })
+    Some(Input::AgentFinished { run, outcome: unrecorded_start(&operation.resource, &error) })
+}
+
+/// The result of a start that is not run because it cannot be recorded: a later daemon could not stop the
+/// resource.
+pub fn unrecorded_start(resource: &str, error: &dyn std::fmt::Display) -> Outcome {
+    let reason = format!("not starting {resource}: cannot record its start parameters: {error}");
+    Outcome::broken(Status::Error, code::ERROR, reason)
 }

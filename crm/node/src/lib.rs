@@ -40,7 +40,7 @@ pub use authorization::Authorization;
 pub use crm_alerts::{Call as AlertCall, CallId as AlertCallId};
 pub use crm_controller::Load;
 pub use crm_fencer::AgentFailure;
-pub use driver::{Driver, Exit, execute};
+pub use driver::{Driver, Exit, execute, unrecorded_start};
 pub use errand::{SecretFiles, SecretJob, fill_in_secrets};
 pub use node::Node;
 pub use question::{Answer, Question};

@@ -7,8 +7,8 @@ use crm_attributes::{Attributes, Effect, Input, Message, Written};
 use membership_base::Instant;
 use tracing::{error, info};
 
-use super::{Machine, refusal, reply};
-use crate::ipc::ClientRequest;
+use super::{Machine, refusal};
+use crate::ipc::{ClientRequest, reply};
 
 pub(super) struct StandaloneAttributes {
     name: String,

@@ -5,16 +5,17 @@ use std::collections::BTreeMap;
 use anyhow::Context;
 use crm_api::alone::{Answer, Call, Command, Event, EventKind};
 use crm_api::{Request, Response, exit};
-use crm_executor::{Agent, Effect, Executor, Operation, Report, RunId, Status, code};
+use crm_executor::{Agent, Effect, Executor, Input, Operation, Report, RunId, Status, code};
 use membership_base::Instant;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
-use super::{Machine, refusal, reply};
+use super::{Machine, refusal};
 use crate::agents::Agents;
 use crate::errands::FileWorker;
-use crate::ipc::ClientRequest;
-use crate::queue;
+use crate::ipc::{ClientRequest, failed, reply};
+use crate::process::KillHandles;
 use crate::secrets::Secrets;
+use crate::sink::Inputs;
 use crate::{Log, Options};
 
 /// Resource, action and interval.
@@ -30,7 +31,7 @@ struct Subscribers {
 pub(super) struct StandaloneExecutor {
     executor: Executor,
     agents: Agents,
-    kills: BTreeMap<RunId, oneshot::Sender<()>>,
+    kills: KillHandles<RunId>,
     resources: BTreeMap<String, Agent>,
     audiences: BTreeMap<Key, Subscribers>,
     listeners: Vec<(u32, mpsc::Sender<Response>)>,
@@ -40,14 +41,13 @@ pub(super) struct StandaloneExecutor {
 }
 
 impl StandaloneExecutor {
-    pub(super) fn new(sender: queue::Sender, log: Log) -> anyhow::Result<StandaloneExecutor> {
-        let errands =
-            FileWorker::start(sender.clone()).context("cannot start the file reader thread")?;
+    pub(super) fn new(inputs: Inputs, log: Log) -> anyhow::Result<StandaloneExecutor> {
+        let errands = FileWorker::start().context("cannot start the file reader thread")?;
         let secrets = Secrets::new(&Options::default().state_dir);
         Ok(StandaloneExecutor {
             executor: Executor::default(),
-            agents: Agents::new(sender, secrets, errands, log),
-            kills: BTreeMap::new(),
+            agents: Agents::new(inputs, secrets, errands, log),
+            kills: KillHandles::default(),
             resources: BTreeMap::new(),
             audiences: BTreeMap::new(),
             listeners: Vec::new(),
@@ -56,7 +56,7 @@ impl StandaloneExecutor {
         })
     }
 
-    fn handle(&mut self, now: Instant, input: crm_executor::Input) {
+    fn handle(&mut self, now: Instant, input: Input) {
         self.executor.handle(now, input);
         self.execute_effects();
     }
@@ -65,13 +65,9 @@ impl StandaloneExecutor {
         while let Some(effect) = self.executor.poll_effect() {
             match effect {
                 Effect::Run { run, operation, .. } => {
-                    self.kills.retain(|_, kill| !kill.is_closed());
-                    self.kills.insert(run, self.agents.start(run, operation));
+                    self.agents.start(run, operation, self.kills.register(run))
                 }
-                Effect::Kill { run } => {
-                    // The run may have just ended.
-                    let _ = self.kills.remove(&run).map(|kill| kill.send(()));
-                }
+                Effect::Kill { run } => self.kills.kill(&run),
                 Effect::Report(report) => self.report(&report, true),
                 Effect::Unchanged(report) => self.report(&report, false),
                 Effect::Cancelled { operation, tag } => self.cancelled(operation, &tag),
@@ -108,10 +104,7 @@ impl StandaloneExecutor {
                 self.audiences.remove(&key);
                 Response::Done
             }
-            None => {
-                let reason = "no such operation is running or queued".to_owned();
-                Response::Failed { code: exit::ERROR, reason }
-            }
+            None => failed(exit::ERROR, "no such operation is running or queued"),
         };
         client.iter().for_each(|client| reply(client, response.clone()));
     }
@@ -133,10 +126,7 @@ impl StandaloneExecutor {
     }
 
     fn command(&mut self, now: Instant, command: Command, answer: mpsc::Sender<Response>) {
-        let unknown = |id: &str| {
-            let reason = format!("resource {id} does not exist");
-            Response::Failed { code: exit::ERROR, reason }
-        };
+        let unknown = |id: &str| failed(exit::ERROR, format!("resource {id} does not exist"));
         let response = match command {
             Command::Listen { client } => {
                 reply(&answer, Response::Done);
@@ -151,7 +141,7 @@ impl StandaloneExecutor {
             Command::RemoveResource { id } => {
                 self.resources.remove(&id);
                 self.audiences.retain(|key, _| key.0 != id);
-                self.handle(now, crm_executor::Input::Forget { resource: id.clone() });
+                self.handle(now, Input::Forget { resource: id.clone() });
                 self.send_event(None, Event { resource: id, kind: EventKind::Removed });
                 Response::Done
             }
@@ -178,13 +168,13 @@ impl StandaloneExecutor {
                     params: call.params,
                     tag: String::new(),
                 };
-                return self.handle(now, crm_executor::Input::Execute(operation));
+                return self.handle(now, Input::Execute(operation));
             }
             Command::Cancel { resource, action, interval_ms } => {
                 self.tags += 1;
                 let tag = self.tags.to_string();
                 self.cancels.insert(tag.clone(), answer);
-                let cancel = crm_executor::Input::Cancel { resource, action, interval_ms, tag };
+                let cancel = Input::Cancel { resource, action, interval_ms, tag };
                 return self.handle(now, cancel);
             }
             _ => refusal(),
@@ -202,15 +192,12 @@ impl Machine for StandaloneExecutor {
     }
 
     fn input(&mut self, now: Instant, input: crm_node::Input) {
-        match input {
-            crm_node::Input::AgentFinished { run, outcome } => {
-                self.handle(now, crm_executor::Input::Finished { run, outcome });
-            }
-            crm_node::Input::CheckNow(suspect) => {
-                self.handle(now, crm_executor::Input::CheckNow(suspect));
-            }
-            _ => {}
-        }
+        let input = match input {
+            crm_node::Input::AgentFinished { run, outcome } => Input::Finished { run, outcome },
+            crm_node::Input::CheckNow(suspect) => Input::CheckNow(suspect),
+            _ => return,
+        };
+        self.handle(now, input);
     }
 
     fn handle_timeout(&mut self, now: Instant) {

@@ -1,28 +1,26 @@
 //! The stand-alone fencer. Its devices and levels come from requests instead of the CIB.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use cib_model::{FenceTarget, NamePattern};
 use crm_api::alone::Command;
 use crm_api::{Request, Response, exit};
-use crm_fencer::{Configuration, Device, Effect, Fencer, Level, State};
-use crm_node::Input;
+use crm_fencer::{Configuration, Device, Effect, Fencer, Input, Level, State};
 use membership_base::{Incarnation, Instant};
 use tokio::sync::{mpsc, oneshot};
 use tracing::info;
 
-use super::{Machine, refusal, reply};
+use super::{Machine, refusal};
 use crate::clock::Clock;
-use crate::ipc::ClientRequest;
-use crate::queue::{self, Incoming};
+use crate::ipc::{ClientRequest, failed, reply};
+use crate::sink::Inputs;
 use crate::{complaints, fence, tasks};
 
 pub(super) struct StandaloneFencer {
     name: String,
     fencer: Fencer,
     config: Configuration,
-    sender: queue::Sender,
+    inputs: Inputs,
     /// Requests to fence a node, by ticket.
     waiting: BTreeMap<u64, mpsc::Sender<Response>>,
     tickets: u64,
@@ -30,21 +28,15 @@ pub(super) struct StandaloneFencer {
 
 impl StandaloneFencer {
     /// A fencer whose only member is the host `name`.
-    pub(super) fn new(name: &str, clock: &Clock, sender: queue::Sender) -> StandaloneFencer {
+    pub(super) fn new(name: &str, clock: &Clock, inputs: Inputs) -> StandaloneFencer {
         let wall_ms = clock.wall_ms();
         let mut fencer = Fencer::new(name, Incarnation(wall_ms), wall_ms);
-        fencer.handle(clock.now(), crm_fencer::Input::View(vec![name.to_owned()]));
-        StandaloneFencer {
-            name: name.to_owned(),
-            fencer,
-            config: Configuration::default(),
-            sender,
-            waiting: BTreeMap::new(),
-            tickets: 0,
-        }
+        fencer.handle(clock.now(), Input::View(vec![name.to_owned()]));
+        let (config, waiting, tickets) = Default::default();
+        StandaloneFencer { name: name.to_owned(), fencer, config, inputs, waiting, tickets }
     }
 
-    fn handle(&mut self, now: Instant, input: crm_fencer::Input) {
+    fn handle(&mut self, now: Instant, input: Input) {
         self.fencer.handle(now, input);
         self.execute_effects(now);
     }
@@ -53,27 +45,22 @@ impl StandaloneFencer {
         while let Some(effect) = self.fencer.poll_effect() {
             match effect {
                 Effect::Broadcast(message) => {
-                    let input = crm_fencer::Input::Delivered(self.name.clone(), message);
-                    self.fencer.handle(now, input);
+                    self.fencer.handle(now, Input::Delivered(self.name.clone(), message));
                 }
                 Effect::Run { run, agent, options, timeout_ms, .. } => {
-                    let (sender, timeout) =
-                        (self.sender.clone(), Duration::from_millis(timeout_ms));
+                    let inputs = self.inputs.clone();
                     tasks::spawn(async move {
                         // The run is never cancelled.
-                        let (_stop, stopped) = oneshot::channel();
+                        let (_stop, stop) = oneshot::channel();
                         let hidden = complaints::secrets(&options, &options);
                         let result =
-                            fence::run_within(timeout, &agent, options, &hidden, stopped).await;
-                        let input = Input::FenceAgentFinished { run, result };
-                        sender.send(Incoming::Node(input)).await;
+                            fence::run_within(timeout_ms, &agent, options, &hidden, stop).await;
+                        inputs.send(crm_node::Input::FenceAgentFinished { run, result }).await;
                     });
                 }
                 Effect::Ended { tickets, record, .. } => {
                     let response = match record.state {
-                        State::Failed(reason) => {
-                            Response::Failed { code: exit::of_fencing(record.cause), reason }
-                        }
+                        State::Failed(reason) => failed(exit::of_fencing(record.cause), reason),
                         State::Done | State::Pending => Response::Done,
                     };
                     for client in tickets.iter().filter_map(|ticket| self.waiting.remove(ticket)) {
@@ -91,7 +78,7 @@ impl StandaloneFencer {
     }
 
     fn configure(&mut self, now: Instant) -> Response {
-        self.handle(now, crm_fencer::Input::Configure(self.config.clone()));
+        self.handle(now, Input::Configure(self.config.clone()));
         Response::Done
     }
 
@@ -141,7 +128,7 @@ impl Machine for StandaloneFencer {
                 self.tickets += 1;
                 self.waiting.insert(self.tickets, answer);
                 let tag = tag.map(|tag| format!(".{tag}")).unwrap_or_default();
-                let request = crm_fencer::Input::Request {
+                let request = Input::Request {
                     ticket: self.tickets,
                     target,
                     action,
@@ -154,14 +141,11 @@ impl Machine for StandaloneFencer {
                 return self.handle(now, request);
             }
             Request::ConfirmFenced { target } => {
-                self.handle(
-                    now,
-                    crm_fencer::Input::Confirm { target, incarnation: None, client: who.client },
-                );
+                self.handle(now, Input::Confirm { target, incarnation: None, client: who.client });
                 Response::Done
             }
             Request::ClearFencingHistory { target } => {
-                self.handle(now, crm_fencer::Input::Forget { target });
+                self.handle(now, Input::Forget { target });
                 Response::Done
             }
             Request::FencingHistory => {
@@ -175,9 +159,9 @@ impl Machine for StandaloneFencer {
         reply(&answer, response);
     }
 
-    fn input(&mut self, now: Instant, input: Input) {
-        if let Input::FenceAgentFinished { run, result } = input {
-            self.handle(now, crm_fencer::Input::Finished { run, result });
+    fn input(&mut self, now: Instant, input: crm_node::Input) {
+        if let crm_node::Input::FenceAgentFinished { run, result } = input {
+            self.handle(now, Input::Finished { run, result });
         }
     }
 
@@ -192,8 +176,7 @@ impl Machine for StandaloneFencer {
 }
 
 fn no_device(id: &str) -> Response {
-    let reason = format!("fence device {id} does not exist");
-    Response::Failed { code: exit::NOSUCH, reason }
+    failed(exit::NOSUCH, format!("fence device {id} does not exist"))
 }
 
 /// Checks whether a device responds. An agent without `monitor` may still support `list`.
@@ -204,13 +187,12 @@ async fn query_device(device: &Device, timeout_ms: u64) -> Response {
     for action in ["monitor", "list"] {
         // The run is never cancelled.
         let (_kill, killed) = oneshot::channel();
-        match fence::ask(device, action, timeout_ms, &hidden, killed).await {
+        match fence::query(device, action, timeout_ms, &hidden, killed).await {
             Ok(_) => return Response::Done,
             Err(failure) => reason = failure.reason,
         }
     }
-    let reason = format!("device {} does not respond: {reason}", device.id);
-    Response::Failed { code: exit::ERROR, reason }
+    failed(exit::ERROR, format!("device {} does not respond: {reason}", device.id))
 }
 
 /// Parses a level's target in `stonith_admin` syntax.

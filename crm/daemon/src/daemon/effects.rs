@@ -1,7 +1,6 @@
 //! Executes a node's effects on this host; [`crm_node::execute`] defines their semantics.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use cib_model::Time;
 use cib_store::Version;
@@ -9,16 +8,16 @@ use cib_store::disk::Save;
 use cib_xml::Doc;
 use crm_api::{Event, EventKind, NodeLog, Response};
 use crm_controller::{Level, Subject};
-use crm_executor::StartedWith;
+use crm_executor::{Operation, RunId, StartedWith};
 use crm_history::Fact;
 use crm_node::{AlertCall, AlertCallId, Driver, Exit, Input, Question, SecretJob};
 use membership_base::Guarantee;
 use tokio::runtime::Handle;
-use tokio::sync::oneshot;
 use tracing::{error, info, warn};
 
 use super::Daemon;
 use crate::clock::wall_ms;
+use crate::ipc::reply;
 use crate::queue::Incoming;
 use crate::{alerts, complaints, fence, host, plan, tasks, watchdog};
 
@@ -59,12 +58,9 @@ impl Driver for Daemon {
 
     fn set_aside(&mut self, doc: Doc, reason: String) {
         let (files, why) = (Arc::clone(&self.files), reason.clone());
-        let sent = self.errands.send(move || {
-            match files.set_aside(&doc) {
-                Ok(path) => warn!("{reason}; the other CIB was saved as {}", path.display()),
-                Err(error) => error!("{reason}; the other CIB could not be saved: {error}"),
-            }
-            Vec::new()
+        let sent = self.errands.send(move || match files.set_aside(&doc) {
+            Ok(path) => warn!("{reason}; the other CIB was saved as {}", path.display()),
+            Err(error) => error!("{reason}; the other CIB could not be saved: {error}"),
         });
         if let Err(error) = sent {
             error!("{why}; the other CIB could not be saved: {error}");
@@ -84,32 +80,24 @@ impl Driver for Daemon {
         self.attribute_file.keep(attributes);
     }
 
-    fn run_agent(&mut self, run: crm_executor::RunId, operation: crm_executor::Operation) {
-        self.kills.retain(|_, kill| !kill.is_closed());
-        let kill = match operation.agent.is_remote_connection() {
-            true => self.remote_nodes.start(run, operation),
-            false => self.agents.start(run, operation),
-        };
-        self.kills.insert(run, kill);
-    }
-
-    fn kill_agent(&mut self, run: crm_executor::RunId) {
-        if let Some(kill) = self.kills.remove(&run) {
-            let _ = kill.send(());
+    fn run_agent(&mut self, run: RunId, operation: Operation) {
+        let kill = self.kills.register(run);
+        match operation.agent.is_remote_connection() {
+            true => self.remote_nodes.start(run, operation, kill),
+            false => self.agents.start(run, operation, kill),
         }
     }
 
-    fn run_remotely(
-        &mut self,
-        node: &str,
-        run: crm_executor::RunId,
-        operation: crm_executor::Operation,
-    ) {
+    fn kill_agent(&mut self, run: RunId) {
+        self.kills.kill(&run);
+    }
+
+    fn run_remotely(&mut self, node: &str, run: RunId, operation: Operation) {
         self.remote_nodes.run(node, run, operation);
     }
 
     /// The protocol has no kill message. The remote node enforces agent timeouts itself.
-    fn kill_remotely(&mut self, _node: &str, _run: crm_executor::RunId) {}
+    fn kill_remotely(&mut self, _node: &str, _run: RunId) {}
 
     fn run_fence_agent(
         &mut self,
@@ -119,49 +107,39 @@ impl Driver for Daemon {
         options: Vec<(String, String)>,
         timeout_ms: u64,
     ) {
-        let (sender, secrets) = (self.sender.clone(), self.secrets.clone());
-        let (kill, killed) = oneshot::channel();
-        self.fence_kills.retain(|_, kill| !kill.is_closed());
-        self.fence_kills.insert(run, kill);
+        let (inputs, secrets) = (self.sender.inputs(), self.secrets.clone());
+        let kill = self.fence_kills.register(run);
         tasks::spawn(async move {
-            let configured = options.clone();
-            let options = match secrets.filled_in(device, options).await {
-                Ok(options) => options,
-                Err(reason) => {
-                    let result = Err(reason.into());
-                    sender.send(Incoming::Node(Input::FenceAgentFinished { run, result })).await;
-                    return;
+            let result = match secrets.filled_in(device, options.clone()).await {
+                Ok(filled) => {
+                    let hidden = complaints::secrets(&options, &filled);
+                    fence::run_within(timeout_ms, &agent, filled, &hidden, kill).await
                 }
+                Err(reason) => Err(reason.into()),
             };
-            let hidden = complaints::secrets(&configured, &options);
-            let timeout = Duration::from_millis(timeout_ms);
-            let result = fence::run_within(timeout, &agent, options, &hidden, killed).await;
-            sender.send(Incoming::Node(Input::FenceAgentFinished { run, result })).await;
+            inputs.send(Input::FenceAgentFinished { run, result }).await;
         });
     }
 
     fn kill_fence_agent(&mut self, run: crm_fencer::RunId) {
-        if let Some(kill) = self.fence_kills.remove(&run) {
-            let _ = kill.send(());
-        }
+        self.fence_kills.kill(&run);
     }
 
     fn call_alert_agent(&mut self, id: AlertCallId, call: AlertCall) {
-        let (sender, runtime) = (self.sender.clone(), Handle::current());
+        let (inputs, runtime) = (self.sender.inputs(), Handle::current());
         // Use a blocking thread: spawning blocks until the executable is read, and it may be on a network
         // file system whose server was just lost.
         tokio::task::spawn_blocking(move || {
-            runtime.block_on(async move {
-                let result = alerts::call(call).await;
-                sender.send(Incoming::Node(Input::AlertAgentEnded { id, result })).await;
-            });
+            let result = runtime.block_on(alerts::call(call));
+            inputs.send_from_thread(Input::AlertAgentEnded { id, result });
         });
     }
 
-    fn secrets(&mut self, errand: SecretJob) -> Result<(), String> {
-        let mut secrets = self.secrets.clone();
-        self.errands
-            .send(move || errand.execute(&mut secrets).into_iter().map(Incoming::Node).collect())
+    fn secrets(&mut self, job: SecretJob) -> Result<(), String> {
+        let (mut secrets, inputs) = (self.secrets.clone(), self.sender.inputs());
+        self.errands.send(move || {
+            job.execute(&mut secrets).into_iter().for_each(|input| inputs.send_from_thread(input));
+        })
     }
 
     fn schedule(&mut self, plan: u32, cib: Arc<Doc>, now: Time) {
@@ -190,8 +168,7 @@ impl Driver for Daemon {
     fn reply(&mut self, id: u64, response: Response) {
         self.questions.replied(id);
         if let Some(client) = self.clients.remove(&id) {
-            // The client may have disconnected.
-            let _ = client.try_send(response);
+            reply(&client, response);
         }
     }
 
@@ -217,36 +194,28 @@ impl Driver for Daemon {
 
     fn log_about(&mut self, level: Level, text: String, subject: Subject) {
         let Subject { node, resource, operation } = &subject;
-        let (node, resource, operation) =
-            (node.as_deref(), resource.as_deref(), operation.as_deref());
-        // The level of an event has to be a constant.
-        macro_rules! tell {
-            ($tell:ident) => {
-                $tell!(
+        let (node, resource, action) = (node.as_deref(), resource.as_deref(), operation.as_deref());
+        // `tracing` requires a constant level.
+        macro_rules! log_with {
+            ($log:ident) => {
+                $log!(
                     about.node = node,
                     about.resource = resource,
-                    about.operation = operation,
+                    about.operation = action,
                     "{text}"
                 )
             };
         }
+        match level {
+            Level::Error => log_with!(error),
+            Level::Warning => log_with!(warn),
+            Level::Notice | Level::Info => log_with!(info),
+        }
         let name = match level {
-            Level::Error => {
-                tell!(error);
-                "error"
-            }
-            Level::Warning => {
-                tell!(warn);
-                "warning"
-            }
-            Level::Notice => {
-                tell!(info);
-                "notice"
-            }
-            Level::Info => {
-                tell!(info);
-                "info"
-            }
+            Level::Error => "error",
+            Level::Warning => "warning",
+            Level::Notice => "notice",
+            Level::Info => "info",
         };
         self.publish(EventKind::Log { level: name.to_owned(), text });
     }

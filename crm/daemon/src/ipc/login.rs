@@ -13,7 +13,6 @@ use std::time::Duration;
 use cib_store::Requester;
 use crm_api::{Login, Response, exit};
 use tokio::process::Command;
-use tokio::sync::oneshot;
 use tracing::warn;
 
 use super::peer::{PeerResolver, Refusal};
@@ -46,18 +45,9 @@ pub(super) async fn check(
     let mut command = Command::new("/proc/self/exe");
     command.args([CHECK_PASSWORD, service]).current_dir("/");
     let input = format!("{}\n{from}\n{password}", who.user);
-    let (kill, killed) = oneshot::channel();
-    let mut run = std::pin::pin!(process::run(command, input.into_bytes(), killed));
-    let ended = match tokio::time::timeout(PAM_TIME, &mut run).await {
-        Ok(ended) => ended,
-        Err(_) => {
-            // The process may have just exited.
-            let _ = kill.send(());
-            let _ = run.await;
-            let seconds = PAM_TIME.as_secs();
-            let reason = format!("PAM did not verify the password within {seconds} s");
-            return Err((exit::TIMEOUT, reason));
-        }
+    let Some(ended) = process::run_within(PAM_TIME, command, input.into_bytes()).await else {
+        let reason = format!("PAM did not verify the password within {} s", PAM_TIME.as_secs());
+        return Err((exit::TIMEOUT, reason));
     };
     match ended {
         Ok(ended) if ended.status.success() => Ok((who, uid)),

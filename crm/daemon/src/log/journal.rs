@@ -114,10 +114,6 @@ impl Journal {
 
 fn entry(line: &Line) -> Vec<u8> {
     let message = line.message();
-    let mut end = message.len().min(MESSAGE_MAX);
-    while !message.is_char_boundary(end) {
-        end -= 1;
-    }
     let mut entry = Vec::new();
     let mut add = |name: &str, value: &str| {
         entry.extend(name.bytes());
@@ -130,7 +126,7 @@ fn entry(line: &Line) -> Vec<u8> {
         entry.extend(value.bytes());
         entry.push(b'\n');
     };
-    add("MESSAGE", &message[..end]);
+    add("MESSAGE", &message[..message.floor_char_boundary(MESSAGE_MAX)]);
     add("PRIORITY", &(line.severity as i32).to_string());
     // syslog(3) shifts facility numbers to leave room for the severity.
     add("SYSLOG_FACILITY", &(line.facility as i32 >> 3).to_string());

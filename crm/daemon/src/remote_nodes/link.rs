@@ -23,7 +23,7 @@ use super::tools::Tools;
 use crate::complaints;
 use crate::ipc::IpcContext;
 use crate::process::OUTPUT_MAX;
-use crate::queue::{self, Incoming};
+use crate::sink::Inputs;
 
 /// Maximum size of a message from a remote node.
 const MESSAGE_MAX: u32 = 32 << 20;
@@ -158,7 +158,7 @@ impl Link {
         mut self,
         mut orders: mpsc::Receiver<Order>,
         state: watch::Sender<State>,
-        sender: queue::Sender,
+        inputs: Inputs,
         ipc_context: Arc<IpcContext>,
     ) {
         let (outbound, mut messages) = mpsc::channel(WAITING_MAX);
@@ -169,7 +169,7 @@ impl Link {
             let done = tokio::select! {
                 () = sleep(CONGESTION_TIME), if is_congested => Ok(()),
                 message = self.connection.next() => match message {
-                    Ok(message) => self.receive(&message, &mut tools, &sender).await,
+                    Ok(message) => self.receive(&message, &mut tools, &inputs).await,
                     Err(failure) => Err(failure),
                 },
                 order = orders.recv() => match order {
@@ -202,9 +202,9 @@ impl Link {
         warn!("lost the connection to the remote node {node}: {reason}");
         let claimed = self.claimed;
         let lost = Input::RemoteLost { node: node.clone(), reason: reason.clone(), claimed };
-        sender.send(Incoming::Node(lost)).await;
+        inputs.send(lost).await;
         state.send_replace(State::Lost(reason));
-        sender.send(Incoming::Node(Input::CheckNow(Suspect::Resource(node)))).await;
+        inputs.send(Input::CheckNow(Suspect::Resource(node))).await;
     }
 
     fn request(&mut self, command: Command, awaited: Awaited) -> Result<(), Failure> {
@@ -282,7 +282,7 @@ impl Link {
         &mut self,
         message: &str,
         tools: &mut Tools,
-        sender: &queue::Sender,
+        inputs: &Inputs,
     ) -> Result<(), Failure> {
         let answer = match Answer::parse(message) {
             Ok(answer) => answer,
@@ -293,10 +293,10 @@ impl Link {
             }
         };
         match answer {
-            Answer::Reply(reply) => self.replied(&reply, sender).await,
+            Answer::Reply(reply) => self.replied(&reply, inputs).await,
             // After a takeover, results go to the other node.
             Answer::Notice(Notice::Finished(_)) if self.takeover.1 => {}
-            Answer::Notice(Notice::Finished(finished)) => self.finished(*finished, sender).await,
+            Answer::Notice(Notice::Finished(finished)) => self.finished(*finished, inputs).await,
             Answer::Notice(Notice::NewClient) if self.takeover.0 => self.takeover.1 = true,
             Answer::Notice(Notice::NewClient) => {
                 self.claimed = true;
@@ -315,7 +315,7 @@ impl Link {
         Ok(())
     }
 
-    async fn replied(&mut self, reply: &Reply, sender: &queue::Sender) {
+    async fn replied(&mut self, reply: &Reply, inputs: &Inputs) {
         let refused = reply.result < 0;
         match self.awaited.remove(&reply.to) {
             Some(Awaited::Check(answer)) => {
@@ -325,14 +325,14 @@ impl Link {
             Some(Awaited::Run(run)) if refused => {
                 let error = io::Error::from_raw_os_error(reply.result.saturating_neg());
                 let reason = format!("{} refused to run the agent: {error}", self.node);
-                self.ended(run, Outcome::broken(Status::Error, code::ERROR, reason), sender).await;
+                self.ended(run, Outcome::broken(Status::Error, code::ERROR, reason), inputs).await;
             }
-            Some(Awaited::Metadata(agent)) if refused => self.is_described(&agent, sender).await,
+            Some(Awaited::Metadata(agent)) if refused => self.is_described(&agent, inputs).await,
             _ => {}
         }
     }
 
-    async fn finished(&mut self, finished: Finished, sender: &queue::Sender) {
+    async fn finished(&mut self, finished: Finished, inputs: &Inputs) {
         if finished.operation.action == "meta-data" {
             let agent = self.registered.get(&finished.operation.resource);
             let agent = agent.filter(|agent| self.describing.contains(*agent)).cloned();
@@ -340,37 +340,37 @@ impl Link {
             if finished.code == code::OK && finished.output.contains("<resource-agent") {
                 let (node, text) = (self.node.clone(), kept(finished.output));
                 let agent = agent.clone();
-                sender.send(Incoming::Node(Input::RemoteMetadata { node, agent, text })).await;
+                inputs.send(Input::RemoteMetadata { node, agent, text }).await;
             } else {
                 // The agent may be installed or fixed later.
                 self.described.remove(&agent);
             }
-            self.is_described(&agent, sender).await;
+            self.is_described(&agent, inputs).await;
             return;
         }
         let Some(run) = finished.operation.tag.parse().ok().map(RunId) else { return };
-        self.ended(run, outcome(finished), sender).await;
+        self.ended(run, outcome(finished), inputs).await;
     }
 
     /// Sends the result, unless it must wait for the agent's metadata.
-    async fn ended(&mut self, id: RunId, outcome: Outcome, sender: &queue::Sender) {
+    async fn ended(&mut self, id: RunId, outcome: Outcome, inputs: &Inputs) {
         let Some(run) = self.runs.get_mut(&id) else { return };
         run.outcome = Some(outcome);
         if !self.describing.contains(&run.agent) {
-            self.report(id, sender).await;
+            self.report(id, inputs).await;
         }
     }
 
-    async fn is_described(&mut self, agent: &Agent, sender: &queue::Sender) {
+    async fn is_described(&mut self, agent: &Agent, inputs: &Inputs) {
         self.describing.remove(agent);
         let waiting = self.runs.iter().filter(|(_, run)| run.agent == *agent);
         let waiting = waiting.filter(|(_, run)| run.outcome.is_some()).map(|(id, _)| *id);
         for id in waiting.collect::<Vec<RunId>>() {
-            self.report(id, sender).await;
+            self.report(id, inputs).await;
         }
     }
 
-    async fn report(&mut self, run: RunId, sender: &queue::Sender) {
+    async fn report(&mut self, run: RunId, inputs: &Inputs) {
         let Some(Run { hidden, outcome: Some(outcome), .. }) = self.runs.remove(&run) else {
             return;
         };
@@ -378,7 +378,7 @@ impl Link {
         let (reason, output) = (masked(&outcome.reason), masked(&outcome.output));
         let reason = text_base::shortened(&reason, cib_model::EXIT_REASON_MAX).into_owned();
         let (node, outcome) = (self.node.clone(), Outcome { reason, output, ..outcome });
-        sender.send(Incoming::Node(Input::RemoteFinished { node, run, outcome })).await;
+        inputs.send(Input::RemoteFinished { node, run, outcome }).await;
     }
 }
 

@@ -24,14 +24,14 @@ fn access(directory: &tempfile::TempDir, key: &str) -> Access {
     Access::new(&environment(directory, key))
 }
 
-fn cluster(directory: &tempfile::TempDir) -> (RemoteNodes, queue::Receiver) {
-    let (sender, receiver) = queue::channel();
-    let errands = FileWorker::start(sender.clone()).unwrap();
+fn cluster(directory: &tempfile::TempDir) -> (RemoteNodes, mpsc::Receiver<Input>) {
+    let (inputs, receiver) = crate::sink::input_channel();
+    let errands = FileWorker::start().unwrap();
     let (_requests, remote) = ipc::listen(&directory.path().join("socket"), "login").unwrap();
     let secrets = Secrets::new(Path::new("/nowhere"));
     (
         RemoteNodes::new(
-            sender,
+            inputs,
             &environment(directory, "ours"),
             secrets,
             errands,
@@ -99,9 +99,9 @@ async fn remote_node(access: Access) -> (u16, JoinHandle<()>) {
     (port, tokio::spawn(serves))
 }
 
-async fn next(receiver: &mut queue::Receiver) -> Input {
+async fn next(receiver: &mut mpsc::Receiver<Input>) -> Input {
     let received = timeout(Duration::from_secs(20), receiver.recv());
-    let Some(Incoming::Node(input)) = received.await.expect("something has to follow") else {
+    let Some(input) = received.await.expect("something has to follow") else {
         panic!("only inputs of the node are sent")
     };
     input

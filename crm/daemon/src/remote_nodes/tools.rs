@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use tracing::{info, warn};
 
 use crate::clock::wall;
-use crate::ipc::IpcContext;
+use crate::ipc::{IpcContext, failed};
 
 /// Limits on concurrent sessions per remote node, and on outstanding requests per session.
 const SESSIONS_MAX: usize = 256;
@@ -282,16 +282,13 @@ impl Caller {
         };
         let is_query = matches!(call.operation, cib_store::Operation::Query { .. });
         let response = if only_reads && !is_query {
-            let reason = "this session is read-only".to_owned();
-            Response::Failed { code: exit::INSUFFICIENT_PRIVILEGES, reason }
+            failed(exit::INSUFFICIENT_PRIVILEGES, "this session is read-only")
         } else {
             self.ask(Request::Cib { operation: call.operation, force: call.force }).await
         };
         let result = match response {
-            Response::Cib(found) => {
-                // The cluster's own output is always parseable.
-                Ok(found.and_then(|text| Doc::parse(&text).ok()))
-            }
+            // The cluster's own output is always parseable.
+            Response::Cib(found) => Ok(found.and_then(|text| Doc::parse(&text).ok())),
             Response::Failed { code, .. } => {
                 Err(ErrorKind::from_exit_code(code).unwrap_or(ErrorKind::Invalid))
             }
@@ -324,9 +321,8 @@ impl Caller {
             }
             // A tool sends this before it requests fencing.
             Ok(Asked::Notify { .. }) | Err(_) => {
-                return self
-                    .hang_up("remote nodes can only view and clear the fencing history")
-                    .await;
+                let reason = "remote nodes can only view and clear the fencing history";
+                return self.hang_up(reason).await;
             }
             Ok(Asked::History { call, target }) => (call, target, Request::FencingHistory),
             Ok(Asked::Forget { call, target }) => {
@@ -441,19 +437,13 @@ impl Caller {
 }
 
 fn frame_of(response: Response) -> Doc {
-    let too_large = |error: crm_ipc::Error| {
-        let failed = Response::Failed { code: exit::ERROR, reason: error.to_string() };
-        crm_ipc::encode(&failed).unwrap_or_default()
-    };
+    let too_large = |error| crm_ipc::encode(&failed(exit::ERROR, error)).unwrap_or_default();
     own::wrap(&crm_ipc::encode(&response).unwrap_or_else(too_large))
 }
 
 /// Submits a request and waits for the first response.
 async fn first(ipc_context: &IpcContext, user: &str, client: String, request: Request) -> Response {
-    let gone = || Response::Failed {
-        code: exit::DISCONNECT,
-        reason: "the cluster node does not respond".to_owned(),
-    };
+    let gone = || failed(exit::DISCONNECT, "the cluster node does not respond");
     match ipc_context.ask(user, client, request).await {
         Ok(mut answers) => answers.recv().await.unwrap_or_else(gone),
         Err(refusal) => refusal,

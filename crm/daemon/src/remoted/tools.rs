@@ -15,7 +15,7 @@ use crm_remote::service::Server;
 use membership_base::Instant;
 use tokio::sync::mpsc;
 
-use crate::ipc::ClientRequest;
+use crate::ipc::{ClientRequest, failed, reply};
 
 /// Maximum number of in-flight requests.
 const OPEN_MAX: usize = 1000;
@@ -52,13 +52,10 @@ enum Way {
     Inquiry(Box<Inquiry>),
 }
 
-/// Ignores errors: the tool may have disconnected.
-pub(super) fn reply(answer: &mpsc::Sender<Response>, response: Response) {
-    let _ = answer.try_send(response);
-}
-
-fn failed(code: i32, reason: &str) -> Response {
-    Response::Failed { code, reason: reason.to_owned() }
+/// Replies to a tool without sending any message to the cluster.
+fn finish(answer: &mpsc::Sender<Response>, response: Response) -> Vec<Proxied> {
+    reply(answer, response);
+    Vec::new()
 }
 
 impl Tools {
@@ -79,12 +76,13 @@ impl Tools {
         let Some(server) = server else {
             let reason = "this is a remote node, and no cluster is currently connected to it; check its \
                 connection resource with 'crm_mon' on a cluster node";
-            reply(&answer, failed(exit::DISCONNECT, reason));
-            return Vec::new();
+            return finish(&answer, failed(exit::DISCONNECT, reason));
         };
         if self.open.len() >= OPEN_MAX {
-            reply(&answer, failed(exit::BUSY, "too many requests to the cluster are pending"));
-            return Vec::new();
+            return finish(
+                &answer,
+                failed(exit::BUSY, "too many requests to the cluster are pending"),
+            );
         }
         let until = (!request.subscribes()).then(|| now + crm_ipc::time_for(&request) + GRACE);
         let tool = Tool { client: who.client, user: who.user, answer, until };
@@ -92,14 +90,10 @@ impl Tools {
             return match crm_ipc::encode(&request) {
                 Ok(frame) if frame.len() > FRAME_MAX => {
                     let reason = "the request is too large for a remote node: use a cluster node";
-                    reply(&tool.answer, failed(exit::DATAERR, reason));
-                    Vec::new()
+                    finish(&tool.answer, failed(exit::DATAERR, reason))
                 }
                 Ok(frame) => self.open(tool, Way::Frames, own::SERVICE, own::wrap(&frame)),
-                Err(error) => {
-                    reply(&tool.answer, failed(error.exit_code(), &error.to_string()));
-                    Vec::new()
-                }
+                Err(error) => finish(&tool.answer, failed(error.exit_code(), error)),
             };
         }
         let (inquiry, step) = Inquiry::begin(request, node.or_else(|| self.node.clone()));
@@ -185,10 +179,7 @@ impl Tools {
             Step::Ask { service, message } => {
                 self.open(tool, Way::Inquiry(inquiry), service, message)
             }
-            Step::Done(response) => {
-                reply(&tool.answer, response);
-                Vec::new()
-            }
+            Step::Done(response) => finish(&tool.answer, response),
             Step::Wait => unreachable!("an inquiry waits only for the answer to a question"),
         }
     }
