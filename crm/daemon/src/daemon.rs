@@ -1,6 +1,11 @@
 //! The main loop.
 
+mod database_preflight;
 mod effects;
+mod ignored_settings;
+mod library_clients;
+mod load;
+mod vip_watcher;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
@@ -10,7 +15,9 @@ use std::time::Duration;
 use anyhow::Context;
 use cib_store::Requester;
 use crm_api::{EventKind, Request, Response, exit};
+use crm_logging::{Log, panics};
 use crm_node::{Authorization, Driver, Input, Node, Question};
+use crm_runner::{Agents, FileWorker, KillHandles, Secrets, StartedFiles};
 use crm_settings::environment::Environment;
 use membership_base::Instant;
 use membership_conf::CmapEntry;
@@ -18,33 +25,28 @@ use membership_transport as transport;
 use tokio::sync::mpsc;
 use tracing::{error, info, warn};
 
-use crate::agents::Agents;
-use crate::alive::{BEAT, ServiceNotifier};
-use crate::archive::Archive;
 use crate::clock::Clock;
-use crate::disks::{self, Disks};
-use crate::errands::FileWorker;
-use crate::files::CibFiles;
-use crate::idle::IgnoredSettings;
-use crate::ipc::{failed, reply};
-use crate::kept_attributes::AttributeFile;
-use crate::load::LoadMeter;
-use crate::log::Log;
-use crate::plan::{Computed, Failed, Planner};
-use crate::process::KillHandles;
-use crate::queue::Incoming;
+use crate::event_queue::{self, Incoming};
+use crate::heartbeat::{BEAT, ServiceNotifier};
+use crate::ipc::fair_queue::FairQueue;
+use crate::ipc::{self, failed, reply};
+use crate::planner::{Computed, Failed, Planner};
 use crate::remote_nodes::RemoteNodes;
 use crate::ring::{Ring, RingEvent};
-use crate::running::Running;
 use crate::runtime::{self, Signalled, Signals};
-use crate::secrets::Secrets;
-use crate::started::StartedFiles;
+use crate::self_fence::fail_fast::Running;
+use crate::self_fence::sbd::{self, Disks};
+use crate::self_fence::watchdog::{self, SILENCE_NOTICED, Watchdog};
 use crate::statistics::{self, Durations};
-use crate::surveys::Surveys;
-use crate::turns::FairQueue;
-use crate::vips::Vips;
-use crate::watchdog::{self, SILENCE_NOTICED, Watchdog};
-use crate::{Options, environment, ipc, libraries, lock, panics, queue};
+use crate::storage::archive::Archive;
+use crate::storage::attributes::AttributeFile;
+use crate::storage::cib::CibFiles;
+use crate::storage::lock;
+use crate::{Options, environment};
+use database_preflight::Surveys;
+use ignored_settings::IgnoredSettings;
+use load::LoadMeter;
+use vip_watcher::Vips;
 
 /// Polling interval for problems that the cluster cannot repair. A problem is reported when it is found
 /// twice.
@@ -86,8 +88,8 @@ struct Daemon {
     remote_nodes: RemoteNodes,
     secrets: Secrets,
     clock: Clock,
-    sender: queue::Sender,
-    receiver: queue::Receiver,
+    sender: event_queue::Sender,
+    receiver: event_queue::Receiver,
     /// Events that the loop has produced itself; they are handled first.
     own: VecDeque<Input>,
     errands: FileWorker,
@@ -120,7 +122,7 @@ struct Daemon {
 impl Daemon {
     fn start(options: Options, log: Log) -> anyhow::Result<Daemon> {
         let locks = lock::take(&options)?;
-        let (sender, receiver) = queue::channel();
+        let (sender, receiver) = event_queue::channel();
         let alive = ServiceNotifier::new();
         let clock = Clock::start();
         let files = CibFiles::open(&options.state_dir.join("cib")).with_context(|| {
@@ -141,7 +143,7 @@ impl Daemon {
         log.configure(&config.logging, &environment);
         environment.without_effect().iter().for_each(|text| warn!("{text}"));
         watchdog::settle(&mut environment, watchdog::sbd_is_enabled(), &config.watchdog);
-        crate::fence::use_environment(&environment);
+        crm_runner::fence::use_environment(&environment);
         let running = Running::begin(&options.run_dir, &environment, &log)?;
         let idle = IgnoredSettings::default();
         idle.log(&loaded.doc);
@@ -155,7 +157,7 @@ impl Daemon {
         let name = prepared.nodes.get(&prepared.local).cloned().unwrap_or_default();
         let continues = running.follows_crash || !started.is_empty();
         let to_loop = sender.clone();
-        let (watchdog, disks) = disks::configured(&environment, &name, continues, move || {
+        let (watchdog, disks) = sbd::configured(&environment, &name, continues, move || {
             to_loop.wake_for_disks();
         })?;
         let token = config.totem.token;
@@ -187,13 +189,13 @@ impl Daemon {
             version: env!("CARGO_PKG_VERSION").to_owned(),
         })
         .with_attributes(attributes)
-        .with_system_uuid(&crate::fence::system_uuid());
+        .with_system_uuid(&crm_runner::fence::system_uuid());
         let socket = options.run_dir.join("systole.sock");
         let (requests, mut remote) = ipc::listen(&socket, environment::pam_service(&environment))?;
         remote.listen_on(remote_port, &environment);
         info!("starting node {} of cluster '{}'", node.name(), config.totem.cluster_name);
         let to_loop = sender.clone();
-        let orders = libraries::orders(sender.clone());
+        let orders = library_clients::orders(sender.clone());
         let leeway = disks.as_ref().map(Disks::leeway);
         let limit = watchdog.as_ref().map(|_| watchdog::silence_limit(leeway, token));
         let ring = prepared.start(alive.pulse(), limit, orders, move |event| {
@@ -334,11 +336,11 @@ impl Daemon {
     fn poll_disks(&mut self) {
         while let Some(order) = self.disks.as_mut().and_then(Disks::next) {
             match order {
-                disks::Order::Leave(reason) => {
+                sbd::Order::Leave(reason) => {
                     info!("{reason}: this node is leaving the cluster");
                     self.input(Input::Shutdown);
                 }
-                disks::Order::End(end) => {
+                sbd::Order::End(end) => {
                     let error = end.execute(self.disks.as_ref(), &mut self.watchdog);
                     let reason = format!(
                         "this node was fenced, but its host cannot be rebooted or powered off ({error})"

@@ -1,22 +1,9 @@
 //! The local settings of this node: the environment file.
 
 use anyhow::Context;
-use crm_settings::environment::{Environment, VARIABLES};
+use crm_settings::environment::Environment;
 
-/// Reads the environment files. The process environment takes precedence: systemd loads the same files, and a
-/// manual start may override them.
-///
-/// # Errors
-/// If a file exists and cannot be read: it may configure SBD, on which the other nodes rely.
-pub(crate) fn read() -> Result<Environment, text_files::Error> {
-    let mut environment = Environment::from_files(text_files::read_optional)?;
-    for variable in VARIABLES {
-        if let Ok(value) = std::env::var(variable.name) {
-            environment.set(variable.name, &value);
-        }
-    }
-    Ok(environment)
-}
+pub(crate) use crm_runner::environment::read;
 
 pub(crate) fn host_name() -> anyhow::Result<String> {
     let name = nix::unistd::gethostname().context("cannot read the hostname")?;

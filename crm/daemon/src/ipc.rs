@@ -4,6 +4,7 @@
 //! disconnected before anything is read. Per-user connection limits and timeouts on requests and replies keep
 //! any client from blocking others.
 
+pub(crate) mod fair_queue;
 mod login;
 mod peer;
 mod remote;
@@ -18,21 +19,22 @@ use std::time::Duration;
 use anyhow::Context;
 use cib_store::Requester;
 use crm_api::{Login, Request, Response, exit};
+use crm_runner::fs::if_exists;
+use crm_runner::tasks;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter};
 use tokio::net::unix::UCred;
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::mpsc::{self, error::TryRecvError};
+use tokio::sync::mpsc;
+use tokio::sync::mpsc::error::TryRecvError;
 use tokio::time::timeout;
 use tracing::info;
 
-pub use login::{CHECK_PASSWORD, check_password};
 use peer::PeerResolver;
-pub(crate) use peer::is_trusted;
-pub(crate) use remote::Remote;
 use slots::{Slot, Slots};
 
-use crate::fs::if_exists;
-use crate::tasks;
+pub use login::{CHECK_PASSWORD, check_password};
+pub(crate) use peer::is_trusted;
+pub(crate) use remote::Remote;
 
 /// Maximum number of queued replies and events before a slow reader is disconnected.
 const BACKLOG_MAX: usize = 4096;

@@ -2,68 +2,33 @@
 //!
 //! It authenticates, translates and routes. Decisions, including authorization, are made in `crm-node` and below.
 
-mod addresses;
-mod agents;
-mod alerts;
-mod alive;
-mod alone;
-mod archive;
-mod bundles;
 mod clock;
-mod complaints;
 mod daemon;
-mod deaths;
-mod directory;
-mod disks;
 mod environment;
-mod errands;
-mod fence;
-mod files;
-mod fs;
-mod host;
-mod idle;
-mod inputs;
+mod event_queue;
+mod heartbeat;
 mod ipc;
-mod kept_attributes;
-mod libraries;
-mod load;
-mod lock;
-mod log;
-mod orphans;
-mod panics;
-mod plan;
-mod process;
-mod procfs;
-mod queue;
-mod record;
+mod planner;
 mod remote_nodes;
 mod remoted;
 mod ring;
-mod running;
 mod runtime;
-mod secrets;
-mod sink;
-mod started;
+mod self_fence;
+mod standalone;
 mod statistics;
-mod surveys;
-mod systemd;
-mod tasks;
-mod turns;
-mod vips;
-mod watch;
-mod watchdog;
+mod storage;
 
 use std::path::PathBuf;
 
 use membership_base::{PROTOCOL, Versions};
 
-pub use alone::run_standalone;
+pub use crm_logging::Log;
 pub use daemon::run;
-pub use files::{CibFiles, Loaded};
 pub use ipc::{CHECK_PASSWORD, check_password};
-pub use log::Log;
 pub use remoted::{leave_first_place, run_remote};
-pub use watch::watch_disks;
+pub use self_fence::sbd_watch::watch_disks;
+pub use standalone::run_standalone;
+pub use storage::cib::{CibFiles, Loaded};
 
 /// The paths that the daemon uses.
 #[derive(Clone, Debug)]

@@ -2,10 +2,10 @@
 //! nodes.
 //!
 //! `start` connects, `monitor` checks liveness, and `stop` disconnects. [`link`] handles the traffic of a
-//! connection, and [`tools`] the requests of tools on the remote node.
+//! connection, and [`proxy`] the requests of tools on the remote node.
 
 mod link;
-mod tools;
+mod proxy;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,17 +13,15 @@ use std::time::Duration;
 
 use crm_executor::{Operation, Outcome, RunId, Status, code};
 use crm_node::Input;
+use crm_runner::{FileWorker, Inputs, Secrets, resource, tasks};
 use crm_settings::environment::Environment;
 use crm_tls::{Access, Failure};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::info;
 
-use crate::errands::FileWorker;
+use crate::environment;
 use crate::ipc::IpcContext;
-use crate::secrets::Secrets;
-use crate::sink::Inputs;
-use crate::{agents, environment, tasks};
 use link::{Link, Order};
 
 /// Delay between connection attempts.
@@ -127,7 +125,7 @@ impl RemoteNodes {
         let Some(mut contact) = contact else {
             return Err(failed(format!("{what}: this node is not connected to {node}")));
         };
-        let hidden = agents::fill_in(&mut operation, &self.secrets, &self.errands).await?;
+        let hidden = resource::fill_in(&mut operation, &self.secrets, &self.errands).await?;
         let operation = Box::new(operation);
         if contact.orders.send(Order::Run { run, operation, hidden }).await.is_ok() {
             return Ok(());

@@ -4,10 +4,10 @@
 //! [`crm_remote::service`] makes the decisions; agents run as on cluster nodes. Tools use the same socket
 //! path as for the cluster daemon, and their requests are proxied over the connection.
 
-mod door;
-mod first;
-mod memory;
-mod tools;
+mod init;
+mod listener;
+mod proxy;
+mod resident_memory;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -15,27 +15,25 @@ use std::time::Duration;
 
 use anyhow::Context;
 use crm_executor::{Operation, RunId, StartedWith};
+use crm_logging::{Log, panics};
 use crm_remote::message::{self, Notice, Proxied};
 use crm_remote::service::{Connection, Effect, Input, Service};
+use crm_runner::{Agents, FileWorker, Inputs, KillHandles, Secrets, StartedFiles, orphans, tasks};
 use crm_tls::Access;
 use membership_conf::Logging;
 use sd_notify::NotifyState;
 use tokio::sync::mpsc;
 use tracing::{error, info, warn};
 
-use crate::agents::Agents;
 use crate::clock::Clock;
-use crate::errands::FileWorker;
 use crate::ipc::{self, ClientRequest};
-use crate::process::KillHandles;
 use crate::runtime::{self, Signalled, Signals};
-use crate::secrets::Secrets;
-use crate::sink::Inputs;
-use crate::started::StartedFiles;
-use crate::{Log, Options, alive, environment, lock, orphans, panics, tasks};
-use door::{Acceptor, FromCluster, Outbox};
-pub use first::leave_first_place;
-use tools::Tools;
+use crate::storage::lock;
+use crate::{Options, environment, heartbeat};
+use listener::{Acceptor, FromCluster, Outbox};
+use proxy::Tools;
+
+pub use init::leave_first_place;
 
 /// Maximum interval between clock checks.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -101,8 +99,8 @@ impl Daemon {
         }
         let start_state = environment::start_standby(&environment)
             .map(|standby| if standby { "standby" } else { "online" }.to_owned());
-        let (inputs, receiver) = crate::sink::input_channel();
-        let (clusters, from_clusters) = mpsc::channel(door::WAITING_MAX);
+        let (inputs, receiver) = crm_runner::input_channel();
+        let (clusters, from_clusters) = mpsc::channel(listener::WAITING_MAX);
         let address = environment.get("PCMK_remote_address");
         let port = port.unwrap_or_else(|| environment::remote_port(&environment));
         let door = Acceptor::open(address, port, Access::new(&environment), clusters).await?;
@@ -114,7 +112,7 @@ impl Daemon {
         let mut service = Service::new(left, start_state);
         service.handle(clock.now(), Input::WallClock(clock.wall_ms()));
         info!("waiting for a cluster to connect to port {port}");
-        alive::notify_manager(&[NotifyState::Ready]);
+        heartbeat::notify_manager(&[NotifyState::Ready]);
         Ok(Daemon {
             service,
             tools: Tools::new(&session_prefix()?),
@@ -167,7 +165,7 @@ impl Daemon {
                 Some(asked) = self.requests.next() => self.asked(asked),
                 () = tokio::time::sleep(wait) => {
                     if std::mem::take(&mut self.is_bloated) {
-                        memory::release_startup_pages();
+                        resident_memory::release_startup_pages();
                     }
                 }
             }
@@ -181,7 +179,7 @@ impl Daemon {
     }
 
     fn end(&mut self) {
-        alive::notify_manager(&[NotifyState::Stopping]);
+        heartbeat::notify_manager(&[NotifyState::Stopping]);
         // The port is closed, so that the cluster does not connect again in the meantime.
         self.door = None;
         self.input(Input::End);

@@ -10,15 +10,15 @@
 
 #![forbid(unsafe_code)]
 
+mod acl_filter;
 mod authorization;
 mod cib;
 mod driver;
-mod errand;
 mod history;
 mod node;
 mod protocol;
-mod question;
-mod visible;
+mod query;
+mod secret_job;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -41,9 +41,9 @@ pub use crm_alerts::{Call as AlertCall, CallId as AlertCallId};
 pub use crm_controller::Load;
 pub use crm_fencer::AgentFailure;
 pub use driver::{Driver, Exit, execute, unrecorded_start};
-pub use errand::{SecretFiles, SecretJob, fill_in_secrets};
 pub use node::Node;
-pub use question::{Answer, Question};
+pub use query::{Answer, Question};
+pub use secret_job::{SecretFiles, SecretJob, fill_in_secrets};
 
 /// A node's startup parameters.
 pub struct Setup {

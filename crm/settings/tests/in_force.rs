@@ -10,14 +10,16 @@ use std::path::{Path, PathBuf};
 use crm_settings::{all, find};
 
 /// The crates of the running cluster that read settings.
-const PARTS: [&str; 15] = [
+const PARTS: [&str; 17] = [
     "cib/model",
     "cib/store",
     "crm/controller",
     "crm/daemon",
     "crm/executor",
     "crm/fencer",
+    "crm/logging",
     "crm/node",
+    "crm/runner",
     "crm/scheduler",
     "crm/tls",
     "membership/clients",

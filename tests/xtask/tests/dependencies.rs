@@ -59,8 +59,10 @@ const DATA: [&str; 18] = [
     "zeroize",
 ];
 
-const DRIVERS: [&str; 6] = [
+const DRIVERS: [&str; 8] = [
     "crm-daemon",
+    "crm-logging",
+    "crm-runner",
     "crm-tls",
     "membership-clients",
     "membership-corosync",
@@ -290,11 +292,12 @@ fn only_listed_crates_are_built_in_two_versions() {
 }
 
 /// Crates that make system calls for which no safe interface is sufficient.
-const UNSAFE: [&str; 12] = [
+const UNSAFE: [&str; 13] = [
     "cli-hosts",
     "cli-systole",
     "cli-tools",
     "crm-daemon",
+    "crm-runner",
     "crm-tls",
     "fence-agents-scsi",
     "membership-corosync",

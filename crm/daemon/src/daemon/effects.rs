@@ -11,15 +11,17 @@ use crm_controller::{Level, Subject};
 use crm_executor::{Operation, RunId, StartedWith};
 use crm_history::Fact;
 use crm_node::{AlertCall, AlertCallId, Driver, Exit, Input, Question, SecretJob};
+use crm_runner::{alerts, fence, stderr, tasks};
 use membership_base::Guarantee;
 use tokio::runtime::Handle;
 use tracing::{error, info, warn};
 
 use super::Daemon;
 use crate::clock::wall_ms;
+use crate::event_queue::Incoming;
 use crate::ipc::reply;
-use crate::queue::Incoming;
-use crate::{alerts, complaints, fence, host, plan, tasks, watchdog};
+use crate::planner;
+use crate::self_fence::{host, watchdog};
 
 /// The exit status of a daemon that must not be restarted automatically.
 const EXIT_FATAL: i32 = 100;
@@ -112,7 +114,7 @@ impl Driver for Daemon {
         tasks::spawn(async move {
             let result = match secrets.filled_in(device, options.clone()).await {
                 Ok(filled) => {
-                    let hidden = complaints::secrets(&options, &filled);
+                    let hidden = stderr::secrets(&options, &filled);
                     fence::run_within(timeout_ms, &agent, filled, &hidden, kill).await
                 }
                 Err(reason) => Err(reason.into()),
@@ -146,7 +148,7 @@ impl Driver for Daemon {
         let (planner, sender) = (self.planner.clone(), self.sender.clone());
         tasks::spawn(async move {
             let cache = Arc::clone(&planner.cache);
-            let compute = move |cib, now| plan::compute(&cache, cib, now, plan);
+            let compute = move |cib, now| planner::compute(&cache, cib, now, plan);
             let computed = planner.plan(cib, now, compute).await;
             sender.send(Incoming::Planned(plan, computed)).await;
         });

@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use cib_store::Requester;
 use crm_api::{Login, Response, exit};
+use crm_runner::process;
 use tokio::process::Command;
 use tracing::warn;
 
 use super::peer::{PeerResolver, Refusal};
-use crate::process;
 
 /// The subcommand that checks a password; its argument is the PAM service name.
 pub const CHECK_PASSWORD: &str = "check-password";

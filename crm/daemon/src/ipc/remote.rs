@@ -11,6 +11,7 @@ use std::time::Duration;
 use cib_store::Requester;
 use crm_api::{Login, Request, Response};
 use crm_ipc::remote::{Certificates, LOGIN_MAX};
+use crm_runner::tasks;
 use crm_settings::environment::Environment;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -21,7 +22,6 @@ use tokio_rustls::server::TlsStream;
 use tracing::{debug, info, warn};
 
 use super::{IpcContext, Limits, login, send};
-use crate::tasks;
 
 /// Maximum number of connections from other hosts.
 const CONNECTIONS_MAX: usize = 64;

@@ -12,6 +12,8 @@ use crm_remote::message::{
     Answer, Body, Command, Execution, Finished, Notice, Reply, Request, Resource,
 };
 use crm_remote::proxied::own;
+use crm_runner::process::OUTPUT_MAX;
+use crm_runner::{Inputs, stderr};
 use crm_tls::{Access, Connection, Failure};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -19,11 +21,8 @@ use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 
 use super::State;
-use super::tools::Tools;
-use crate::complaints;
+use super::proxy::Tools;
 use crate::ipc::IpcContext;
-use crate::process::OUTPUT_MAX;
-use crate::sink::Inputs;
 
 /// Maximum size of a message from a remote node.
 const MESSAGE_MAX: u32 = 32 << 20;
@@ -374,7 +373,7 @@ impl Link {
         let Some(Run { hidden, outcome: Some(outcome), .. }) = self.runs.remove(&run) else {
             return;
         };
-        let masked = |text: &str| kept(complaints::masked(&hidden, text));
+        let masked = |text: &str| kept(stderr::masked(&hidden, text));
         let (reason, output) = (masked(&outcome.reason), masked(&outcome.output));
         let reason = text_base::shortened(&reason, cib_model::EXIT_REASON_MAX).into_owned();
         let (node, outcome) = (self.node.clone(), Outcome { reason, output, ..outcome });

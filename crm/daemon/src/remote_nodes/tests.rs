@@ -25,7 +25,7 @@ fn access(directory: &tempfile::TempDir, key: &str) -> Access {
 }
 
 fn cluster(directory: &tempfile::TempDir) -> (RemoteNodes, mpsc::Receiver<Input>) {
-    let (inputs, receiver) = crate::sink::input_channel();
+    let (inputs, receiver) = crm_runner::input_channel();
     let errands = FileWorker::start().unwrap();
     let (_requests, remote) = ipc::listen(&directory.path().join("socket"), "login").unwrap();
     let secrets = Secrets::new(Path::new("/nowhere"));

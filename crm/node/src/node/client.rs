@@ -7,7 +7,7 @@ use membership_base::{Instant, NodeId};
 
 use super::Node;
 use crate::authorization::{self, Authorization, is_restricted};
-use crate::question::{Answer, Asked, Outcome, Question};
+use crate::query::{Answer, Asked, Outcome, Question};
 use crate::{Effect, Message, REQUEST_MAX};
 
 impl Node {

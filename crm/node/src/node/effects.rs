@@ -10,7 +10,7 @@ use crm_history::Fact;
 use membership_base::Instant;
 
 use super::{Node, Originator};
-use crate::question::refusal;
+use crate::query::refusal;
 use crate::{Effect, Exit, Message, cib, history};
 
 /// Fencing delay of one side in a two-node split, to avoid a fence race, unless the configuration has its own

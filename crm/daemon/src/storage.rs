@@ -1,0 +1,9 @@
+//! The daemon's files: the CIB, the history, scheduler inputs, transient attributes and lock files.
+
+pub(crate) mod archive;
+pub(crate) mod attributes;
+pub(crate) mod cib;
+mod directory;
+mod history;
+pub(crate) mod lock;
+pub(crate) mod scheduler_inputs;

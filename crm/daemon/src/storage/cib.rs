@@ -1,0 +1,660 @@
+//! The CIB on disk: durable, verified, with backups. A corrupt file is renamed and reported.
+//!
+//! Changes are appended to `cib.journal`; [`disk::Save`] determines when `cib.xml` is rewritten, by an atomic
+//! rename. The digest file is replaced first and contains the digests of both the new and the previous file,
+//! so a crash at any point leaves a file with a matching digest. The journal is truncated last, and
+//! identifies the file that it extends.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use cib_store::disk::{self, Change, Recovered, ReplayResult, Save, Tail};
+use cib_xml::{Doc, Style};
+use crm_runner::fs::if_exists;
+use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
+
+use crate::storage::directory::{Directory, Owner};
+
+/// The changes since `cib.xml` was written.
+const JOURNAL: &str = "cib.journal";
+
+/// The number of backups.
+const BACKUPS: u32 = 20;
+
+/// Free space in bytes that a node needs in addition to the size of its CIB before it joins: the
+/// cluster's CIB may have grown.
+const ROOM_TO_GROW: usize = 1 << 20;
+
+/// If the CIB changes several times within this period, only the state before the first change is
+/// backed up. Otherwise a stream of changes would replace all older backups.
+const BACKUP_PAUSE: Duration = Duration::from_secs(1);
+
+/// The directory with `cib.xml`, its journal and its backups.
+pub struct CibFiles {
+    dir: PathBuf,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// When the last backup was made.
+    backed_up: Option<Instant>,
+    /// The digest of `cib.xml`.
+    digest: Option<String>,
+    /// The journal; open once this daemon has written `cib.xml`.
+    journal: Option<(File, Tail)>,
+}
+
+/// The CIB that was found on disk.
+pub struct Loaded {
+    /// The CIB to start with.
+    pub doc: Doc,
+    /// Warnings for the operator.
+    pub warnings: Vec<String>,
+}
+
+impl CibFiles {
+    /// Opens the files in `dir`, which is created if necessary.
+    ///
+    /// # Errors
+    /// If the directory cannot be created.
+    pub fn open(dir: &Path) -> io::Result<CibFiles> {
+        fs::create_dir_all(dir)?;
+        Ok(CibFiles { dir: dir.to_owned(), state: Mutex::default() })
+    }
+
+    /// The directory with the files.
+    pub fn directory(&self) -> &Path {
+        &self.dir
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.dir.join(name)
+    }
+
+    /// Reads the CIB: `cib.xml`, or else the newest intact backup, or else an empty CIB. Changes that a crash
+    /// left in the journal are checkpointed into `cib.xml`.
+    ///
+    /// # Errors
+    /// If a file exists but cannot be read, or a corrupt one cannot be renamed: starting with another CIB
+    /// would lose it.
+    pub fn load(&self) -> io::Result<Loaded> {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let journal = if_exists(fs::read(self.path(JOURNAL)))?.unwrap_or_default();
+        let mut warnings = Vec::new();
+        let path = self.path("cib.xml");
+        match read_checked(&path, &journal) {
+            Ok(Some(found)) => return self.loaded(&mut state, found, warnings),
+            Ok(None) => {}
+            Err(ReadError::Io(error)) => return Err(error),
+            Err(ReadError::Damaged(reason)) => {
+                let aside = self.set_aside_name("cib.xml.damaged");
+                fs::rename(&path, &aside)?;
+                let (path, aside) = (path.display(), aside.display());
+                warnings.push(format!("{path} is damaged ({reason}); it was saved as {aside}"));
+            }
+        }
+        for name in self.backups()? {
+            if let Ok(Some(found)) = read_checked(&self.path(&name), &journal) {
+                warnings.push(format!("starting with the backup {}", self.path(&name).display()));
+                return self.loaded(&mut state, found, warnings);
+            }
+        }
+        if !warnings.is_empty() {
+            warnings.push(
+                "no backup is readable: starting with an empty CIB until another node sends its copy"
+                .to_owned(),
+            );
+        }
+        if !journal.is_empty() {
+            warnings.push(self.set_journal_aside()?);
+        }
+        Ok(Loaded { doc: cib_store::empty_cib(), warnings })
+    }
+
+    /// Handles the journal of the CIB that was read.
+    fn loaded(
+        &self,
+        state: &mut State,
+        found: Recovered,
+        mut warnings: Vec<String>,
+    ) -> io::Result<Loaded> {
+        let path = self.path(JOURNAL);
+        if let ReplayResult::Changes { unreadable: unreadable @ 1.., lost, .. } = found.journal {
+            let path = path.display();
+            warnings.push(match lost {
+                true => format!(
+                    "skipping the last {unreadable} bytes of {path}, which are unreadable; the file was \
+                     saved as {path}.lost-…"
+                ),
+                false => format!(
+                    "skipping an incomplete change in the last {unreadable} bytes of {path}: the node \
+                     probably lost power during the write"
+                ),
+            });
+        }
+        if found.journal == ReplayResult::Foreign {
+            warnings.push(self.set_journal_aside()?);
+        }
+        // The next full write of the CIB includes these changes.
+        if let Err(error) = self.move_journal(state, &found) {
+            warnings.push(format!(
+                "cannot checkpoint the changes in {} to cib.xml yet: {error}",
+                path.display()
+            ));
+        }
+        Ok(Loaded { doc: found.cib(), warnings })
+    }
+
+    /// Checkpoints the recovered changes into `cib.xml`, and removes the journal.
+    fn move_journal(&self, state: &mut State, found: &Recovered) -> io::Result<()> {
+        state.digest = Some(found.digest.clone());
+        if let ReplayResult::Changes { made: 1.., .. } = found.journal {
+            self.replace(state, &found.stored)?;
+        }
+        state.journal = None;
+        if matches!(found.journal, ReplayResult::Changes { lost: true, .. }) {
+            return fs::rename(self.path(JOURNAL), self.set_aside_name("cib.journal.lost"));
+        }
+        if_exists(fs::remove_file(self.path(JOURNAL))).map(drop)
+    }
+
+    /// Backs up a journal that belongs to a different `cib.xml`, and returns a warning.
+    fn set_journal_aside(&self) -> io::Result<String> {
+        let (path, aside) = (self.path(JOURNAL), self.set_aside_name("cib.journal.lost"));
+        fs::rename(&path, &aside)?;
+        Ok(format!(
+            "{} contains changes to a cib.xml that no longer exists; they were not applied, and the file \
+             was saved as {}",
+            path.display(),
+            aside.display()
+        ))
+    }
+
+    /// Durably stores a CIB, or changes to the last stored one: once this returns, they survive a power
+    /// failure. Changes may only follow a full CIB that was stored here.
+    ///
+    /// # Errors
+    /// If the disk is full or fails; the previously stored data remains intact.
+    pub fn save(&self, save: &Save) -> io::Result<()> {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        match save {
+            Save::Whole(stored) => self.replace(&mut state, stored),
+            Save::Changes(changes) => append(&mut state, changes),
+        }
+    }
+
+    /// Checkpoints the journal into `cib.xml`, for programs that read it while no daemon runs, including
+    /// Pacemaker.
+    ///
+    /// # Errors
+    /// If the disk is full or fails. The next daemon then does the checkpoint.
+    pub fn finish(&self) -> io::Result<()> {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let journal = if_exists(fs::read(self.path(JOURNAL)))?.unwrap_or_default();
+        match read_checked(&self.path("cib.xml"), &journal) {
+            Ok(Some(found)) if found.journal != ReplayResult::Foreign => {
+                self.move_journal(&mut state, &found)?;
+                self.hand_over(&found.stored)
+            }
+            Err(ReadError::Io(error)) => Err(error),
+            // The next daemon reports the corruption.
+            Ok(_) | Err(ReadError::Damaged(_)) => Ok(()),
+        }
+    }
+
+    /// Writes the files as Pacemaker expects them: with a single digest, and owned by its user.
+    fn hand_over(&self, stored: &Doc) -> io::Result<()> {
+        const NEW: &str = "cib.xml.spare";
+        let files = disk::to_bytes(stored);
+        let (owner, directory) = (Owner::look_up(), Directory::open(&self.dir)?);
+        let mut all = vec![("cib.xml", files.xml), ("cib.xml.sig", files.sig)];
+        let last = fs::read_to_string(self.path("cib.last")).unwrap_or_default();
+        if let Ok(number) = last.trim().parse::<u32>() {
+            all.push(("cib.last", number.to_string().into_bytes()));
+        }
+        for (name, bytes) in all {
+            let mut file = directory.create(NEW)?;
+            file.write_all(&bytes)?;
+            // This fails without root privileges, but Pacemaker would not run in such a setup.
+            let _ = owner.give(&file);
+            file.sync_all()?;
+            directory.rename(NEW, name)?;
+        }
+        File::open(&self.dir)?.sync_all()
+    }
+
+    /// Replaces `cib.xml`, and empties the journal.
+    fn replace(&self, state: &mut State, stored: &Doc) -> io::Result<()> {
+        // The journal extends the file that is being replaced.
+        state.journal = None;
+        let files = disk::to_bytes(stored);
+        let path = self.path("cib.xml");
+        let new = self.path("cib.xml.spare");
+        write_synced(&new, &files.xml)?;
+        self.back_up(state, &path)?;
+        let new_sig = self.path("cib.xml.sig.spare");
+        write_synced(&new_sig, &disk::sign(&files, state.digest.as_deref()))?;
+        rename_into_place(&new_sig, &self.path("cib.xml.sig"))?;
+        rename_into_place(&new, &path)?;
+        let digest = String::from_utf8_lossy(&files.sig).into_owned();
+        state.digest = Some(digest.clone());
+        let directory = File::open(&self.dir)?;
+        directory.sync_all()?;
+        let journal = open_to_write(&self.path(JOURNAL))?;
+        journal.sync_all()?;
+        directory.sync_all()?;
+        state.journal = Some((journal, Tail::new(&digest)));
+        Ok(())
+    }
+
+    /// Checks for disk space by writing and deleting a file somewhat larger than the CIB. A node that fails
+    /// this could not store acknowledged changes, and should not join.
+    ///
+    /// # Errors
+    /// If the disk is full or fails.
+    pub fn try_to_write(&self, doc: &Doc) -> io::Result<()> {
+        let path = self.path("cib.xml.spare");
+        let mut bytes = disk::to_bytes(doc).xml;
+        bytes.resize(bytes.len() + ROOM_TO_GROW, b' ');
+        let written = write_synced(&path, &bytes);
+        let removed = fs::remove_file(&path);
+        written.and(removed)
+    }
+
+    /// Backs up a superseded CIB and returns the path.
+    ///
+    /// # Errors
+    /// If it cannot be written.
+    pub fn set_aside(&self, doc: &Doc) -> io::Result<PathBuf> {
+        let path = self.set_aside_name("cib.xml.lost");
+        write_synced(&path, doc.root().to_xml(Style::Pretty).as_bytes())?;
+        Ok(path)
+    }
+
+    fn set_aside_name(&self, name: &str) -> PathBuf {
+        let free = |n: &u32| !self.path(&format!("{name}-{n}")).exists();
+        let n = (1..).find(free).unwrap_or(0);
+        self.path(&format!("{name}-{n}"))
+    }
+
+    /// Backs up the previous CIB under the next number.
+    fn back_up(&self, state: &mut State, path: &Path) -> io::Result<()> {
+        if state.backed_up.is_some_and(|at| at.elapsed() < BACKUP_PAUSE) {
+            return Ok(());
+        }
+        let Ok(last) = if_exists(fs::read_to_string(self.path("cib.last"))) else { return Ok(()) };
+        if !path.exists() {
+            return Ok(());
+        }
+        let next = (last.unwrap_or_default().trim().parse::<u32>().unwrap_or(0) + 1) % BACKUPS;
+        for (from, to) in [
+            (path.to_owned(), self.path(&format!("cib-{next}.raw"))),
+            (self.path("cib.xml.sig"), self.path(&format!("cib-{next}.raw.sig"))),
+        ] {
+            if_exists(fs::remove_file(&to))?;
+            if_exists(fs::hard_link(&from, &to))?;
+        }
+        let mut last = Directory::open(&self.dir)?.create("cib.last")?;
+        last.write_all(next.to_string().as_bytes())?;
+        state.backed_up = Some(Instant::now());
+        Ok(())
+    }
+
+    /// The names of the backups, newest first.
+    fn backups(&self) -> io::Result<Vec<String>> {
+        let mut found = Vec::new();
+        for entry in fs::read_dir(&self.dir)? {
+            let entry = entry?;
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if name.starts_with("cib-") && name.ends_with(".raw") {
+                found.push((entry.metadata()?.modified()?, name));
+            }
+        }
+        found.sort();
+        Ok(found.into_iter().rev().map(|(_, name)| name).collect())
+    }
+}
+
+enum ReadError {
+    Io(io::Error),
+    Damaged(String),
+}
+
+/// Reads a CIB and replays the journal if it belongs to that CIB.
+fn read_checked(path: &Path, journal: &[u8]) -> Result<Option<Recovered>, ReadError> {
+    let Some(xml) = if_exists(fs::read(path)).map_err(ReadError::Io)? else { return Ok(None) };
+    let mut sig_path = path.as_os_str().to_owned();
+    sig_path.push(".sig");
+    let sigs = if_exists(fs::read(sig_path)).map_err(ReadError::Io)?.unwrap_or_default();
+    let found = disk::recover(&xml, &sigs, journal);
+    found.map(Some).map_err(|error| ReadError::Damaged(error.to_string()))
+}
+
+fn append(state: &mut State, changes: &[Change]) -> io::Result<()> {
+    let Some((mut file, mut tail)) = state.journal.take() else {
+        return Err(io::Error::other("cannot append to the journal before the CIB is written"));
+    };
+    file.write_all(&tail.append(changes))?;
+    file.sync_data()?;
+    // Keep the journal only on success: after a failure, its last line may be incomplete.
+    state.journal = Some((file, tail));
+    Ok(())
+}
+
+fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut file = open_to_write(path)?;
+    file.write_all(bytes)?;
+    file.sync_all()
+}
+
+/// Opens an empty, owner-only file with no other hard links. An existing file that meets these conditions is
+/// reused: creating and deleting files costs more than writing them.
+fn open_to_write(path: &Path) -> io::Result<File> {
+    // Do not follow symlinks: the directory belongs to another user.
+    let options = || -> OpenOptions {
+        let mut options = File::options();
+        options.write(true).mode(0o600).custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK);
+        options
+    };
+    match options().open(path) {
+        Ok(file) => {
+            let found = file.metadata()?;
+            let own = found.uid() == nix::unistd::geteuid().as_raw();
+            if found.is_file() && found.nlink() == 1 && own && found.mode() & 0o7777 == 0o600 {
+                file.set_len(0)?;
+                return Ok(file);
+            }
+            fs::remove_file(path)?;
+        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        // The path is a symlink, or a FIFO without a reader.
+        Err(error) if matches!(error.raw_os_error(), Some(libc::ELOOP | libc::ENXIO)) => {
+            fs::remove_file(path)?;
+        }
+        Err(error) => return Err(error),
+    }
+    options().create_new(true).open(path)
+}
+
+/// Renames `new` to `path`. The old file is swapped to `new` if the file system supports an atomic exchange;
+/// otherwise it is deleted.
+fn rename_into_place(new: &Path, path: &Path) -> io::Result<()> {
+    renameat2(AT_FDCWD, new, AT_FDCWD, path, RenameFlags::RENAME_EXCHANGE)
+        .or_else(|_| fs::rename(new, path))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+    use std::sync::Arc;
+
+    use membership_base::View;
+
+    use super::*;
+
+    fn cib(epoch: u32) -> Doc {
+        let text = format!(
+            "<cib admin_epoch=\"0\" epoch=\"{epoch}\" num_updates=\"0\" \
+             validate-with=\"pacemaker-4.0\"><configuration><crm_config/><nodes/><resources/>\
+             <constraints/></configuration><status/></cib>"
+        );
+        Doc::parse(&text).unwrap()
+    }
+
+    fn save(files: &CibFiles, doc: &Doc) -> io::Result<()> {
+        files.save(&Save::Whole(Arc::new(doc.clone())))
+    }
+
+    /// The writes of a single-member cluster: a full CIB followed by `count` changes.
+    fn changes(count: u32) -> Vec<Save> {
+        let node = membership_base::NodeId(1);
+        let mut store = cib_store::Store::new(cib_store::Setup {
+            local: node,
+            uname: "node1".to_owned(),
+            incarnation: membership_base::Incarnation(1),
+            votes: [(node, 1)].into(),
+            expected_votes: 1,
+            doc: cib_store::empty_cib(),
+            part_max: usize::MAX,
+        });
+        let members = vec![node];
+        let view = View { id: 1, members, quorate: true, exclusive: true, ..View::default() };
+        let mut inputs = VecDeque::from([cib_store::Input::View(view)]);
+        inputs.extend((1..=count).map(|id| cib_store::Input::Request {
+            id: id.into(),
+            who: cib_store::Requester {
+                user: "root".to_owned(),
+                ..cib_store::Requester::default()
+            },
+            op: cib_store::Operation::BumpEpoch,
+            force: false,
+            now_seconds: 0,
+        }));
+        let mut written = Vec::new();
+        while let Some(input) = inputs.pop_front() {
+            store.handle(membership_base::Instant(0), input);
+            while let Some(effect) = store.poll_effect() {
+                match effect {
+                    cib_store::Effect::Broadcast(message) => {
+                        inputs.push_front(cib_store::Input::Delivered { sender: node, message });
+                    }
+                    cib_store::Effect::Persist { save, version } => {
+                        written.push(save);
+                        inputs.push_front(cib_store::Input::Persisted { version });
+                    }
+                    _ => {}
+                }
+            }
+        }
+        written
+    }
+
+    fn epoch(loaded: &Loaded) -> &str {
+        loaded.doc.root().attr("epoch").unwrap()
+    }
+
+    #[test]
+    fn write_check_leaves_existing_files_untouched() {
+        let directory = tempfile::tempdir().unwrap();
+        let files = CibFiles::open(directory.path()).unwrap();
+        let doc = cib_store::empty_cib();
+        save(&files, &doc).unwrap();
+        let before = fs::read(directory.path().join("cib.xml")).unwrap();
+        files.try_to_write(&doc).unwrap();
+        assert_eq!(fs::read(directory.path().join("cib.xml")).unwrap(), before);
+        assert!(!directory.path().join("cib.xml.spare").exists());
+        fs::create_dir(directory.path().join("cib.xml.spare")).unwrap();
+        assert!(files.try_to_write(&doc).is_err());
+    }
+
+    #[test]
+    fn save_and_load_round_trip() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = CibFiles::open(dir.path()).unwrap();
+        assert_eq!(epoch(&files.load().unwrap()), "0");
+        for n in 1..30 {
+            save(&files, &cib(n)).unwrap();
+            let loaded = files.load().unwrap();
+            assert_eq!(epoch(&loaded), n.to_string());
+            assert!(loaded.warnings.is_empty());
+        }
+    }
+
+    #[test]
+    fn changes_are_appended_and_survive_a_crash() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = CibFiles::open(dir.path()).unwrap();
+        let written = changes(5);
+        assert!(matches!(written[0], Save::Whole(_)) && written.len() == 6);
+        for save in &written {
+            files.save(save).unwrap();
+        }
+        let path = dir.path().join("cib.xml");
+        let before = fs::read_to_string(&path).unwrap();
+        assert!(before.contains("epoch=\"0\""), "it is behind: {before}");
+        let mode = fs::metadata(dir.path().join(JOURNAL)).unwrap().mode();
+        assert_eq!(mode & 0o777, 0o600);
+        // Load without a clean shutdown of the writing daemon.
+        let loaded = CibFiles::open(dir.path()).unwrap().load().unwrap();
+        assert_eq!((epoch(&loaded), loaded.warnings.len()), ("5", 0));
+        assert!(fs::read_to_string(&path).unwrap().contains("epoch=\"5\""));
+        assert!(!dir.path().join(JOURNAL).exists());
+    }
+
+    #[test]
+    fn a_daemon_that_exits_leaves_a_complete_cib_xml_and_no_journal() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = CibFiles::open(dir.path()).unwrap();
+        changes(3).iter().for_each(|save| files.save(save).unwrap());
+        files.finish().unwrap();
+        let read = |name: &str| fs::read(dir.path().join(name)).unwrap();
+        let found = disk::recover(&read("cib.xml"), &read("cib.xml.sig"), &[]).unwrap();
+        assert_eq!(found.stored.root().attr("epoch"), Some("3"));
+        assert_eq!(read("cib.xml.sig"), found.digest.as_bytes(), "Pacemaker accepts no other one");
+        assert!(!dir.path().join(JOURNAL).exists());
+    }
+
+    #[test]
+    fn nothing_is_appended_before_the_whole_cib_was_written_or_after_a_failure() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = CibFiles::open(dir.path()).unwrap();
+        let written = changes(3);
+        assert!(files.save(&written[1]).is_err());
+        files.save(&written[0]).unwrap();
+        files.save(&written[1]).unwrap();
+        // Make journal writes fail.
+        let full = File::options().write(true).open("/dev/full").unwrap();
+        if let Some((journal, _)) = &mut files.state.lock().unwrap().journal {
+            *journal = full;
+        }
+        assert!(files.save(&written[2]).is_err());
+        assert!(files.save(&written[3]).is_err());
+        assert_eq!(epoch(&files.load().unwrap()), "1");
+    }
+
+    #[test]
+    fn a_journal_stays_until_its_changes_are_in_cib_xml() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = CibFiles::open(dir.path()).unwrap();
+        changes(2).iter().for_each(|save| files.save(save).unwrap());
+        let obstacle = dir.path().join("cib.xml.spare");
+        let _ = fs::remove_file(&obstacle);
+        fs::create_dir(&obstacle).unwrap();
+        assert!(files.finish().is_err());
+        let loaded = files.load().unwrap();
+        assert_eq!(epoch(&loaded), "2");
+        assert!(loaded.warnings[0].contains("cannot checkpoint"), "{:?}", loaded.warnings);
+        fs::remove_dir(&obstacle).unwrap();
+        let loaded = files.load().unwrap();
+        assert_eq!((epoch(&loaded), loaded.warnings.len()), ("2", 0));
+        assert!(!dir.path().join(JOURNAL).exists());
+    }
+
+    #[test]
+    fn journal_of_another_cib_is_backed_up_and_reported() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = CibFiles::open(dir.path()).unwrap();
+        changes(2).iter().for_each(|save| files.save(save).unwrap());
+        let journal = fs::read(dir.path().join(JOURNAL)).unwrap();
+        // An operator replaces the file.
+        fs::remove_file(dir.path().join("cib.xml.sig")).unwrap();
+        fs::write(dir.path().join("cib.xml"), cib(9).root().to_xml(Style::Pretty)).unwrap();
+        let loaded = CibFiles::open(dir.path()).unwrap().load().unwrap();
+        assert_eq!(epoch(&loaded), "9");
+        assert!(loaded.warnings[0].contains("cib.journal.lost-1"), "{:?}", loaded.warnings);
+        assert_eq!(fs::read(dir.path().join("cib.journal.lost-1")).unwrap(), journal);
+    }
+
+    #[test]
+    fn a_crash_between_the_two_renames_loses_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = CibFiles::open(dir.path()).unwrap();
+        save(&files, &cib(1)).unwrap();
+        let old = fs::read(dir.path().join("cib.xml")).unwrap();
+        save(&files, &cib(2)).unwrap();
+        fs::write(dir.path().join("cib.xml"), old).unwrap();
+        assert_eq!(epoch(&files.load().unwrap()), "1");
+    }
+
+    #[test]
+    fn a_backup_is_never_written_to_and_a_stream_of_changes_leaves_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = CibFiles::open(dir.path()).unwrap();
+        let backups = |of: &CibFiles| of.backups().unwrap().len();
+        for n in 1..10 {
+            save(&files, &cib(n)).unwrap();
+        }
+        assert_eq!(backups(&files), 1);
+        let first = fs::read_to_string(dir.path().join("cib-1.raw")).unwrap();
+        assert!(first.contains("epoch=\"1\""), "{first}");
+        let later = CibFiles::open(dir.path()).unwrap();
+        (10..20).for_each(|n| save(&later, &cib(n)).unwrap());
+        assert_eq!(backups(&later), 2);
+        let second = fs::read_to_string(dir.path().join("cib-2.raw")).unwrap();
+        assert!(second.contains("epoch=\"9\""), "{second}");
+        assert_eq!(fs::read_to_string(dir.path().join("cib-1.raw")).unwrap(), first);
+    }
+
+    #[test]
+    fn operator_supplied_file_does_not_become_readable_to_others() {
+        use std::os::unix::fs::PermissionsExt;
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("cib.xml");
+        fs::write(&path, cib(1).root().to_xml(Style::Pretty)).unwrap();
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
+        let files = CibFiles::open(dir.path()).unwrap();
+        for n in 2..6 {
+            save(&files, &cib(n)).unwrap();
+            let mode = fs::metadata(&path).unwrap().permissions().mode();
+            assert_eq!(mode & 0o777, 0o600, "after change {n}");
+        }
+    }
+
+    #[test]
+    fn planted_symlinks_are_not_followed() {
+        let dir = tempfile::tempdir().unwrap();
+        let (victim, directory) = (dir.path().join("victim"), dir.path().join("cib"));
+        let files = CibFiles::open(&directory).unwrap();
+        save(&files, &cib(1)).unwrap();
+        let put_links = || {
+            fs::write(&victim, "untouched").unwrap();
+            let own = std::os::unix::fs::PermissionsExt::from_mode(0o600);
+            fs::set_permissions(&victim, own).unwrap();
+            for name in
+                ["cib.xml.spare", "cib.xml.sig.spare", "cib.last", "cib.xml.lost-1", JOURNAL]
+            {
+                let _ = fs::remove_file(directory.join(name));
+                std::os::unix::fs::symlink(&victim, directory.join(name)).unwrap();
+            }
+        };
+        put_links();
+        let later = CibFiles::open(&directory).unwrap();
+        later.load().unwrap();
+        save(&later, &cib(2)).unwrap();
+        put_links();
+        files.set_aside(&cib(3)).unwrap();
+        assert_eq!(fs::read_to_string(&victim).unwrap(), "untouched");
+        assert_eq!(epoch(&files.load().unwrap()), "2");
+    }
+
+    #[test]
+    fn corrupt_file_is_renamed_and_a_backup_is_loaded() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = CibFiles::open(dir.path()).unwrap();
+        save(&files, &cib(1)).unwrap();
+        save(&files, &cib(2)).unwrap();
+        let path = dir.path().join("cib.xml");
+        let damaged = fs::read_to_string(&path).unwrap().replace("epoch=\"2\"", "epoch=\"9\"");
+        fs::write(&path, &damaged).unwrap();
+        let loaded = files.load().unwrap();
+        assert_eq!(epoch(&loaded), "1");
+        assert!(loaded.warnings[0].contains("damaged"), "{:?}", loaded.warnings);
+        let kept = fs::read_to_string(dir.path().join("cib.xml.damaged-1")).unwrap();
+        assert_eq!(kept, damaged);
+    }
+}

@@ -1,0 +1,101 @@
+//! Emergency stop of a node that its peers consider down, or that cannot hold the shared CIB.
+//!
+//! The node leaves the ring immediately; its peers fence it, or have already done so, and recover its
+//! resources. These must not keep running here, so all are stopped with their start parameters. The daemon
+//! then exits and is not restarted automatically: an operator must investigate.
+
+use crm_api::exit;
+use crm_controller::Level;
+use membership_base::Instant;
+
+use super::Node;
+use super::remote::Remotes;
+use crate::query::{Answer, Outcome};
+use crate::{Effect, Exit, Input};
+
+impl Node {
+    /// Begins the emergency stop.
+    pub(super) fn end(&mut self, now: Instant, reason: &str) {
+        if std::mem::replace(&mut self.ending, true) {
+            return;
+        }
+        let text =
+            format!("{reason}: leaving the cluster immediately and stopping local resources");
+        self.effects.push_back(Effect::Log(Level::Error, text));
+        self.effects.push_back(Effect::LeaveRing);
+        // Resources on remote nodes keep running: the other members track them and take over the connections.
+        self.remotes = Remotes::default();
+        let added = vec![
+            ("CRM_meta_on_node".to_owned(), self.name().to_owned()),
+            ("CRM_meta_on_node_uuid".to_owned(), self.setup.local.to_string()),
+        ];
+        self.executor.handle(now, crm_executor::Input::StopAll { added });
+    }
+
+    /// A node that cannot persist changes must not continue. Its resources are healthy, so it leaves
+    /// gracefully.
+    pub(super) fn cannot_write(&mut self, now: Instant, reason: &str) {
+        if std::mem::replace(&mut self.disk_failed, true) {
+            return;
+        }
+        let text = format!(
+            "the CIB cannot be written to {reason}; this node stores no further changes and is leaving the \
+             cluster: check that the disk works and has free space, then start the daemon again"
+        );
+        self.effects.push_back(Effect::Log(Level::Error, text));
+        self.controller.handle(now, crm_controller::Input::Shutdown);
+    }
+
+    /// Handles input during the emergency stop, when only agent results matter.
+    pub(super) fn handle_ending(&mut self, now: Instant, input: Input) {
+        match input {
+            Input::AgentFinished { run, outcome } => {
+                self.executor.handle(now, crm_executor::Input::Finished { run, outcome });
+            }
+            Input::Answered { id, answer: Answer(Outcome::Reply(response)) } => {
+                self.reply(id, response);
+            }
+            Input::Client { id, .. } | Input::Answered { id, .. } => {
+                let reason =
+                    "this node has left the cluster and is stopping its resources; see its log";
+                self.fail(id, exit::DISCONNECT, reason);
+            }
+            _ => {}
+        }
+        self.settle_ending(now);
+    }
+
+    pub(super) fn settle_ending(&mut self, now: Instant) {
+        use crm_executor::Effect as E;
+        while let Some(effect) = self.executor.poll_effect() {
+            match effect {
+                E::AllStopped { left } => self.ended(left),
+                // No plan uses these results any more, but an operator may need them to clean up.
+                E::Report(report) if report.outcome.code != crm_executor::code::OK => {
+                    let crm_executor::Operation { action, resource, .. } = report.operation;
+                    let crm_executor::Outcome { code, reason, .. } = report.outcome;
+                    let text = format!("{action} of {resource} failed with code {code}: {reason}");
+                    self.effects.push_back(Effect::Log(Level::Warning, text));
+                }
+                E::Report(_) | E::Cancelled { .. } => {}
+                effect => self.executor_effect(now, effect),
+            }
+        }
+    }
+
+    fn ended(&mut self, left: Vec<String>) {
+        let (level, text) = match &left[..] {
+            [] => (Level::Notice, "all resources started by this node are stopped".to_owned()),
+            left => (
+                Level::Error,
+                format!(
+                    "{} could not be stopped and may still be running here while other nodes recover them: \
+                     reboot this host",
+                    left.join(", ")
+                ),
+            ),
+        };
+        self.effects.push_back(Effect::Log(level, text));
+        self.effects.push_back(Effect::End(Exit::Failed { left }));
+    }
+}

@@ -1,0 +1,102 @@
+//! Queries that are evaluated against a copy of the CIB, outside the machines.
+//!
+//! The client controls the cost of a CIB search, and of a change that is ultimately rejected. The driver
+//! therefore evaluates queries on other threads, against the [`Node::snapshot`] taken when a query is
+//! dequeued. That snapshot contains everything acknowledged before the query was submitted, and queued
+//! queries hold no copies.
+//!
+//! A change by a user who is subject to ACLs is first applied to the copy as a dry run. If that fails, the
+//! user gets the error and the change is not broadcast. (As in a query, a change that another node has only
+//! just acknowledged may be missing.)
+//!
+//! [`Node::snapshot`]: crate::Node::snapshot
+
+use cib_store::acl::AclView;
+use cib_store::{Context, Operation, Requester, StoreError};
+use cib_xml::{Doc, Style};
+use crm_api::{Request, Response};
+
+use crate::acl_filter::readable_part;
+use crate::authorization::check_acls;
+
+/// A query from a tool.
+pub struct Question {
+    pub(crate) who: Requester,
+    pub(crate) asked: Asked,
+}
+
+pub(crate) enum Asked {
+    /// A CIB query, or the dry run of a change.
+    Cib { operation: Operation, force: bool },
+    /// Filter this response by the user's ACLs.
+    PartOf(Response),
+    /// Authorize a request that is not itself a CIB change.
+    Act(Request),
+}
+
+/// The result of a [`Question`].
+pub struct Answer(pub(crate) Outcome);
+
+pub(crate) enum Outcome {
+    Reply(Response),
+    /// The change would succeed.
+    Change {
+        who: Requester,
+        operation: Operation,
+        force: bool,
+    },
+    /// The request is authorized.
+    Act {
+        who: Requester,
+        request: Request,
+    },
+}
+
+impl Question {
+    /// The name of the requesting user.
+    pub fn user(&self) -> &str {
+        &self.who.user
+    }
+
+    /// Evaluates the query against a CIB. Takes at most a fraction of a second for a user who is subject to
+    /// ACLs, and up to several seconds for others.
+    pub fn answer(self, cib: &Doc) -> Answer {
+        let Question { who, asked } = self;
+        Answer(match asked {
+            Asked::PartOf(response) => {
+                Outcome::Reply(readable_part(&AclView::of(cib, &who), response))
+            }
+            Asked::Cib { operation: Operation::Query { target, no_children, paths }, .. } => {
+                let found = cib_store::query(cib, &who, &target, no_children, paths);
+                let text = found.map(|found| found.root().to_xml(Style::Pretty));
+                Outcome::Reply(text.map_or_else(refusal, |text| Response::Cib(Some(text))))
+            }
+            Asked::Cib { operation, force } => match attempt(cib, &who, &operation) {
+                Ok(()) => Outcome::Change { who, operation, force },
+                Err(error) => Outcome::Reply(refusal(error)),
+            },
+            Asked::Act(request) => match check_acls(cib, &who, &request) {
+                Ok(()) => Outcome::Act { who, request },
+                Err(denial) => Outcome::Reply(denial),
+            },
+        })
+    }
+}
+
+/// Applies a change to a copy as a dry run.
+fn attempt(cib: &Doc, who: &Requester, operation: &Operation) -> Result<(), StoreError> {
+    let cx = Context {
+        who,
+        origin: "",
+        now_seconds: Some(0),
+        validate: true,
+        valid: false,
+        check_features: true,
+    };
+    cib_store::apply(&mut cib.clone(), operation, &cx).map(|_| ())
+}
+
+/// Converts a store error to a response.
+pub(crate) fn refusal(error: StoreError) -> Response {
+    Response::Failed { code: error.exit_code(), reason: error.to_string() }
+}

@@ -1,0 +1,193 @@
+//! Exit watcher: triggers a resource's monitors as soon as its process exits.
+//!
+//! systemd reports when its units stop, and the kernel reports lost IP addresses (`address_watcher.rs`). The
+//! recurring `monitor` of an OCF agent may print the line `pid=NUMBER` to its standard output to name the
+//! resource's main process. The `ocf:systole` agents do; the container agents of bundles do not, so their
+//! runtime is queried. If a process cannot be watched, detection falls back to the recurring monitors.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use crm_executor::{Operation, Outcome, Suspect, code};
+use crm_node::Input;
+use rustix::process::{Pid, PidfdFlags, pidfd_open};
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+use tokio::process::Command;
+use tokio::task::AbortHandle;
+use tracing::debug;
+
+use crate::sink::Inputs;
+use crate::{address_watcher, bundles, process, systemd, tasks};
+
+/// Prefix of the line with which an agent names a process.
+const PROCESS: &str = "pid=";
+/// Timeout for querying a container's process from its runtime.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Watches resources for process exits.
+#[derive(Clone)]
+pub(crate) struct ExitWatcher {
+    /// The watches by resource.
+    watches: Arc<Mutex<BTreeMap<String, AbortHandle>>>,
+    /// Channel for reporting exits.
+    inputs: Inputs,
+}
+
+impl ExitWatcher {
+    pub(crate) fn new(inputs: Inputs) -> ExitWatcher {
+        address_watcher::watch(inputs.clone());
+        ExitWatcher { watches: Arc::default(), inputs }
+    }
+
+    fn watches(&self) -> MutexGuard<'_, BTreeMap<String, AbortHandle>> {
+        self.watches.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Runs an agent and then watches the process that it found running. The watch is suspended during
+    /// actions that may stop the resource.
+    pub(crate) async fn during(
+        &self,
+        operation: &Operation,
+        run: impl Future<Output = Outcome>,
+    ) -> Outcome {
+        let monitor = operation.action == "monitor";
+        if !monitor && let Some(watch) = self.watches().remove(&operation.resource) {
+            watch.abort();
+        }
+        let outcome = run.await;
+        let runs = matches!(outcome.code, code::OK | code::PROMOTED);
+        if monitor && operation.interval_ms > 0 && runs {
+            let mut watches = self.watches();
+            let watched = watches.get(&operation.resource).is_some_and(|w| !w.is_finished());
+            if !watched && let Some(watch) = self.watch(operation, &outcome) {
+                watches.insert(operation.resource.clone(), watch);
+            }
+        }
+        outcome
+    }
+
+    fn watch(&self, operation: &Operation, outcome: &Outcome) -> Option<AbortHandle> {
+        let life = WatchTarget::of(operation, outcome)?;
+        let (resource, inputs) = (operation.resource.clone(), self.inputs.clone());
+        let watch = tasks::spawn(async move {
+            match life.has_ended().await {
+                Ok(()) => {
+                    let suspect = Suspect::Resource(resource);
+                    inputs.send(Input::CheckNow(suspect)).await;
+                }
+                Err(error) => debug!("no longer watching the process of {resource}: {error}"),
+            }
+        });
+        Some(watch.abort_handle())
+    }
+}
+
+/// The process or unit whose exit indicates a resource failure.
+enum WatchTarget {
+    Unit(String),
+    Process(Pid),
+    Container { runtime: String, name: String },
+}
+
+impl WatchTarget {
+    fn of(operation: &Operation, outcome: &Outcome) -> Option<WatchTarget> {
+        let agent = &operation.agent;
+        match agent.class.as_str() {
+            "ocf" if bundles::has_containers(agent) => {
+                let given = operation.params.iter().find(|(name, _)| name == "name");
+                let name = given.map_or(&operation.resource, |(_, name)| name).clone();
+                Some(WatchTarget::Container { runtime: agent.name.clone(), name })
+            }
+            "ocf" => named_process(&outcome.output).map(WatchTarget::Process),
+            _ => Some(WatchTarget::Unit(agent.name.clone())),
+        }
+    }
+
+    /// Waits for the exit.
+    async fn has_ended(self) -> io::Result<()> {
+        let process = match self {
+            WatchTarget::Unit(unit) => {
+                return systemd::wait_until_dead(&unit).await.map_err(io::Error::other);
+            }
+            WatchTarget::Process(process) => process,
+            WatchTarget::Container { runtime, name } => first_process(&runtime, &name).await?,
+        };
+        let process = pidfd_open(process, PidfdFlags::NONBLOCK)?;
+        // SAFETY: the descriptor belongs to `process`, which stays open until this is over.
+        let end = unsafe { AsyncFd::register_with_interest(process, Interest::READABLE) }?;
+        end.readable().await.map(|_| ())
+    }
+}
+
+/// Parses the process id from an agent's output.
+fn named_process(output: &str) -> Option<Pid> {
+    let pid = output.lines().find_map(|line| line.strip_prefix(PROCESS))?;
+    pid.trim().parse().ok().filter(|pid| *pid > 1).and_then(Pid::from_raw)
+}
+
+/// The init process of a container, as found by the `ocf:systole` agent.
+async fn first_process(runtime: &str, name: &str) -> io::Result<Pid> {
+    let mut command = Command::new(bundles::own_program());
+    command.args(["agent", "container", "monitor"]);
+    command.env("OCF_RESKEY_runtime", runtime).env("OCF_RESKEY_name", name);
+    let ended = process::run_within(RESPONSE_TIMEOUT, command, Vec::new()).await.transpose()?;
+    let unknown = || io::Error::other(format!("{runtime} reported no process for {name}"));
+    ended.and_then(|ended| named_process(&ended.stdout)).ok_or_else(unknown)
+}
+
+#[cfg(test)]
+mod tests {
+    use crm_executor::Agent;
+
+    use super::*;
+
+    #[test]
+    fn an_agent_may_name_a_process() {
+        assert_eq!(named_process("pid=12\n").map(Pid::as_raw_pid), Some(12));
+        assert_eq!(named_process("all is well\npid= 7 \n").map(Pid::as_raw_pid), Some(7));
+        for nothing in ["", "pid=", "pid=x", "pid=0", "pid=1", "pid=-5", "my pid=12"] {
+            assert_eq!(named_process(nothing), None, "{nothing}");
+        }
+    }
+
+    #[test]
+    fn container_name_matches_its_agent() {
+        let monitor = |params: &[(&str, &str)]| Operation {
+            resource: "web-podman-0".to_owned(),
+            action: "monitor".to_owned(),
+            interval_ms: 60_000,
+            timeout_ms: 1000,
+            start_delay_ms: 0,
+            agent: Agent {
+                class: "ocf".to_owned(),
+                provider: Some("heartbeat".to_owned()),
+                name: "podman".to_owned(),
+            },
+            params: params.iter().map(|(n, v)| ((*n).to_owned(), (*v).to_owned())).collect(),
+            tag: String::new(),
+        };
+        for (params, expected) in [(&[("name", "shop")][..], "shop"), (&[], "web-podman-0")] {
+            let life = WatchTarget::of(&monitor(params), &Outcome::done(code::OK));
+            let Some(WatchTarget::Container { runtime, name }) = life else {
+                panic!("a container")
+            };
+            assert_eq!((runtime.as_str(), name.as_str()), ("podman", expected));
+        }
+    }
+
+    #[tokio::test]
+    async fn process_exit_is_detected() {
+        let mut child = std::process::Command::new("sleep").arg("60").spawn().unwrap();
+        let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw).unwrap();
+        let watch = tokio::spawn(WatchTarget::Process(pid).has_ended());
+        tokio::task::yield_now().await;
+        assert!(!watch.is_finished());
+        child.kill().unwrap();
+        watch.await.unwrap().unwrap();
+        child.wait().unwrap();
+        assert!(WatchTarget::Process(pid).has_ended().await.is_err());
+    }
+}

@@ -1,0 +1,322 @@
+//! Runs fence agents: options go to standard input, and the exit code is the result.
+//!
+//! Source: the fence-agents API (`FenceAgentAPI.md` of the fence-agents project).
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use cib_model::EXIT_REASON_MAX;
+use crm_executor::Operation;
+use crm_fencer::{AGENT_DIRS, BUILT_IN, Cause, Device, complaint, is_agent_name, lacks_sbd_disks};
+use crm_node::AgentFailure;
+use crm_settings::environment::{Environment, VARIABLES};
+use fence_agents_sbd::disks_named;
+use text_base::shortened;
+use tokio::process::Command;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, sleep_until};
+use tracing::info;
+
+use crate::process::{self, kill_on};
+use crate::{environment, stderr};
+
+/// Signals to stock fence agents that the cluster enforces a timeout, so they disable their own. Pacemaker 2
+/// sets both names.
+const SERVICE: [(&str, &str); 2] =
+    [("PCMK_service", "pacemaker-fenced"), ("HA_service", "pacemaker-fenced")];
+/// The sysfs file with the SMBIOS system UUID.
+const SYSTEM_UUID: &str = "/sys/class/dmi/id/product_uuid";
+/// Part of the failure reason of a killed agent; precedes the agent's last output.
+const KILLED: &str = "was killed before it finished";
+
+/// The settings of this node. A stand-alone fencer loads them on first use.
+static ENVIRONMENT: OnceLock<Environment> = OnceLock::new();
+
+/// Passes the daemon's settings to agents. `SBD_DEVICE` is omitted unless the daemon watches those disks:
+/// otherwise an unread message would count as successful fencing.
+pub fn use_environment(environment: &Environment) {
+    ENVIRONMENT.get_or_init(|| environment.clone());
+}
+
+/// The system UUID of this host; empty if it has none.
+pub fn system_uuid() -> String {
+    std::fs::read_to_string(SYSTEM_UUID).unwrap_or_default()
+}
+
+/// Runs a fence agent, and kills it on timeout or on a message on `stop`. The values in `secrets` are masked.
+pub async fn run_within(
+    timeout_ms: u64,
+    agent: &str,
+    options: Vec<(String, String)>,
+    secrets: &[String],
+    stop: oneshot::Receiver<()>,
+) -> Result<String, AgentFailure> {
+    let is_timeout = async {
+        tokio::select! {
+            Ok(()) = stop => false,
+            () = sleep(Duration::from_millis(timeout_ms)) => true,
+        }
+    };
+    match kill_on(is_timeout, |kill| run(agent, options, secrets, kill)).await {
+        (Err(failure), Some(true)) => Err(timed_out(agent, timeout_ms, &failure)),
+        (result, _) => result,
+    }
+}
+
+/// The failure of an agent that was killed on timeout, including its last output.
+fn timed_out(agent: &str, timeout_ms: u64, killed: &AgentFailure) -> AgentFailure {
+    let said = killed.reason.split_once(KILLED).map_or("", |(_, said)| said);
+    let reason = format!("{agent} did not respond within {timeout_ms} ms{said}");
+    AgentFailure { code: None, cause: Cause::TimedOut, reason }
+}
+
+/// Runs a fence agent. Returns its standard output if it exits with 0, otherwise the reason of the
+/// failure.
+async fn run(
+    agent: &str,
+    options: Vec<(String, String)>,
+    secrets: &[String],
+    kill: oneshot::Receiver<()>,
+) -> Result<String, AgentFailure> {
+    let missing = |reason| AgentFailure { code: None, cause: Cause::Missing, reason };
+    let (mut command, mut options) = (command(agent).map_err(missing)?, options);
+    if ENVIRONMENT.get().is_none() {
+        use_environment(&environment::read().map_err(|error| error.to_string())?);
+    }
+    prepare(agent, &mut command, &mut options, ENVIRONMENT.get_or_init(Environment::default));
+    call(agent, command, options, secrets, kill).await
+}
+
+/// Sets the environment that an agent would inherit from Pacemaker, whose unit also loads the SBD settings.
+fn prepare(
+    agent: &str,
+    command: &mut Command,
+    options: &mut Vec<(String, String)>,
+    settings: &Environment,
+) {
+    command.envs(crm_executor::environment::INHERITED).envs(SERVICE);
+    let of_sbd = VARIABLES.iter().filter(|variable| variable.name.starts_with("SBD_"));
+    command.envs(of_sbd.filter_map(|variable| Some((variable.name, settings.get(variable.name)?))));
+    if let Some(list) = settings.get("SBD_DEVICE").filter(|_| lacks_sbd_disks(agent, options)) {
+        let disks: Vec<String> =
+            disks_named(list).iter().map(|disk| disk.display().to_string()).collect();
+        options.push(("devices".to_owned(), disks.join(",")));
+    }
+}
+
+async fn call(
+    agent: &str,
+    command: Command,
+    options: Vec<(String, String)>,
+    secrets: &[String],
+    kill: oneshot::Receiver<()>,
+) -> Result<String, AgentFailure> {
+    let given =
+        |wanted: &str| options.iter().find(|(name, _)| name == wanted).map(|(_, value)| value);
+    let action = given("action").cloned().unwrap_or_default();
+    let target = given("nodename").map(|node| format!(" of {node}")).unwrap_or_default();
+    let mut input = Vec::new();
+    for (name, value) in options {
+        // A line break would inject another option.
+        let value = value.replace(['\n', '\r'], " ");
+        input.extend_from_slice(format!("{name}={value}\n").as_bytes());
+    }
+    let ended = process::run(command, input, kill)
+        .await
+        .map_err(|error| format!("the fence agent {agent} cannot be run: {error}"))?;
+    match ended.status.code() {
+        Some(0) => Ok(ended.stdout),
+        Some(code) => {
+            let said = [&ended.stderr, &ended.stdout].map(|text| stderr::masked(secrets, text));
+            let reason = match said.iter().find_map(|text| complaint(text)) {
+                Some(line) => shortened(line, EXIT_REASON_MAX).into_owned(),
+                None => format!("{agent} exited with code {code}"),
+            };
+            let call = format!("{agent} {action}{target}");
+            stderr::log_device(&call, &action, &said[0], &reason);
+            Err(AgentFailure { code: Some(code), cause: Cause::Refused, reason })
+        }
+        None => {
+            let said = stderr::masked(secrets, &ended.stderr);
+            let said = complaint(&said).map(|line| shortened(line, EXIT_REASON_MAX));
+            let said = said.map(|line| format!(": {line}")).unwrap_or_default();
+            Err(format!("{agent} {KILLED}{said}").into())
+        }
+    }
+}
+
+/// The installed agent of this name, or else the built-in one.
+fn command(agent: &str) -> Result<Command, String> {
+    if !is_agent_name(agent) {
+        return Err(format!("'{agent}' is not a valid fence agent name"));
+    }
+    if let Some(path) = installed(agent) {
+        return Ok(Command::new(path));
+    }
+    if BUILT_IN.contains(&agent) {
+        let mut command = Command::new("/proc/self/exe");
+        command.arg(agent);
+        return Ok(command);
+    }
+    Err(format!("the fence agent {agent} is not installed on this node"))
+}
+
+fn installed(agent: &str) -> Option<PathBuf> {
+    let own = std::env::var_os("HA_SBIN_DIR").map(PathBuf::from);
+    let directories = own.into_iter().chain(AGENT_DIRS.map(PathBuf::from));
+    directories.map(|directory| directory.join(agent)).find(|path: &PathBuf| Path::exists(path))
+}
+
+/// Builds the device from an operation on a fence device resource.
+pub(crate) fn device(operation: &Operation) -> Device {
+    let own = |name: &str| !name.starts_with("CRM_meta_") && name != "crm_feature_set";
+    Device {
+        id: operation.resource.clone(),
+        agent: operation.agent.name.clone(),
+        params: operation.params.iter().filter(|(name, _)| own(name)).cloned().collect(),
+        unfences: false,
+        banned: BTreeSet::new(),
+    }
+}
+
+/// Runs a device action that has no target, with the device's own timeout and retries.
+pub async fn query(
+    device: &Device,
+    action: &str,
+    timeout_ms: u64,
+    secrets: &[String],
+    mut kill: oneshot::Receiver<()>,
+) -> Result<String, AgentFailure> {
+    let options = device.options(action, None, None);
+    let timeout_ms = device.timeout_ms(action).unwrap_or(timeout_ms);
+    let until = Instant::now() + Duration::from_millis(timeout_ms);
+    let (agent, tries) = (&device.agent, device.tries(action));
+    let mut number = 1;
+    loop {
+        let is_timeout = async {
+            tokio::select! {
+                _ = &mut kill => false,
+                () = sleep_until(until) => true,
+            }
+        };
+        let result =
+            match kill_on(is_timeout, |kill| run(agent, options.clone(), secrets, kill)).await {
+                (Err(failure), Some(true)) => return Err(timed_out(agent, timeout_ms, &failure)),
+                (result @ Err(_), None) => result,
+                (result, _) => return result,
+            };
+        if number == tries {
+            info!(
+                "Attempted to execute agent {agent} ({action}) the maximum number of times \
+                 ({tries}) for {}",
+                device.id
+            );
+            return result;
+        }
+        number += 1;
+        info!("Attempt {number} to execute {agent} ({action}) for {}", device.id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn rejects_invalid_names_and_missing_agents() {
+        for (agent, expected) in [
+            ("../bin/sh", "not a valid"),
+            ("sh", "not a valid"),
+            ("fence_/x", "not a valid"),
+            ("fence_nothing_of_the_kind", "not installed"),
+        ] {
+            let (_kill, killed) = oneshot::channel();
+            let error = run(agent, vec![], &[], killed).await.unwrap_err();
+            assert!(error.reason.contains(expected), "{agent}: {error:?}");
+        }
+    }
+
+    /// The reason is part of the fencing history, which all users can read.
+    #[tokio::test]
+    async fn the_reason_of_a_failure_has_no_secrets() {
+        let directory = tempfile::tempdir().unwrap();
+        let agent = directory.path().join("agent");
+        let script = "#!/bin/sh\necho trying >&2\necho login with sesame failed >&2\nexit 1\n";
+        std::fs::write(&agent, script).unwrap();
+        let (_kill, killed) = oneshot::channel();
+        let mut command = Command::new("/bin/sh");
+        command.arg(&agent);
+        let options = vec![("action".to_owned(), "off".to_owned())];
+        let error = call("fence_x", command, options, &["sesame".to_owned()], killed).await;
+        assert_eq!(error.unwrap_err().reason, "login with *** failed");
+    }
+
+    /// Runs a shell script as an agent.
+    async fn run_script(
+        agent: &str,
+        script: &str,
+        devices: Option<&str>,
+    ) -> Result<String, AgentFailure> {
+        let mut settings = Environment::default();
+        settings.read("SBD_DEVICE=\"/dev/a;/dev/b;\"");
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", script]);
+        let mut options =
+            Vec::from_iter(devices.map(|disks| ("devices".to_owned(), disks.to_owned())));
+        prepare(agent, &mut command, &mut options, &settings);
+        let (_kill, killed) = oneshot::channel();
+        call(agent, command, options, &["sesame".to_owned()], killed).await
+    }
+
+    #[tokio::test]
+    async fn agents_get_the_environment_of_pacemakers_fencer() {
+        let output =
+            run_script("fence_x", "echo $PCMK_service $LC_ALL $SBD_DEVICE; cat", None).await;
+        assert_eq!(output.unwrap().trim(), "pacemaker-fenced C /dev/a;/dev/b;");
+    }
+
+    #[tokio::test]
+    async fn fence_sbd_gets_the_disks_of_the_node_unless_it_has_its_own() {
+        for (own, expected) in [(None, "devices=/dev/a,/dev/b"), (Some("/dev/c"), "devices=/dev/c")]
+        {
+            assert_eq!(run_script("fence_sbd", "cat", own).await.unwrap().trim(), expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn timeout_error_includes_the_agents_last_output() {
+        let killed =
+            run_script("fence_x", "echo busy for sesame >&2; kill -9 $$", None).await.unwrap_err();
+        let reason = timed_out("fence_x", 5, &killed).reason;
+        assert_eq!(reason, "fence_x did not respond within 5 ms: busy for ***");
+    }
+
+    #[test]
+    fn a_monitor_gets_no_cluster_parameters_and_the_configured_action() {
+        let params = [
+            ("ip", "x"),
+            ("pcmk_host_list", "n1"),
+            ("pcmk_monitor_action", "metadata"),
+            ("CRM_meta_timeout", "1"),
+        ];
+        let operation = Operation {
+            resource: "d".to_owned(),
+            action: "monitor".to_owned(),
+            interval_ms: 10_000,
+            timeout_ms: 1000,
+            start_delay_ms: 0,
+            agent: crm_executor::Agent {
+                class: "stonith".to_owned(),
+                provider: None,
+                name: "fence_x".to_owned(),
+            },
+            params: params.map(|(n, v)| (n.to_owned(), v.to_owned())).to_vec(),
+            tag: String::new(),
+        };
+        let options = device(&operation).options("monitor", None, None);
+        let pair = |n: &str, v: &str| (n.to_owned(), v.to_owned());
+        assert_eq!(options, [pair("action", "metadata"), pair("ip", "x")]);
+    }
+}

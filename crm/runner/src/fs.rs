@@ -1,0 +1,24 @@
+//! File operations that several kinds of state share.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+use serde::Serialize;
+
+/// Turns the error of a missing file into `None`.
+pub fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Atomically replaces `path` by an owner-only JSON file, without fsync.
+pub fn replace_json(path: &Path, temporary: &Path, value: &impl Serialize) -> io::Result<()> {
+    let mut options = File::options();
+    options.write(true).create(true).truncate(true).mode(0o600);
+    options.open(temporary)?.write_all(&serde_json::to_vec(value)?)?;
+    fs::rename(temporary, path)
+}

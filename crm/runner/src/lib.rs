@@ -1,0 +1,31 @@
+//! Runs agents on this host, for the cluster daemon, the remote daemon and the stand-alone daemons.
+//!
+//! [`Agents`] runs resource agents and systemd units, [`fence`] runs fence agents, and [`alerts`] runs alert
+//! agents. All child processes go through [`process`]. Results and detected failures are sent to the caller's
+//! main loop as node inputs ([`Inputs`]); the decisions are made there.
+
+mod address_watcher;
+pub mod alerts;
+mod bundles;
+pub mod environment;
+mod exit_watcher;
+pub mod fence;
+mod file_worker;
+pub mod fs;
+pub mod orphans;
+pub mod process;
+pub mod procfs;
+pub mod resource;
+mod secrets;
+mod sink;
+mod start_params;
+pub mod stderr;
+mod systemd;
+pub mod tasks;
+
+pub use file_worker::FileWorker;
+pub use process::KillHandles;
+pub use resource::Agents;
+pub use secrets::Secrets;
+pub use sink::{InputSink, Inputs, input_channel};
+pub use start_params::StartedFiles;

@@ -1,0 +1,366 @@
+//! Runs child processes in their own process group and captures their output.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::pin::pin;
+use std::process::{ExitStatus, Stdio};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use nix::fcntl::{OFlag, open};
+use nix::sys::signal::{Signal, killpg};
+use nix::sys::stat::Mode;
+use nix::unistd::{Pid, getpid, getppid, write};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::process::{Child, Command};
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+use tokio::time::sleep;
+
+use crate::orphans::{self, Actions, Recorded};
+use crate::{procfs, tasks};
+
+/// How much of each output stream is kept; the rest is read and discarded.
+pub const OUTPUT_MAX: usize = 256 << 10;
+
+/// Variables of the daemon's protocol with the service manager. Child processes must not inherit them:
+/// Podman, for example, would wait for a container to report readiness.
+const OF_DAEMON: [&str; 3] = ["NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC"];
+/// The OOM killer's score adjustment: proc(5).
+const OOM_SCORE: &str = "/proc/self/oom_score_adj";
+
+/// How a process ended.
+pub struct Ended {
+    pub status: ExitStatus,
+    pub stdout: String,
+    pub stderr: String,
+}
+
+/// The handles that kill running agents, by run id.
+pub struct KillHandles<K>(BTreeMap<K, oneshot::Sender<()>>);
+
+impl<K> Default for KillHandles<K> {
+    fn default() -> Self {
+        KillHandles(BTreeMap::new())
+    }
+}
+
+impl<K: Ord> KillHandles<K> {
+    /// Returns the kill channel of a new run, and forgets the runs that have ended.
+    pub fn register(&mut self, run: K) -> oneshot::Receiver<()> {
+        let (kill, killed) = oneshot::channel();
+        self.0.retain(|_, kill| !kill.is_closed());
+        self.0.insert(run, kill);
+        killed
+    }
+
+    /// Kills a run, unless it has ended.
+    pub fn kill(&mut self, run: &K) {
+        let _ = self.0.remove(run).map(|kill| kill.send(()));
+    }
+}
+
+/// Runs `command`, with `input` on its standard input, until it exits. A message on `kill`, or dropping its
+/// sender, kills the whole process group and waits for it to exit; the daemon drops the sender only on exit.
+///
+/// # Errors
+/// If the command cannot be spawned, or an action of the previous daemon on the same resource has a process
+/// that cannot be killed.
+pub(crate) async fn run(
+    command: Command,
+    input: Vec<u8>,
+    kill: oneshot::Receiver<()>,
+) -> io::Result<Ended> {
+    run_recorded(orphans::of_daemon(), command, input, kill).await
+}
+
+/// Runs `work`, and kills it through its channel when `trigger` completes. Also returns the trigger's output
+/// in that case.
+pub async fn kill_on<W: Future, T>(
+    trigger: impl Future<Output = T>,
+    work: impl FnOnce(oneshot::Receiver<()>) -> W,
+) -> (W::Output, Option<T>) {
+    let (kill, killed) = oneshot::channel();
+    let mut work = pin!(work(killed));
+    tokio::select! {
+        biased;
+        output = &mut work => (output, None),
+        cause = trigger => {
+            drop(kill);
+            (work.await, Some(cause))
+        }
+    }
+}
+
+/// Like [`run`], but kills the process after `timeout`, and then returns `None`.
+pub async fn run_within(
+    timeout: Duration,
+    command: Command,
+    input: Vec<u8>,
+) -> Option<io::Result<Ended>> {
+    let (ended, timed_out) = kill_on(sleep(timeout), |kill| run(command, input, kill)).await;
+    timed_out.is_none().then_some(ended)
+}
+
+async fn run_recorded(
+    actions: Option<&Actions>,
+    mut command: Command,
+    input: Vec<u8>,
+    mut kill: oneshot::Receiver<()>,
+) -> io::Result<Ended> {
+    if let Some(actions) = actions {
+        tokio::select! {
+            biased;
+            waited = actions.wait_for_orphans(&command, orphans::EXIT_TIMEOUT) => waited?,
+            _ = &mut kill => {
+                return Err(io::Error::other("processes of the previous daemon have not exited"));
+            }
+        }
+    }
+    let mut record = actions.and_then(|actions| actions.begin(&mut command));
+    let mut child = match spawn(command) {
+        Ok(child) => child,
+        Err(error) => {
+            record.into_iter().for_each(Recorded::end);
+            return Err(error);
+        }
+    };
+    let group = child.id().and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw);
+    if let (Some(record), Some(group)) = (&mut record, group) {
+        record.spawned(group.as_raw());
+    }
+    if let Some(mut stdin) = child.stdin.take() {
+        tasks::spawn(async move {
+            // An agent that does not read its input closes the pipe, which is legitimate.
+            let _ = stdin.write_all(&input).await;
+        });
+    }
+    let stdout = child.stdout.take().map(capture);
+    let stderr = child.stderr.take().map(capture);
+    let status = tokio::select! {
+        status = child.wait() => status?,
+        _ = kill => {
+            if let Some(group) = group {
+                // The group may have just exited.
+                let _ = killpg(group, Signal::SIGKILL);
+            }
+            let status = child.wait().await?;
+            if let Some(group) = group {
+                has_ended(group).await;
+            }
+            status
+        }
+    };
+    record.into_iter().for_each(Recorded::end);
+    Ok(Ended { status, stdout: collected(stdout).await, stderr: collected(stderr).await })
+}
+
+fn spawn(mut command: Command) -> io::Result<Child> {
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command.process_group(0);
+    for name in OF_DAEMON {
+        command.env_remove(name);
+    }
+    let (daemon, is_exempt) = (getpid(), is_exempt_from_oom());
+    // Kill the agent when the daemon dies, because its result would be lost.
+    // SAFETY: prctl, getppid, open, write and close are async-signal-safe, and nothing is allocated.
+    unsafe {
+        command.pre_exec(move || {
+            nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?;
+            if getppid() != daemon {
+                // The daemon died before the signal was requested.
+                return Err(nix::Error::ESRCH.into());
+            }
+            if is_exempt {
+                // Run the agent even if the exemption cannot be removed.
+                let _ = end_exemption_from_oom();
+            }
+            Ok(())
+        });
+    }
+    command.spawn()
+}
+
+/// Whether this process is exempt from the OOM killer, as the service unit requests.
+fn is_exempt_from_oom() -> bool {
+    std::fs::read_to_string(OOM_SCORE).is_ok_and(|score| score.starts_with('-'))
+}
+
+/// Removes the OOM exemption. Services started by an agent inherit the score, and one that exhausts memory
+/// must be killed rather than the rest of the host.
+fn end_exemption_from_oom() -> nix::Result<()> {
+    let file = open(OOM_SCORE, OFlag::O_WRONLY, Mode::empty())?;
+    write(file, b"0").map(drop)
+}
+
+/// Waits until no process of a killed group is left. A process blocked in the kernel, such as a mount of an
+/// unreachable disk, exits or even succeeds only once it is unblocked.
+async fn has_ended(group: Pid) {
+    let mut pause = Duration::from_millis(5);
+    while killpg(group, None).is_ok() && has_living_process(group) {
+        sleep(pause).await;
+        pause = (pause * 2).min(Duration::from_secs(1));
+    }
+}
+
+fn has_living_process(group: Pid) -> bool {
+    procfs::all().iter().any(|process| process.group == group.as_raw() && !process.is_zombie)
+}
+
+struct Capture {
+    text: Arc<Mutex<Vec<u8>>>,
+    reader: JoinHandle<()>,
+}
+
+/// Reads a stream until end of file. That may be long after the process exits, because servers started by an
+/// agent inherit its output.
+fn capture(mut stream: impl AsyncRead + Unpin + Send + 'static) -> Capture {
+    let text = Arc::new(Mutex::new(Vec::new()));
+    let sink = Arc::clone(&text);
+    let reader = tokio::spawn(async move {
+        let mut buffer = [0; 8192];
+        while let Ok(n @ 1..) = stream.read(&mut buffer).await {
+            let mut sink = sink.lock().unwrap_or_else(|e| e.into_inner());
+            let room = OUTPUT_MAX.saturating_sub(sink.len());
+            sink.extend_from_slice(&buffer[..n.min(room)]);
+        }
+    });
+    Capture { text, reader }
+}
+
+async fn collected(capture: Option<Capture>) -> String {
+    let Some(Capture { text, reader }) = capture else { return String::new() };
+    // The pipe already contains everything that the process itself wrote; its descendants are not
+    // waited for.
+    let _ = tokio::time::timeout(Duration::from_millis(20), reader).await;
+    let text = text.lock().unwrap_or_else(|e| e.into_inner());
+    String::from_utf8_lossy(&text).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn shell(script: &str) -> Command {
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", script]);
+        command
+    }
+
+    #[tokio::test]
+    async fn output_and_status_are_kept() {
+        let (_kill, killed) = oneshot::channel();
+        let script = "read x; echo got $x; echo oops >&2; exit 7";
+        let ended = run(shell(script), b"a\n".to_vec(), killed).await.unwrap();
+        assert_eq!(ended.status.code(), Some(7));
+        assert_eq!((ended.stdout.as_str(), ended.stderr.as_str()), ("got a\n", "oops\n"));
+    }
+
+    #[tokio::test]
+    async fn child_does_not_inherit_the_service_manager_variables() {
+        let (_kill, killed) = oneshot::channel();
+        let mut command = shell("echo ${NOTIFY_SOCKET-none} ${WATCHDOG_USEC-none} $OTHER");
+        command.env("NOTIFY_SOCKET", "/x").env("WATCHDOG_USEC", "9").env("OTHER", "y");
+        let ended = run(command, Vec::new(), killed).await.unwrap();
+        assert_eq!(ended.stdout, "none none y\n");
+    }
+
+    #[tokio::test]
+    async fn background_child_does_not_delay_the_result() {
+        let (_kill, killed) = oneshot::channel();
+        let ended = run(shell("sleep 600 & echo $!"), Vec::new(), killed).await.unwrap();
+        let pid: i32 = ended.stdout.trim().parse().unwrap();
+        assert!(std::fs::exists(format!("/proc/{pid}")).unwrap(), "it still runs");
+        let pid = nix::unistd::Pid::from_raw(pid);
+        nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGKILL).unwrap();
+    }
+
+    #[tokio::test]
+    async fn killing_ends_the_whole_group() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("child");
+        let (kill, killed) = oneshot::channel();
+        let script = format!("sleep 600 & echo $! > {}; wait", file.display());
+        let running = tokio::spawn(run(shell(&script), Vec::new(), killed));
+        let pid = loop {
+            if let Ok(pid) = std::fs::read_to_string(&file)
+                && let Ok(pid) = pid.trim().parse::<i32>()
+            {
+                break pid;
+            }
+            tokio::task::yield_now().await;
+        };
+        kill.send(()).unwrap();
+        assert_eq!(running.await.unwrap().unwrap().status.code(), None);
+        // The grandchild is killed as well; it remains a zombie at most.
+        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+        assert!(stat.is_empty() || stat.contains(") Z ") || stat.contains(") X "), "{stat}");
+    }
+
+    /// The process whose id a script writes to `file`.
+    async fn process_in(file: &std::path::Path) -> procfs::Process {
+        loop {
+            let text = std::fs::read_to_string(file).unwrap_or_default();
+            if let Some(id) = text.strip_suffix('\n') {
+                return procfs::Process::read(id.parse().unwrap()).unwrap();
+            }
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    }
+
+    #[tokio::test]
+    async fn the_next_daemon_kills_an_interrupted_action_but_not_a_started_service() {
+        let dir = tempfile::tempdir().unwrap();
+        let agent = |script: &str| {
+            let mut command = shell(script);
+            command.env("OCF_RESOURCE_INSTANCE", "db").current_dir(dir.path());
+            command
+        };
+        std::fs::write(dir.path().join("child"), "echo $$ >$1; exec sleep 600").unwrap();
+        let first = Actions::open(dir.path().join("actions")).unwrap();
+        let (_kill, killed) = oneshot::channel();
+        run_recorded(Some(&first), agent("sh child service &"), Vec::new(), killed).await.unwrap();
+        let service = process_in(&dir.path().join("service")).await;
+
+        let script = "echo $$ >agent
+            sh child plain &
+            env -i sh child cleared &
+            setsid -f sh child detached
+            (env -i setsid sh child login; true) &
+            wait";
+        let (_kill, killed) = oneshot::channel();
+        let spawned = async {
+            let mut all = Vec::new();
+            for name in ["agent", "plain", "cleared", "detached", "login"] {
+                all.push(process_in(&dir.path().join(name)).await);
+            }
+            all
+        };
+        // The daemon dies: its task ends, and the kernel kills the agent only.
+        let processes = tokio::select! {
+            _ = run_recorded(Some(&first), agent(script), Vec::new(), killed) => panic!("it ended"),
+            processes = spawned => processes,
+        };
+        nix::sys::signal::kill(processes[0].pid(), Signal::SIGKILL).unwrap();
+        assert!(processes[1..].iter().all(procfs::Process::is_alive));
+
+        let second = Actions::open(dir.path().join("actions")).unwrap();
+        second.wait_for_orphans(&agent(""), Duration::from_secs(100)).await.unwrap();
+        let alive: Vec<_> = processes.iter().filter(|process| process.is_alive()).collect();
+        assert!(alive.is_empty(), "{alive:?}");
+        assert_eq!(std::fs::read_dir(dir.path().join("actions")).unwrap().count(), 0);
+        assert!(service.is_alive());
+        nix::sys::signal::kill(service.pid(), Signal::SIGKILL).unwrap();
+    }
+
+    #[tokio::test]
+    async fn an_agent_that_cannot_be_started_leaves_no_record() {
+        let dir = tempfile::tempdir().unwrap();
+        let actions = Actions::open(dir.path().into()).unwrap();
+        let (_kill, killed) = oneshot::channel();
+        let ended =
+            run_recorded(Some(&actions), Command::new("/nowhere"), Vec::new(), killed).await;
+        assert_eq!(ended.err().map(|error| error.kind()), Some(io::ErrorKind::NotFound));
+        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
+    }
+}

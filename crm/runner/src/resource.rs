@@ -1,0 +1,420 @@
+//! Runs resource agents as processes: OCF, LSB, and fence devices as resources.
+//!
+//! The environment and exit codes follow OCF Resource Agent API 1.1, with the additions in Pacemaker
+//! Administration, "OCF Resource Agents".
+
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::os::unix::process::ExitStatusExt;
+use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use crm_executor::environment::{self, EXIT_REASON_PREFIX, INHERITED, OCF_ROOT};
+use crm_executor::{Agent, Operation, Outcome, RunId, Status, code};
+use crm_logging::Log;
+use crm_node::{Input, fill_in_secrets};
+use tokio::process::Command;
+use tokio::sync::oneshot;
+use tracing::{info, warn};
+
+use crate::exit_watcher::ExitWatcher;
+use crate::file_worker::FileWorker;
+use crate::process::{self, Ended};
+use crate::secrets::Secrets;
+use crate::sink::Inputs;
+use crate::{bundles, fence, stderr, systemd, tasks};
+
+/// Directory for agent state that must not survive a reboot (`HA_RSCTMP`). Usually created by systemd.
+const TEMPORARY: &str = "/run/resource-agents";
+/// The provider of the built-in agents.
+const NATIVE_PROVIDER: &str = "systole";
+
+/// Timeout of a metadata call, which delays the result of the agent's first operation.
+const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Delay before a still running operation is first logged. Later reminders follow each time the elapsed time
+/// doubles.
+const FIRST_REMINDER: Duration = Duration::from_secs(5);
+
+/// Runs resource agents.
+#[derive(Clone)]
+pub struct Agents {
+    /// Fence devices that are started here; probes find only these.
+    devices: Arc<Mutex<BTreeSet<String>>>,
+    deaths: ExitWatcher,
+    inputs: Inputs,
+    /// Agents whose metadata was requested.
+    described: Arc<Mutex<BTreeSet<Agent>>>,
+    secrets: Secrets,
+    errands: FileWorker,
+    log: Log,
+}
+
+impl Agents {
+    pub fn new(inputs: Inputs, secrets: Secrets, errands: FileWorker, log: Log) -> Agents {
+        if let Err(error) = std::fs::create_dir_all(TEMPORARY) {
+            warn!("cannot create {TEMPORARY}, which some agents need: {error}");
+        }
+        let (devices, described) = Default::default();
+        let deaths = ExitWatcher::new(inputs.clone());
+        Agents { devices, deaths, inputs, described, secrets, errands, log }
+    }
+
+    /// Runs the agent, and sends its result to the main loop.
+    pub fn start(&self, run: RunId, operation: Operation, kill: oneshot::Receiver<()>) {
+        let agents = self.clone();
+        tasks::spawn(async move {
+            let agent = operation.agent.clone();
+            let (outcome, metadata) =
+                tokio::join!(agents.run(operation, kill), agents.metadata(&agent));
+            if let Some(text) = metadata {
+                agents.inputs.send(Input::Metadata { agent, text }).await;
+            }
+            agents.inputs.send(Input::AgentFinished { run, outcome }).await;
+        });
+    }
+
+    /// Runs the agent and waits until it exits, logging reminders if it is slow.
+    pub async fn run(&self, operation: Operation, kill: oneshot::Receiver<()>) -> Outcome {
+        // Recurring operations block nothing, so they need no reminders.
+        if operation.interval_ms > 0 {
+            return self.call(operation, kill).await;
+        }
+        let (resource, action) = (operation.resource.clone(), operation.action.clone());
+        let timeout_s = operation.timeout_ms / 1000;
+        let remind = move |waited: Duration| {
+            info!(
+                about.resource = resource.as_str(),
+                about.operation = action.as_str(),
+                "{action} of {resource} is still running after {} s; its timeout is {timeout_s} s",
+                waited.as_secs()
+            );
+        };
+        with_reminders(self.call(operation, kill), remind).await
+    }
+
+    async fn call(&self, mut operation: Operation, kill: oneshot::Receiver<()>) -> Outcome {
+        let hidden = match fill_in(&mut operation, &self.secrets, &self.errands).await {
+            Ok(hidden) => hidden,
+            Err(outcome) => return outcome,
+        };
+        if bundles::is_inhabited(&operation) {
+            let params = std::mem::take(&mut operation.params);
+            let with_executor = move || bundles::with_executor(params);
+            match self.errands.answer(with_executor).await.flatten() {
+                Ok(params) => operation.params = params,
+                // This error is local; other nodes may still run the resource.
+                Err(reason) => return Outcome::broken(Status::Done, code::ARGS, reason),
+            }
+        }
+        let deaths = &self.deaths;
+        match operation.agent.class.as_str() {
+            "ocf" => deaths.during(&operation, ocf(&operation, &hidden, &self.log, kill)).await,
+            "stonith" => self.device(&operation, &hidden, kill).await,
+            "lsb" => lsb(&operation, &hidden, kill).await,
+            "service" if Path::new("/etc/init.d").join(&operation.agent.name).exists() => {
+                lsb(&operation, &hidden, kill).await
+            }
+            "systemd" | "service" => {
+                deaths.during(&operation, systemd::run(&operation, kill)).await
+            }
+            class => Outcome::broken(
+                Status::NotInstalled,
+                code::NOT_INSTALLED,
+                format!("agents of class '{class}' are not supported"),
+            ),
+        }
+    }
+
+    /// Returns the output of the agent's `meta-data` on its first use.
+    async fn metadata(&self, agent: &Agent) -> Option<String> {
+        let described = || self.described.lock().unwrap_or_else(|e| e.into_inner());
+        if agent.class != "ocf" || agent.flaw().is_some() || !described().insert(agent.clone()) {
+            return None;
+        }
+        let operation = query(agent.clone(), agent.name.clone(), "meta-data");
+        let call = |kill| ocf(&operation, &[], &self.log, kill);
+        let (outcome, _) = process::kill_on(tokio::time::sleep(METADATA_TIMEOUT), call).await;
+        if outcome.code != code::OK {
+            // The agent may be installed or fixed later.
+            described().remove(agent);
+            return None;
+        }
+        Some(outcome.output)
+    }
+
+    async fn device(
+        &self,
+        operation: &Operation,
+        secrets: &[String],
+        kill: oneshot::Receiver<()>,
+    ) -> Outcome {
+        let id = operation.resource.clone();
+        let started = || self.devices.lock().unwrap_or_else(|e| e.into_inner());
+        match operation.action.as_str() {
+            "stop" => {
+                started().remove(&id);
+                return Outcome::done(code::OK);
+            }
+            "monitor" if operation.interval_ms == 0 => {
+                let here = started().contains(&id);
+                return Outcome::done(if here { code::OK } else { code::NOT_RUNNING });
+            }
+            "start" | "monitor" => {}
+            _ => return Outcome::done(code::UNIMPLEMENTED),
+        }
+        match fence::query(
+            &fence::device(operation),
+            "monitor",
+            operation.timeout_ms,
+            secrets,
+            kill,
+        )
+        .await
+        {
+            Ok(_) => {
+                started().insert(id);
+                Outcome::done(code::OK)
+            }
+            Err(failure) => Outcome::broken(Status::Done, code::ERROR, failure.reason),
+        }
+    }
+}
+
+/// An operation without parameters that the daemon runs for itself, outside the executor.
+pub fn query(agent: Agent, resource: String, action: &str) -> Operation {
+    Operation {
+        resource,
+        action: action.to_owned(),
+        interval_ms: 0,
+        timeout_ms: 0,
+        start_delay_ms: 0,
+        agent,
+        params: Vec::new(),
+        tag: String::new(),
+    }
+}
+
+/// Awaits `work`, reporting the elapsed time at increasing intervals.
+async fn with_reminders<T>(work: impl Future<Output = T>, mut remind: impl FnMut(Duration)) -> T {
+    let mut work = pin!(work);
+    let (began, mut waited) = (tokio::time::Instant::now(), FIRST_REMINDER);
+    loop {
+        match tokio::time::timeout_at(began + waited, work.as_mut()).await {
+            Ok(result) => return result,
+            Err(_) => remind(waited),
+        }
+        waited *= 2;
+    }
+}
+
+/// Substitutes the values of secret parameters. Returns the values to mask, or the outcome if the agent
+/// cannot be called.
+pub async fn fill_in(
+    operation: &mut Operation,
+    secrets: &Secrets,
+    errands: &FileWorker,
+) -> Result<Vec<String>, Outcome> {
+    let (resource, params) = (operation.resource.clone(), operation.params.clone());
+    let filled = if operation.action == "start" {
+        // A change that was delivered before this start may not be on disk yet.
+        let secrets = secrets.clone();
+        let fill = move || fill_in_secrets(&secrets, &resource, params);
+        errands.answer(fill).await.flatten()
+    } else {
+        secrets.filled_in(resource, params).await
+    };
+    let params = match filled {
+        Ok(params) => params,
+        // A failed stop causes fencing, and the agent may not need the secret.
+        Err(reason) if operation.action == "stop" => {
+            warn!("stopping {} without its secrets: {reason}", operation.resource);
+            operation.params.clone()
+        }
+        // Other nodes may have the secret.
+        Err(reason) => return Err(Outcome::broken(Status::Done, code::ARGS, reason)),
+    };
+    let hidden = stderr::secrets(&operation.params, &params);
+    operation.params = params;
+    Ok(hidden)
+}
+
+fn ocf_command(operation: &Operation) -> Command {
+    let provider = operation.agent.provider.as_deref().unwrap_or("heartbeat");
+    let name = &operation.agent.name;
+    let path: PathBuf = [OCF_ROOT, "resource.d", provider, name].iter().collect();
+    let mut command = if path.exists() || provider != NATIVE_PROVIDER {
+        let mut command = Command::new(&path);
+        command.arg(&operation.action);
+        command
+    } else {
+        let mut command = Command::new(bundles::own_program());
+        command.args(["agent", name, &operation.action]);
+        command
+    };
+    command.envs(INHERITED).envs(environment::of_ocf_agent(operation)).current_dir("/");
+    command
+}
+
+async fn ocf(
+    operation: &Operation,
+    secrets: &[String],
+    log: &Log,
+    kill: oneshot::Receiver<()>,
+) -> Outcome {
+    let mut command = ocf_command(operation);
+    command.envs(log.for_agents());
+    outcome(operation, secrets, process::run(command, Vec::new(), kill).await)
+}
+
+/// Logs the agent's stderr and builds the outcome. Secrets are masked in the log and in the exit reason,
+/// which all users can read in the history.
+fn outcome(operation: &Operation, secrets: &[String], ended: std::io::Result<Ended>) -> Outcome {
+    let agent = &operation.agent;
+    let ended = match ended {
+        Ok(ended) => ended,
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            let reason = format!("the agent {agent} is not installed on this node");
+            return Outcome::broken(Status::NotInstalled, code::NOT_INSTALLED, reason);
+        }
+        // A file that cannot be executed is not an agent; other errors may be temporary.
+        Err(error) if cannot_be_executed(&error) => {
+            let reason = format!("the agent {agent} cannot be executed on this node: {error}");
+            return Outcome::broken(Status::NotInstalled, code::NOT_INSTALLED, reason);
+        }
+        Err(error) => {
+            let reason = format!("the agent {agent} cannot be run: {error}");
+            return Outcome::broken(Status::Error, code::ERROR, reason);
+        }
+    };
+    let stderr = stderr::masked(secrets, &ended.stderr);
+    stderr::log(operation, ended.status.code(), &stderr);
+    let reason = exit_reason(&stderr);
+    match ended.status.code() {
+        Some(code) => Outcome { status: Status::Done, code, reason, output: ended.stdout },
+        None => {
+            let signal = ended.status.signal().unwrap_or(0);
+            let reason = format!("the agent {agent} was terminated by signal {signal}");
+            Outcome::broken(Status::Error, code::ERROR, reason)
+        }
+    }
+}
+
+fn cannot_be_executed(error: &std::io::Error) -> bool {
+    let no_program = error.raw_os_error() == Some(libc::ENOEXEC);
+    no_program || matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::NotADirectory)
+}
+
+/// The agent's last exit reason (OCF 1.1, "Exit reasons").
+fn exit_reason(stderr: &str) -> String {
+    let mut reasons = stderr.lines().filter_map(|l| l.strip_prefix(EXIT_REASON_PREFIX));
+    let reason = reasons.next_back().unwrap_or_default().trim();
+    text_base::shortened(reason, cib_model::EXIT_REASON_MAX).into_owned()
+}
+
+async fn lsb(operation: &Operation, secrets: &[String], kill: oneshot::Receiver<()>) -> Outcome {
+    let name = &operation.agent.name;
+    let monitor = operation.action == "monitor";
+    let mut command = Command::new(Path::new("/etc/init.d").join(name));
+    command.arg(if monitor { "status" } else { operation.action.as_str() }).envs(INHERITED);
+    let mut outcome = outcome(operation, secrets, process::run(command, Vec::new(), kill).await);
+    if outcome.status == Status::Done {
+        // Linux Standard Base, "Init Script Actions": status codes differ from OCF's.
+        outcome.code = match (monitor, outcome.code) {
+            (true, 1..=3) => code::NOT_RUNNING,
+            (true, 4) => code::ERROR,
+            (_, code) => code,
+        };
+    }
+    outcome
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn last_exit_reason_wins() {
+        assert_eq!(exit_reason("x\nocf-exit-reason:a\nocf-exit-reason:b c\ny\n"), "b c");
+        assert_eq!(exit_reason("nothing"), "");
+        let long = format!("ocf-exit-reason:{}", "x".repeat(100_000));
+        assert_eq!(exit_reason(&long).len(), cib_model::EXIT_REASON_MAX);
+    }
+
+    fn operation(provider: &str, name: &str) -> Operation {
+        Operation {
+            resource: "r".into(),
+            action: "start".into(),
+            interval_ms: 0,
+            timeout_ms: 1000,
+            start_delay_ms: 0,
+            agent: Agent {
+                class: "ocf".into(),
+                provider: Some(provider.into()),
+                name: name.into(),
+            },
+            params: vec![],
+            tag: String::new(),
+        }
+    }
+
+    #[test]
+    fn the_level_of_a_check_is_not_a_parameter_of_the_agent() {
+        let mut operation = operation("heartbeat", "Filesystem");
+        operation.params =
+            vec![("OCF_CHECK_LEVEL".into(), "10".into()), ("device".into(), "/dev/sdb".into())];
+        let command = ocf_command(&operation);
+        let value = |wanted: &str| {
+            let mut all = command.as_std().get_envs();
+            all.find(|(name, _)| *name == wanted).and_then(|(_, value)| value?.to_str())
+        };
+        assert_eq!(value("OCF_CHECK_LEVEL"), Some("10"));
+        assert_eq!(value("OCF_RESKEY_OCF_CHECK_LEVEL"), None);
+        assert_eq!(value("OCF_RESKEY_device"), Some("/dev/sdb"));
+        assert_eq!(value("LC_ALL"), Some("C"));
+    }
+
+    #[test]
+    fn the_reason_of_a_failure_has_no_secrets() {
+        let ended = Ended {
+            status: std::process::ExitStatus::from_raw(1 << 8),
+            stdout: String::new(),
+            stderr: "ocf-exit-reason:login with sesame failed\n".to_owned(),
+        };
+        let outcome = outcome(&operation("heartbeat", "x"), &["sesame".to_owned()], Ok(ended));
+        assert_eq!((outcome.code, outcome.reason.as_str()), (1, "login with *** failed"));
+    }
+
+    #[test]
+    fn rejects_agent_names_with_path_traversal() {
+        for (provider, name) in [("..", "Dummy"), (".", "x"), ("a/b", "x"), ("p", "../x")] {
+            assert!(operation(provider, name).agent.flaw().is_some(), "{provider}:{name}");
+        }
+        assert_eq!(operation("heartbeat", "Dummy").agent.flaw(), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_operation_is_logged_with_backoff() {
+        for (takes, expected) in [(4, vec![]), (45, vec![5_u64, 10, 20, 40])] {
+            let mut told: Vec<u64> = Vec::new();
+            let work = tokio::time::sleep(Duration::from_secs(takes));
+            with_reminders(work, |waited| told.push(waited.as_secs())).await;
+            assert_eq!(told, expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_missing_agent_is_named() {
+        let operation = operation("nobody", "Nothing");
+        let (_kill, killed) = oneshot::channel();
+        let (inputs, _receiver) = crate::input_channel();
+        let secrets = Secrets::new(Path::new("/nowhere"));
+        let errands = FileWorker::start().unwrap();
+        let agents = Agents::new(inputs, secrets, errands, Log::start());
+        let outcome = agents.run(operation, killed).await;
+        assert_eq!(outcome.code, code::NOT_INSTALLED);
+        assert!(outcome.reason.contains("ocf:nobody:Nothing"), "{}", outcome.reason);
+    }
+}

@@ -1,0 +1,129 @@
+//! Logs the stderr of agents, which is often the only evidence of why they fail.
+
+use std::cmp::Reverse;
+
+use cib_model::is_secret_name;
+use crm_executor::{Operation, code};
+use crm_fencer::complaint;
+use tracing::{debug, info, warn};
+
+/// Limits for logging one run: number of lines, and characters per line.
+const LINES_MAX: usize = 20;
+const LENGTH_MAX: usize = 500;
+
+/// Logs the lines with the resource and the operation. Secrets must already be masked.
+pub(crate) fn log(operation: &Operation, status: Option<i32>, stderr: &str) {
+    let is_monitor = operation.action == "monitor";
+    // "Not running" and "promoted" are normal monitor results.
+    let expected = [code::NOT_RUNNING, code::PROMOTED];
+    let is_fine = |code| code == code::OK || (is_monitor && expected.contains(&code));
+    for line in lines(stderr) {
+        let text = format!("{} {}: {line}", operation.resource, operation.action);
+        let (resource, action) = (&*operation.resource, &*operation.action);
+        match status {
+            Some(code) if is_fine(code) && is_monitor => {
+                debug!(about.resource = resource, about.operation = action, "{text}");
+            }
+            Some(code) if is_fine(code) => {
+                info!(about.resource = resource, about.operation = action, "{text}");
+            }
+            _ => warn!(about.resource = resource, about.operation = action, "{text}"),
+        }
+    }
+}
+
+/// Logs a fence agent's stderr apart from the failure `reason`. Secrets must already be masked.
+pub(crate) fn log_device(call: &str, action: &str, stderr: &str, reason: &str) {
+    let says_more = |line: &String| complaint(line).is_some_and(|line| line != reason);
+    for line in lines(stderr).iter().filter(|line| says_more(line)) {
+        // Device verification runs continuously and reports failing devices itself.
+        match action {
+            "list" | "metadata" | "monitor" | "status" => debug!("{call}: {line}"),
+            _ => warn!("{call}: {line}"),
+        }
+    }
+}
+
+/// The values to mask: those from the secret store, and those of parameters with a secret-like name. Longest
+/// first, because one may contain another.
+pub fn secrets(configured: &[(String, String)], filled: &[(String, String)]) -> Vec<String> {
+    let is_secret = |pair: &&(String, String)| {
+        let (name, value) = pair;
+        let is_named = || is_secret_name(name) && !is_common(value);
+        !value.is_empty() && (!configured.contains(pair) || is_named())
+    };
+    let mut found: Vec<String> =
+        filled.iter().filter(is_secret).map(|(_, value)| value.clone()).collect();
+    found.sort_by_key(|value| Reverse(value.len()));
+    found
+}
+
+/// Whether this value is so common that masking it would only garble the text: a flag, a port, a number of
+/// seconds.
+fn is_common(value: &str) -> bool {
+    let is_word = ["true", "false", "none"].iter().any(|word| value.eq_ignore_ascii_case(word));
+    let is_number = value.len() < 6 && value.bytes().all(|b| b.is_ascii_digit());
+    value.len() < 4 || is_word || is_number
+}
+
+/// Replaces the secrets in the text with asterisks.
+pub fn masked(secrets: &[String], text: &str) -> String {
+    secrets.iter().fold(text.to_owned(), |text, secret| text.replace(secret, "***"))
+}
+
+/// The last lines, without the exit reason, which is reported separately.
+fn lines(stderr: &str) -> Vec<String> {
+    let wanted = |line: &&str| !line.trim().is_empty() && !line.starts_with("ocf-exit-reason:");
+    let all: Vec<&str> = stderr.lines().filter(wanted).collect();
+    let left_out = all.len().saturating_sub(LINES_MAX);
+    let mut found = Vec::new();
+    if left_out > 0 {
+        found.push(format!("({left_out} earlier lines omitted)"));
+    }
+    for line in &all[left_out..] {
+        let plain = line.chars().map(|c| if c.is_control() { ' ' } else { c });
+        found.push(plain.take(LENGTH_MAX).collect());
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn secrets_and_control_characters_are_not_logged() {
+        let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
+        let configured = [pair("ip", "1"), pair("key", "lrm://"), pair("passwd", "open")];
+        let filled = [pair("ip", "1"), pair("key", "sesame"), pair("passwd", "open")];
+        let secrets = secrets(&configured, &filled);
+        assert_eq!(secrets, ["sesame", "open"]);
+        let stderr = "+ login 1 sesame\nocf-exit-reason:no\n\nopen\x1b[2J\n";
+        assert_eq!(lines(&masked(&secrets, stderr)), ["+ login 1 ***", "*** [2J"]);
+    }
+
+    #[test]
+    fn secret_with_another_secret_as_prefix_is_fully_masked() {
+        let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
+        let params = [pair("passwd", "open"), pair("api_token", "open-sesame")];
+        assert_eq!(masked(&secrets(&params, &params), "open-sesame, open"), "***, ***");
+    }
+
+    #[test]
+    fn common_values_are_hidden_only_if_they_are_stored_as_secrets() {
+        let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
+        let values = ["true", "abc", "5000", "201226"];
+        let params = values.map(|value| pair("token", value));
+        assert_eq!(secrets(&params, &params), ["201226"]);
+        assert_eq!(secrets(&[pair("token", "lrm://")], &[pair("token", "abc")]), ["abc"]);
+    }
+
+    #[test]
+    fn lines_are_bounded_in_number_and_length() {
+        let text: String = (0..50).map(|n| format!("{n}{}\n", "x".repeat(1000))).collect();
+        let told = lines(&text);
+        assert_eq!(told.len(), LINES_MAX + 1);
+        assert_eq!(told[0], "(30 earlier lines omitted)");
+        assert!(told[1].starts_with("30x") && told[1].len() == LENGTH_MAX);
+    }
+}
