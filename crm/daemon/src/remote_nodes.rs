@@ -22,7 +22,7 @@ use tracing::info;
 
 use crate::environment;
 use crate::ipc::IpcContext;
-use link::{Link, Order};
+use link::{Link, Order, State};
 
 /// Delay between connection attempts.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -39,16 +39,6 @@ const METADATA: &str = "<resource-agent><parameters><parameter name='server'/>\
     <parameter name='addr'/><parameter name='port'/>\
     <parameter name='reconnect_interval' reloadable='1'/></parameters>\
     <actions><action name='reload-agent'/></actions></resource-agent>";
-
-/// State of a connection.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum State {
-    Connected,
-    /// The connection broke, for this reason. The local node has been notified.
-    Lost(String),
-    /// The connection was closed on request.
-    Closed,
-}
 
 /// The connection to a remote node.
 #[derive(Clone)]

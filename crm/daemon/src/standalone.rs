@@ -7,32 +7,23 @@
 mod attributes;
 mod executor;
 mod fencer;
+mod machine;
 
 use std::path::Path;
 
 use anyhow::bail;
-use crm_api::{Response, exit};
 use crm_logging::{Log, panics};
 use crm_node::Input;
-use membership_base::Instant;
 use tokio::sync::mpsc;
 use tracing::info;
 
 use crate::clock::Clock;
 use crate::environment::{self, host_name};
 use crate::heartbeat::BEAT;
-use crate::ipc::{self, ClientRequest};
+use crate::ipc;
 use crate::runtime::{self, Signals};
 use crate::storage::lock;
-
-/// A state machine together with its driver state.
-trait Machine {
-    fn asked(&mut self, now: Instant, asked: ClientRequest);
-    /// Handles the result of an agent run.
-    fn input(&mut self, now: Instant, input: Input);
-    fn handle_timeout(&mut self, now: Instant);
-    fn poll_timeout(&self) -> Option<Instant>;
-}
+use machine::Machine;
 
 /// Runs the Pacemaker daemon `name` stand-alone until it receives a signal. Returns the process exit status.
 ///
@@ -84,10 +75,4 @@ async fn serve(
             () = tokio::time::sleep(wait) => {}
         }
     }
-}
-
-/// The response to a request that needs a cluster.
-fn refusal() -> Response {
-    let reason = "this request is not supported in stand-alone mode, without a cluster";
-    Response::Failed { code: exit::ERROR, reason: reason.to_owned() }
 }

@@ -31,7 +31,7 @@ const EXIT_DISK: i32 = 74;
 
 impl Driver for Daemon {
     fn send(&mut self, bytes: Vec<u8>, guarantee: Guarantee) -> Result<(), String> {
-        self.ring.send(bytes, guarantee)
+        self.ring.queue.send(bytes, guarantee)
     }
 
     fn persist(&mut self, save: Save, version: Version) {
@@ -225,7 +225,7 @@ impl Driver for Daemon {
     fn read_log(&mut self, span: (u64, u64)) -> NodeLog {
         // The reply goes over the ring and must not add to its backlog: an overflow would terminate this
         // daemon.
-        if self.ring.is_busy() {
+        if self.ring.queue.is_busy() {
             let lacks = "too many messages to other members are queued".to_owned();
             return NodeLog { lacks: Some(lacks), ..NodeLog::default() };
         }

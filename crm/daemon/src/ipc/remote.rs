@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use cib_store::Requester;
-use crm_api::{Login, Request, Response};
+use crm_api::{Login, Response};
 use crm_ipc::remote::{Certificates, LOGIN_MAX};
 use crm_runner::tasks;
 use crm_settings::environment::Environment;
@@ -21,7 +21,8 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tracing::{debug, info, warn};
 
-use super::{IpcContext, Limits, login, send};
+use super::connection::{IpcContext, send};
+use super::login;
 
 /// Maximum number of connections from other hosts.
 const CONNECTIONS_MAX: usize = 64;
@@ -33,21 +34,6 @@ const UNAUTHENTICATED_PER_ADDRESS_MAX: usize = 4;
 const LOGIN_TIME: Duration = Duration::from_secs(15);
 /// Backoff after a system error, such as too many open files.
 const PAUSE: Duration = Duration::from_millis(100);
-
-/// Whether a request is allowed remotely: it concerns the CIB, or other data that `crm_mon` shows.
-pub(super) fn serves(request: &Request) -> bool {
-    matches!(
-        request,
-        Request::Cib { .. }
-            | Request::QueryAttributes { .. }
-            | Request::FencingHistory
-            | Request::FencingDevices { .. }
-            | Request::Info
-            | Request::AwaitIdle { .. }
-            | Request::Ping { .. }
-            | Request::Subscribe
-    )
-}
 
 /// The listener for other hosts.
 pub(crate) struct Remote {
@@ -256,9 +242,6 @@ async fn listen(port: u16) -> std::io::Result<TcpListener> {
     }
 }
 
-/// Remote users share the limits of unprivileged local users.
-pub(super) const LIMITS: Limits = Limits { remote: true, ..Limits::OTHERS };
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -273,16 +256,5 @@ mod tests {
         let refused = read_login(&mut &crm_ipc::encode(&large).unwrap()[..]).await.unwrap_err();
         assert!(refused.contains("bytes"), "{refused}");
         assert!(!format!("{login:?}").contains("secret"));
-    }
-
-    #[test]
-    fn remote_clients_can_only_change_the_cib() {
-        let operation = cib_store::Operation::Erase;
-        assert!(serves(&Request::Cib { operation, force: false }) && serves(&Request::Info));
-        let target = "node1".to_owned();
-        let act = Request::ActFor { user: "root".to_owned(), groups: None };
-        for request in [Request::Shutdown, Request::ConfirmFenced { target }, act] {
-            assert!(!serves(&request), "{request:?}");
-        }
     }
 }

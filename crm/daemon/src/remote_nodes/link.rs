@@ -20,7 +20,6 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 
-use super::State;
 use super::proxy::Tools;
 use crate::ipc::IpcContext;
 
@@ -34,6 +33,16 @@ const CLOSE_TIME: Duration = Duration::from_secs(10);
 const CONGESTION_TIME: Duration = Duration::from_millis(20);
 /// Maximum number of queued messages from the cluster's services.
 const WAITING_MAX: usize = 64;
+
+/// State of a connection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    Connected,
+    /// The connection broke, for this reason. The local node has been notified.
+    Lost(String),
+    /// The connection was closed on request.
+    Closed,
+}
 
 /// A command for the connection task.
 pub(super) enum Order {

@@ -7,7 +7,7 @@ use crm_attributes::{Attributes, Effect, Input, Message, Written};
 use membership_base::Instant;
 use tracing::{error, info};
 
-use super::{Machine, refusal};
+use super::machine::{Machine, refusal};
 use crate::ipc::{ClientRequest, reply};
 
 pub(super) struct StandaloneAttributes {

@@ -11,7 +11,7 @@ use crm_runner::{Agents, FileWorker, Inputs, KillHandles, Secrets};
 use membership_base::Instant;
 use tokio::sync::mpsc;
 
-use super::{Machine, refusal};
+use super::machine::{Machine, refusal};
 use crate::Options;
 use crate::ipc::{ClientRequest, failed, reply};
 

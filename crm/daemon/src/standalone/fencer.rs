@@ -11,7 +11,7 @@ use membership_base::{Incarnation, Instant};
 use tokio::sync::{mpsc, oneshot};
 use tracing::info;
 
-use super::{Machine, refusal};
+use super::machine::{Machine, refusal};
 use crate::clock::Clock;
 use crate::ipc::{ClientRequest, failed, reply};
 

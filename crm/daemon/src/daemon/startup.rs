@@ -1,0 +1,169 @@
+//! Starts the parts of the daemon: takes the locks, reads the files, and joins the ring last.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use anyhow::Context;
+use crm_logging::Log;
+use crm_node::Node;
+use crm_runner::{Agents, FileWorker, KillHandles, Secrets, StartedFiles};
+use membership_base::Instant;
+use tracing::{error, info, warn};
+
+use super::database_preflight::Surveys;
+use super::ignored_settings::IgnoredSettings;
+use super::load::LoadMeter;
+use super::vip_watcher::Vips;
+use super::{Daemon, library_clients};
+use crate::clock::Clock;
+use crate::event_queue::{self, Incoming};
+use crate::heartbeat::ServiceNotifier;
+use crate::ipc::fair_queue::FairQueue;
+use crate::planner::Planner;
+use crate::remote_nodes::RemoteNodes;
+use crate::ring::startup::Prepared;
+use crate::self_fence::fail_fast::Running;
+use crate::self_fence::sbd::{self, Disks};
+use crate::self_fence::watchdog::{self, SILENCE_NOTICED, Watchdog};
+use crate::statistics::Durations;
+use crate::storage::archive::Archive;
+use crate::storage::attributes::AttributeFile;
+use crate::storage::cib::CibFiles;
+use crate::storage::lock;
+use crate::{Options, environment, ipc};
+
+impl Daemon {
+    pub(super) fn start(options: Options, log: Log) -> anyhow::Result<Daemon> {
+        let locks = lock::take(&options)?;
+        let (sender, receiver) = event_queue::channel();
+        let alive = ServiceNotifier::new();
+        let clock = Clock::start();
+        let files = CibFiles::open(&options.state_dir.join("cib")).with_context(|| {
+            format!("cannot use the directory {}", options.state_dir.join("cib").display())
+        })?;
+        let loaded = files.load().context("cannot read the CIB")?;
+        loaded.warnings.iter().for_each(|text| error!("{text}"));
+        files.try_to_write(&loaded.doc).with_context(|| {
+            format!(
+                "cannot write the CIB to {}, so this node will not join the cluster; check that the disk \
+                 has free space",
+                files.directory().display()
+            )
+        })?;
+        let prepared = Prepared::read(&options)?;
+        let mut environment = environment::read()?;
+        let config = &prepared.config;
+        log.configure(&config.logging, &environment);
+        environment.without_effect().iter().for_each(|text| warn!("{text}"));
+        watchdog::settle(&mut environment, watchdog::sbd_is_enabled(), &config.watchdog);
+        crm_runner::fence::use_environment(&environment);
+        let running = Running::begin(&options.run_dir, &environment, &log)?;
+        let idle = IgnoredSettings::default();
+        idle.log(&loaded.doc);
+        let remote_port = cib_model::remote_port(loaded.doc.root());
+        let archive = Archive::start(&options.state_dir, &loaded.doc)
+            .context("cannot start the history writer thread")?;
+        let directory = options.run_dir.join("started");
+        let (started_files, started) =
+            StartedFiles::open(directory.clone(), Some(prepared.incarnation))
+                .with_context(|| format!("cannot use the directory {}", directory.display()))?;
+        let name = prepared.nodes.get(&prepared.local).cloned().unwrap_or_default();
+        let continues = running.follows_crash || !started.is_empty();
+        let to_loop = sender.clone();
+        let (watchdog, disks) = sbd::configured(&environment, &name, continues, move || {
+            to_loop.wake_for_disks();
+        })?;
+        let token = config.totem.token;
+        let (attribute_file, attributes) =
+            AttributeFile::open(&options.run_dir, running.follows_crash)
+                .context("cannot read the boot id of this host")?;
+        let vips = Vips::start(sender.inputs(), started.values());
+        let node = Node::new(crm_node::Setup {
+            local: prepared.local,
+            nodes: prepared.nodes.clone(),
+            unnamed: config.unnamed(),
+            votes: config.votes(),
+            expected_votes: config.expected_votes(),
+            votes_only: config.votes_only(),
+            cluster: config.totem.cluster_name.clone(),
+            incarnation: prepared.incarnation,
+            wall_ms: clock.wall_ms(),
+            zone_s: clock.zone_s(),
+            cib: loaded.doc,
+            started,
+            left_by: started_files.left_by(),
+            encrypted: config.totem.encrypted,
+            patience: config.totem.patience,
+            start_standby: environment::start_standby(&environment),
+            // Twice the timeout, because a crash closes the device, which feeds it once more. With SBD disks,
+            // the node is fenced through those and need not reset on quorum loss.
+            watchdog: (watchdog.as_ref().filter(|_| disks.is_none()))
+                .map(|device| 2 * device.timeout + token + SILENCE_NOTICED),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+        })
+        .with_attributes(attributes)
+        .with_system_uuid(&crm_runner::fence::system_uuid());
+        let socket = options.run_dir.join("systole.sock");
+        let (requests, mut remote) = ipc::listen(&socket, environment::pam_service(&environment))?;
+        remote.listen_on(remote_port, &environment);
+        info!("starting node {} of cluster '{}'", node.name(), config.totem.cluster_name);
+        let to_loop = sender.clone();
+        let orders = library_clients::orders(sender.clone());
+        let leeway = disks.as_ref().map(Disks::leeway);
+        let limit = watchdog.as_ref().map(|_| watchdog::silence_limit(leeway, token));
+        let ring = prepared.start(alive.pulse(), limit, orders, move |event| {
+            to_loop.send_message(Incoming::Ring(event));
+        })?;
+        let errands = FileWorker::start().context("cannot start the file writer thread")?;
+        let secrets = Secrets::new(&options.state_dir);
+        let remote_nodes = RemoteNodes::new(
+            sender.inputs(),
+            &environment,
+            secrets.clone(),
+            errands.clone(),
+            remote.ipc_context(),
+        );
+        let load = LoadMeter::new(environment::action_limit(&environment));
+        let agents = Agents::new(sender.inputs(), secrets.clone(), errands.clone(), log.clone());
+        Ok(Daemon {
+            node,
+            ring,
+            files: Arc::new(files),
+            log,
+            environment,
+            idle,
+            started: started_files,
+            attribute_file,
+            archive,
+            surveys: Surveys::new(agents.clone(), sender.inputs()),
+            agents,
+            vips,
+            remote_nodes,
+            secrets,
+            clock,
+            sender,
+            receiver,
+            own: VecDeque::new(),
+            errands,
+            planner: Planner::default(),
+            planning: Durations::default(),
+            alive,
+            watchdog: watchdog.map(Watchdog::Unused),
+            disks,
+            views: 0,
+            load,
+            polled_at: Instant::default(),
+            requests,
+            remote,
+            clients: BTreeMap::new(),
+            client_count: 0,
+            questions: FairQueue::default(),
+            subscribers: Vec::new(),
+            kills: KillHandles::default(),
+            fence_kills: KillHandles::default(),
+            exit: None,
+            _running: running,
+            _locks: locks,
+        })
+    }
+}

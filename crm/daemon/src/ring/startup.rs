@@ -1,0 +1,137 @@
+//! Reads `corosync.conf`, and starts the ring or joins Corosync.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::{Arc, OnceLock};
+
+use anyhow::{Context, bail};
+use membership_base::{Incarnation, NodeId};
+use membership_clients::{Clients, Order};
+use membership_conf::{Config, Watchdog};
+use membership_transport::{self as transport, Event, Pulse, Transport};
+use membership_witness::Device;
+
+use super::Ring;
+use super::events::{Progress, RingEvent, Translator, VOTE_ONLY_ERROR, wait_for_restart};
+use super::send_queue::SendQueue;
+use crate::{Options, environment};
+
+/// The subdirectory of the state directory that holds the ring's persistent state.
+const STATE: &str = "ring";
+
+/// The configuration, loaded before anything is started.
+pub(crate) struct Prepared {
+    pub(crate) local: NodeId,
+    pub(crate) nodes: BTreeMap<NodeId, String>,
+    /// The incarnation of this start.
+    pub(crate) incarnation: Incarnation,
+    pub(crate) config: Config,
+    options: Options,
+}
+
+impl Prepared {
+    /// Reads `corosync.conf`, identifies this node in it, and begins a new incarnation of the node.
+    pub(crate) fn read(options: &Options) -> anyhow::Result<Prepared> {
+        let path = options.config.display().to_string();
+        let text = text_files::read(&options.config).map_err(|error| {
+            anyhow::anyhow!(
+                error.or_create("create the file, or specify another one with --config")
+            )
+        })?;
+        let mut config = membership_conf::parse_named(&path, &text)?;
+        if options.on_corosync {
+            wait_for_restart(&mut config);
+            // Corosync feeds this watchdog itself.
+            config.watchdog = Watchdog::default();
+        }
+        let local = transport::find_local(&config, options.node.as_deref())?;
+        if options.on_corosync && config.votes_only().contains(&local) {
+            bail!(
+                "{path}: {VOTE_ONLY_ERROR}; disable the service here: systemctl disable --now systole"
+            );
+        }
+        let mut nodes = config.names();
+        if config.unnamed().contains_key(&local) {
+            nodes.insert(local, environment::host_name()?);
+        }
+        let incarnation = transport::begin_incarnation(&options.state_dir.join(STATE))?;
+        Ok(Prepared { local, nodes, incarnation, config, options: options.clone() })
+    }
+
+    /// Starts the ring's thread.
+    pub(crate) fn start(
+        self,
+        pulse: Pulse,
+        silence_limit: Option<transport::SilenceLimit>,
+        orders: Box<dyn Fn(Order) + Send>,
+        sink: impl Fn(RingEvent) + Send + 'static,
+    ) -> anyhow::Result<Ring> {
+        let running: Arc<OnceLock<Transport>> = Arc::default();
+        let ring = running.clone();
+        let vote = Arc::new(move |id, vote| ring.wait().device_vote(id, vote));
+        let mut device = Device::new(self.local, vote);
+        let (local, on_corosync) = (self.local, self.options.on_corosync);
+        if !on_corosync {
+            device.configure(&self.config);
+        }
+        let progress = Arc::new(Progress::default());
+        let mut translator = Translator {
+            local,
+            on_corosync,
+            names: self.nodes.clone(),
+            started_with: self.config.clone(),
+            device,
+            progress: Arc::clone(&progress),
+        };
+        let report = move |event| translator.handle(event, &sink);
+        let transport: Box<dyn transport::Membership> = if on_corosync {
+            self.join_corosync(pulse, Box::new(report))?
+        } else {
+            let (run_dir, file) = (&self.options.run_dir, &self.options.config);
+            let clients = Clients::start(self.local, run_dir, file, &self.config, orders)
+                .context("cannot serve programs that use Corosync's libraries")?;
+            let mut options =
+                transport::Options::new(self.config, self.options.state_dir.join(STATE));
+            options.config_file = Some(self.options.config);
+            options.incarnation = Some(self.incarnation);
+            options.local = self.options.node;
+            options.lock_memory = true;
+            options.pulse = Some(pulse);
+            options.silence_limit = silence_limit;
+            options.versions = self.options.versions;
+            let transport = Transport::start(options, clients.before(report))?;
+            // This is the only writer.
+            let _ = running.set(transport.clone());
+            clients.connect(transport.clone());
+            Box::new(transport)
+        };
+        let transport: Rc<dyn transport::Membership> = transport.into();
+        Ok(Ring { progress, queue: SendQueue::new(Rc::clone(&transport)), transport })
+    }
+
+    #[cfg(feature = "corosync")]
+    fn join_corosync(
+        self,
+        pulse: Pulse,
+        sink: Box<dyn FnMut(Event) + Send>,
+    ) -> anyhow::Result<Box<dyn transport::Membership>> {
+        let options = membership_corosync::Options {
+            config: self.config,
+            config_file: self.options.config,
+            local: self.local,
+            pulse,
+            versions: self.options.versions,
+        };
+        let corosync = membership_corosync::Corosync::start(options, sink);
+        Ok(Box::new(corosync.map_err(anyhow::Error::msg)?))
+    }
+
+    #[cfg(not(feature = "corosync"))]
+    fn join_corosync(
+        self,
+        _: Pulse,
+        _: Box<dyn FnMut(Event) + Send>,
+    ) -> anyhow::Result<Box<dyn transport::Membership>> {
+        anyhow::bail!("this program was built without the feature 'corosync'")
+    }
+}
