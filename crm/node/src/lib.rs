@@ -19,6 +19,8 @@ mod node;
 mod protocol;
 mod query;
 mod secret_job;
+mod secrets;
+mod watchdog;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -97,7 +99,7 @@ enum Message {
     Fencer(crm_fencer::Message),
     Controller(crm_controller::Message),
     History(Note),
-    Secret(node::SecretMessage),
+    Secret(secrets::SecretMessage),
     /// Asks a member to reboot itself, because its watchdog is its only fence device.
     Restart {
         node: NodeId,

@@ -13,10 +13,9 @@ mod ping;
 mod remote;
 mod removal;
 mod saved_attributes;
-mod secrets;
+mod self_fence;
 mod unconfirmed;
 mod voting;
-mod watchdog;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -37,15 +36,14 @@ use self::names::Names;
 use self::observed::Observations;
 use self::ping::Pings;
 use self::remote::Remotes;
-use self::secrets::Secrets;
 use self::voting::Voters;
-use self::watchdog::Watchdogs;
+use crate::secrets::Secrets;
+use crate::watchdog::Watchdogs;
 use crate::{Effect, Exit, Input, MESSAGE_MAX, Message, Setup, cib, history};
 
 pub(crate) use self::barrier::BarrierMessage;
 pub(crate) use self::log::LogMessage;
 pub(crate) use self::ping::PingMessage;
-pub(crate) use self::secrets::SecretMessage;
 
 /// The node attribute with the feature set of a node, which Pacemaker sets since 3.15.1.
 const FEATURE_SET_OF: &str = "#feature-set";
@@ -260,12 +258,18 @@ impl Node {
                 self.store.handle(now, cib_store::Input::Persisted { version });
             }
             Input::NotPersisted { reason } => self.cannot_write(now, &reason),
-            Input::SecretFilled { place, error } => self.secret_filled(&place, error),
-            Input::SecretKept { asker, number, error } => {
-                self.secret_stored(asker, number, error);
+            Input::SecretFilled { place, error } => {
+                self.with_secrets(now, |secrets, _| secrets.filled(&place, error))
             }
-            Input::SecretsFound { view, secrets } => self.secrets_found(view, secrets),
-            Input::SecretRead { at_ms, change } => self.fill_secret(at_ms, change),
+            Input::SecretKept { asker, number, error } => {
+                self.with_secrets(now, |secrets, _| secrets.stored(asker, number, error));
+            }
+            Input::SecretsFound { view, secrets: found } => {
+                self.with_secrets(now, |secrets, cx| secrets.found(cx, view, found))
+            }
+            Input::SecretRead { at_ms, change } => {
+                self.with_secrets(now, |secrets, _| secrets.read(at_ms, change))
+            }
             Input::LogRead { asker, span, log } => self.log_read(asker, span, log),
             Input::Load(load) => {
                 self.controller.handle(now, crm_controller::Input::Load(load));
@@ -305,7 +309,7 @@ impl Node {
         self.executor.handle_timeout(now);
         self.remotes.handle_timeout(now);
         self.controller.handle_timeout(now);
-        self.secrets_timeout(now);
+        self.with_secrets(now, Secrets::handle_timeout);
         self.roll_back(now);
         if self.configured_until.is_some_and(|at| at <= now) {
             self.configure(now);
@@ -334,9 +338,9 @@ impl Node {
             self.executor.poll_timeout(),
             self.remotes.poll_timeout(),
             self.controller.poll_timeout(),
-            self.secrets_deadline(),
+            self.secrets.poll_timeout(),
             tools,
-            self.watchdogs_deadline(),
+            self.watchdogs.poll_timeout(),
             self.unconfirmed_deadline(),
             self.configured_until,
         ]
@@ -497,7 +501,7 @@ impl Node {
             self.pings_view_changed();
         }
         self.sync_unreported = false;
-        self.secrets_view_changed();
+        self.with_secrets(now, Secrets::view_changed);
         self.effects.push_back(Effect::Event(EventKind::Membership {
             members: members.clone(),
             lost,
@@ -599,7 +603,9 @@ impl Node {
                 let event = ended.map(|id| Effect::Event(EventKind::TransitionEnded { id }));
                 self.effects.extend(event);
             }
-            Ok(Message::Secret(message)) => self.secret_delivered(now, sender, message),
+            Ok(Message::Secret(message)) => {
+                self.with_secrets(now, |secrets, cx| secrets.delivered(cx, sender, message))
+            }
             Ok(Message::Restart { node, incarnation, reason }) => {
                 self.restart_requested(now, (node, incarnation), &reason);
             }
@@ -660,7 +666,7 @@ impl Node {
                 self.remote_effect(now, node, effect);
             } else if let Some(effect) = self.controller.poll_effect() {
                 self.controller_effect(now, effect);
-            } else if !self.check_watchdogs(now) && !self.alerts_effect() {
+            } else if !self.with_watchdogs(now, Watchdogs::check) && !self.alerts_effect() {
                 break;
             }
         }
@@ -707,7 +713,7 @@ impl Node {
         self.alerts.configure(cib_model::alerts(root, at));
         let options = cib_model::cluster_options(root, at);
         // The devices already reflect these options.
-        self.watchdogs_changed(&options);
+        self.watchdogs.timeout_changed(&options);
         self.set_options(now, &options);
     }
 
@@ -719,7 +725,7 @@ impl Node {
                 return self.note_unconfirmed();
             }
             let options = cib_model::cluster_options(root, self.local_time(now));
-            if !self.watchdogs_changed(&options) {
+            if !self.watchdogs.timeout_changed(&options) {
                 return self.set_options(now, &options);
             }
         }

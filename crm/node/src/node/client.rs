@@ -87,7 +87,9 @@ impl Node {
         }
         match request {
             Request::Cib { operation, force } => self.cib_request(now, id, who, operation, force),
-            Request::KeepSecret(change) => self.store_secret(now, id, change),
+            Request::KeepSecret(change) => {
+                self.with_secrets(now, |secrets, cx| secrets.request_change(cx, id, change))
+            }
             Request::UpdateAttributes(updates) => {
                 let is_known = |u: &Update| self.knows(&u.node);
                 if let Some(unknown) = updates.iter().find(|u| !is_known(u)) {

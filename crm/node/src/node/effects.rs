@@ -11,6 +11,8 @@ use membership_base::Instant;
 
 use super::{Node, Originator};
 use crate::query::refusal;
+use crate::secrets::{self, Secrets};
+use crate::watchdog::{self, Watchdogs};
 use crate::{Effect, Exit, Message, cib, history};
 
 /// Fencing delay of one side in a two-node split, to avoid a fence race, unless the configuration has its own
@@ -18,6 +20,57 @@ use crate::{Effect, Exit, Message, cib, history};
 const YIELD_MS: u64 = 5000;
 
 impl Node {
+    /// Calls the secrets machine, and routes its effects at once.
+    pub(super) fn with_secrets(
+        &mut self,
+        now: Instant,
+        call: impl FnOnce(&mut Secrets, &secrets::Context<'_>),
+    ) {
+        use secrets::Effect as E;
+        let (wall_ms, time) = (self.wall_ms(now), self.local_time(now));
+        let (setup, view, store) = (&self.setup, &self.view, &self.store);
+        call(&mut self.secrets, &secrets::Context { now, wall_ms, time, setup, view, store });
+        while let Some(effect) = self.secrets.poll_effect() {
+            match effect {
+                E::Broadcast(message) => self.send(Message::Secret(message)),
+                E::Run(job) => self.effects.push_back(Effect::Secrets(job)),
+                E::Reply(client, response) => self.reply(client, response),
+                E::Log(level, text) => self.effects.push_back(Effect::Log(level, text)),
+                E::Synced(seen) => {
+                    self.sync_unreported = true;
+                    self.report_synced(now);
+                    self.controller.handle(now, crm_controller::Input::Synced { seen });
+                }
+            }
+        }
+    }
+
+    /// Calls the watchdog machine, and routes its effects at once. Returns whether there were any.
+    pub(super) fn with_watchdogs(
+        &mut self,
+        now: Instant,
+        call: impl FnOnce(&mut Watchdogs, &watchdog::Context<'_>),
+    ) -> bool {
+        let (setup, view, controller) = (&self.setup, &self.view, &self.controller);
+        call(&mut self.watchdogs, &watchdog::Context { now, setup, view, controller });
+        let mut any = false;
+        while let Some(effect) = self.watchdogs.poll_effect() {
+            any = true;
+            match effect {
+                watchdog::Effect::RequestRestart(node, incarnation) => {
+                    let reason =
+                        "the node must be fenced, and its watchdog is the only fence device";
+                    self.send(Message::Restart { node, incarnation, reason: reason.to_owned() });
+                }
+                watchdog::Effect::Finished(run, result) => {
+                    let result = result.map_err(Into::into);
+                    self.fencer.handle(now, crm_fencer::Input::Finished { run, result });
+                }
+            }
+        }
+        any
+    }
+
     pub(super) fn store_effect(&mut self, now: Instant, effect: cib_store::Effect) {
         match effect {
             cib_store::Effect::Broadcast(message) => self.send(Message::Cib(message)),
@@ -99,7 +152,7 @@ impl Node {
                 let contested = self.view.quorate && !self.view.exclusive;
                 let rivals = if contested { self.store.rivals() } else { Vec::new() };
                 let seen = cib::seen_nodes(self.store.doc().root(), &rivals);
-                self.secrets_synced(now, seen);
+                self.with_secrets(now, |secrets, cx| secrets.cib_synced(cx, seen));
                 // The CIB may come from another node, so this node's attributes are written again.
                 self.attributes.handle(now, crm_attributes::Input::Refresh);
             }
@@ -141,7 +194,10 @@ impl Node {
             crm_fencer::Effect::Run { run, agent, options, timeout_ms, .. }
                 if agent == cib_model::WATCHDOG_AGENT =>
             {
-                self.run_watchdog(now, run, &options, timeout_ms);
+                let cluster = cib_model::cluster_options(self.cib().root(), self.local_time(now));
+                self.with_watchdogs(now, |all, cx| {
+                    all.run(cx, run, &options, &cluster, timeout_ms)
+                });
             }
             crm_fencer::Effect::Run { run, device, agent, options, timeout_ms } => {
                 self.effects.push_back(Effect::RunFenceAgent {

@@ -1,21 +1,21 @@
 //! Watchdog self-fencing, for clusters without fence devices.
 //!
 //! A node with an armed watchdog lets it expire when it has lost quorum and still runs resources
-//! ([`Node::may_live`]). Its peers then only need to wait, provided that they have quorum, the lost node
+//! ([`crate::Node::may_live`]). Its peers then only need to wait, provided that they have quorum, the lost node
 //! cannot also have it, and its watchdog is known to have been armed.
 //!
 //! To the fencer, this is an ordinary device with the agent `fence_watchdog`. This module implements that
 //! agent's runs; no process is spawned.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crm_controller::{IncarnationState, Level, WatchdogOf};
+use cib_model::Options;
+use crm_controller::{Controller, IncarnationState, WatchdogOf};
 use crm_fencer::RunId;
-use membership_base::{Incarnation, Instant, NodeId};
+use membership_base::{Incarnation, Instant, NodeId, View};
 
-use super::Node;
-use crate::{Effect, Message};
+use crate::Setup;
 
 /// The metadata of `fence_watchdog`.
 const METADATA: &str = r#"<?xml version="1.0"?>
@@ -26,12 +26,28 @@ const METADATA: &str = r#"<?xml version="1.0"?>
 </resource-agent>
 "#;
 
-/// Pending runs of `fence_watchdog`.
-#[derive(Debug, Default)]
-pub(super) struct Watchdogs {
+/// The node's state, as far as this machine reads it.
+pub(crate) struct Context<'a> {
+    pub(crate) now: Instant,
+    pub(crate) setup: &'a Setup,
+    pub(crate) view: &'a View,
+    pub(crate) controller: &'a Controller,
+}
+
+pub(crate) enum Effect {
+    /// Ask this member to reset its host.
+    RequestRestart(NodeId, Option<Incarnation>),
+    /// A run has ended, with the agent's output or the reason for its failure.
+    Finished(RunId, Result<String, String>),
+}
+
+/// The state machine for the runs of `fence_watchdog`. Drain [`Watchdogs::poll_effect`] after each call.
+#[derive(Default)]
+pub(crate) struct Watchdogs {
     waits: BTreeMap<RunId, Wait>,
     /// The last seen value of `fencing-watchdog-timeout`.
     timeout: Option<Duration>,
+    effects: VecDeque<Effect>,
 }
 
 #[derive(Debug)]
@@ -47,39 +63,14 @@ struct Wait {
     until: Instant,
 }
 
-impl Node {
-    /// Whether the watchdog may be fed. `is_outdated` is true if the ring is re-forming, or has formed with
-    /// different members than the last view.
-    pub fn may_live(&self, is_outdated: bool) -> bool {
-        let is_outdated = is_outdated || self.awaits_names();
-        let in_charge = self.view.quorate && !is_outdated && !self.ending;
-        // During a full cluster shutdown, the last nodes have no quorum.
-        let leaves = !self.ending && self.controller.leaves_last();
-        in_charge || leaves || !self.executor.runs_anything()
-    }
-
-    /// Whether this node may continue without access to its SBD disks: it has quorum, no other partition can
-    /// have it, and it is not being fenced. A node that runs nothing and may not start anything is also safe.
-    pub fn is_vouched_for(&self, is_outdated: bool) -> bool {
-        let is_settled = !is_outdated && !self.awaits_names() && !self.ending;
-        let in_charge = self.view.quorate && self.view.sole && is_settled;
-        let name = self.name();
-        let fences_it = |record: &crm_fencer::Record| {
-            record.state == crm_fencer::State::Pending
-                && record.action != "on"
-                && record.target.eq_ignore_ascii_case(name)
-        };
-        let leaves = is_settled && self.controller.leaves_last();
-        let is_idle = !self.view.quorate && !self.executor.runs_anything();
-        (in_charge || leaves || is_idle) && !self.fencer.history().any(fences_it)
-    }
-
+impl Watchdogs {
     /// Executes a run of `fence_watchdog`.
-    pub(super) fn run_watchdog(
+    pub(crate) fn run(
         &mut self,
-        now: Instant,
+        cx: &Context<'_>,
         run: RunId,
         options: &[(String, String)],
+        cluster: &Options,
         timeout_ms: u64,
     ) {
         let option = |name: &str| options.iter().find(|o| o.0 == name).map(|o| o.1.as_str());
@@ -89,9 +80,9 @@ impl Node {
             "on" | "monitor" => Ok(String::new()),
             "off" | "reboot" => {
                 let target = option("nodename").unwrap_or_default();
-                match self.await_watchdog(now, target, timeout_ms) {
+                match self.begin_wait(cx, target, cluster, timeout_ms) {
                     Ok(wait) => {
-                        self.watchdogs.waits.insert(run, wait);
+                        self.waits.insert(run, wait);
                         return;
                     }
                     Err(reason) => Err(reason),
@@ -99,17 +90,17 @@ impl Node {
             }
             action => Err(format!("fence_watchdog does not support '{action}'")),
         };
-        let result = result.map_err(Into::into);
-        self.fencer.handle(now, crm_fencer::Input::Finished { run, result });
+        self.effects.push_back(Effect::Finished(run, result));
     }
 
-    fn await_watchdog(
+    fn begin_wait(
         &mut self,
-        now: Instant,
+        cx: &Context<'_>,
         target: &str,
+        cluster: &Options,
         timeout_ms: u64,
     ) -> Result<Wait, String> {
-        let named = self.setup.nodes.iter().find(|(_, name)| name.eq_ignore_ascii_case(target));
+        let named = cx.setup.nodes.iter().find(|(_, name)| name.eq_ignore_ascii_case(target));
         let (id, name) = named.ok_or_else(|| {
             format!(
                 "{target} is not a cluster node, so no watchdog restarts it: configure a fence device for \
@@ -117,18 +108,13 @@ impl Node {
             )
         })?;
         let (id, name) = (*id, name.clone());
-        let own = self.setup.watchdog;
-        let root = self.cib().root();
-        let at = self.local_time(now);
-        let within = match self.controller.watchdog(id) {
+        let within = match cx.controller.watchdog(id) {
             WatchdogOf::Armed(within) => within,
             // All nodes had a watchdog when the cluster was last complete.
-            WatchdogOf::Unknown if cib_model::cluster_options(root, at).flag("have-watchdog") => {
-                own.ok_or(
-                    "the target's watchdog timeout is unknown, and this node has no watchdog to \
+            WatchdogOf::Unknown if cluster.flag("have-watchdog") => cx.setup.watchdog.ok_or(
+                "the target's watchdog timeout is unknown, and this node has no watchdog to \
                     infer it from",
-                )?
-            }
+            )?,
             WatchdogOf::Unknown | WatchdogOf::None => {
                 return Err(format!(
                     "node {name} is not known to have an armed watchdog, so waiting does not prove that it \
@@ -136,23 +122,20 @@ impl Node {
                 ));
             }
         };
-        let incarnation = self.controller.incarnation(&name);
-        if self.view.members.contains(&id) {
-            let reason = "the node must be fenced, and its watchdog is the only fence device";
-            self.send(Message::Restart { node: id, incarnation, reason: reason.to_owned() });
+        let incarnation = cx.controller.incarnation(&name);
+        if cx.view.members.contains(&id) {
+            self.effects.push_back(Effect::RequestRestart(id, incarnation));
         }
-        let options = cib_model::cluster_options(self.cib().root(), at);
-        let configured = options.watchdog_timeout().unwrap_or_default();
-        let until = now + Duration::from_millis(timeout_ms);
+        let configured = cluster.watchdog_timeout().unwrap_or_default();
+        let until = cx.now + Duration::from_millis(timeout_ms);
         Ok(Wait { target: id, incarnation, within: within.max(configured), since: None, until })
     }
 
-    /// Completes the runs whose target is down, or cannot be proven down. Returns whether there were any.
-    pub(super) fn check_watchdogs(&mut self, now: Instant) -> bool {
-        let (view, controller) = (&self.view, &self.controller);
-        let mut ended = Vec::new();
-        self.watchdogs.waits.retain(|run, wait| {
-            let name = &self.setup.nodes.get(&wait.target).map_or("unknown", String::as_str);
+    /// Completes the runs whose target is down, or cannot be proven down.
+    pub(crate) fn check(&mut self, cx: &Context<'_>) {
+        let Context { now, view, controller, .. } = *cx;
+        self.waits.retain(|run, wait| {
+            let name = &cx.setup.nodes.get(&wait.target).map_or("unknown", String::as_str);
             let is_member = view.members.contains(&wait.target);
             let fate = is_member.then(|| controller.fate(wait.target, wait.incarnation));
             let result = if !view.quorate || !view.sole {
@@ -179,51 +162,27 @@ impl Node {
                 result.is_err() || view.quorate && (!is_member || fate == Some(IncarnationState::Over)),
                 "node {name} counts as fenced by its watchdog without quorum or while it is a member"
             );
-            ended.push((*run, result));
+            self.effects.push_back(Effect::Finished(*run, result));
             false
         });
-        let any = !ended.is_empty();
-        for (run, result) in ended {
-            let result = result.map_err(Into::into);
-            self.fencer.handle(now, crm_fencer::Input::Finished { run, result });
-        }
-        any
     }
 
     /// Whether `fencing-watchdog-timeout`, and thus a fence device, has changed since the last call.
-    pub(super) fn watchdogs_changed(&mut self, options: &cib_model::Options) -> bool {
+    pub(crate) fn timeout_changed(&mut self, options: &Options) -> bool {
         let timeout = options.watchdog_timeout();
-        std::mem::replace(&mut self.watchdogs.timeout, timeout) != timeout
+        std::mem::replace(&mut self.timeout, timeout) != timeout
     }
 
-    /// When [`Node::check_watchdogs`] has to be called.
-    pub(super) fn watchdogs_deadline(&self) -> Option<Instant> {
+    /// When [`Watchdogs::check`] has to be called.
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         let due = |wait: &Wait| match wait.since {
             Some(since) => wait.until.min(since + wait.within),
             None => wait.until,
         };
-        self.watchdogs.waits.values().map(due).min()
+        self.waits.values().map(due).min()
     }
 
-    /// Handles another member's request to reboot this host.
-    pub(super) fn restart_requested(
-        &mut self,
-        now: Instant,
-        (node, incarnation): (NodeId, Option<Incarnation>),
-        reason: &str,
-    ) {
-        if node == self.setup.local
-            && incarnation.is_none_or(|incarnation| incarnation == self.setup.incarnation)
-        {
-            self.restart_host(now, reason);
-        }
-    }
-
-    /// Reboots this host; if that fails, stops all resources instead.
-    pub(super) fn restart_host(&mut self, now: Instant, reason: &str) {
-        let text = format!("{reason}: restarting this host");
-        self.effects.push_back(Effect::Log(Level::Error, text));
-        self.effects.push_back(Effect::RestartHost);
-        self.end(now, reason);
+    pub(crate) fn poll_effect(&mut self) -> Option<Effect> {
+        self.effects.pop_front()
     }
 }

@@ -7,20 +7,20 @@
 //! The ring's order, not the members' clocks, determines the newest value: on delivery, a change gets a
 //! timestamp later than that of every earlier change known to the members.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use cib_model::{Model, ResourceDef, Time};
+use cib_store::Store;
 use cib_xml::Doc;
 use crm_api::secret::{Change, MARK, Place};
 use crm_api::{Response, exit};
 use crm_controller::{Level, Seen};
-use membership_base::{Instant, NodeId, Rng};
+use membership_base::{Instant, NodeId, Rng, View};
 use serde::{Deserialize, Serialize};
 
-use super::Node;
-use crate::{Effect, Message, SecretJob};
+use crate::{SecretJob, Setup};
 
 /// Timeout for listing the secrets on the local disk, and for receiving missing values from other members.
 const FILL_TIME: Duration = Duration::from_secs(10);
@@ -50,9 +50,31 @@ pub(crate) enum SecretMessage {
     Fill { at_ms: u64, change: Change },
 }
 
-/// Secret changes that local tools are waiting for.
+/// The node's state, as far as this machine reads it.
+pub(crate) struct Context<'a> {
+    pub(crate) now: Instant,
+    /// The wall clock in milliseconds since the epoch, and as the time by which rules are evaluated.
+    pub(crate) wall_ms: u64,
+    pub(crate) time: Time,
+    pub(crate) setup: &'a Setup,
+    pub(crate) view: &'a View,
+    pub(crate) store: &'a Store,
+}
+
+pub(crate) enum Effect {
+    Broadcast(SecretMessage),
+    Run(SecretJob),
+    /// Reply to the tool with this client id.
+    Reply(u64, Response),
+    Log(Level, String),
+    /// Both the CIB and the secrets are in sync; contains the previously seen nodes.
+    Synced(Vec<Seen>),
+}
+
+/// The state machine. Drain [`Secrets::poll_effect`] after each call.
 #[derive(Default)]
-pub(super) struct Secrets {
+pub(crate) struct Secrets {
+    /// Changes that local tools are waiting for.
     asked: BTreeMap<u64, PendingChange>,
     count: u64,
     /// Previously seen nodes, held until this node has checked its secrets; only then is the controller
@@ -68,6 +90,7 @@ pub(super) struct Secrets {
     lacking: BTreeSet<Place>,
     /// Deadline for the missing values or, before that, for the local disk.
     sync_deadline: Option<Instant>,
+    effects: VecDeque<Effect>,
 }
 
 struct PendingChange {
@@ -82,12 +105,10 @@ impl Secrets {
         let newest = self.newest.entry(place.clone()).or_default();
         *newest = at_ms.max(*newest);
     }
-}
 
-impl Node {
     /// Handles an authorized request to change a secret.
-    pub(super) fn store_secret(&mut self, now: Instant, client: u64, change: Change) {
-        if !self.setup.encrypted {
+    pub(crate) fn request_change(&mut self, cx: &Context<'_>, client: u64, change: Change) {
+        if !cx.setup.encrypted {
             let reason = "cannot send secrets over an unencrypted ring: set crypto_cipher and crypto_hash \
                 in corosync.conf";
             return self.fail(client, exit::ERROR, reason);
@@ -95,35 +116,35 @@ impl Node {
         if let Err(reason) = change.check() {
             return self.fail(client, exit::DATAERR, &reason);
         }
-        if let Err(reason) = self.may_change_secrets(now) {
+        if let Err(reason) = self.may_change(cx) {
             return self.fail(client, exit::QUORUM, &reason);
         }
-        self.secrets.count += 1;
+        self.count += 1;
         // A random base keeps replies to an earlier incarnation from matching these numbers.
-        let first = Rng::new(self.setup.incarnation.0).next_u64();
-        let number = first.wrapping_add(self.secrets.count);
+        let first = Rng::new(cx.setup.incarnation.0).next_u64();
+        let number = first.wrapping_add(self.count);
         let asked = PendingChange { client, waiting: BTreeSet::new(), errors: Vec::new() };
-        self.secrets.asked.insert(number, asked);
-        let at_ms = self.wall_ms(now);
-        self.send(Message::Secret(SecretMessage::Keep { number, at_ms, change }));
+        self.asked.insert(number, asked);
+        let at_ms = cx.wall_ms;
+        self.effects.push_back(Effect::Broadcast(SecretMessage::Keep { number, at_ms, change }));
     }
 
     /// Checks that a change made now is newer than every earlier one on all members: a quorate partition
     /// whose members have compared their secrets knows every acknowledged change. All members reach the same
     /// result at the same point in the total order.
-    fn may_change_secrets(&self, now: Instant) -> Result<(), String> {
-        if !self.view.quorate {
+    fn may_change(&self, cx: &Context<'_>) -> Result<(), String> {
+        if !cx.view.quorate {
             return Err("cannot change secrets without quorum".to_owned());
         }
-        if self.view.outnumbered {
+        if cx.view.outnumbered {
             return Err(cib_store::OUTNUMBERED.to_owned());
         }
-        if self.is_contested(now) {
+        if cx.store.is_contested(cx.time.seconds) {
             let reason =
                 "lost nodes may also have quorum: cannot change secrets until they are fenced";
             return Err(reason.to_owned());
         }
-        if !self.secrets.compared {
+        if !self.compared {
             let reason =
                 "the members are synchronizing their secrets after a membership change: try again";
             return Err(reason.to_owned());
@@ -131,141 +152,130 @@ impl Node {
         Ok(())
     }
 
-    pub(super) fn secret_delivered(
-        &mut self,
-        now: Instant,
-        sender: NodeId,
-        message: SecretMessage,
-    ) {
+    pub(crate) fn delivered(&mut self, cx: &Context<'_>, sender: NodeId, message: SecretMessage) {
         match message {
             SecretMessage::Keep { number, at_ms, change } => {
-                if sender == self.setup.local
-                    && let Some(asked) = self.secrets.asked.get_mut(&number)
+                if sender == cx.setup.local
+                    && let Some(asked) = self.asked.get_mut(&number)
                 {
-                    asked.waiting = self.view.members.iter().copied().collect();
+                    asked.waiting = cx.view.members.iter().copied().collect();
                 }
-                match change.check().and_then(|()| self.may_change_secrets(now)) {
+                match change.check().and_then(|()| self.may_change(cx)) {
                     Ok(()) => {
                         // A clock that is behind must not make the latest change look old.
-                        let newest = self.secrets.newest.entry(change.place.clone()).or_default();
+                        let newest = self.newest.entry(change.place.clone()).or_default();
                         let at_ms = at_ms.max(newest.saturating_add(1));
                         *newest = at_ms;
-                        let errand = SecretJob::Keep { asker: sender, number, at_ms, change };
-                        self.effects.push_back(Effect::Secrets(errand));
+                        let job = SecretJob::Keep { asker: sender, number, at_ms, change };
+                        self.effects.push_back(Effect::Run(job));
                     }
-                    Err(error) => self.secret_stored(sender, number, Some(error)),
+                    Err(error) => self.stored(sender, number, Some(error)),
                 }
             }
-            SecretMessage::Kept { asker, number, error } if asker == self.setup.local => {
-                let name = self.setup.nodes.get(&sender).cloned().unwrap_or_default();
-                if let Some(asked) = self.secrets.asked.get_mut(&number) {
+            SecretMessage::Kept { asker, number, error } if asker == cx.setup.local => {
+                let name = cx.setup.nodes.get(&sender).cloned().unwrap_or_default();
+                if let Some(asked) = self.asked.get_mut(&number) {
                     asked.waiting.remove(&sender);
                     asked.errors.extend(error.map(|e| format!("node {name}: {e}")));
                 }
-                self.answer_secret(number);
+                self.reply_if_complete(number);
             }
             SecretMessage::Kept { .. } => {}
             SecretMessage::Have { view, secrets } => {
-                if view == self.view.id {
+                if view == cx.view.id {
                     for (place, at_ms) in &secrets {
-                        self.secrets.know(place, *at_ms);
+                        self.know(place, *at_ms);
                     }
-                    self.secrets.had.insert(sender, secrets.into_iter().collect());
-                    self.compare_secrets(now);
+                    self.had.insert(sender, secrets.into_iter().collect());
+                    self.compare(cx);
                 }
             }
             SecretMessage::Fill { at_ms, change } => {
-                if sender != self.setup.local && change.check().is_ok() && change.value.is_some() {
-                    self.secrets.know(&change.place, at_ms);
-                    self.secrets.lacking.remove(&change.place);
-                    self.effects.push_back(Effect::Secrets(SecretJob::Fill { at_ms, change }));
-                    self.report_secrets_synced(now);
+                if sender != cx.setup.local && change.check().is_ok() && change.value.is_some() {
+                    self.know(&change.place, at_ms);
+                    self.lacking.remove(&change.place);
+                    self.effects.push_back(Effect::Run(SecretJob::Fill { at_ms, change }));
+                    self.report_synced();
                 }
             }
         }
     }
 
     /// Called once the CIB is in sync. Members that have just merged first exchange their lists of secrets.
-    pub(super) fn secrets_synced(&mut self, now: Instant, seen: Vec<Seen>) {
-        if self.secrets.compared || !self.setup.encrypted {
-            return self.synced(now, seen);
+    pub(crate) fn cib_synced(&mut self, cx: &Context<'_>, seen: Vec<Seen>) {
+        if self.compared || !cx.setup.encrypted {
+            return self.effects.push_back(Effect::Synced(seen));
         }
-        self.secrets.synced = Some(seen);
-        let places = marked(self.cib(), self.local_time(now));
+        self.synced = Some(seen);
+        let places = marked(cx.store.doc(), cx.time);
         if places.is_empty() {
-            self.secrets_found(self.view.id, Vec::new());
+            self.found(cx, cx.view.id, Vec::new());
         } else {
-            let errand = SecretJob::Look { view: self.view.id, places };
-            self.effects.push_back(Effect::Secrets(errand));
-            self.secrets.sync_deadline = Some(now + FILL_TIME);
+            let job = SecretJob::Look { view: cx.view.id, places };
+            self.effects.push_back(Effect::Run(job));
+            self.sync_deadline = Some(cx.now + FILL_TIME);
         }
     }
 
     /// Handles the result of [`SecretJob::Look`].
-    pub(super) fn secrets_found(&mut self, view: u64, secrets: Vec<(Place, u64)>) {
-        if view == self.view.id {
-            if !self.secrets.compared {
-                self.secrets.sync_deadline = None;
+    pub(crate) fn found(&mut self, cx: &Context<'_>, view: u64, secrets: Vec<(Place, u64)>) {
+        if view == cx.view.id {
+            if !self.compared {
+                self.sync_deadline = None;
             }
-            self.send(Message::Secret(SecretMessage::Have { view, secrets }));
+            self.effects.push_back(Effect::Broadcast(SecretMessage::Have { view, secrets }));
         }
     }
 
-    /// Notifies the controller that this node's secrets are in sync, unless some are still missing.
-    fn report_secrets_synced(&mut self, now: Instant) {
-        if !self.secrets.compared || !self.secrets.lacking.is_empty() {
-            return;
-        }
-        self.secrets.sync_deadline = None;
-        if let Some(seen) = self.secrets.synced.take() {
-            self.synced(now, seen);
+    /// Reports that this node's secrets are in sync, unless some are still missing.
+    fn report_synced(&mut self) {
+        if self.compared && self.lacking.is_empty() {
+            self.sync_deadline = None;
+            self.effects.extend(self.synced.take().map(Effect::Synced));
         }
     }
 
-    fn synced(&mut self, now: Instant, seen: Vec<Seen>) {
-        self.sync_unreported = true;
-        self.report_synced(now);
-        self.controller.handle(now, crm_controller::Input::Synced { seen });
+    pub(crate) fn poll_effect(&mut self) -> Option<Effect> {
+        self.effects.pop_front()
     }
 
-    /// When [`Node::secrets_timeout`] has to be called.
-    pub(super) fn secrets_deadline(&self) -> Option<Instant> {
-        self.secrets.sync_deadline
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        self.sync_deadline
     }
 
     /// Continues without the secrets that were not received; agents that need them are not started here. All
     /// members wait for every list, so a node with an unresponsive disk reports an empty one.
-    pub(super) fn secrets_timeout(&mut self, now: Instant) {
-        if self.secrets.sync_deadline.is_none_or(|at| at > now) {
+    pub(crate) fn handle_timeout(&mut self, cx: &Context<'_>) {
+        if self.sync_deadline.is_none_or(|at| at > cx.now) {
             return;
         }
-        if !self.secrets.compared {
+        if !self.compared {
             let text = format!(
                 "reading this node's secrets from disk timed out after {} s, so the node joins as if it \
                  had none: check the disk",
                 FILL_TIME.as_secs()
             );
             self.effects.push_back(Effect::Log(Level::Warning, text));
-            return self.secrets_found(self.view.id, Vec::new());
+            return self.found(cx, cx.view.id, Vec::new());
         }
-        let missing = std::mem::take(&mut self.secrets.lacking);
+        let missing = std::mem::take(&mut self.lacking);
         let missing: Vec<String> = missing.iter().map(ToString::to_string).collect();
         let text = format!(
             "no member has sent the newest value of {}: run 'cibsecret sync' on a node that has it",
             missing.join(", ")
         );
         self.effects.push_back(Effect::Log(Level::Warning, text));
-        self.report_secrets_synced(now);
+        self.report_synced();
     }
 
     /// Once all members have reported, determines which secrets this node lacks and which it must broadcast.
     /// A value that any member lacks is broadcast by the lowest-id member that has the newest version.
-    fn compare_secrets(&mut self, now: Instant) {
-        let had = &self.secrets.had;
-        if !self.view.members.iter().all(|id| had.contains_key(id)) {
+    fn compare(&mut self, cx: &Context<'_>) {
+        let had = &self.had;
+        if !cx.view.members.iter().all(|id| had.contains_key(id)) {
             return;
         }
-        let Some(own) = had.get(&self.setup.local) else { return };
+        let Some(own) = had.get(&cx.setup.local) else { return };
         let places: BTreeSet<&Place> = had.values().flat_map(BTreeMap::keys).collect();
         let (mut lacking, mut wanted) = (BTreeSet::new(), Vec::new());
         for place in places {
@@ -274,26 +284,26 @@ impl Node {
             let sender = had.iter().find(|(_, has)| has_it(has)).map(|(id, _)| *id);
             if !has_it(own) {
                 lacking.insert(place.clone());
-            } else if sender == Some(self.setup.local) && !had.values().all(has_it) {
+            } else if sender == Some(cx.setup.local) && !had.values().all(has_it) {
                 wanted.extend(newest.map(|at_ms| (place.clone(), *at_ms)));
             }
         }
-        self.secrets.compared = true;
-        self.secrets.sync_deadline = (!lacking.is_empty()).then(|| now + FILL_TIME);
-        self.secrets.lacking = lacking;
+        self.compared = true;
+        self.sync_deadline = (!lacking.is_empty()).then(|| cx.now + FILL_TIME);
+        self.lacking = lacking;
         if !wanted.is_empty() {
-            self.effects.push_back(Effect::Secrets(SecretJob::Read { places: wanted }));
+            self.effects.push_back(Effect::Run(SecretJob::Read { places: wanted }));
         }
-        self.report_secrets_synced(now);
+        self.report_synced();
     }
 
     /// Handles one result of [`SecretJob::Read`].
-    pub(super) fn fill_secret(&mut self, at_ms: u64, change: Change) {
-        self.send(Message::Secret(SecretMessage::Fill { at_ms, change }));
+    pub(crate) fn read(&mut self, at_ms: u64, change: Change) {
+        self.effects.push_back(Effect::Broadcast(SecretMessage::Fill { at_ms, change }));
     }
 
     /// Handles the result of [`SecretJob::Fill`].
-    pub(super) fn secret_filled(&mut self, place: &Place, error: Option<String>) {
+    pub(crate) fn filled(&mut self, place: &Place, error: Option<String>) {
         let (level, text) = match error {
             None => (
                 Level::Info,
@@ -311,26 +321,26 @@ impl Node {
     }
 
     /// Reports the local result of a change.
-    pub(super) fn secret_stored(&mut self, asker: NodeId, number: u64, error: Option<String>) {
-        self.send(Message::Secret(SecretMessage::Kept { asker, number, error }));
+    pub(crate) fn stored(&mut self, asker: NodeId, number: u64, error: Option<String>) {
+        self.effects.push_back(Effect::Broadcast(SecretMessage::Kept { asker, number, error }));
     }
 
     /// Stops waiting for members that have left or are outside the transitional set; the latter may have
     /// replied in another view.
-    pub(super) fn secrets_view_changed(&mut self) {
-        self.secrets.synced = None;
-        self.secrets.had.clear();
-        self.secrets.lacking.clear();
-        self.secrets.sync_deadline = None;
-        let ours = &self.view.transitional_members;
-        self.secrets.compared &= self.view.members.iter().all(|id| ours.contains(id));
+    pub(crate) fn view_changed(&mut self, cx: &Context<'_>) {
+        self.synced = None;
+        self.had.clear();
+        self.lacking.clear();
+        self.sync_deadline = None;
+        let ours = &cx.view.transitional_members;
+        self.compared &= cx.view.members.iter().all(|id| ours.contains(id));
         let stayed: BTreeSet<NodeId> =
-            self.view.members.iter().copied().filter(|id| ours.contains(id)).collect();
+            cx.view.members.iter().copied().filter(|id| ours.contains(id)).collect();
         let mut numbers = Vec::new();
-        for (number, asked) in &mut self.secrets.asked {
+        for (number, asked) in &mut self.asked {
             let before = asked.waiting.len();
             for lost in asked.waiting.difference(&stayed) {
-                let name = self.setup.nodes.get(lost).cloned().unwrap_or_default();
+                let name = cx.setup.nodes.get(lost).cloned().unwrap_or_default();
                 asked.errors.push(format!("node {name} was lost before it responded"));
             }
             asked.waiting.retain(|id| stayed.contains(id));
@@ -338,18 +348,23 @@ impl Node {
                 numbers.push(*number);
             }
         }
-        numbers.into_iter().for_each(|number| self.answer_secret(number));
+        numbers.into_iter().for_each(|number| self.reply_if_complete(number));
     }
 
-    fn answer_secret(&mut self, number: u64) {
-        if !self.secrets.asked.get(&number).is_some_and(|asked| asked.waiting.is_empty()) {
+    fn fail(&mut self, client: u64, code: i32, reason: &str) {
+        let response = Response::Failed { code, reason: reason.to_owned() };
+        self.effects.push_back(Effect::Reply(client, response));
+    }
+
+    fn reply_if_complete(&mut self, number: u64) {
+        if !self.asked.get(&number).is_some_and(|asked| asked.waiting.is_empty()) {
             return;
         }
-        let Some(PendingChange { client, errors, .. }) = self.secrets.asked.remove(&number) else {
+        let Some(PendingChange { client, errors, .. }) = self.asked.remove(&number) else {
             return;
         };
         if errors.is_empty() {
-            self.reply(client, Response::Done);
+            self.effects.push_back(Effect::Reply(client, Response::Done));
         } else {
             self.fail(client, exit::ERROR, &errors.join("; "));
         }
