@@ -23,9 +23,7 @@ pub(crate) struct Clock {
 
 impl Clock {
     pub(crate) fn start() -> Clock {
-        let (start, wall) = (since_boot(), wall());
-        let wall_ms = u64::try_from(wall.as_millis()).unwrap_or(u64::MAX);
-        Clock { start, wall_ms, zone_s: zone_s(wall) }
+        Clock { start: since_boot(), wall_ms: wall_ms(), zone_s: zone_s(wall()) }
     }
 
     pub(crate) fn now(&self) -> Instant {

@@ -18,15 +18,16 @@ use cib_store::Requester;
 use crm_api::{EventKind, Response};
 use crm_logging::{Log, panics};
 use crm_node::{Driver, Input, Node, Question};
-use crm_runner::{Agents, FileWorker, KillHandles, Secrets, StartedFiles};
+use crm_runner::{Agents, KillHandles, StartedFiles};
 use crm_settings::environment::Environment;
 use membership_base::Instant;
+use sd_notify::NotifyState;
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 
 use crate::clock::Clock;
 use crate::event_queue::{self, Incoming};
-use crate::heartbeat::{BEAT, ServiceNotifier};
+use crate::heartbeat::{BEAT, ServiceNotifier, notify_manager};
 use crate::ipc::fair_queue::FairQueue;
 use crate::planner::{Computed, Failed, Planner};
 use crate::remote_nodes::RemoteNodes;
@@ -81,13 +82,11 @@ struct Daemon {
     vips: Vips,
     surveys: Surveys,
     remote_nodes: RemoteNodes,
-    secrets: Secrets,
     clock: Clock,
     sender: event_queue::Sender,
     receiver: event_queue::Receiver,
     /// Events that the loop has produced itself; they are handled first.
     own: VecDeque<Input>,
-    errands: FileWorker,
     planner: Planner,
     /// Planning time statistics.
     planning: Durations,
@@ -116,7 +115,7 @@ struct Daemon {
 
 impl Daemon {
     async fn serve(mut self, mut signals: Signals) -> anyhow::Result<i32> {
-        self.alive.ready();
+        notify_manager(NotifyState::Ready);
         loop {
             self.alive.beat();
             self.poll_disks();
@@ -130,10 +129,8 @@ impl Daemon {
             }
             self.poll_problems();
             self.surveys.update(&self.node);
-            let wait = match self.node.poll_timeout() {
-                Some(at) => at.since(self.clock.now()).min(BEAT),
-                None => BEAT,
-            };
+            let wait =
+                self.node.poll_timeout().map_or(BEAT, |at| at.since(self.clock.now()).min(BEAT));
             let wait = self.vips.update(&mut self.node).map_or(wait, |soon| soon.min(wait));
             let mut first = None;
             tokio::select! {
@@ -185,10 +182,9 @@ impl Daemon {
         let sender = self.sender.clone();
         tokio::task::spawn_blocking(move || {
             // A panic is logged and only skips this poll.
-            if let Ok(found) =
-                panics::contain(|| crm_scheduler::overview::unresolved_problems(&cib, time))
-            {
-                sender.send_from_thread(Incoming::Node(Input::Troubles(found)));
+            let find = || crm_scheduler::overview::unresolved_problems(&cib, time);
+            if let Ok(found) = panics::contain(find) {
+                sender.send_from_thread(Input::Troubles(found).into());
             }
         });
     }
@@ -281,7 +277,7 @@ impl Daemon {
     fn handle_internal_events(&mut self) {
         while let Some(input) = self.own.pop_front() {
             if matches!(input, Input::Shutdown | Input::NotPersisted { .. }) {
-                self.alive.stopping();
+                notify_manager(NotifyState::Stopping);
             }
             self.node.handle(self.clock.now(), input);
             self.execute();

@@ -42,25 +42,15 @@ impl ServiceNotifier {
         if let Some(pause) = self.watchdog
             && self.notified_at.is_none_or(|at| at.elapsed() >= pause)
         {
-            notify_manager(&[NotifyState::Watchdog]);
+            notify_manager(NotifyState::Watchdog);
             self.notified_at = Some(Instant::now());
         }
-    }
-
-    /// Notifies the service manager that the daemon is ready.
-    pub(crate) fn ready(&self) {
-        notify_manager(&[NotifyState::Ready]);
-    }
-
-    /// Notifies the service manager of a graceful shutdown, which may take some time.
-    pub(crate) fn stopping(&self) {
-        notify_manager(&[NotifyState::Stopping]);
     }
 }
 
 /// Notifies the service manager, if there is one.
-pub(crate) fn notify_manager(states: &[NotifyState<'_>]) {
-    if let Err(error) = sd_notify::notify(states) {
+pub(crate) fn notify_manager(state: NotifyState<'_>) {
+    if let Err(error) = sd_notify::notify(&[state]) {
         debug!("cannot notify the service manager: {error}");
     }
 }

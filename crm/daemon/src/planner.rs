@@ -62,7 +62,7 @@ impl Planner {
         &self,
         cib: Arc<Doc>,
         now: Time,
-        compute: impl FnOnce(Arc<Doc>, Time) -> Result<(Computed, Plan), String> + Send + 'static,
+        compute: impl FnOnce(Arc<Doc>, Time) -> (Computed, Plan) + Send + 'static,
     ) -> Result<Computed, Failed> {
         let running = Arc::clone(&self.running);
         if running.fetch_add(1, Ordering::Relaxed) > LOST_MAX {
@@ -77,8 +77,7 @@ impl Planner {
         let (done, computed) = oneshot::channel();
         let work = move || {
             let (result, data) = match panics::contain(|| compute(cib, now)) {
-                Ok(Ok((computed, data))) => (Ok(Ok(computed)), Some(data)),
-                Ok(Err(reason)) => (Ok(Err(reason)), None),
+                Ok((computed, data)) => (Ok(computed), Some(data)),
                 Err(panic) => (Err(panic), None),
             };
             running.fetch_sub(1, Ordering::Relaxed);
@@ -94,8 +93,7 @@ impl Planner {
             return Err(Failed { reason, input: None });
         }
         let reason = match tokio::time::timeout(PLAN_TIME, computed).await {
-            Ok(Ok(Ok(Ok(computed)))) => return Ok(computed),
-            Ok(Ok(Ok(Err(reason)))) => return Err(Failed { reason, input: None }),
+            Ok(Ok(Ok(computed))) => return Ok(computed),
             Ok(Ok(Err(panic))) => format!("the policy engine has a bug: {panic}"),
             Ok(Err(_)) => "the policy engine exited without a result".to_owned(),
             Err(_) => format!("the policy engine did not finish within {} s", PLAN_TIME.as_secs()),
@@ -110,7 +108,7 @@ pub(crate) fn compute(
     cib: Arc<Doc>,
     now: Time,
     plan: u32,
-) -> Result<(Computed, Plan), String> {
+) -> (Computed, Plan) {
     let (began, flags) = (Instant::now(), PlanFlags::for_live_cluster());
     let model = match cache.try_lock() {
         Ok(mut cache) => cache.read(&cib, now),
@@ -136,7 +134,7 @@ pub(crate) fn compute(
     let value = model.options.get(series.option()).and_then(cib_model::scan_int);
     let series_max = value.unwrap_or(series.default_max());
     let (took, transition) = (began.elapsed(), std::mem::take(&mut plan.transition));
-    Ok((Computed { cib, now, took, transition, series, series_max }, plan))
+    (Computed { cib, now, took, transition, series, series_max }, plan)
 }
 
 #[cfg(test)]
@@ -165,7 +163,7 @@ mod tests {
             );
             let doc = Arc::new(Doc::parse(&xml).expect("it is XML"));
             let (cache, now) = (Mutex::default(), Time::from_epoch(1_700_000_000));
-            let (plan, _) = compute(&cache, doc, now, 1).expect("a plan");
+            let (plan, _) = compute(&cache, doc, now, 1);
             plan.transition.synapses.iter().any(|s| &*s.action.key == "r_start_0")
         };
         assert!(starts("true"));
@@ -176,7 +174,7 @@ mod tests {
     fn a_plan_does_not_wait_for_one_that_is_still_reading() {
         let cache: Mutex<ModelCache> = Mutex::default();
         let _reading = cache.lock();
-        assert!(compute(&cache, cib(), NOW, 1).is_ok());
+        assert_eq!(compute(&cache, cib(), NOW, 1).0.now, NOW);
     }
 
     #[tokio::test]
@@ -197,16 +195,16 @@ mod tests {
         let held = Arc::new(std::sync::Mutex::new(held));
         for _ in 0..=LOST_MAX {
             let held = Arc::clone(&held);
-            let failed = planner.plan(cib(), NOW, move |_, _| {
+            let failed = planner.plan(cib(), NOW, move |cib, now| {
                 let held = held.lock().unwrap_or_else(|e| e.into_inner());
                 let _ = held.recv();
-                Err(String::new())
+                compute(&Mutex::default(), cib, now, 1)
             });
             let failed = failed.await.err().unwrap();
             assert!(failed.reason.contains("did not finish within"), "{}", failed.reason);
             assert!(failed.input.is_some());
         }
-        let refused = planner.plan(cib(), NOW, |_, _| Err(String::new())).await.err().unwrap();
+        let refused = planner.plan(cib(), NOW, |_, _| panic!("it is not run")).await.err().unwrap();
         assert!(refused.reason.contains("restart the daemon"), "{}", refused.reason);
         drop(release);
     }

@@ -135,9 +135,7 @@ impl RemoteNodes {
             "start" | "migrate_from" => self.connect(operation).await,
             "monitor" | "status" => self.check(node, operation.interval_ms == 0).await,
             "stop" => {
-                let contact = self.contacts().remove(node);
-                if let Some(contact) = contact {
-                    close(contact).await;
+                if self.disconnect(node).await {
                     info!("closed the connection to the remote node {node}");
                 }
                 Outcome::done(code::OK)
@@ -165,10 +163,7 @@ impl RemoteNodes {
             Ok(address) => address,
             Err(reason) => return Outcome::broken(Status::Done, code::NOT_CONFIGURED, reason),
         };
-        let old = self.contacts().remove(node);
-        if let Some(old) = old {
-            close(old).await;
-        }
+        self.disconnect(node).await;
         let (mut refusals, mut foreign) = (0, None);
         loop {
             let (stage, progress) = watch::channel("the remote node does not respond");
@@ -188,10 +183,9 @@ impl RemoteNodes {
                 }
                 Ok(Err(failure)) => failure,
                 // The last attempt may have timed out before reproducing the earlier error.
-                Err(_) => match foreign.take() {
-                    Some(earlier) => earlier,
-                    None => Failure::Other((*progress.borrow()).to_owned()),
-                },
+                Err(_) => {
+                    foreign.take().unwrap_or_else(|| Failure::Other(progress.borrow().to_string()))
+                }
             };
             let reason = format!("cannot connect to {server}, port {port}: {failure}");
             match failure {
@@ -259,18 +253,20 @@ impl RemoteNodes {
     fn contacts(&self) -> MutexGuard<'_, BTreeMap<String, RemoteConnection>> {
         self.contacts.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
 
-async fn close(contact: RemoteConnection) {
-    let (closed, wait) = oneshot::channel();
-    let closing = async {
-        // An error means that the connection has already ended.
-        if contact.orders.send(Order::Close(closed)).await.is_ok() {
-            let _ = wait.await;
-        }
-    };
-    // On timeout, the task continues and exits even without a reply.
-    let _ = timeout(CLOSE_TIME, closing).await;
+    /// Closes the connection to a node, and returns whether there was one.
+    async fn disconnect(&self, node: &str) -> bool {
+        let Some(contact) = self.contacts().remove(node) else { return false };
+        let (closed, wait) = oneshot::channel();
+        let closing = async {
+            // An error means that the connection has already ended.
+            contact.orders.send(Order::Close(closed)).await.ok()?;
+            wait.await.ok()
+        };
+        // On timeout, the task continues and exits even without a reply.
+        let _ = timeout(CLOSE_TIME, closing).await;
+        true
+    }
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use crm_executor::{Operation, RunId, StartedWith};
 use crm_logging::{Log, panics};
 use crm_remote::message::{self, Notice, Proxied};
 use crm_remote::service::{Connection, Effect, Input, Service};
-use crm_runner::{Agents, FileWorker, Inputs, KillHandles, Secrets, StartedFiles, orphans, tasks};
+use crm_runner::{Agents, Inputs, KillHandles, StartedFiles, orphans, tasks};
 use crm_tls::Access;
 use membership_conf::Logging;
 use sd_notify::NotifyState;
@@ -106,17 +106,17 @@ impl Daemon {
         let door = Acceptor::open(address, port, Access::new(&environment), clusters).await?;
         let socket = options.run_dir.join("systole.sock");
         let (requests, _) = ipc::listen(&socket, environment::PAM_SERVICE)?;
-        let errands = FileWorker::start().context("cannot start the file reader thread")?;
-        let secrets = Secrets::new(&options.state_dir);
+        let agents = Agents::new(inputs.clone(), &options.state_dir, log.clone());
+        let agents = agents.context("cannot start the file reader thread")?;
         let clock = Clock::start();
         let mut service = Service::new(left, start_state);
         service.handle(clock.now(), Input::WallClock(clock.wall_ms()));
         info!("waiting for a cluster to connect to port {port}");
-        heartbeat::notify_manager(&[NotifyState::Ready]);
+        heartbeat::notify_manager(NotifyState::Ready);
         Ok(Daemon {
             service,
             tools: Tools::new(&session_prefix()?),
-            agents: Agents::new(inputs.clone(), secrets, errands, log.clone()),
+            agents,
             started,
             kills: KillHandles::default(),
             clock,
@@ -179,7 +179,7 @@ impl Daemon {
     }
 
     fn end(&mut self) {
-        heartbeat::notify_manager(&[NotifyState::Stopping]);
+        heartbeat::notify_manager(NotifyState::Stopping);
         // The port is closed, so that the cluster does not connect again in the meantime.
         self.door = None;
         self.input(Input::End);

@@ -23,6 +23,9 @@ use crate::heartbeat::BEAT;
 use crate::ipc;
 use crate::runtime::{self, Signals};
 use crate::storage::lock;
+use attributes::StandaloneAttributes;
+use executor::StandaloneExecutor;
+use fencer::StandaloneFencer;
 use machine::Machine;
 
 /// Runs the Pacemaker daemon `name` stand-alone until it receives a signal. Returns the process exit status.
@@ -38,13 +41,9 @@ pub fn run_standalone(name: &str, run_dir: &Path, log: &Log) -> anyhow::Result<i
         let (inputs, receiver) = crm_runner::input_channel();
         let clock = Clock::start();
         let machine: Box<dyn Machine> = match name {
-            crm_ipc::ATTRIBUTES => {
-                Box::new(attributes::StandaloneAttributes::new(&host_name()?, clock.now()))
-            }
-            crm_ipc::EXECUTOR => Box::new(executor::StandaloneExecutor::new(inputs, log.clone())?),
-            crm_ipc::FENCER => {
-                Box::new(fencer::StandaloneFencer::new(&host_name()?, &clock, inputs))
-            }
+            crm_ipc::ATTRIBUTES => Box::new(StandaloneAttributes::new(&host_name()?, clock.now())),
+            crm_ipc::EXECUTOR => Box::new(StandaloneExecutor::new(inputs, log.clone())?),
+            crm_ipc::FENCER => Box::new(StandaloneFencer::new(&host_name()?, &clock, inputs)),
             _ => bail!("{name} cannot run in stand-alone mode"),
         };
         info!("{name} successfully started in stand-alone mode, without a cluster");

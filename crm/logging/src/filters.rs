@@ -254,9 +254,8 @@ fn filter(level: LogLevel) -> LevelFilter {
 
 fn facility_named(name: &str) -> Option<Facility> {
     Some(match name {
-        // The facility is unused in this case.
-        "none" => Facility::LOG_DAEMON,
-        "daemon" => Facility::LOG_DAEMON,
+        // With "none", the facility is unused.
+        "none" | "daemon" => Facility::LOG_DAEMON,
         "user" => Facility::LOG_USER,
         "local0" => Facility::LOG_LOCAL0,
         "local1" => Facility::LOG_LOCAL1,

@@ -136,17 +136,14 @@ impl Node {
             doc: setup.cib.clone(),
             part_max: MESSAGE_MAX / 2,
         });
+        let started = setup.started.iter().map(|(id, with)| (id.clone(), with.agent.clone()));
         let controller = Controller::new(crm_controller::Setup {
             local: setup.local,
             nodes: setup.nodes.clone(),
             cluster_name: setup.cluster.clone(),
             incarnation: setup.incarnation,
             wall_ms: setup.wall_ms,
-            left_running: setup
-                .started
-                .iter()
-                .map(|(resource, with)| (resource.clone(), with.agent.clone()))
-                .collect(),
+            left_running: started.collect(),
             patience: setup.patience,
             start_standby: setup.start_standby,
             watchdog: setup.watchdog,
@@ -234,13 +231,19 @@ impl Node {
             Input::AgentFinished { run, outcome } => {
                 self.executor.handle(now, crm_executor::Input::Finished { run, outcome });
             }
-            Input::Metadata { agent, text } => {
+            Input::Metadata { agent, text } | Input::RemoteMetadata { agent, text, .. } => {
                 self.controller.handle(now, crm_controller::Input::Metadata { agent, text });
             }
-            Input::RemoteFinished { .. }
-            | Input::RemoteMetadata { .. }
-            | Input::RemoteStartState { .. }
-            | Input::RemoteLost { .. } => self.remote_input(now, input),
+            Input::RemoteFinished { node, run, outcome } => {
+                self.remotes.handle(now, &node, crm_executor::Input::Finished { run, outcome });
+            }
+            Input::RemoteStartState { node, standby } => {
+                let state = crm_controller::Input::RemoteStartState { node, standby };
+                self.controller.handle(now, state);
+            }
+            Input::RemoteLost { node, reason, claimed } => {
+                self.remote_lost(now, node, reason, claimed)
+            }
             Input::FenceAgentFinished { run, result } => {
                 self.fencer.handle(now, crm_fencer::Input::Finished { run, result });
             }
@@ -432,13 +435,17 @@ impl Node {
         cib_model::Time { seconds, offset: self.setup.zone_s }
     }
 
+    fn log(&mut self, level: Level, text: String) {
+        self.effects.push_back(Effect::Log(level, text));
+    }
+
     fn record(&mut self, now: Instant, fact: Fact) {
         let at_ms = self.wall_ms(now);
         self.effects.push_back(Effect::History { at_ms, fact });
     }
 
-    fn members(&self, view: &View) -> Vec<String> {
-        view.members.iter().filter_map(|id| self.setup.nodes.get(id).cloned()).collect()
+    fn names_of<'a>(&self, nodes: impl IntoIterator<Item = &'a NodeId>) -> Vec<String> {
+        nodes.into_iter().filter_map(|id| self.setup.nodes.get(id).cloned()).collect()
     }
 
     fn send(&mut self, message: Message) {
@@ -453,7 +460,7 @@ impl Node {
                      attributes or clean up failed resources, then restart this daemon",
                     bytes.len()
                 );
-                self.effects.push_back(Effect::Log(Level::Error, text));
+                self.log(Level::Error, text);
             }
             Ok(bytes) => {
                 self.own_sent += u64::from(counts);
@@ -461,8 +468,7 @@ impl Node {
                 self.effects.push_back(Effect::Send { bytes, guarantee: message.guarantee() });
             }
             Err(error) => {
-                let text = format!("a message could not be encoded: {error}");
-                self.effects.push_back(Effect::Log(Level::Error, text));
+                self.log(Level::Error, format!("a message could not be encoded: {error}"));
             }
         }
     }
@@ -477,23 +483,17 @@ impl Node {
         self.waiting_replies.len() >= REPLIES_MAX
     }
 
-    fn new_ticket(&mut self, client: u64) -> u64 {
+    fn new_ticket(&mut self, originator: Originator) -> u64 {
         self.requests += 1;
-        self.fence_tickets.insert(self.requests, Originator::Client(client));
+        self.fence_tickets.insert(self.requests, originator);
         self.requests
     }
 
     fn view_changed(&mut self, now: Instant, view: View) {
         self.alert_members(now, &view);
         let view = self.without_voters(now, view);
-        let lost: Vec<String> = self
-            .view
-            .members
-            .iter()
-            .filter(|m| !view.members.contains(m))
-            .filter_map(|id| self.setup.nodes.get(id).cloned())
-            .collect();
-        let members = self.members(&view);
+        let lost = self.names_of(self.view.members.iter().filter(|m| !view.members.contains(m)));
+        let members = self.names_of(&view.members);
         let quorate = view.quorate;
         let before = std::mem::replace(&mut self.view, view.clone());
         if (before.id, &before.members) != (view.id, &view.members) {
@@ -510,9 +510,7 @@ impl Node {
         self.store.handle(now, cib_store::Input::View(view.clone()));
         self.controller.handle(now, crm_controller::Input::View(view));
         let ours = &self.view.transitional_members;
-        let newcomers = self.view.members.iter().filter(|id| !ours.contains(id));
-        let newcomers: Vec<String> =
-            newcomers.filter_map(|id| self.setup.nodes.get(id).cloned()).collect();
+        let newcomers = self.names_of(self.view.members.iter().filter(|id| !ours.contains(id)));
         let (id, apart) = (self.view.id, !newcomers.is_empty());
         let speaker = ours.iter().min().and_then(|id| self.setup.nodes.get(id).cloned());
         let attributes = crm_attributes::Input::View {
@@ -618,20 +616,9 @@ impl Node {
             Ok(Message::Barrier(message)) => self.barrier_delivered(sender, message),
             Err(error) => {
                 let text = format!("cannot decode a message from node {name}: {error}");
-                self.effects.push_back(Effect::Log(Level::Error, text));
+                self.log(Level::Error, text);
             }
         }
-    }
-
-    fn cib_request(
-        &mut self,
-        now: Instant,
-        client: u64,
-        who: Requester,
-        op: Operation,
-        force: bool,
-    ) {
-        self.submit_to_store(now, Originator::Client(client), who, op, force);
     }
 
     fn submit_to_store(
@@ -705,7 +692,7 @@ impl Node {
         let devices = crm_fencer::Configuration::from(fencing);
         if *self.fencer.configuration() != devices {
             for flaw in devices.flaws() {
-                self.effects.push_back(Effect::Log(Level::Warning, flaw));
+                self.log(Level::Warning, flaw);
             }
             self.fencer.handle(now, crm_fencer::Input::Configure(devices));
         }
@@ -747,9 +734,8 @@ impl Node {
 
     fn warn_of_unsupported(&mut self) {
         let found = cib_model::unsupported(self.store.doc().root());
-        for text in found.iter().filter(|text| !self.unsupported.contains(text)) {
-            self.effects.push_back(Effect::Log(Level::Warning, text.clone()));
-        }
+        let new = found.iter().filter(|text| !self.unsupported.contains(text));
+        self.effects.extend(new.map(|text| Effect::Log(Level::Warning, text.clone())));
         self.unsupported = found;
     }
 }

@@ -268,9 +268,8 @@ fn survivors(interrupted: &[Interrupted]) -> Survivors {
     let mut all = Survivors::new();
     for Interrupted { record, killed, .. } in interrupted {
         if let Some(resource) = &record.action.resource {
-            all.entry(resource.clone())
-                .or_default()
-                .extend(killed.iter().map(|process| process.id));
+            let ids = killed.iter().map(|process| process.id);
+            all.entry(resource.clone()).or_default().extend(ids);
         }
     }
     all

@@ -47,19 +47,22 @@ pub struct Agents {
     inputs: Inputs,
     /// Agents whose metadata was requested.
     described: Arc<Mutex<BTreeSet<Agent>>>,
-    secrets: Secrets,
-    errands: FileWorker,
+    pub secrets: Secrets,
+    pub errands: FileWorker,
     log: Log,
 }
 
 impl Agents {
-    pub fn new(inputs: Inputs, secrets: Secrets, errands: FileWorker, log: Log) -> Agents {
+    /// # Errors
+    /// If the file worker's thread cannot be started.
+    pub fn new(inputs: Inputs, state_dir: &Path, log: Log) -> std::io::Result<Agents> {
+        let (secrets, errands) = (Secrets::new(state_dir), FileWorker::start()?);
         if let Err(error) = std::fs::create_dir_all(TEMPORARY) {
             warn!("cannot create {TEMPORARY}, which some agents need: {error}");
         }
         let (devices, described) = Default::default();
         let deaths = ExitWatcher::new(inputs.clone());
-        Agents { devices, deaths, inputs, described, secrets, errands, log }
+        Ok(Agents { devices, deaths, inputs, described, secrets, errands, log })
     }
 
     /// Runs the agent, and sends its result to the main loop.
@@ -410,9 +413,7 @@ mod tests {
         let operation = operation("nobody", "Nothing");
         let (_kill, killed) = oneshot::channel();
         let (inputs, _receiver) = crate::input_channel();
-        let secrets = Secrets::new(Path::new("/nowhere"));
-        let errands = FileWorker::start().unwrap();
-        let agents = Agents::new(inputs, secrets, errands, Log::start());
+        let agents = Agents::new(inputs, Path::new("/nowhere"), Log::start()).unwrap();
         let outcome = agents.run(operation, killed).await;
         assert_eq!(outcome.code, code::NOT_INSTALLED);
         assert!(outcome.reason.contains("ocf:nobody:Nothing"), "{}", outcome.reason);

@@ -17,17 +17,15 @@ pub(crate) fn log(operation: &Operation, status: Option<i32>, stderr: &str) {
     // "Not running" and "promoted" are normal monitor results.
     let expected = [code::NOT_RUNNING, code::PROMOTED];
     let is_fine = |code| code == code::OK || (is_monitor && expected.contains(&code));
+    let (resource, action) = (&*operation.resource, &*operation.action);
     for line in lines(stderr) {
-        let text = format!("{} {}: {line}", operation.resource, operation.action);
-        let (resource, action) = (&*operation.resource, &*operation.action);
-        match status {
-            Some(code) if is_fine(code) && is_monitor => {
-                debug!(about.resource = resource, about.operation = action, "{text}");
+        let text = format!("{resource} {action}: {line}");
+        match status.filter(|code| is_fine(*code)) {
+            Some(_) if is_monitor => {
+                debug!(about.resource = resource, about.operation = action, "{text}")
             }
-            Some(code) if is_fine(code) => {
-                info!(about.resource = resource, about.operation = action, "{text}");
-            }
-            _ => warn!(about.resource = resource, about.operation = action, "{text}"),
+            Some(_) => info!(about.resource = resource, about.operation = action, "{text}"),
+            None => warn!(about.resource = resource, about.operation = action, "{text}"),
         }
     }
 }

@@ -60,7 +60,7 @@ impl Driver for Daemon {
 
     fn set_aside(&mut self, doc: Doc, reason: String) {
         let (files, why) = (Arc::clone(&self.files), reason.clone());
-        let sent = self.errands.send(move || match files.set_aside(&doc) {
+        let sent = self.agents.errands.send(move || match files.set_aside(&doc) {
             Ok(path) => warn!("{reason}; the other CIB was saved as {}", path.display()),
             Err(error) => error!("{reason}; the other CIB could not be saved: {error}"),
         });
@@ -109,7 +109,7 @@ impl Driver for Daemon {
         options: Vec<(String, String)>,
         timeout_ms: u64,
     ) {
-        let (inputs, secrets) = (self.sender.inputs(), self.secrets.clone());
+        let (inputs, secrets) = (self.sender.inputs(), self.agents.secrets.clone());
         let kill = self.fence_kills.register(run);
         tasks::spawn(async move {
             let result = match secrets.filled_in(device, options.clone()).await {
@@ -138,8 +138,8 @@ impl Driver for Daemon {
     }
 
     fn secrets(&mut self, job: SecretJob) -> Result<(), String> {
-        let (mut secrets, inputs) = (self.secrets.clone(), self.sender.inputs());
-        self.errands.send(move || {
+        let (mut secrets, inputs) = (self.agents.secrets.clone(), self.sender.inputs());
+        self.agents.errands.send(move || {
             job.execute(&mut secrets).into_iter().for_each(|input| inputs.send_from_thread(input));
         })
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::Context;
 use crm_logging::Log;
 use crm_node::Node;
-use crm_runner::{Agents, FileWorker, KillHandles, Secrets, StartedFiles};
+use crm_runner::{Agents, KillHandles, StartedFiles};
 use membership_base::Instant;
 use tracing::{error, info, warn};
 
@@ -114,17 +114,13 @@ impl Daemon {
         let ring = prepared.start(alive.pulse(), limit, orders, move |event| {
             to_loop.send_message(Incoming::Ring(event));
         })?;
-        let errands = FileWorker::start().context("cannot start the file writer thread")?;
-        let secrets = Secrets::new(&options.state_dir);
-        let remote_nodes = RemoteNodes::new(
-            sender.inputs(),
-            &environment,
-            secrets.clone(),
-            errands.clone(),
-            remote.ipc_context(),
-        );
+        let agents = Agents::new(sender.inputs(), &options.state_dir, log.clone())
+            .context("cannot start the file writer thread")?;
+        let (secrets, errands) = (agents.secrets.clone(), agents.errands.clone());
+        let ipc_context = Arc::clone(&remote.ipc_context);
+        let remote_nodes =
+            RemoteNodes::new(sender.inputs(), &environment, secrets, errands, ipc_context);
         let load = LoadMeter::new(environment::action_limit(&environment));
-        let agents = Agents::new(sender.inputs(), secrets.clone(), errands.clone(), log.clone());
         Ok(Daemon {
             node,
             ring,
@@ -139,12 +135,10 @@ impl Daemon {
             agents,
             vips,
             remote_nodes,
-            secrets,
             clock,
             sender,
             receiver,
             own: VecDeque::new(),
-            errands,
             planner: Planner::default(),
             planning: Durations::default(),
             alive,

@@ -39,11 +39,11 @@ pub(crate) struct IpcContext {
     trusted: mpsc::Sender<ClientRequest>,
     others: mpsc::Sender<ClientRequest>,
     slots: Arc<Slots>,
-    pub(super) register: PeerResolver,
+    register: PeerResolver,
     /// The id of the cluster user, once it has been looked up.
     pub(super) cluster: OnceLock<Option<u32>>,
     /// The PAM service that checks passwords.
-    pub(super) pam_service: String,
+    pam_service: String,
 }
 
 impl IpcContext {
@@ -140,10 +140,82 @@ impl IpcContext {
         sink: &mpsc::Sender<ClientRequest>,
     ) -> anyhow::Result<()> {
         let (turns, answers) = mpsc::channel(limits.ahead);
-        let peer = Peer { who, register: &self.register, pam_service: &self.pam_service };
         let (reader, writer) = (BufReader::new(reader), BufWriter::new(writer));
-        tokio::try_join!(take(reader, limits, peer, sink, turns), answer(writer, answers))?;
+        tokio::try_join!(self.take(reader, limits, who, sink, turns), answer(writer, answers))?;
         Ok(())
+    }
+
+    /// Authenticates a user on another host, and returns the identity and user id.
+    pub(super) async fn log_in(
+        &self,
+        login: Login,
+        from: IpAddr,
+    ) -> Result<(Requester, u32), Response> {
+        let user = login.user.clone();
+        let checked = login::check(&self.register, &self.pam_service, login, from).await;
+        checked.map_err(|refusal| login::refuse(&user, from, refusal))
+    }
+
+    /// Checks another user's password on behalf of this peer.
+    async fn check_login(&self, peer: &Requester, login: Login, from: &str) -> Response {
+        if !is_trusted(&peer.user) {
+            let reason =
+                format!("user {} is not permitted to verify other users' passwords", peer.user);
+            return Response::Failed { code: exit::INSUFFICIENT_PRIVILEGES, reason };
+        }
+        let Ok(from) = from.parse::<IpAddr>() else {
+            return failed(exit::USAGE, format!("'{from}' is not an IP address"));
+        };
+        match self.log_in(login, from).await {
+            Ok((who, _)) => {
+                info!("user {} logged in to {} from {from}", who.user, peer.client);
+                Response::User(who.user)
+            }
+            Err(refusal) => refusal,
+        }
+    }
+
+    /// Reads requests until the client disconnects, as far ahead of the replies as `turns` allows.
+    async fn take(
+        &self,
+        mut stream: impl AsyncRead + Unpin,
+        limits: Limits,
+        peer: Requester,
+        sink: &mpsc::Sender<ClientRequest>,
+        turns: mpsc::Sender<Answers>,
+    ) -> anyhow::Result<()> {
+        let mut begin = limits.begin;
+        let mut who = peer.clone();
+        loop {
+            let response = match next_request(&mut stream, limits.frame, begin.take()).await {
+                Ok(Some(request)) if limits.remote && !is_served_remotely(&request) => {
+                    let reason = "this request is supported only on a cluster node";
+                    failed(exit::INSUFFICIENT_PRIVILEGES, reason)
+                }
+                Ok(Some(Request::ActFor { user, groups })) => {
+                    match self.register.on_behalf_of(&peer, user, groups).await {
+                        Ok(other) => {
+                            who = other;
+                            Response::Done
+                        }
+                        Err((code, reason)) => failed(code, reason),
+                    }
+                }
+                Ok(Some(Request::CheckLogin { login, from })) => {
+                    self.check_login(&peer, login, &from).await
+                }
+                Ok(Some(request)) => {
+                    let (answer, answers) =
+                        mpsc::channel(if request.subscribes() { BACKLOG_MAX } else { 1 });
+                    turns.send(answers).await?;
+                    sink.send(ClientRequest { who: who.clone(), request, answer }).await?;
+                    continue;
+                }
+                Ok(None) => return Ok(()),
+                Err((code, reason)) => return reply_in_order(&turns, failed(code, reason)).await,
+            };
+            reply_in_order(&turns, response).await?;
+        }
     }
 }
 
@@ -193,75 +265,6 @@ fn refuse(stream: &UnixStream, code: i32, reason: String) {
 
 /// The replies to one request.
 type Answers = mpsc::Receiver<Response>;
-
-/// The client of a connection.
-struct Peer<'a> {
-    who: Requester,
-    register: &'a PeerResolver,
-    pam_service: &'a str,
-}
-
-impl Peer<'_> {
-    /// Checks another user's password on behalf of this peer.
-    async fn check_login(&self, login: Login, from: &str) -> Response {
-        if !is_trusted(&self.who.user) {
-            let reason =
-                format!("user {} is not permitted to verify other users' passwords", self.who.user);
-            return Response::Failed { code: exit::INSUFFICIENT_PRIVILEGES, reason };
-        }
-        let Ok(from) = from.parse::<IpAddr>() else {
-            return failed(exit::USAGE, format!("'{from}' is not an IP address"));
-        };
-        let user = login.user.clone();
-        match login::check(self.register, self.pam_service, login, from).await {
-            Ok((who, _)) => {
-                info!("user {} logged in to {} from {from}", who.user, self.who.client);
-                Response::User(who.user)
-            }
-            Err(refusal) => login::refuse(&user, from, refusal),
-        }
-    }
-}
-
-/// Reads requests until the client disconnects, as far ahead of the replies as `turns` allows.
-async fn take(
-    mut stream: impl AsyncRead + Unpin,
-    limits: Limits,
-    peer: Peer<'_>,
-    sink: &mpsc::Sender<ClientRequest>,
-    turns: mpsc::Sender<Answers>,
-) -> anyhow::Result<()> {
-    let mut begin = limits.begin;
-    let mut who = peer.who.clone();
-    loop {
-        let response = match next_request(&mut stream, limits.frame, begin.take()).await {
-            Ok(Some(request)) if limits.remote && !is_served_remotely(&request) => {
-                let reason = "this request is supported only on a cluster node";
-                failed(exit::INSUFFICIENT_PRIVILEGES, reason)
-            }
-            Ok(Some(Request::ActFor { user, groups })) => {
-                match peer.register.on_behalf_of(&peer.who, user, groups).await {
-                    Ok(other) => {
-                        who = other;
-                        Response::Done
-                    }
-                    Err((code, reason)) => failed(code, reason),
-                }
-            }
-            Ok(Some(Request::CheckLogin { login, from })) => peer.check_login(login, &from).await,
-            Ok(Some(request)) => {
-                let (answer, answers) =
-                    mpsc::channel(if request.subscribes() { BACKLOG_MAX } else { 1 });
-                turns.send(answers).await?;
-                sink.send(ClientRequest { who: who.clone(), request, answer }).await?;
-                continue;
-            }
-            Ok(None) => return Ok(()),
-            Err((code, reason)) => return reply_in_order(&turns, failed(code, reason)).await,
-        };
-        reply_in_order(&turns, response).await?;
-    }
-}
 
 /// Replies in request order without involving the main loop.
 async fn reply_in_order(turns: &mpsc::Sender<Answers>, response: Response) -> anyhow::Result<()> {

@@ -33,14 +33,8 @@ struct UserQueue<Q> {
 
 impl<Q> Default for FairQueue<Q> {
     fn default() -> FairQueue<Q> {
-        FairQueue { trusted: UserQueue::default(), others: UserQueue::default() }
-    }
-}
-
-impl<Q> Default for UserQueue<Q> {
-    fn default() -> UserQueue<Q> {
-        let (waiting, running, in_flight) = Default::default();
-        UserQueue { waiting, running, in_flight }
+        let new = || UserQueue { waiting: [].into(), running: [].into(), in_flight: [].into() };
+        FairQueue { trusted: new(), others: new() }
     }
 }
 

@@ -97,12 +97,8 @@ impl PeerResolver {
         let known = within(&self.lookups, LOOKUP_TIMEOUT, look_up).await;
         let known = known.ok_or_else(|| lookup_timed_out(&format!("user {user}"), user))?;
         let member = known.filter(|(_, groups)| groups.iter().any(|group| group == GROUP));
-        let (known, groups) = member.ok_or_else(|| {
-            (
-                exit::INSUFFICIENT_PRIVILEGES,
-                format!("the user is not a member of the group {GROUP}"),
-            )
-        })?;
+        let reason = format!("the user is not a member of the group {GROUP}");
+        let (known, groups) = member.ok_or((exit::INSUFFICIENT_PRIVILEGES, reason))?;
         let client = format!("a tool on {from}");
         let id = known.uid.as_raw();
         Ok((Requester { user: known.name, groups, client, ..Requester::default() }, id))

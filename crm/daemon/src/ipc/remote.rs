@@ -22,7 +22,6 @@ use tokio_rustls::server::TlsStream;
 use tracing::{debug, info, warn};
 
 use super::connection::{IpcContext, send};
-use super::login;
 
 /// Maximum number of connections from other hosts.
 const CONNECTIONS_MAX: usize = 64;
@@ -37,7 +36,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// The listener for other hosts.
 pub(crate) struct Remote {
-    ipc_context: Arc<IpcContext>,
+    pub(crate) ipc_context: Arc<IpcContext>,
     /// 0 if not listening.
     port: u16,
     /// The accept task. Aborting it closes all its connections.
@@ -47,11 +46,6 @@ pub(crate) struct Remote {
 impl Remote {
     pub(super) fn new(ipc_context: Arc<IpcContext>) -> Remote {
         Remote { ipc_context, port: 0, door: None }
-    }
-
-    /// The shared state that serves requests from other hosts.
-    pub(crate) fn ipc_context(&self) -> Arc<IpcContext> {
-        Arc::clone(&self.ipc_context)
     }
 
     /// Switches to listening on this port; 0 closes all connections.
@@ -149,28 +143,16 @@ impl Acceptor {
         // Keepalive releases the slot of a client whose host is gone.
         let _ = socket2::SockRef::from(&stream).set_keepalive(true);
         let begun = timeout(LOGIN_TIME, self.begin(stream)).await;
-        let (mut stream, login) =
-            match begun.unwrap_or_else(|_| Err("the client timed out".to_owned())) {
-                Ok(begun) => begun,
-                Err(reason) => {
-                    debug!("refused a connection from {}: {reason}", from.ip());
-                    return None;
-                }
-            };
+        let begun = begun.unwrap_or_else(|_| Err("the client timed out".to_owned()));
+        let log = |reason: &String| debug!("refused a connection from {}: {reason}", from.ip());
+        let (mut stream, login) = begun.inspect_err(log).ok()?;
         let user = login.user.clone();
-        let known = login::check(
-            &self.ipc_context.register,
-            &self.ipc_context.pam_service,
-            login,
-            from.ip(),
-        )
-        .await;
-        let (response, known) = match known {
+        let (response, known) = match self.ipc_context.log_in(login, from.ip()).await {
             Ok(known) => {
                 info!("user {user} logged in from {}", from.ip());
                 (Response::Done, Some(known))
             }
-            Err(refusal) => (login::refuse(&user, from.ip(), refusal), None),
+            Err(refusal) => (refusal, None),
         };
         let frame = crm_ipc::encode(&response).ok()?;
         timeout(LOGIN_TIME, send(&mut stream, &frame)).await.ok()?.ok()?;

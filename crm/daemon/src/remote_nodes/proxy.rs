@@ -104,9 +104,7 @@ impl Tools {
                 let service = open.service.clone();
                 open.requests.spawn(async move { caller.serve(&service, message).await });
             }
-            Proxied::Destroy { session } => {
-                self.sessions.remove(&session);
-            }
+            Proxied::Destroy { session } => _ = self.sessions.remove(&session),
             Proxied::ShutdownRequest => self.shut_down(),
             // Only the cluster sends these.
             Proxied::Response { .. }
@@ -413,14 +411,12 @@ impl Caller {
         // Release the permit: the operations being waited for may need permits for their own requests.
         let mut turn = (!matches!(request, Ok(Request::AwaitIdle { .. } | Request::Ping { .. })))
             .then_some(turn);
-        let mut answers = match request {
-            Ok(request) => {
-                let user = self.user(&request);
-                match self.ipc_context.ask(user, self.client.clone(), request).await {
-                    Ok(answers) => answers,
-                    Err(refusal) => return self.respond(frame_of(refusal)).await,
-                }
-            }
+        let ask = async {
+            let request = request?;
+            self.ipc_context.ask(self.user(&request), self.client.clone(), request).await
+        };
+        let mut answers = match ask.await {
+            Ok(answers) => answers,
             Err(refusal) => return self.respond(frame_of(refusal)).await,
         };
         let mut is_first = true;

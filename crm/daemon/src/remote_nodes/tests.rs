@@ -35,7 +35,7 @@ fn cluster(directory: &tempfile::TempDir) -> (RemoteNodes, mpsc::Receiver<Input>
             &environment(directory, "ours"),
             secrets,
             errands,
-            remote.ipc_context(),
+            remote.ipc_context.clone(),
         ),
         receiver,
     )

@@ -82,9 +82,8 @@ impl Translator {
                 sink(RingEvent::Logging(Box::new(config.logging.clone())));
                 let votes_only = config.votes_only();
                 if self.on_corosync && votes_only.contains(&self.local) {
-                    return sink(RingEvent::Node(Input::Fail {
-                        reason: VOTE_ONLY_ERROR.to_owned(),
-                    }));
+                    let reason = VOTE_ONLY_ERROR.to_owned();
+                    return sink(RingEvent::Node(Input::Fail { reason }));
                 }
                 sink(RingEvent::Node(Input::Configured {
                     nodes: config.names(),
@@ -100,9 +99,7 @@ impl Translator {
                 self.progress.gathers.store(true, Ordering::Release);
                 sink(RingEvent::Gathering(describe(reason, &self.names)));
             }
-            Event::Paused(pause) => {
-                info!("this process was paused for {} ms", pause.as_millis());
-            }
+            Event::Paused(pause) => info!("this process was paused for {} ms", pause.as_millis()),
             Event::Outage { node, link, failed } => {
                 sink(RingEvent::Node(Input::LinkOutage { node, link, failed }));
             }

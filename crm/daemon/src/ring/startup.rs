@@ -8,7 +8,7 @@ use anyhow::{Context, bail};
 use membership_base::{Incarnation, NodeId};
 use membership_clients::{Clients, Order};
 use membership_conf::{Config, Watchdog};
-use membership_transport::{self as transport, Event, Pulse, Transport};
+use membership_transport::{self as transport, Pulse, Transport};
 use membership_witness::Device;
 
 use super::Ring;
@@ -85,6 +85,9 @@ impl Prepared {
         };
         let report = move |event| translator.handle(event, &sink);
         let transport: Box<dyn transport::Membership> = if on_corosync {
+            #[cfg(not(feature = "corosync"))]
+            bail!("this program was built without the feature 'corosync'");
+            #[cfg(feature = "corosync")]
             self.join_corosync(pulse, Box::new(report))?
         } else {
             let (run_dir, file) = (&self.options.run_dir, &self.options.config);
@@ -113,7 +116,7 @@ impl Prepared {
     fn join_corosync(
         self,
         pulse: Pulse,
-        sink: Box<dyn FnMut(Event) + Send>,
+        sink: Box<dyn FnMut(transport::Event) + Send>,
     ) -> anyhow::Result<Box<dyn transport::Membership>> {
         let options = membership_corosync::Options {
             config: self.config,
@@ -124,14 +127,5 @@ impl Prepared {
         };
         let corosync = membership_corosync::Corosync::start(options, sink);
         Ok(Box::new(corosync.map_err(anyhow::Error::msg)?))
-    }
-
-    #[cfg(not(feature = "corosync"))]
-    fn join_corosync(
-        self,
-        _: Pulse,
-        _: Box<dyn FnMut(Event) + Send>,
-    ) -> anyhow::Result<Box<dyn transport::Membership>> {
-        anyhow::bail!("this program was built without the feature 'corosync'")
     }
 }

@@ -1,7 +1,7 @@
 //! SBD disks through which other nodes fence this one. Each has its own thread, because any of them may hang.
 //! [`fence_agents_sbd::Watcher`] decides how to act on their messages.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::mpsc::{
     Receiver, RecvTimeoutError, Sender, SyncSender, TrySendError, channel, sync_channel,
 };
@@ -177,8 +177,8 @@ impl Disks {
                 let why = disks.watcher.errors(began.elapsed()).join("; ");
                 bail!("a majority of the disks in SBD_DEVICE is unusable: {why}");
             }
-            if let Ok(report) = disks.reports.recv_timeout(POLL_INTERVAL) {
-                disks.take(report);
+            if let Ok(Report { began, disk, seen }) = disks.reports.recv_timeout(POLL_INTERVAL) {
+                disks.watcher.handle(began, disk, seen);
             }
             while let Some(effect) = disks.watcher.poll_effect() {
                 if let Effect::Refuse(reason) = effect {
@@ -196,14 +196,10 @@ impl Disks {
         Ok(disks)
     }
 
-    fn take(&mut self, report: Report) {
-        self.watcher.handle(report.began, report.disk, report.seen);
-    }
-
     /// Returns the next command from another node.
     pub(crate) fn next(&mut self) -> Option<Order> {
-        while let Ok(report) = self.reports.try_recv() {
-            self.take(report);
+        while let Ok(Report { began, disk, seen }) = self.reports.try_recv() {
+            self.watcher.handle(began, disk, seen);
         }
         while let Some(effect) = self.watcher.poll_effect() {
             if let Some(order) = self.execute(effect) {
@@ -319,7 +315,10 @@ impl<W: Fn()> Thread<W> {
 
     /// Polls this node's slot until an error occurs.
     fn watch(&self) -> Result<Ended, Error> {
-        let mut disk = self.open(&self.path)?;
+        let mut disk = Disk::open(&self.path)?;
+        if disk.header().timeouts != self.timeouts {
+            return Err(Error::OtherTimeouts);
+        }
         let slot = disk.claim(&self.node)?;
         let checks_every = Duration::from_secs(self.timeouts.loop_s.into());
         let mut checked = None::<Instant>;
@@ -349,14 +348,6 @@ impl<W: Fn()> Thread<W> {
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return Ok(Ended),
             }
-        }
-    }
-
-    fn open(&self, path: &Path) -> Result<Disk, Error> {
-        let disk = Disk::open(path)?;
-        match disk.header().timeouts == self.timeouts {
-            true => Ok(disk),
-            false => Err(Error::OtherTimeouts),
         }
     }
 

@@ -7,7 +7,7 @@ use crm_api::alone::{Answer, Call, Command, Event, EventKind};
 use crm_api::{Request, Response, exit};
 use crm_executor::{Agent, Effect, Executor, Input, Operation, Report, RunId, Status, code};
 use crm_logging::Log;
-use crm_runner::{Agents, FileWorker, Inputs, KillHandles, Secrets};
+use crm_runner::{Agents, Inputs, KillHandles};
 use membership_base::Instant;
 use tokio::sync::mpsc;
 
@@ -39,11 +39,10 @@ pub(super) struct StandaloneExecutor {
 
 impl StandaloneExecutor {
     pub(super) fn new(inputs: Inputs, log: Log) -> anyhow::Result<StandaloneExecutor> {
-        let errands = FileWorker::start().context("cannot start the file reader thread")?;
-        let secrets = Secrets::new(&Options::default().state_dir);
+        let agents = Agents::new(inputs, &Options::default().state_dir, log);
         Ok(StandaloneExecutor {
             executor: Executor::default(),
-            agents: Agents::new(inputs, secrets, errands, log),
+            agents: agents.context("cannot start the file reader thread")?,
             kills: KillHandles::default(),
             resources: BTreeMap::new(),
             audiences: BTreeMap::new(),

@@ -140,7 +140,8 @@ impl Machine for StandaloneFencer {
                 return self.handle(now, request);
             }
             Request::ConfirmFenced { target } => {
-                self.handle(now, Input::Confirm { target, incarnation: None, client: who.client });
+                let confirm = Input::Confirm { target, incarnation: None, client: who.client };
+                self.handle(now, confirm);
                 Response::Done
             }
             Request::ClearFencingHistory { target } => {

@@ -181,12 +181,10 @@ impl Writer {
 /// Logs when writes start failing and when they recover.
 fn log_change(fails: &mut bool, result: std::io::Result<()>, what: &str) {
     match (&result, *fails) {
-        (Err(error), false) => {
-            warn!(
-                "{what}: {error}; this does not affect resources; check that the disk has free \
+        (Err(error), false) => warn!(
+            "{what}: {error}; this does not affect resources; check that the disk has free \
                  space"
-            );
-        }
+        ),
         (Ok(()), true) => info!("resolved: {what}"),
         _ => {}
     }

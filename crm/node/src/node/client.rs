@@ -5,7 +5,7 @@ use crm_api::{EventKind, Info, Request, Response, exit};
 use crm_attributes::Update;
 use membership_base::{Instant, NodeId};
 
-use super::Node;
+use super::{Node, Originator};
 use crate::authorization::{self, Authorization, is_restricted};
 use crate::query::{Answer, Asked, Outcome, Question};
 use crate::{Effect, Message, REQUEST_MAX};
@@ -64,7 +64,7 @@ impl Node {
         match answer.0 {
             Outcome::Reply(response) => self.reply(id, response),
             Outcome::Change { who, operation, force } => {
-                self.cib_request(now, id, who, operation, force);
+                self.submit_to_store(now, Originator::Client(id), who, operation, force);
             }
             Outcome::Act { who, request } => self.permitted(now, id, who, request),
         }
@@ -86,7 +86,9 @@ impl Node {
             return self.fail(id, exit::BUSY, reason);
         }
         match request {
-            Request::Cib { operation, force } => self.cib_request(now, id, who, operation, force),
+            Request::Cib { operation, force } => {
+                self.submit_to_store(now, Originator::Client(id), who, operation, force)
+            }
             Request::KeepSecret(change) => {
                 self.with_secrets(now, |secrets, cx| secrets.request_change(cx, id, change))
             }
@@ -111,12 +113,22 @@ impl Node {
                 self.attributes.handle(now, crm_attributes::Input::Refresh);
                 self.reply(id, Response::Done);
             }
+            Request::Fence { action, .. } if !matches!(&*action, "reboot" | "off" | "on") => {
+                let reason = format!("'{action}' is not a fencing action: use reboot, off or on");
+                self.fail(id, exit::USAGE, &reason);
+            }
             Request::Fence { target, action, timeout_ms, delay_ms, tag } => {
-                let client = match tag {
-                    Some(tag) => format!("{}.{tag}", who.client),
-                    None => who.client,
+                let input = crm_fencer::Input::Request {
+                    ticket: self.new_ticket(Originator::Client(id)),
+                    incarnation: self.controller.incarnation(&target),
+                    target,
+                    action,
+                    client: tag.map_or(who.client.clone(), |tag| format!("{}.{tag}", who.client)),
+                    timeout_ms,
+                    unless_returned: false,
+                    delay_ms,
                 };
-                self.fence_request(now, id, client, (target, action), (timeout_ms, delay_ms));
+                self.fencer.handle(now, input);
             }
             Request::ConfirmFenced { target } if !self.may_need_fencing(&target) => {
                 let nodes: Vec<&str> = self.setup.nodes.values().map(String::as_str).collect();
@@ -140,16 +152,12 @@ impl Node {
                 self.fencer.handle(now, crm_fencer::Input::Forget { target });
                 self.reply_when_delivered(id, Response::Done);
             }
-            Request::Readiness => {
-                self.show(id, who, Response::Readiness(self.fencer.readiness()));
-            }
+            Request::Readiness => self.show(id, who, Response::Readiness(self.fencer.readiness())),
             Request::FencingDevices { target } => {
                 let ids = self.fencer.devices_for(target.as_deref());
                 self.show(id, who, Response::Devices(ids));
             }
-            Request::ForgetResource { node, resource } => {
-                self.forget_request(id, node, resource);
-            }
+            Request::ForgetResource { node, resource } => self.forget_request(id, node, resource),
             Request::FailResource { node, resource } => {
                 let reason =
                     format!("Simulated failure, requested by {} ({})", who.client, who.user);
@@ -262,35 +270,6 @@ impl Node {
             || self.fencer.history().any(|record| record.target == node)
     }
 
-    fn fence_request(
-        &mut self,
-        now: Instant,
-        id: u64,
-        client: String,
-        (target, action): (String, String),
-        (timeout_ms, delay_ms): (u64, Option<u64>),
-    ) {
-        if !matches!(action.as_str(), "reboot" | "off" | "on") {
-            let reason = format!("'{action}' is not a fencing action: use reboot, off or on");
-            self.fail(id, exit::USAGE, &reason);
-            return;
-        }
-        let (ticket, incarnation) = (self.new_ticket(id), self.controller.incarnation(&target));
-        self.fencer.handle(
-            now,
-            crm_fencer::Input::Request {
-                ticket,
-                target,
-                action,
-                incarnation,
-                client,
-                timeout_ms,
-                unless_returned: false,
-                delay_ms,
-            },
-        );
-    }
-
     fn forget_request(&mut self, id: u64, node: Option<String>, resource: Option<String>) {
         let is_meant = |name: &String| node.as_ref().is_none_or(|n| n == name);
         let members = self.setup.nodes.iter().filter(|(_, name)| is_meant(name));
@@ -357,6 +336,8 @@ impl Node {
     /// The state of this node and of the cluster.
     fn info(&self, now: Instant) -> Info {
         let name_of = |id| self.setup.nodes.get(&id).cloned();
+        let node =
+            |(id, name): (&NodeId, &String)| (*id, name.clone(), self.view.members.contains(id));
         Info {
             local: self.setup.local,
             name: self.name().to_owned(),
@@ -364,12 +345,7 @@ impl Node {
             dc: self.controller.dc().and_then(name_of),
             state: self.controller.phase().name().to_owned(),
             quorate: self.view.quorate,
-            nodes: self
-                .setup
-                .nodes
-                .iter()
-                .map(|(id, name)| (*id, name.clone(), self.view.members.contains(id)))
-                .collect(),
+            nodes: self.setup.nodes.iter().map(node).collect(),
             awaited: self.controller.awaited(now),
             fenced: self.controller.fenced_nodes(),
             detained: self.controller.blocked_shutdown_nodes(),

@@ -35,7 +35,7 @@ impl Node {
                 E::Broadcast(message) => self.send(Message::Secret(message)),
                 E::Run(job) => self.effects.push_back(Effect::Secrets(job)),
                 E::Reply(client, response) => self.reply(client, response),
-                E::Log(level, text) => self.effects.push_back(Effect::Log(level, text)),
+                E::Log(level, text) => self.log(level, text),
                 E::Synced(seen) => {
                     self.sync_unreported = true;
                     self.report_synced(now);
@@ -72,16 +72,17 @@ impl Node {
     }
 
     pub(super) fn store_effect(&mut self, now: Instant, effect: cib_store::Effect) {
+        use cib_store::Effect as E;
         match effect {
-            cib_store::Effect::Broadcast(message) => self.send(Message::Cib(message)),
-            cib_store::Effect::Persist { save, version } => {
+            E::Broadcast(message) => self.send(Message::Cib(message)),
+            E::Persist { save, version } => {
                 // This scans all resources, which is too expensive for every change.
                 if matches!(save, Save::Whole(_)) {
                     self.warn_of_unsupported();
                 }
                 self.effects.push_back(Effect::Persist { save, version });
             }
-            cib_store::Effect::Reply { id, result } => match self.cib_requests.remove(&id) {
+            E::Reply { id, result } => match self.cib_requests.remove(&id) {
                 Some(Originator::Client(client)) => {
                     self.reply(client, result.map_or_else(refusal, |()| Response::Cib(None)));
                 }
@@ -90,13 +91,13 @@ impl Node {
                     let refused = |e: &StoreError| e.kind != ErrorKind::Overtaken;
                     if let Some(error) = result.err().filter(refused) {
                         let text = format!("the {name}'s change of the CIB was refused: {error}");
-                        self.effects.push_back(Effect::Log(Level::Error, text));
+                        self.log(Level::Error, text);
                     }
                 }
                 Some(Originator::TakeBack) => self.rollback_finished(result),
                 Some(Originator::Controller(_)) | None => {}
             },
-            cib_store::Effect::Changed { old, new, patch, config_changed, origin, asked } => {
+            E::Changed { old, new, patch, config_changed, origin, asked } => {
                 self.forget_removed(now);
                 if !self.config_seen {
                     self.configure(now);
@@ -124,7 +125,7 @@ impl Node {
                     let text = format!(
                         "{by} changed or removed CIB entries that the cluster maintains: restoring them"
                     );
-                    self.effects.push_back(Effect::Log(Level::Notice, text));
+                    self.log(Level::Notice, text);
                     self.attributes.handle(now, crm_attributes::Input::Refresh);
                 }
                 if config_changed {
@@ -134,15 +135,11 @@ impl Node {
                 self.controller.handle(now, crm_controller::Input::CibChanged(change));
                 self.effects.push_back(Effect::Event(EventKind::CibChanged(Some(changes))));
             }
-            cib_store::Effect::SetAside { doc, reason } => {
-                self.effects.push_back(Effect::SetAside { doc, reason });
-            }
-            cib_store::Effect::Warning(text) => {
-                self.effects.push_back(Effect::Log(Level::Warning, text));
-            }
-            cib_store::Effect::Failed(reason) => self.end(now, &reason),
-            cib_store::Effect::CannotWrite(reason) => self.cannot_write(now, &reason),
-            cib_store::Effect::Synced { .. } => {
+            E::SetAside { doc, reason } => self.effects.push_back(Effect::SetAside { doc, reason }),
+            E::Warning(text) => self.log(Level::Warning, text),
+            E::Failed(reason) => self.end(now, &reason),
+            E::CannotWrite(reason) => self.cannot_write(now, &reason),
+            E::Synced { .. } => {
                 self.rename(now);
                 self.forget_removed(now);
                 self.configure(now);
@@ -160,9 +157,10 @@ impl Node {
     }
 
     pub(super) fn attributes_effect(&mut self, now: Instant, effect: crm_attributes::Effect) {
+        use crm_attributes::Effect as E;
         match effect {
-            crm_attributes::Effect::Broadcast(message) => self.send(Message::Attributes(message)),
-            crm_attributes::Effect::Write(written) => {
+            E::Broadcast(message) => self.send(Message::Attributes(message)),
+            E::Write(written) => {
                 self.alert_attributes(now, &written);
                 let updates = cib::attribute_updates(written, &self.setup.nodes);
                 let operation = Operation::record(&updates);
@@ -170,12 +168,8 @@ impl Node {
                 let asker = Originator::Machine { name: "attribute manager", before_plan: true };
                 self.submit_to_store(now, asker, who, operation, true);
             }
-            crm_attributes::Effect::Log(text) => {
-                self.effects.push_back(Effect::Log(Level::Info, text));
-            }
-            crm_attributes::Effect::Error(text) => {
-                self.effects.push_back(Effect::Log(Level::Error, text));
-            }
+            E::Log(text) => self.log(Level::Info, text),
+            E::Error(text) => self.log(Level::Error, text),
         }
     }
 
@@ -187,11 +181,12 @@ impl Node {
     }
 
     pub(super) fn fencer_effect(&mut self, now: Instant, effect: crm_fencer::Effect) {
+        use crm_fencer::Effect as E;
         match effect {
-            crm_fencer::Effect::Broadcast(message)
+            E::Broadcast(message)
                 if message.is_optional() && message.since() > self.view.version => {}
-            crm_fencer::Effect::Broadcast(message) => self.send(Message::Fencer(message)),
-            crm_fencer::Effect::Run { run, agent, options, timeout_ms, .. }
+            E::Broadcast(message) => self.send(Message::Fencer(message)),
+            E::Run { run, agent, options, timeout_ms, .. }
                 if agent == cib_model::WATCHDOG_AGENT =>
             {
                 let cluster = cib_model::cluster_options(self.cib().root(), self.local_time(now));
@@ -199,20 +194,13 @@ impl Node {
                     all.run(cx, run, &options, &cluster, timeout_ms)
                 });
             }
-            crm_fencer::Effect::Run { run, device, agent, options, timeout_ms } => {
-                self.effects.push_back(Effect::RunFenceAgent {
-                    run,
-                    device,
-                    agent,
-                    options,
-                    timeout_ms,
-                });
+            E::Run { run, device, agent, options, timeout_ms } => {
+                let effect = Effect::RunFenceAgent { run, device, agent, options, timeout_ms };
+                self.effects.push_back(effect);
             }
-            crm_fencer::Effect::EndRun { run } => {
-                self.effects.push_back(Effect::KillFenceAgent { run });
-            }
-            crm_fencer::Effect::Log(text) => self.effects.push_back(Effect::Log(Level::Info, text)),
-            crm_fencer::Effect::Readiness(changed) => {
+            E::EndRun { run } => self.effects.push_back(Effect::KillFenceAgent { run }),
+            E::Log(text) => self.log(Level::Info, text),
+            E::Readiness(changed) => {
                 for verdict in crm_fencer::Verdict::all(&changed) {
                     self.alert_readiness(now, &verdict);
                     let level = match verdict.state {
@@ -220,20 +208,20 @@ impl Node {
                         Ready::Reduced => Level::Warning,
                         Ready::Yes | Ready::Unknown => Level::Notice,
                     };
-                    self.effects.push_back(Effect::Log(level, verdict.to_string()));
+                    self.log(level, verdict.to_string());
                 }
                 let events = changed.into_iter().map(EventKind::Readiness).map(Effect::Event);
                 self.effects.extend(events);
             }
-            crm_fencer::Effect::PoweredOff { target } => {
+            E::PoweredOff { target } => {
                 self.controller.handle(now, crm_controller::Input::PoweredOff { target });
             }
-            crm_fencer::Effect::LockedOut { target } => {
+            E::LockedOut { target } => {
                 let delete = crm_attributes::Change::Delete;
                 let update = crm_attributes::Update::new(&target, crm_graph::NODE_UNFENCED, delete);
                 self.send(Message::Attributes(crm_attributes::Message::Update(vec![update])));
             }
-            crm_fencer::Effect::Ended { tickets, record, outdated } => {
+            E::Ended { tickets, record, outdated } => {
                 self.alert_fencing(now, &record);
                 self.effects.extend(record.left_off().map(|text| Effect::Log(Level::Error, text)));
                 let error = match &record.state {
@@ -276,8 +264,9 @@ impl Node {
     }
 
     pub(super) fn executor_effect(&mut self, now: Instant, effect: crm_executor::Effect) {
+        use crm_executor::Effect as E;
         match effect {
-            crm_executor::Effect::Run { run, operation, keep } => {
+            E::Run { run, operation, keep } => {
                 // During an emergency stop, the other nodes recover this node's resources.
                 assert!(
                     !self.ending || !operation.may_activate(),
@@ -287,24 +276,19 @@ impl Node {
                 );
                 self.effects.push_back(Effect::RunAgent { run, operation, keep });
             }
-            crm_executor::Effect::Keep { resource, with } => {
+            E::Keep { resource, with } => {
                 self.effects.push_back(Effect::KeepStarted { resource, with });
             }
-            crm_executor::Effect::Kill { run } => {
-                self.effects.push_back(Effect::KillAgent { run });
-            }
-            // Only occurs during an emergency stop, which handles the result itself.
-            crm_executor::Effect::AllStopped { .. } => {}
-            crm_executor::Effect::Unchanged(_) => {}
-            crm_executor::Effect::Retired(report) => {
-                self.alert_result(now, self.name().to_owned(), &report);
-            }
-            crm_executor::Effect::Report(report) => {
+            E::Kill { run } => self.effects.push_back(Effect::KillAgent { run }),
+            // `AllStopped` occurs only during an emergency stop, which handles it itself.
+            E::AllStopped { .. } | E::Unchanged(_) => {}
+            E::Retired(report) => self.alert_result(now, self.name().to_owned(), &report),
+            E::Report(report) => {
                 self.alert_result(now, self.name().to_owned(), &report);
                 self.pass_on_remote_history(now, &report);
                 self.controller.handle(now, crm_controller::Input::Report(report));
             }
-            crm_executor::Effect::Cancelled { operation, tag } => {
+            E::Cancelled { operation, tag } => {
                 let input = crm_controller::Input::Cancelled { operation, tag };
                 self.controller.handle(now, input);
             }
@@ -329,26 +313,24 @@ impl Node {
                 self.send(Message::Attributes(crm_attributes::Message::Clear { node, prefix }));
             }
             E::Execute(input) => self.executor.handle(now, input),
-            E::ExecuteRemotely { .. }
-            | E::Connected { .. }
-            | E::Disconnected { .. }
-            | E::RemoteReturned { .. }
-            | E::RemoteNode { .. } => self.remote_order(now, effect),
+            E::ExecuteRemotely { node, input } => self.remotes.handle(now, &node, input),
+            E::Connected { node, started, calls } => self.remotes.connect(node, started, calls),
+            E::Disconnected { node } => self.remotes.disconnect(&node),
+            E::RemoteReturned { node } => {
+                self.fencer.handle(now, crm_fencer::Input::Returned { target: node });
+            }
+            E::RemoteNode { node, up } => self.alert_remote_node(now, node, up),
             E::Schedule { plan } => self.plan_wanted = Some(plan),
             E::KeepInput => self.effects.push_back(Effect::KeepInput),
             E::Fence { ticket: own, target, action, incarnation, timeout_ms, delay_ms, yields } => {
                 let yields = yields && !self.configured_delays(now);
                 let delay_ms = if yields { delay_ms.max(YIELD_MS) } else { delay_ms };
-                self.requests += 1;
-                let ticket = self.requests;
-                self.fence_tickets.insert(ticket, Originator::Controller(own));
-                let client = cib::CONTROLLER.to_owned();
                 let input = crm_fencer::Input::Request {
-                    ticket,
+                    ticket: self.new_ticket(Originator::Controller(own)),
                     target,
                     action,
                     incarnation,
-                    client,
+                    client: cib::CONTROLLER.to_owned(),
                     timeout_ms,
                     unless_returned: true,
                     delay_ms: Some(delay_ms),
@@ -383,7 +365,7 @@ impl Node {
             }
             E::Fail(reason) => self.end(now, &reason),
             E::Panic(reason) => self.restart_host(now, &reason),
-            E::Log(level, text) => self.effects.push_back(Effect::Log(level, text)),
+            E::Log(level, text) => self.log(level, text),
             E::LogAbout(level, text, subject) => {
                 self.effects.push_back(Effect::LogAbout(level, text, subject));
             }

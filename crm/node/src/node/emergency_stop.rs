@@ -21,7 +21,7 @@ impl Node {
         }
         let text =
             format!("{reason}: leaving the cluster immediately and stopping local resources");
-        self.effects.push_back(Effect::Log(Level::Error, text));
+        self.log(Level::Error, text);
         self.effects.push_back(Effect::LeaveRing);
         // Resources on remote nodes keep running: the other members track them and take over the connections.
         self.remotes = Remotes::default();
@@ -42,7 +42,7 @@ impl Node {
             "the CIB cannot be written to {reason}; this node stores no further changes and is leaving the \
              cluster: check that the disk works and has free space, then start the daemon again"
         );
-        self.effects.push_back(Effect::Log(Level::Error, text));
+        self.log(Level::Error, text);
         self.controller.handle(now, crm_controller::Input::Shutdown);
     }
 
@@ -75,7 +75,7 @@ impl Node {
                     let crm_executor::Operation { action, resource, .. } = report.operation;
                     let crm_executor::Outcome { code, reason, .. } = report.outcome;
                     let text = format!("{action} of {resource} failed with code {code}: {reason}");
-                    self.effects.push_back(Effect::Log(Level::Warning, text));
+                    self.log(Level::Warning, text);
                 }
                 E::Report(_) | E::Cancelled { .. } => {}
                 effect => self.executor_effect(now, effect),
@@ -95,7 +95,7 @@ impl Node {
                 ),
             ),
         };
-        self.effects.push_back(Effect::Log(level, text));
+        self.log(level, text);
         self.effects.push_back(Effect::End(Exit::Failed { left }));
     }
 }

@@ -10,7 +10,7 @@ use crm_executor::{Executor, Report, StartedWith};
 use membership_base::Instant;
 
 use super::Node;
-use crate::{Effect, Input};
+use crate::Effect;
 
 /// The executors, by the names of the remote nodes.
 #[derive(Default)]
@@ -24,20 +24,25 @@ struct Remote {
 }
 
 impl Remotes {
-    fn connect(&mut self, node: String, started: BTreeMap<String, StartedWith>, calls: u32) {
+    pub(super) fn connect(
+        &mut self,
+        node: String,
+        started: BTreeMap<String, StartedWith>,
+        calls: u32,
+    ) {
         let remote = self.0.entry(node).or_default();
         remote.executor = remote.executor.reconnected(started, calls);
         remote.connected = true;
     }
 
-    fn disconnect(&mut self, node: &str) {
+    pub(super) fn disconnect(&mut self, node: &str) {
         if let Some(remote) = self.0.get_mut(node) {
             remote.executor = remote.executor.reconnected(BTreeMap::new(), 0);
             remote.connected = false;
         }
     }
 
-    fn handle(&mut self, now: Instant, node: &str, input: crm_executor::Input) {
+    pub(super) fn handle(&mut self, now: Instant, node: &str, input: crm_executor::Input) {
         if let Some(remote) = self.0.get_mut(node).filter(|remote| remote.connected) {
             remote.executor.handle(now, input);
         }
@@ -58,29 +63,17 @@ impl Remotes {
 }
 
 impl Node {
-    /// Handles the driver's inputs about remote nodes.
-    pub(super) fn remote_input(&mut self, now: Instant, input: Input) {
-        match input {
-            Input::RemoteFinished { node, run, outcome } => {
-                let finished = crm_executor::Input::Finished { run, outcome };
-                self.remotes.handle(now, &node, finished);
-            }
-            Input::RemoteMetadata { agent, text, .. } => {
-                self.controller.handle(now, crm_controller::Input::Metadata { agent, text });
-            }
-            Input::RemoteStartState { node, standby } => {
-                let state = crm_controller::Input::RemoteStartState { node, standby };
-                self.controller.handle(now, state);
-            }
-            Input::RemoteLost { node, reason, claimed } => {
-                let is_it = |state: &RecordedNode<'_>| state.id() == Some(&node);
-                let state = RecordedNode::all(self.cib().root()).find(is_it);
-                let maintenance = state.is_some_and(RecordedNode::is_in_maintenance);
-                let lost = crm_controller::Input::RemoteLost { node, reason, maintenance, claimed };
-                self.controller.handle(now, lost);
-            }
-            _ => {}
-        }
+    pub(super) fn remote_lost(
+        &mut self,
+        now: Instant,
+        node: String,
+        reason: String,
+        claimed: bool,
+    ) {
+        let state = RecordedNode::all(self.cib().root()).find(|state| state.id() == Some(&node));
+        let maintenance = state.is_some_and(RecordedNode::is_in_maintenance);
+        let lost = crm_controller::Input::RemoteLost { node, reason, maintenance, claimed };
+        self.controller.handle(now, lost);
     }
 
     /// Handles an effect of a remote node's executor.
@@ -108,21 +101,6 @@ impl Node {
             }
             // During an emergency stop, remote nodes are left to the other members.
             E::AllStopped { .. } | E::Keep { .. } | E::Unchanged(_) => {}
-        }
-    }
-
-    /// Handles the controller's effects that concern remote nodes.
-    pub(super) fn remote_order(&mut self, now: Instant, effect: crm_controller::Effect) {
-        use crm_controller::Effect as E;
-        match effect {
-            E::ExecuteRemotely { node, input } => self.remotes.handle(now, &node, input),
-            E::Connected { node, started, calls } => self.remotes.connect(node, started, calls),
-            E::Disconnected { node } => self.remotes.disconnect(&node),
-            E::RemoteReturned { node } => {
-                self.fencer.handle(now, crm_fencer::Input::Returned { target: node });
-            }
-            E::RemoteNode { node, up } => self.alert_remote_node(now, node, up),
-            _ => {}
         }
     }
 

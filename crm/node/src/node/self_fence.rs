@@ -50,7 +50,7 @@ impl Node {
     /// Reboots this host; if that fails, stops all resources instead.
     pub(super) fn restart_host(&mut self, now: Instant, reason: &str) {
         let text = format!("{reason}: restarting this host");
-        self.effects.push_back(Effect::Log(Level::Error, text));
+        self.log(Level::Error, text);
         self.effects.push_back(Effect::RestartHost);
         self.end(now, reason);
     }

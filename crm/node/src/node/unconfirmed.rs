@@ -7,7 +7,7 @@ use crm_controller::Level;
 use membership_base::Instant;
 
 use super::{Node, Originator};
-use crate::{Effect, cib};
+use crate::cib;
 
 /// State of the change that awaits confirmation.
 #[derive(Default)]
@@ -63,7 +63,7 @@ impl Node {
                     "the configuration change was not confirmed in time and cannot be rolled back: {why}; \
                      undo that change as well, or run 'systole confirm' to keep both"
                 );
-                self.effects.push_back(Effect::Log(Level::Warning, text));
+                self.log(Level::Warning, text);
                 self.unconfirmed.logged_error = why;
             }
             Err(_) => {}
@@ -82,6 +82,6 @@ impl Node {
             }
             Err(error) => (Level::Error, format!("{WHAT}, and the rollback was refused: {error}")),
         };
-        self.effects.push_back(Effect::Log(level, text));
+        self.log(level, text);
     }
 }

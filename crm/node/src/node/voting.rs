@@ -15,7 +15,7 @@ use crm_controller::Level;
 use membership_base::{Instant, NodeId, View};
 
 use super::Node;
-use crate::{Effect, Input, Message, Setup};
+use crate::{Input, Message, Setup};
 
 /// The vote-only nodes.
 #[derive(Default)]
@@ -114,10 +114,10 @@ impl Node {
                 self.view = View::default();
                 self.voters.present.clear();
                 self.send(Message::VotesOnly { view: view.id, nodes: vec![self.setup.local] });
-                let members = self.members(&view).join(", ");
+                let members = self.names_of(&view.members).join(", ");
                 let quorum = if view.quorate { "with quorum" } else { "without quorum" };
                 let text = format!("members: {members} ({quorum}); this node is vote-only");
-                self.effects.push_back(Effect::Log(Level::Notice, text));
+                self.log(Level::Notice, text);
             }
             Input::Delivered(delivered) if delivered.sender == self.setup.local => {
                 _ = self.decode_delivered(&delivered);
@@ -149,7 +149,7 @@ impl Node {
         for node in known.into_iter().filter(|node| !is_there(*node)) {
             let name = self.name_of(node).unwrap_or_else(|| node.to_string());
             let text = format!("vote-only node {name} left the membership");
-            self.effects.push_back(Effect::Log(Level::Notice, text));
+            self.log(Level::Notice, text);
             self.controller.handle(now, crm_controller::Input::VoterLost);
         }
         // Without quorum, this node's configuration may be the stale one.
@@ -179,7 +179,7 @@ impl Node {
         } else if view >= self.view.id && nodes.contains(&self.setup.local) {
             let text =
                 "this node is now vote-only, as specified by the other members' corosync.conf";
-            self.effects.push_back(Effect::Log(Level::Warning, text.to_owned()));
+            self.log(Level::Warning, text.to_owned());
             let name = self.name().to_owned();
             self.voters.nodes.insert(self.setup.local, name);
             self.handle_now(now, Input::View(self.view.clone()));

@@ -30,7 +30,7 @@ async fn pacemaker_tools_can_read_the_fencing_history() {
     let directory = tempfile::tempdir().unwrap();
     let (mut requests, remote) = ipc::listen(&directory.path().join("socket"), "login").unwrap();
     let (outbound, mut answers) = mpsc::channel(1);
-    let mut tools = Tools::new("far", remote.ipc_context(), outbound);
+    let mut tools = Tools::new("far", remote.ipc_context.clone(), outbound);
     let (session, service) = ("s".to_owned(), fencer::SERVICE.to_owned());
     tools.receive(Proxied::New { session: session.clone(), service });
     let message = fencer::Request::History { call: 7, target: Some("n2".to_owned()) }.to_doc();
