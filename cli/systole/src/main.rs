@@ -170,7 +170,7 @@ fn remote(run_dir: Option<PathBuf>, port: Option<u16>, log_file: Option<&str>) -
     let defaults = crm_daemon::Options::default();
     let options = crm_daemon::Options { run_dir: run_dir.unwrap_or(defaults.run_dir), ..defaults };
     // In a container, this may be PID 1.
-    if let Err(error) = crm_daemon::leave_first_place() {
+    if let Err(error) = crm_daemon::fork_if_init() {
         complain(format_args!("systole remote: {error:#}\n"));
         return 1;
     }

@@ -17,8 +17,8 @@ use std::time::Duration;
 use cib_store::Requester;
 use crm_api::{EventKind, Response};
 use crm_logging::{Log, panics};
-use crm_node::{Driver, Input, Node, Question};
-use crm_runner::{Agents, KillHandles, StartedFiles};
+use crm_node::{Driver, Input, Node, Query};
+use crm_runner::{Agents, KillHandles, StartParams};
 use crm_settings::environment::Environment;
 use membership_base::Instant;
 use sd_notify::NotifyState;
@@ -27,13 +27,13 @@ use tracing::{info, warn};
 
 use crate::clock::Clock;
 use crate::event_queue::{self, Incoming};
-use crate::heartbeat::{BEAT, ServiceNotifier, notify_manager};
+use crate::heartbeat::{BEAT, Heartbeat, notify_manager};
 use crate::ipc::fair_queue::FairQueue;
 use crate::planner::{Computed, Failed, Planner};
 use crate::remote_nodes::RemoteNodes;
 use crate::ring::{Ring, RingEvent};
 use crate::runtime::{self, Signalled, Signals};
-use crate::self_fence::fail_fast::Running;
+use crate::self_fence::fail_fast::CrashMarker;
 use crate::self_fence::sbd::{self, Disks};
 use crate::self_fence::watchdog::Watchdog;
 use crate::statistics::Durations;
@@ -41,7 +41,7 @@ use crate::storage::archive::Archive;
 use crate::storage::attributes::AttributeFile;
 use crate::storage::cib::CibFiles;
 use crate::{Options, ipc};
-use database_preflight::Surveys;
+use database_preflight::Preflight;
 use ignored_settings::IgnoredSettings;
 use load::LoadMeter;
 use vip_watcher::Vips;
@@ -74,13 +74,13 @@ struct Daemon {
     files: Arc<CibFiles>,
     log: Log,
     environment: Environment,
-    idle: IgnoredSettings,
-    started: StartedFiles,
+    ignored: IgnoredSettings,
+    started: StartParams,
     attribute_file: AttributeFile,
     archive: Archive,
     agents: Agents,
     vips: Vips,
-    surveys: Surveys,
+    preflight: Preflight,
     remote_nodes: RemoteNodes,
     clock: Clock,
     sender: event_queue::Sender,
@@ -90,7 +90,7 @@ struct Daemon {
     planner: Planner,
     /// Planning time statistics.
     planning: Durations,
-    alive: ServiceNotifier,
+    heartbeat: Heartbeat,
     watchdog: Option<Watchdog>,
     disks: Option<Disks>,
     /// Number of views that the node has processed.
@@ -103,12 +103,12 @@ struct Daemon {
     /// Tools that wait for a reply.
     clients: BTreeMap<u64, mpsc::Sender<Response>>,
     client_count: u64,
-    questions: FairQueue<Question>,
+    queries: FairQueue<Query>,
     subscribers: Vec<(Requester, mpsc::Sender<Response>)>,
     kills: KillHandles<crm_executor::RunId>,
     fence_kills: KillHandles<crm_fencer::RunId>,
     exit: Option<i32>,
-    _running: Running,
+    _crash_marker: CrashMarker,
     /// While these locks are held, no other daemon can start here.
     _locks: [File; 2],
 }
@@ -117,7 +117,7 @@ impl Daemon {
     async fn serve(mut self, mut signals: Signals) -> anyhow::Result<i32> {
         notify_manager(NotifyState::Ready);
         loop {
-            self.alive.beat();
+            self.heartbeat.beat();
             self.poll_disks();
             self.feed_watchdog();
             if self.clock.wall_moved() {
@@ -128,7 +128,7 @@ impl Daemon {
                 self.input(Input::Load(load));
             }
             self.poll_problems();
-            self.surveys.update(&self.node);
+            self.preflight.update(&self.node);
             let wait =
                 self.node.poll_timeout().map_or(BEAT, |at| at.since(self.clock.now()).min(BEAT));
             let wait = self.vips.update(&mut self.node).map_or(wait, |soon| soon.min(wait));
@@ -136,8 +136,8 @@ impl Daemon {
             tokio::select! {
                 biased;
                 signalled = signals.next() => match signalled {
-                    Signalled::End => self.input(Input::Shutdown),
-                    Signalled::Details(on) => self.log.log_details(on),
+                    Signalled::Shutdown => self.input(Input::Shutdown),
+                    Signalled::Verbose(on) => self.log.set_verbose(on),
                 },
                 Some(incoming) = self.receiver.recv() => {
                     self.take(incoming);
@@ -184,7 +184,7 @@ impl Daemon {
             // A panic is logged and only skips this poll.
             let find = || crm_scheduler::overview::unresolved_problems(&cib, time);
             if let Ok(found) = panics::contain(find) {
-                sender.send_from_thread(Input::Troubles(found).into());
+                sender.send_from_thread(Input::UnresolvedProblems(found).into());
             }
         });
     }
@@ -197,8 +197,8 @@ impl Daemon {
                     info!("{reason}: this node is leaving the cluster");
                     self.input(Input::Shutdown);
                 }
-                sbd::Order::End(end) => {
-                    let error = end.execute(self.disks.as_ref(), &mut self.watchdog);
+                sbd::Order::SelfFence(fence) => {
+                    let error = fence.execute(self.disks.as_ref(), &mut self.watchdog);
                     let reason = format!(
                         "this node was fenced, but its host cannot be rebooted or powered off ({error})"
                     );
@@ -263,7 +263,7 @@ impl Daemon {
             Incoming::Planned(plan, computed) => self.planned(plan, computed),
             Incoming::Asked(asked) => self.asked(asked),
             Incoming::Answered(id, answer) => {
-                self.questions.answered(id);
+                self.queries.answered(id);
                 self.input(Input::Answered { id, answer });
             }
         }
@@ -291,11 +291,11 @@ impl Daemon {
             self.own.extend(input);
         }
         // The copy is made at this point, so that there are never more copies than threads.
-        while let Some((id, question)) = self.questions.next() {
+        while let Some((id, query)) = self.queries.next() {
             let cib = self.node.snapshot();
             let sender = self.sender.clone();
             tokio::task::spawn_blocking(move || {
-                sender.send_from_thread(Incoming::Answered(id, question.answer(&cib)));
+                sender.send_from_thread(Incoming::Answered(id, query.answer(&cib)));
             });
         }
     }

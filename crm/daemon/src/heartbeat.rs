@@ -17,18 +17,18 @@ pub(crate) const BEAT: Duration = Duration::from_secs(1);
 /// time for recovery.
 const LOOP_LIMIT: Duration = Duration::from_secs(10);
 
-pub(crate) struct ServiceNotifier {
+pub(crate) struct Heartbeat {
     pulse: Pulse,
     /// Keepalive interval for the service manager's watchdog, if enabled.
     watchdog: Option<Duration>,
     notified_at: Option<Instant>,
 }
 
-impl ServiceNotifier {
-    pub(crate) fn new() -> ServiceNotifier {
+impl Heartbeat {
+    pub(crate) fn new() -> Heartbeat {
         // Half of the limit, as sd_watchdog_enabled(3) advises.
         let watchdog = sd_notify::watchdog_enabled().map(|limit| limit / 2);
-        ServiceNotifier { pulse: Pulse::new(LOOP_LIMIT), watchdog, notified_at: None }
+        Heartbeat { pulse: Pulse::new(LOOP_LIMIT), watchdog, notified_at: None }
     }
 
     /// The handle for the ring.

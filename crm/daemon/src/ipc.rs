@@ -55,7 +55,7 @@ pub(crate) fn listen(path: &Path, pam_service: &str) -> anyhow::Result<(Requests
             };
             // The peer may have disconnected already.
             if let Ok(credentials) = stream.peer_cred() {
-                ipc_context.welcome(stream, credentials);
+                ipc_context.accept(stream, credentials);
             }
         }
     });

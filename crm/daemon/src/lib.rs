@@ -25,7 +25,7 @@ use membership_base::{PROTOCOL, Versions};
 pub use crm_logging::Log;
 pub use daemon::run;
 pub use ipc::{CHECK_PASSWORD, check_password};
-pub use remoted::{leave_first_place, run_remote};
+pub use remoted::{fork_if_init, run_remote};
 pub use self_fence::sbd_watch::watch_disks;
 pub use standalone::run_standalone;
 pub use storage::cib::{CibFiles, Loaded};

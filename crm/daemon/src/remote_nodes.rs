@@ -42,7 +42,7 @@ const METADATA: &str = "<resource-agent><parameters><parameter name='server'/>\
 
 /// The connection to a remote node.
 #[derive(Clone)]
-struct RemoteConnection {
+struct LinkHandle {
     orders: mpsc::Sender<Order>,
     state: watch::Receiver<State>,
 }
@@ -55,10 +55,10 @@ pub(crate) struct RemoteNodes {
     /// Default port of remote nodes.
     port: u16,
     secrets: Secrets,
-    errands: FileWorker,
+    worker: FileWorker,
     ipc_context: Arc<IpcContext>,
     /// By the name of the remote node, which is the id of its connection resource.
-    contacts: Arc<Mutex<BTreeMap<String, RemoteConnection>>>,
+    links: Arc<Mutex<BTreeMap<String, LinkHandle>>>,
 }
 
 impl RemoteNodes {
@@ -66,12 +66,12 @@ impl RemoteNodes {
         inputs: Inputs,
         environment: &Environment,
         secrets: Secrets,
-        errands: FileWorker,
+        worker: FileWorker,
         ipc_context: Arc<IpcContext>,
     ) -> RemoteNodes {
         let (access, port) = (Access::new(environment), environment::remote_port(environment));
-        let contacts = Arc::default();
-        RemoteNodes { inputs, access, port, secrets, errands, ipc_context, contacts }
+        let links = Arc::default();
+        RemoteNodes { inputs, access, port, secrets, worker, ipc_context, links }
     }
 
     /// Executes an operation of a connection resource. The result is sent to the main loop; a message on
@@ -95,33 +95,33 @@ impl RemoteNodes {
     /// Calls an agent on a remote node. If the connection breaks before the result arrives, no result is sent
     /// to the main loop, which must assume that the agent was called.
     pub(crate) fn run(&self, node: &str, run: RunId, operation: Operation) {
-        let contact = self.contacts().get(node).cloned();
+        let handle = self.links().get(node).cloned();
         let (nodes, node) = (self.clone(), node.to_owned());
         tasks::spawn(async move {
-            let Err(outcome) = nodes.order(contact, &node, run, operation).await else { return };
+            let Err(outcome) = nodes.order(handle, &node, run, operation).await else { return };
             nodes.inputs.send(Input::RemoteFinished { node, run, outcome }).await;
         });
     }
 
     async fn order(
         &self,
-        contact: Option<RemoteConnection>,
+        handle: Option<LinkHandle>,
         node: &str,
         run: RunId,
         mut operation: Operation,
     ) -> Result<(), Outcome> {
         let failed = |reason: String| Outcome::broken(Status::Error, code::ERROR, reason);
         let what = format!("{} of {} was not executed", operation.action, operation.resource);
-        let Some(mut contact) = contact else {
+        let Some(mut handle) = handle else {
             return Err(failed(format!("{what}: this node is not connected to {node}")));
         };
-        let hidden = resource::fill_in(&mut operation, &self.secrets, &self.errands).await?;
+        let hidden = resource::fill_in(&mut operation, &self.secrets, &self.worker).await?;
         let operation = Box::new(operation);
-        if contact.orders.send(Order::Run { run, operation, hidden }).await.is_ok() {
+        if handle.orders.send(Order::Run { run, operation, hidden }).await.is_ok() {
             return Ok(());
         }
         // The main loop must learn of the disconnect first, because that covers all its earlier requests.
-        let state = contact.state.wait_for(|state| *state != State::Connected).await;
+        let state = handle.state.wait_for(|state| *state != State::Connected).await;
         let why = match state.as_deref() {
             Ok(State::Lost(reason)) => format!("lost the connection to {node}: {reason}"),
             _ => format!("the connection to {node} was closed"),
@@ -141,10 +141,10 @@ impl RemoteNodes {
                 Outcome::done(code::OK)
             }
             "migrate_to" => {
-                let contact = self.contacts().get(node).cloned();
-                if let Some(contact) = contact {
+                let handle = self.links().get(node).cloned();
+                if let Some(handle) = handle {
                     // If the connection has just broken, the other node connects anyway.
-                    let _ = contact.orders.send(Order::ExpectTakeover).await;
+                    let _ = handle.orders.send(Order::ExpectTakeover).await;
                 }
                 Outcome::done(code::OK)
             }
@@ -210,21 +210,21 @@ impl RemoteNodes {
 
     fn add(&self, node: &str, link: Link) {
         let (orders, received) = mpsc::channel(ORDERS_MAX);
-        let (told, state) = watch::channel(State::Connected);
-        self.contacts().insert(node.to_owned(), RemoteConnection { orders, state });
+        let (publisher, state) = watch::channel(State::Connected);
+        self.links().insert(node.to_owned(), LinkHandle { orders, state });
         let (inputs, ipc_context) = (self.inputs.clone(), Arc::clone(&self.ipc_context));
-        tasks::spawn(link.serve(received, told, inputs, ipc_context));
+        tasks::spawn(link.serve(received, publisher, inputs, ipc_context));
     }
 
     /// Checks liveness. A probe only checks whether a connection exists.
     async fn check(&self, node: &str, is_probe: bool) -> Outcome {
-        let contact = self.contacts().get(node).cloned();
-        let Some(mut contact) = contact else { return Outcome::done(code::NOT_RUNNING) };
+        let handle = self.links().get(node).cloned();
+        let Some(mut handle) = handle else { return Outcome::done(code::NOT_RUNNING) };
         let (answer, answered) = oneshot::channel();
-        if contact.orders.send(Order::Check(answer)).await.is_ok() && answered.await.is_ok() {
+        if handle.orders.send(Order::Check(answer)).await.is_ok() && answered.await.is_ok() {
             return Outcome::done(code::OK);
         }
-        let state = contact.state.wait_for(|state| *state != State::Connected).await;
+        let state = handle.state.wait_for(|state| *state != State::Connected).await;
         match state.as_deref() {
             Ok(State::Lost(reason)) if !is_probe => {
                 let reason = format!("lost the connection: {reason}");
@@ -250,17 +250,17 @@ impl RemoteNodes {
         }
     }
 
-    fn contacts(&self) -> MutexGuard<'_, BTreeMap<String, RemoteConnection>> {
-        self.contacts.lock().unwrap_or_else(PoisonError::into_inner)
+    fn links(&self) -> MutexGuard<'_, BTreeMap<String, LinkHandle>> {
+        self.links.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Closes the connection to a node, and returns whether there was one.
     async fn disconnect(&self, node: &str) -> bool {
-        let Some(contact) = self.contacts().remove(node) else { return false };
+        let Some(handle) = self.links().remove(node) else { return false };
         let (closed, wait) = oneshot::channel();
         let closing = async {
             // An error means that the connection has already ended.
-            contact.orders.send(Order::Close(closed)).await.ok()?;
+            handle.orders.send(Order::Close(closed)).await.ok()?;
             wait.await.ok()
         };
         // On timeout, the task continues and exits even without a reply.

@@ -18,7 +18,7 @@ use crm_executor::{Operation, RunId, StartedWith};
 use crm_logging::{Log, panics};
 use crm_remote::message::{self, Notice, Proxied};
 use crm_remote::service::{Connection, Effect, Input, Service};
-use crm_runner::{Agents, Inputs, KillHandles, StartedFiles, orphans, tasks};
+use crm_runner::{Agents, Inputs, KillHandles, StartParams, orphans, tasks};
 use crm_tls::Access;
 use membership_conf::Logging;
 use sd_notify::NotifyState;
@@ -33,12 +33,12 @@ use crate::{Options, environment, heartbeat};
 use listener::{Acceptor, FromCluster, Outbox};
 use proxy::Tools;
 
-pub use init::leave_first_place;
+pub use init::fork_if_init;
 
 /// Maximum interval between clock checks.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// Timeout for flushing connections on exit.
-const FAREWELL: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The exit status after which systemd does not start the daemon again.
 const STAY_DOWN: i32 = 100;
 
@@ -60,18 +60,18 @@ struct Daemon {
     service: Service,
     tools: Tools,
     agents: Agents,
-    started: StartedFiles,
+    started: StartParams,
     kills: KillHandles<RunId>,
     clock: Clock,
     requests: ipc::Requests,
     /// The listener; `None` during shutdown.
-    door: Option<Acceptor>,
+    acceptor: Option<Acceptor>,
     from_clusters: mpsc::Receiver<FromCluster>,
     outboxes: BTreeMap<Connection, Outbox>,
     inputs: Inputs,
     receiver: mpsc::Receiver<crm_node::Input>,
     /// Whether a rare event has recently paged in code that can be released again.
-    is_bloated: bool,
+    has_unused_pages: bool,
     exit: Option<i32>,
     log: Log,
     /// While it is held, no other daemon can start here.
@@ -91,7 +91,7 @@ impl Daemon {
         }
         orphans::take_over(&options.run_dir)?;
         let directory = options.run_dir.join("started");
-        let (started, left) = StartedFiles::open(directory.clone(), None)
+        let (started, left) = StartParams::open(directory.clone(), None)
             .with_context(|| format!("cannot use the directory {}", directory.display()))?;
         if !left.is_empty() {
             let names: Vec<&str> = left.keys().map(String::as_str).collect();
@@ -103,7 +103,7 @@ impl Daemon {
         let (clusters, from_clusters) = mpsc::channel(listener::WAITING_MAX);
         let address = environment.get("PCMK_remote_address");
         let port = port.unwrap_or_else(|| environment::remote_port(&environment));
-        let door = Acceptor::open(address, port, Access::new(&environment), clusters).await?;
+        let acceptor = Acceptor::open(address, port, Access::new(&environment), clusters).await?;
         let socket = options.run_dir.join("systole.sock");
         let (requests, _) = ipc::listen(&socket, environment::PAM_SERVICE)?;
         let agents = Agents::new(inputs.clone(), &options.state_dir, log.clone());
@@ -121,12 +121,12 @@ impl Daemon {
             kills: KillHandles::default(),
             clock,
             requests,
-            door: Some(door),
+            acceptor: Some(acceptor),
             from_clusters,
             outboxes: BTreeMap::new(),
             inputs,
             receiver,
-            is_bloated: true,
+            has_unused_pages: true,
             exit: None,
             log: log.clone(),
             _lock: lock,
@@ -149,7 +149,7 @@ impl Daemon {
                 info!("the daemon is shutting down");
                 // Dropping an outbox closes its connection.
                 self.outboxes.clear();
-                let _ = tokio::time::timeout(FAREWELL, self.all_closed()).await;
+                let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.all_closed()).await;
                 return Ok(status);
             }
             let due =
@@ -157,14 +157,14 @@ impl Daemon {
             let wait = due.map_or(PAUSE_MAX, |at| at.since(now).min(PAUSE_MAX));
             tokio::select! {
                 signalled = signals.next() => match signalled {
-                    Signalled::End => self.end(),
-                    Signalled::Details(on) => self.log.log_details(on),
+                    Signalled::Shutdown => self.end(),
+                    Signalled::Verbose(on) => self.log.set_verbose(on),
                 },
                 Some(event) = self.from_clusters.recv() => self.handle_cluster_event(event),
                 Some(input) = self.receiver.recv() => self.agent_event(input),
                 Some(asked) = self.requests.next() => self.asked(asked),
                 () = tokio::time::sleep(wait) => {
-                    if std::mem::take(&mut self.is_bloated) {
+                    if std::mem::take(&mut self.has_unused_pages) {
                         resident_memory::release_startup_pages();
                     }
                 }
@@ -174,14 +174,14 @@ impl Daemon {
 
     async fn all_closed(&mut self) {
         // Each connection and the listener hold a sender, so the channel closes once all have ended.
-        self.door = None;
+        self.acceptor = None;
         while self.from_clusters.recv().await.is_some() {}
     }
 
     fn end(&mut self) {
         heartbeat::notify_manager(NotifyState::Stopping);
         // The port is closed, so that the cluster does not connect again in the meantime.
-        self.door = None;
+        self.acceptor = None;
         self.input(Input::End);
     }
 
@@ -198,7 +198,7 @@ impl Daemon {
         match event {
             FromCluster::Connected(connection, outbox) => {
                 self.outboxes.insert(connection, outbox);
-                self.is_bloated = true;
+                self.has_unused_pages = true;
                 self.input(Input::Connected(connection));
             }
             FromCluster::Received(connection, request) => {

@@ -48,10 +48,9 @@ pub(crate) struct Signals {
 /// The action requested by a signal.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Signalled {
-    /// Shut down.
-    End,
+    Shutdown,
     /// Enable or disable verbose logging.
-    Details(bool),
+    Verbose(bool),
 }
 
 impl Signals {
@@ -70,15 +69,15 @@ impl Signals {
         tokio::select! {
             // If SIGUSR1 and SIGUSR2 are both pending, verbose logging ends up disabled.
             biased;
-            _ = self.terminate.recv() => Signalled::End,
-            _ = self.interrupt.recv() => Signalled::End,
-            _ = self.more.recv() => Signalled::Details(true),
-            _ = self.less.recv() => Signalled::Details(false),
+            _ = self.terminate.recv() => Signalled::Shutdown,
+            _ = self.interrupt.recv() => Signalled::Shutdown,
+            _ = self.more.recv() => Signalled::Verbose(true),
+            _ = self.less.recv() => Signalled::Verbose(false),
         }
     }
 
     /// Waits for a shutdown signal.
     pub(crate) async fn end(&mut self) {
-        while self.next().await != Signalled::End {}
+        while self.next().await != Signalled::Shutdown {}
     }
 }

@@ -144,19 +144,19 @@ impl LogFilters {
 
     /// Whether any destination receives the message.
     pub(crate) fn want(&self, message: &Metadata<'_>) -> bool {
-        self.filters().any(|filter| passes(filter, message))
+        self.all_filters().any(|filter| passes(filter, message))
     }
 
     /// The most verbose level of any destination.
     pub(crate) fn most_detailed(&self) -> LevelFilter {
-        let levels = self.filters().flat_map(|filter| {
+        let levels = self.all_filters().flat_map(|filter| {
             let named = filter.iter().map(|(_, level)| level);
             named.chain(filter.default_level())
         });
         levels.max().unwrap_or(LevelFilter::OFF)
     }
 
-    fn filters(&self) -> impl Iterator<Item = &Targets> {
+    fn all_filters(&self) -> impl Iterator<Item = &Targets> {
         self.files.iter().map(|(filter, _)| filter).chain([&self.stderr, &self.syslog])
     }
 }
@@ -275,11 +275,11 @@ mod tests {
 
     use super::*;
 
-    fn places(conf: &str, environment: &str) -> (LogFilters, Vec<String>) {
-        places_in(false, conf, environment)
+    fn filters(conf: &str, environment: &str) -> (LogFilters, Vec<String>) {
+        filters_in(false, conf, environment)
     }
 
-    fn places_in(journal: bool, conf: &str, environment: &str) -> (LogFilters, Vec<String>) {
+    fn filters_in(journal: bool, conf: &str, environment: &str) -> (LogFilters, Vec<String>) {
         let text = format!(
             "totem {{\nversion: 2\n}}\nnodelist {{\nnode {{\nring0_addr: a\nnodeid: 1\n}}\n}}\n\
              logging {{\n{conf}\n}}\n"
@@ -295,17 +295,17 @@ mod tests {
 
     #[test]
     fn the_ring_and_the_cluster_have_their_own_files() {
-        let (places, problems) =
-            places("to_logfile: yes\nlogfile: /c.log\ndebug: on", "PCMK_logfile=/p.log");
+        let (filters, problems) =
+            filters("to_logfile: yes\nlogfile: /c.log\ndebug: on", "PCMK_logfile=/p.log");
         assert_eq!(problems, [""; 0]);
         let goes = |target, level: Level| {
-            let files = places.files.iter().map(|(f, _)| f.would_enable(target, &level));
+            let files = filters.files.iter().map(|(f, _)| f.would_enable(target, &level));
             files.collect::<Vec<bool>>()
         };
         assert_eq!(goes(CLUSTER_PART, Level::INFO), [true, false]);
         assert_eq!(goes(CLUSTER_PART, Level::DEBUG), [false, false]);
         assert_eq!(goes(RING_PART, Level::DEBUG), [false, true]);
-        assert_eq!(places.most_detailed(), LevelFilter::DEBUG);
+        assert_eq!(filters.most_detailed(), LevelFilter::DEBUG);
     }
 
     #[test]
@@ -319,10 +319,10 @@ mod tests {
 
     #[test]
     fn one_file_for_both_has_every_line_once() {
-        let (places, _) =
-            places("to_logfile: yes\nlogfile: /x\nlogfile_priority: err", "PCMK_logfile=/x");
-        assert_eq!(places.files.len(), 1);
-        let goes = |target, level: Level| places.files[0].0.would_enable(target, &level);
+        let (filters, _) =
+            filters("to_logfile: yes\nlogfile: /x\nlogfile_priority: err", "PCMK_logfile=/x");
+        assert_eq!(filters.files.len(), 1);
+        let goes = |target, level: Level| filters.files[0].0.would_enable(target, &level);
         assert!(goes(CLUSTER_PART, Level::INFO) && goes(RING_PART, Level::ERROR));
         assert!(!goes(RING_PART, Level::INFO));
     }
@@ -330,8 +330,8 @@ mod tests {
     #[test]
     fn the_system_log_can_be_switched_off_for_each() {
         let goes = |conf: &str, environment: &str| {
-            let (places, _) = places(conf, environment);
-            [CLUSTER_PART, RING_PART].map(|t| places.syslog.would_enable(t, &Level::INFO))
+            let (filters, _) = filters(conf, environment);
+            [CLUSTER_PART, RING_PART].map(|t| filters.syslog.would_enable(t, &Level::INFO))
         };
         assert_eq!(goes("", ""), [true, true]);
         assert_eq!(goes("to_syslog: no", ""), [true, false]);
@@ -343,10 +343,10 @@ mod tests {
     fn the_journal_has_no_line_twice_and_none_that_is_switched_off() {
         // How often a message of the cluster, and one of the ring, reach the journal.
         let count = |conf: &str, environment: &str| {
-            let (places, _) = places_in(true, conf, environment);
+            let (filters, _) = filters_in(true, conf, environment);
             [CLUSTER_PART, RING_PART].map(|target| {
                 let goes = |filter: &Targets| filter.would_enable(target, &Level::INFO);
-                usize::from(goes(&places.stderr)) + usize::from(goes(&places.syslog))
+                usize::from(goes(&filters.stderr)) + usize::from(goes(&filters.syslog))
             })
         };
         assert_eq!(count("", ""), [1, 1]);
@@ -361,8 +361,8 @@ mod tests {
     #[test]
     fn stderr_follows_the_configuration() {
         let goes = |conf: &str, environment: &str| {
-            let (places, _) = places(conf, environment);
-            [CLUSTER_PART, RING_PART].map(|t| places.stderr.would_enable(t, &Level::INFO))
+            let (filters, _) = filters(conf, environment);
+            [CLUSTER_PART, RING_PART].map(|t| filters.stderr.would_enable(t, &Level::INFO))
         };
         assert_eq!(goes("", ""), [true, true]);
         assert_eq!(goes("to_stderr: no", ""), [false, false]);
@@ -372,32 +372,32 @@ mod tests {
 
     #[test]
     fn agents_log_where_the_cluster_does() {
-        let told = |environment: &str| {
-            let (places, _) = places("", environment);
-            let pairs = places.for_agents.iter().map(|(name, value)| format!("{name}={value}"));
+        let total = |environment: &str| {
+            let (filters, _) = filters("", environment);
+            let pairs = filters.for_agents.iter().map(|(name, value)| format!("{name}={value}"));
             pairs.collect::<Vec<String>>().join(" ")
         };
-        assert_eq!(told(""), "HA_debug=0 HA_LOGFACILITY=daemon");
+        assert_eq!(total(""), "HA_debug=0 HA_LOGFACILITY=daemon");
         assert_eq!(
-            told("PCMK_logfacility=local1\nPCMK_logfile=/x"),
+            total("PCMK_logfacility=local1\nPCMK_logfile=/x"),
             "HA_debug=0 HA_LOGFACILITY=local1 HA_LOGFILE=/x"
         );
         assert_eq!(
-            told("PCMK_debug=yes\nPCMK_logfile=/x"),
+            total("PCMK_debug=yes\nPCMK_logfile=/x"),
             "HA_debug=1 HA_LOGFACILITY=daemon HA_LOGFILE=/x HA_DEBUGLOG=/x"
         );
-        assert_eq!(told("PCMK_logfile=none\nPCMK_logfacility=none"), "HA_debug=0");
-        assert_eq!(told("PCMK_logfacility=nonsense"), "HA_debug=0 HA_LOGFACILITY=daemon");
+        assert_eq!(total("PCMK_logfile=none\nPCMK_logfacility=none"), "HA_debug=0");
+        assert_eq!(total("PCMK_logfacility=nonsense"), "HA_debug=0 HA_LOGFACILITY=daemon");
     }
 
     #[test]
     fn subsystems_have_their_own_level_and_an_unknown_facility_is_named() {
         let subsystem = "logger_subsys {\nsubsys: CFG\ndebug: on\n}";
-        let (places, problems) = places(subsystem, "PCMK_logfile=none");
-        assert_eq!((places.files.len(), problems), (0, vec![]));
-        let goes = |target| places.syslog.would_enable(target, &Level::DEBUG);
+        let (filters, problems) = filters(subsystem, "PCMK_logfile=none");
+        assert_eq!((filters.files.len(), problems), (0, vec![]));
+        let goes = |target| filters.syslog.would_enable(target, &Level::DEBUG);
         assert!(goes("membership_transport::driver::reload") && !goes(RING_PART));
-        let (_, problems) = super::tests::places("syslog_facility: mail", "");
+        let (_, problems) = super::tests::filters("syslog_facility: mail", "");
         assert_eq!(problems.len(), 1, "{problems:?}");
     }
 }

@@ -50,7 +50,7 @@ const MESSAGE_MAX: usize = 16 << 10;
 pub struct Log(Arc<Shared>);
 
 struct Shared {
-    places: RwLock<Arc<LogFilters>>,
+    filters: RwLock<Arc<LogFilters>>,
     /// The settings from which the destinations are derived.
     settings: Mutex<(Logging, Environment)>,
     stderr: Output,
@@ -65,7 +65,7 @@ impl Log {
         // This only sets the name, and cannot fail with a constant.
         let _ = openlog(Some(c"systole"), LogFlags::LOG_PID, Facility::LOG_DAEMON);
         let log = Log(Arc::new(Shared {
-            places: RwLock::new(Arc::new(LogFilters::stderr_only())),
+            filters: RwLock::new(Arc::new(LogFilters::stderr_only())),
             settings: Mutex::default(),
             stderr: stderr(),
             syslog: match Journal::of_host() {
@@ -94,7 +94,7 @@ impl Log {
     }
 
     /// Enables or disables verbose cluster logging, overriding `PCMK_debug`.
-    pub fn log_details(&self, on: bool) {
+    pub fn set_verbose(&self, on: bool) {
         self.change(|settings| settings.1.set("PCMK_debug", if on { "yes" } else { "no" }));
         match on {
             true => {
@@ -108,9 +108,9 @@ impl Log {
         let mut settings = self.0.settings.lock().unwrap_or_else(|e| e.into_inner());
         change(&mut settings);
         let (logging, environment) = &*settings;
-        let (places, problems) =
-            LogFilters::new(logging, environment, filters::is_journal(), &self.places());
-        *self.0.places.write().unwrap_or_else(|e| e.into_inner()) = Arc::new(places);
+        let (filters, problems) =
+            LogFilters::new(logging, environment, filters::is_journal(), &self.filters());
+        *self.0.filters.write().unwrap_or_else(|e| e.into_inner()) = Arc::new(filters);
         drop(settings);
         tracing::callsite::rebuild_interest_cache();
         problems.iter().for_each(|text| warn!("{text}"));
@@ -118,12 +118,12 @@ impl Log {
 
     /// The variables that make resource agents log to the same destinations.
     pub fn for_agents(&self) -> Vec<(&'static str, String)> {
-        self.places().for_agents.clone()
+        self.filters().for_agents.clone()
     }
 
     /// Logs to this file as well.
     pub fn also_to(&self, path: &str) {
-        *self.0.places.write().unwrap_or_else(|e| e.into_inner()) =
+        *self.0.filters.write().unwrap_or_else(|e| e.into_inner()) =
             Arc::new(LogFilters::with_file(path));
         tracing::callsite::rebuild_interest_cache();
     }
@@ -141,16 +141,16 @@ impl Log {
 
     /// Flushes all outputs, with a timeout.
     pub fn finish(&self) {
-        let (places, start) = (self.places(), Instant::now());
-        let files = places.all_files().map(|file| &file.output);
+        let (filters, start) = (self.filters(), Instant::now());
+        let files = filters.all_files().map(|file| &file.output);
         let outputs: Vec<&Output> = files.chain([&self.0.stderr, &self.0.syslog]).collect();
         while outputs.iter().any(|output| output.is_busy()) && start.elapsed() < FLUSH_TIMEOUT {
             std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    fn places(&self) -> Arc<LogFilters> {
-        Arc::clone(&self.0.places.read().unwrap_or_else(|e| e.into_inner()))
+    fn filters(&self) -> Arc<LogFilters> {
+        Arc::clone(&self.0.filters.read().unwrap_or_else(|e| e.into_inner()))
     }
 }
 
@@ -165,17 +165,17 @@ fn stderr() -> Output {
 
 impl<S: Subscriber> Layer<S> for Log {
     fn enabled(&self, metadata: &Metadata<'_>, _: Context<'_, S>) -> bool {
-        self.places().want(metadata)
+        self.filters().want(metadata)
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
-        Some(self.places().most_detailed())
+        Some(self.filters().most_detailed())
     }
 
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        let (metadata, places) = (event.metadata(), self.places());
+        let (metadata, filters) = (event.metadata(), self.filters());
         let level = metadata.level();
-        let mut text = format!("{}{level:>5} ", time(places.timestamp));
+        let mut text = format!("{}{level:>5} ", time(filters.timestamp));
         let start = text.len();
         let mut message = String::new();
         let mut fields = Fields::new(&mut message);
@@ -183,7 +183,7 @@ impl<S: Subscriber> Layer<S> for Log {
         let mut fields = fields.finish();
         fields.push(subsystem(metadata.target()));
         text.extend([&*as_line(&message), "\n"]);
-        let facility = places.syslog(metadata);
+        let facility = filters.syslog(metadata);
         let line = Arc::new(Line {
             at_ms: wall_ms(),
             text,
@@ -192,7 +192,7 @@ impl<S: Subscriber> Layer<S> for Log {
             facility: facility.unwrap_or(Facility::LOG_DAEMON),
             fields,
         });
-        if places.stderr(metadata) {
+        if filters.stderr(metadata) {
             self.0.stderr.push(&line);
         }
         if facility.is_some() {
@@ -203,7 +203,7 @@ impl<S: Subscriber> Layer<S> for Log {
         {
             recent.output.push(&line);
         }
-        places.files(metadata).for_each(|file| file.output.push(&line));
+        filters.files(metadata).for_each(|file| file.output.push(&line));
     }
 }
 

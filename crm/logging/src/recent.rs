@@ -83,10 +83,10 @@ impl LogBuffer {
                 "its daemon started later, or older messages were dropped from its log buffer";
             log.lacks = Some(lacks.to_owned());
         }
-        let mut told = 0;
+        let mut total = 0;
         for line in self.lines.iter().filter(|line| (from_ms..=to_ms).contains(&line.at_ms)) {
-            told += size(line);
-            if told > REPLY_BYTES_MAX {
+            total += size(line);
+            if total > REPLY_BYTES_MAX {
                 log.lacks = Some("its log output was truncated".to_owned());
                 break;
             }

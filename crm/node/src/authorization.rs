@@ -11,7 +11,7 @@ use crm_attributes::Dampening;
 pub enum Authorization {
     /// The request is allowed. ACLs may still filter its response.
     Allowed,
-    /// The user's ACLs decide. The node has them evaluated outside the machines, as a [`crate::Question`].
+    /// The user's ACLs decide. The node has them evaluated outside the machines, as a [`crate::Query`].
     SubjectToAcls,
     /// The request is refused, with this response.
     Denied(Response),

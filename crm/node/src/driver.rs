@@ -12,7 +12,7 @@ use crm_executor::{Operation, Outcome, StartedWith, Status, code};
 use crm_history::Fact;
 use membership_base::Guarantee;
 
-use crate::{AlertCall, AlertCallId, Effect, Input, Question, SecretJob};
+use crate::{AlertCall, AlertCallId, Effect, Input, Query, SecretJob};
 
 /// The daemon's exit reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,7 +95,7 @@ pub trait Driver {
     ///
     /// # Errors
     /// If the queue is full.
-    fn secrets(&mut self, errand: SecretJob) -> Result<(), String>;
+    fn secrets(&mut self, job: SecretJob) -> Result<(), String>;
     /// Computes a plan, then sends [`Input::Planned`].
     fn schedule(&mut self, plan: u32, cib: Arc<Doc>, now: Time);
     /// Keeps the input of the latest plan.
@@ -107,7 +107,7 @@ pub trait Driver {
     ///
     /// # Errors
     /// If the queue is full.
-    fn ask(&mut self, id: u64, question: Question) -> Result<(), String>;
+    fn ask(&mut self, id: u64, query: Query) -> Result<(), String>;
     /// Replies to a tool.
     fn reply(&mut self, id: u64, response: Response);
     /// Notifies the subscribers.
@@ -160,20 +160,20 @@ pub fn execute(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
             driver.run_fence_agent(run, device, agent, options, timeout_ms);
         }
         Effect::CallAlertAgent { id, call } => driver.call_alert_agent(id, call),
-        Effect::Secrets(errand) => {
-            let Err(reason) = driver.secrets(errand.clone()) else { return None };
+        Effect::Secrets(job) => {
+            let Err(reason) = driver.secrets(job.clone()) else { return None };
             let text = format!(
                 "the secrets on this node may differ from the other members': {reason}; run \
                  'cibsecret sync'"
             );
             driver.log(Level::Warning, text);
-            return errand.refused(reason);
+            return job.refused(reason);
         }
         Effect::Schedule { plan, cib, now } => driver.schedule(plan, cib, now),
         Effect::KeepInput => driver.save_input(),
         Effect::History { at_ms, fact } => driver.record(at_ms, fact),
-        Effect::Ask { id, question } => {
-            if let Err(reason) = driver.ask(id, question) {
+        Effect::Ask { id, query } => {
+            if let Err(reason) = driver.ask(id, query) {
                 driver.reply(id, Response::Failed { code: exit::BUSY, reason });
             }
         }

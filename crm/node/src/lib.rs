@@ -44,7 +44,7 @@ pub use crm_controller::Load;
 pub use crm_fencer::AgentFailure;
 pub use driver::{Driver, Exit, execute, unrecorded_start};
 pub use node::Node;
-pub use query::{Answer, Question};
+pub use query::{Answer, Query};
 pub use secret_job::{SecretFiles, SecretJob, fill_in_secrets};
 
 /// A node's startup parameters.
@@ -202,8 +202,8 @@ pub enum Input {
     },
     /// The result of [`Effect::CallAlertAgent`].
     AlertAgentEnded { id: AlertCallId, result: Result<(), String> },
-    /// The current problems that the cluster cannot repair; see [`Node::wants_troubles`].
-    Troubles(BTreeSet<UnresolvedProblem>),
+    /// The current problems that the cluster cannot repair; see [`Node::problem_check_input`].
+    UnresolvedProblems(BTreeSet<UnresolvedProblem>),
     /// A plan has been computed.
     Planned {
         plan: u32,
@@ -366,7 +366,7 @@ pub enum Effect {
     Ask {
         /// The client id assigned by the driver.
         id: u64,
-        question: Question,
+        query: Query,
     },
     /// Reply to a tool.
     Reply {

@@ -63,7 +63,7 @@ enum Originator {
         before_plan: bool,
     },
     /// [`Node::roll_back`].
-    TakeBack,
+    Rollback,
     /// A tool, by its client id.
     Client(u64),
     /// The controller's own ticket.
@@ -114,8 +114,8 @@ pub struct Node {
     barrier: Barrier,
     pings: Pings,
     observations: Observations,
-    /// The node has left the ring and is stopping its resources: see [`Node::end`].
-    ending: bool,
+    /// The node has left the ring and is stopping its resources: see [`Node::emergency_stop`].
+    emergency: bool,
     /// The node is leaving because it could not write the CIB.
     disk_failed: bool,
     effects: VecDeque<Effect>,
@@ -180,7 +180,7 @@ impl Node {
             barrier: Barrier::default(),
             pings: Pings::default(),
             observations: Observations::default(),
-            ending: false,
+            emergency: false,
             disk_failed: false,
             effects: VecDeque::new(),
             setup,
@@ -189,8 +189,8 @@ impl Node {
 
     /// Handles one input. Drain [`Node::poll_effect`] before the next one.
     pub fn handle(&mut self, now: Instant, input: Input) {
-        if self.ending {
-            return self.handle_ending(now, input);
+        if self.emergency {
+            return self.handle_in_emergency(now, input);
         }
         match self.when_named(now, input) {
             Some(input) => self.handle_now(now, input),
@@ -201,7 +201,7 @@ impl Node {
     fn handle_now(&mut self, now: Instant, input: Input) {
         let Some(input) = self.unless_voting(now, input) else { return self.settle(now) };
         match input {
-            Input::Fail { reason } => self.end(now, &reason),
+            Input::Fail { reason } => self.emergency_stop(now, &reason),
             Input::Clock { wall_ms, zone_s } => {
                 self.setup.wall_ms = wall_ms;
                 self.setup.zone_s = zone_s;
@@ -248,7 +248,9 @@ impl Node {
                 self.fencer.handle(now, crm_fencer::Input::Finished { run, result });
             }
             Input::AlertAgentEnded { id, result } => self.alerts.ended(id, result),
-            Input::Troubles(found) => self.alerts.unresolved_problems(self.wall_ms(now), found),
+            Input::UnresolvedProblems(found) => {
+                self.alerts.unresolved_problems(self.wall_ms(now), found)
+            }
             Input::Planned { plan, result, input } => {
                 // Settings that depend on the time or on node attributes are re-evaluated with each plan.
                 if cib_model::has_rules(self.cib().root()) {
@@ -299,9 +301,9 @@ impl Node {
         self.logs_timeout(now);
         self.barrier_timeout(now);
         self.pings_timeout(now);
-        if self.ending {
+        if self.emergency {
             self.executor.handle_timeout(now);
-            return self.settle_ending(now);
+            return self.settle_emergency(now);
         }
         if self.only_votes() {
             return;
@@ -328,7 +330,7 @@ impl Node {
     pub fn poll_timeout(&self) -> Option<Instant> {
         let tools = [self.logs_deadline(), self.barrier.deadline(), self.pings.deadline()];
         let tools = tools.into_iter().flatten().min();
-        if self.ending {
+        if self.emergency {
             return self.executor.poll_timeout().into_iter().chain(tools).min();
         }
         if self.only_votes() {
@@ -639,8 +641,8 @@ impl Node {
     /// Routes the machines' output until none is left.
     fn settle(&mut self, now: Instant) {
         loop {
-            if self.ending {
-                return self.settle_ending(now);
+            if self.emergency {
+                return self.settle_emergency(now);
             } else if let Some(effect) = self.store.poll_effect() {
                 self.store_effect(now, effect);
             } else if let Some(effect) = self.attributes.poll_effect() {

@@ -20,7 +20,7 @@ use crate::acl_filter::readable_part;
 use crate::authorization::check_acls;
 
 /// A query from a tool.
-pub struct Question {
+pub struct Query {
     pub(crate) who: Requester,
     pub(crate) asked: Asked,
 }
@@ -34,7 +34,7 @@ pub(crate) enum Asked {
     Act(Request),
 }
 
-/// The result of a [`Question`].
+/// The result of a [`Query`].
 pub struct Answer(pub(crate) Outcome);
 
 pub(crate) enum Outcome {
@@ -52,7 +52,7 @@ pub(crate) enum Outcome {
     },
 }
 
-impl Question {
+impl Query {
     /// The name of the requesting user.
     pub fn user(&self) -> &str {
         &self.who.user
@@ -61,7 +61,7 @@ impl Question {
     /// Evaluates the query against a CIB. Takes at most a fraction of a second for a user who is subject to
     /// ACLs, and up to several seconds for others.
     pub fn answer(self, cib: &Doc) -> Answer {
-        let Question { who, asked } = self;
+        let Query { who, asked } = self;
         Answer(match asked {
             Asked::PartOf(response) => {
                 Outcome::Reply(readable_part(&AclView::of(cib, &who), response))

@@ -10,7 +10,7 @@ use crm_api::{EventKind, NodeLog, Response};
 use crm_controller::Level;
 use crm_executor::{Agent, Operation, StartedWith, Status};
 use crm_history::Fact;
-use crm_node::{AlertCall, AlertCallId, Driver, Effect, Exit, Input, Question, SecretJob, execute};
+use crm_node::{AlertCall, AlertCallId, Driver, Effect, Exit, Input, Query, SecretJob, execute};
 use membership_base::{Guarantee, NodeId};
 
 /// A driver whose fallible methods all fail.
@@ -56,7 +56,7 @@ impl Driver for Unable {
     fn schedule(&mut self, _: u32, _: Arc<Doc>, _: Time) {}
     fn save_input(&mut self) {}
     fn record(&mut self, _: u64, _: Fact) {}
-    fn ask(&mut self, _: u64, _: Question) -> Result<(), String> {
+    fn ask(&mut self, _: u64, _: Query) -> Result<(), String> {
         no()
     }
     fn reply(&mut self, _: u64, _: Response) {}
@@ -106,9 +106,9 @@ fn agent_is_not_called_if_start_parameters_cannot_be_stored() {
 fn failure_to_store_a_secret_is_reported_to_the_requester() {
     let place = Place::new("vip", "password").expect("plain names");
     let change = Change { place, value: None };
-    let errand = SecretJob::Keep { asker: NodeId(2), number: 7, at_ms: 1, change };
+    let job = SecretJob::Keep { asker: NodeId(2), number: 7, at_ms: 1, change };
     let mut driver = Unable::default();
-    let input = execute(Effect::Secrets(errand), &mut driver);
+    let input = execute(Effect::Secrets(job), &mut driver);
     let Some(Input::SecretKept { asker, number, error }) = input else { panic!("no answer") };
     assert_eq!((asker, number, error.as_deref()), (NodeId(2), 7, Some("no room")));
     assert_eq!(driver.called, ["log"]);

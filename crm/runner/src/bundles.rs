@@ -44,7 +44,7 @@ pub(crate) fn has_containers(agent: &Agent) -> bool {
 }
 
 /// Whether an operation starts a container of a bundle with a resource inside.
-pub(crate) fn is_inhabited(operation: &Operation) -> bool {
+pub(crate) fn needs_executor(operation: &Operation) -> bool {
     let shares_key = |(name, value): &(String, String)| name == "run_opts" && value.contains(KEY);
     operation.action == "start"
         && has_containers(&operation.agent)
@@ -75,11 +75,11 @@ pub(crate) fn with_executor(
     let name = loader.file_name().unwrap_or_default().to_string_lossy();
     write_scripts(Path::new(SCRIPTS), &name)
         .map_err(|error| format!("cannot write to {SCRIPTS}: {error}"))?;
-    Ok(equipped(params, &program, loader.parent().unwrap_or(Path::new("/"))))
+    Ok(with_mounts(params, &program, loader.parent().unwrap_or(Path::new("/"))))
 }
 
 /// Adds the mounts of the host's files, and starts the executor unless the bundle has its own command.
-fn equipped(
+fn with_mounts(
     mut params: Vec<(String, String)>,
     program: &Path,
     libraries: &Path,
@@ -184,20 +184,21 @@ mod tests {
     #[test]
     fn only_containers_that_share_the_key_need_an_executor() {
         let key = format!(" -e PCMK_stderr=1 -v {KEY}:{KEY}");
-        assert!(is_inhabited(&start("podman", &key)) && is_inhabited(&start("docker", &key)));
+        assert!(needs_executor(&start("podman", &key)) && needs_executor(&start("docker", &key)));
         assert!(
-            !is_inhabited(&start("podman", " -p 80:80")) && !is_inhabited(&start("nginx", &key))
+            !needs_executor(&start("podman", " -p 80:80"))
+                && !needs_executor(&start("nginx", &key))
         );
     }
 
     #[test]
     fn a_bundle_with_a_command_of_its_own_can_use_the_hosts_executor() {
-        let equipped = |command: &str| {
+        let with_mounts = |command: &str| {
             let params = [("run_opts", "-e A=1"), ("run_cmd", command)];
             let params = params.map(|(name, value)| (name.to_owned(), value.to_owned()));
-            equipped(params.into(), Path::new("/usr/sbin/systole"), Path::new("/usr/lib"))
+            with_mounts(params.into(), Path::new("/usr/sbin/systole"), Path::new("/usr/lib"))
         };
-        let (usual, own) = (equipped(EXECUTOR), equipped("/srv/prepare"));
+        let (usual, own) = (with_mounts(EXECUTOR), with_mounts("/srv/prepare"));
         assert_eq!(
             (usual[1].1.as_str(), own[1].1.as_str()),
             ("/opt/systole/bin/start", "/srv/prepare")

@@ -27,8 +27,8 @@ impl FileWorker {
     ///
     /// # Errors
     /// If the job cannot be queued, as when the queue is full.
-    pub fn send(&self, errand: impl FnOnce() + Send + 'static) -> Result<(), String> {
-        self.0.try_send(Box::new(errand)).map_err(|_| {
+    pub fn send(&self, job: impl FnOnce() + Send + 'static) -> Result<(), String> {
+        self.0.try_send(Box::new(job)).map_err(|_| {
             format!("{WAITING_MAX} file writes are already queued: the disk is too slow")
         })
     }
@@ -39,11 +39,11 @@ impl FileWorker {
     /// If the query cannot be run.
     pub(crate) async fn answer<T: Send + 'static>(
         &self,
-        question: impl FnOnce() -> T + Send + 'static,
+        query: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, String> {
         let (sender, answer) = oneshot::channel();
         // The receiver may be gone.
-        self.send(move || _ = sender.send(question()))?;
+        self.send(move || _ = sender.send(query()))?;
         answer.await.map_err(|_| "the file I/O thread has exited".to_owned())
     }
 }
@@ -54,16 +54,16 @@ mod tests {
 
     #[test]
     fn jobs_run_in_order_and_a_full_queue_rejects_more() {
-        let errands = FileWorker::start().unwrap();
+        let worker = FileWorker::start().unwrap();
         let (go, wait) = sync_channel::<()>(0);
         let begun = Box::new(move || _ = wait.recv());
-        errands.send(begun).unwrap();
+        worker.send(begun).unwrap();
         let (done, order) = std::sync::mpsc::channel();
         let mut fits = 0;
         let refused = loop {
             let (done, number) = (done.clone(), fits);
-            let errand = move || done.send(number).unwrap();
-            match errands.send(errand) {
+            let job = move || done.send(number).unwrap();
+            match worker.send(job) {
                 Ok(()) => fits += 1,
                 Err(reason) => break reason,
             }

@@ -28,4 +28,4 @@ pub use process::KillHandles;
 pub use resource::Agents;
 pub use secrets::Secrets;
 pub use sink::{InputSink, Inputs, input_channel};
-pub use start_params::StartedFiles;
+pub use start_params::StartParams;

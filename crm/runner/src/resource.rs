@@ -43,12 +43,12 @@ const FIRST_REMINDER: Duration = Duration::from_secs(5);
 pub struct Agents {
     /// Fence devices that are started here; probes find only these.
     devices: Arc<Mutex<BTreeSet<String>>>,
-    deaths: ExitWatcher,
+    exits: ExitWatcher,
     inputs: Inputs,
     /// Agents whose metadata was requested.
     described: Arc<Mutex<BTreeSet<Agent>>>,
     pub secrets: Secrets,
-    pub errands: FileWorker,
+    pub worker: FileWorker,
     log: Log,
 }
 
@@ -56,13 +56,13 @@ impl Agents {
     /// # Errors
     /// If the file worker's thread cannot be started.
     pub fn new(inputs: Inputs, state_dir: &Path, log: Log) -> std::io::Result<Agents> {
-        let (secrets, errands) = (Secrets::new(state_dir), FileWorker::start()?);
+        let (secrets, worker) = (Secrets::new(state_dir), FileWorker::start()?);
         if let Err(error) = std::fs::create_dir_all(TEMPORARY) {
             warn!("cannot create {TEMPORARY}, which some agents need: {error}");
         }
         let (devices, described) = Default::default();
-        let deaths = ExitWatcher::new(inputs.clone());
-        Ok(Agents { devices, deaths, inputs, described, secrets, errands, log })
+        let exits = ExitWatcher::new(inputs.clone());
+        Ok(Agents { devices, exits, inputs, described, secrets, worker, log })
     }
 
     /// Runs the agent, and sends its result to the main loop.
@@ -99,30 +99,28 @@ impl Agents {
     }
 
     async fn call(&self, mut operation: Operation, kill: oneshot::Receiver<()>) -> Outcome {
-        let hidden = match fill_in(&mut operation, &self.secrets, &self.errands).await {
+        let hidden = match fill_in(&mut operation, &self.secrets, &self.worker).await {
             Ok(hidden) => hidden,
             Err(outcome) => return outcome,
         };
-        if bundles::is_inhabited(&operation) {
+        if bundles::needs_executor(&operation) {
             let params = std::mem::take(&mut operation.params);
             let with_executor = move || bundles::with_executor(params);
-            match self.errands.answer(with_executor).await.flatten() {
+            match self.worker.answer(with_executor).await.flatten() {
                 Ok(params) => operation.params = params,
                 // This error is local; other nodes may still run the resource.
                 Err(reason) => return Outcome::broken(Status::Done, code::ARGS, reason),
             }
         }
-        let deaths = &self.deaths;
+        let exits = &self.exits;
         match operation.agent.class.as_str() {
-            "ocf" => deaths.during(&operation, ocf(&operation, &hidden, &self.log, kill)).await,
+            "ocf" => exits.during(&operation, ocf(&operation, &hidden, &self.log, kill)).await,
             "stonith" => self.device(&operation, &hidden, kill).await,
             "lsb" => lsb(&operation, &hidden, kill).await,
             "service" if Path::new("/etc/init.d").join(&operation.agent.name).exists() => {
                 lsb(&operation, &hidden, kill).await
             }
-            "systemd" | "service" => {
-                deaths.during(&operation, systemd::run(&operation, kill)).await
-            }
+            "systemd" | "service" => exits.during(&operation, systemd::run(&operation, kill)).await,
             class => Outcome::broken(
                 Status::NotInstalled,
                 code::NOT_INSTALLED,
@@ -218,14 +216,14 @@ async fn with_reminders<T>(work: impl Future<Output = T>, mut remind: impl FnMut
 pub async fn fill_in(
     operation: &mut Operation,
     secrets: &Secrets,
-    errands: &FileWorker,
+    worker: &FileWorker,
 ) -> Result<Vec<String>, Outcome> {
     let (resource, params) = (operation.resource.clone(), operation.params.clone());
     let filled = if operation.action == "start" {
         // A change that was delivered before this start may not be on disk yet.
         let secrets = secrets.clone();
         let fill = move || fill_in_secrets(&secrets, &resource, params);
-        errands.answer(fill).await.flatten()
+        worker.answer(fill).await.flatten()
     } else {
         secrets.filled_in(resource, params).await
     };

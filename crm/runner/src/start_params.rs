@@ -35,14 +35,14 @@ struct Record {
 }
 
 /// The directory with the records.
-pub struct StartedFiles {
+pub struct StartParams {
     directory: PathBuf,
     host: String,
     incarnation: Option<Incarnation>,
     left_by: Option<Incarnation>,
 }
 
-impl StartedFiles {
+impl StartParams {
     /// Opens the records in this directory, which is created if necessary, for a daemon with this
     /// incarnation. Also returns the resources that were recorded since the host booted.
     ///
@@ -51,9 +51,9 @@ impl StartedFiles {
     pub fn open(
         directory: PathBuf,
         incarnation: Option<Incarnation>,
-    ) -> io::Result<(StartedFiles, BTreeMap<String, StartedWith>)> {
+    ) -> io::Result<(StartParams, BTreeMap<String, StartedWith>)> {
         DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
-        let mut files = StartedFiles { directory, host: boot_id()?, incarnation, left_by: None };
+        let mut files = StartParams { directory, host: boot_id()?, incarnation, left_by: None };
         let (mut started, mut left_by) = (BTreeMap::new(), None::<Incarnation>);
         for entry in fs::read_dir(&files.directory)? {
             let path = entry?.path();
@@ -142,7 +142,7 @@ mod tests {
     #[test]
     fn records_survive_a_daemon_restart_until_deleted() {
         let directory = tempfile::tempdir().unwrap();
-        let open = || StartedFiles::open(directory.path().join("started"), None).unwrap();
+        let open = || StartParams::open(directory.path().join("started"), None).unwrap();
         let (files, started) = open();
         assert!(started.is_empty());
         for resource in ["vip", "../x y", ".", "pg:0", "vip"] {
@@ -160,12 +160,12 @@ mod tests {
     fn records_of_an_earlier_boot_are_dropped_and_corrupt_ones_tolerated() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().to_owned();
-        let (mut files, _) = StartedFiles::open(path.clone(), None).unwrap();
+        let (mut files, _) = StartParams::open(path.clone(), None).unwrap();
         files.keep("new", Some(with("1"))).unwrap();
         files.host = "an earlier one".into();
         files.keep("old", Some(with("1"))).unwrap();
         fs::write(path.join("damaged"), "{").unwrap();
-        let (_, started) = StartedFiles::open(path.clone(), None).unwrap();
+        let (_, started) = StartParams::open(path.clone(), None).unwrap();
         assert_eq!(started.keys().collect::<Vec<_>>(), ["new"]);
         assert!(!path.join("old").exists() && path.join("damaged").exists());
     }
@@ -174,7 +174,7 @@ mod tests {
     fn a_daemon_knows_which_earlier_one_has_left_something_running() {
         let directory = tempfile::tempdir().unwrap();
         let open = |incarnation| {
-            StartedFiles::open(directory.path().to_owned(), Some(Incarnation(incarnation)))
+            StartParams::open(directory.path().to_owned(), Some(Incarnation(incarnation)))
         };
         for (incarnation, left_by, resource) in
             [(3, None, "vip"), (4, Some(3), "db"), (5, Some(3), "vip")]
@@ -210,7 +210,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("db");
         fs::write(&path, &recorded).unwrap();
-        let (mut files, mut started) = StartedFiles::open(dir.path().to_owned(), None).unwrap();
+        let (mut files, mut started) = StartParams::open(dir.path().to_owned(), None).unwrap();
         assert!(files.left_by().is_some());
         files.incarnation = files.left_by();
         fs::remove_file(&path).unwrap();

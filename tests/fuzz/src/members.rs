@@ -97,9 +97,9 @@ impl Pair {
                 Effect::RunFenceAgent { run, .. } => {
                     self.input(id, Input::FenceAgentFinished { run, result: Ok("n2".to_owned()) });
                 }
-                Effect::Ask { id: client, question } => {
+                Effect::Ask { id: client, query } => {
                     if let Some(node) = self.nodes.get_mut(&id) {
-                        let answer = question.answer(&node.snapshot());
+                        let answer = query.answer(&node.snapshot());
                         self.input(id, Input::Answered { id: client, answer });
                     }
                 }

@@ -17,33 +17,33 @@ use tokio::time::sleep;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-pub(crate) struct Surveys {
+pub(crate) struct Preflight {
     agents: Agents,
     inputs: Inputs,
     /// The last request that was handled.
-    question: Option<String>,
-    running: Option<JoinHandle<()>>,
+    query: Option<String>,
+    crash_marker: Option<JoinHandle<()>>,
 }
 
-impl Surveys {
-    pub(crate) fn new(agents: Agents, inputs: Inputs) -> Surveys {
-        Surveys { agents, inputs, question: None, running: None }
+impl Preflight {
+    pub(crate) fn new(agents: Agents, inputs: Inputs) -> Preflight {
+        Preflight { agents, inputs, query: None, crash_marker: None }
     }
 
     /// Call in each main loop iteration. One survey runs at a time.
     pub(crate) fn update(&mut self, node: &Node) {
-        let question = node.attributes().get(node.name(), names::SURVEY);
-        let is_running = self.running.as_ref().is_some_and(|task| !task.is_finished());
-        if question == self.question.as_deref() || is_running {
+        let query = node.attributes().get(node.name(), names::SURVEY);
+        let is_running = self.crash_marker.as_ref().is_some_and(|task| !task.is_finished());
+        if query == self.query.as_deref() || is_running {
             return;
         }
-        self.question = question.map(str::to_owned);
-        let question = question.and_then(Survey::read_question);
+        self.query = query.map(str::to_owned);
+        let query = query.and_then(Survey::read_question);
         let (agents, inputs) = (self.agents.clone(), self.inputs.clone());
-        self.running = Some(tasks::spawn(async move {
+        self.crash_marker = Some(tasks::spawn(async move {
             let mut answer =
                 Observed { prefix: names::SURVEYED, private: true, values: Default::default() };
-            if let Some((number, resource, params)) = question {
+            if let Some((number, resource, params)) = query {
                 answer.values.insert(number.to_string(), survey(&agents, resource, params).await);
             }
             inputs.send(Input::Observed(vec![answer])).await;

@@ -10,7 +10,7 @@ use crm_api::{Event, EventKind, NodeLog, Response};
 use crm_controller::{Level, Subject};
 use crm_executor::{Operation, RunId, StartedWith};
 use crm_history::Fact;
-use crm_node::{AlertCall, AlertCallId, Driver, Exit, Input, Question, SecretJob};
+use crm_node::{AlertCall, AlertCallId, Driver, Exit, Input, Query, SecretJob};
 use crm_runner::{alerts, fence, stderr, tasks};
 use membership_base::Guarantee;
 use tokio::runtime::Handle;
@@ -42,7 +42,7 @@ impl Driver for Daemon {
         let port = cib_model::remote_port(self.node.cib().root());
         self.remote.listen_on(port, &self.environment);
         let (files, sender) = (Arc::clone(&self.files), self.sender.clone());
-        let idle = self.idle.clone();
+        let ignored = self.ignored.clone();
         tokio::task::spawn_blocking(move || {
             let input = match files.save(&save) {
                 Ok(()) => Input::Persisted { version },
@@ -53,14 +53,14 @@ impl Driver for Daemon {
             };
             sender.send_from_thread(Incoming::Node(input));
             if let Save::Whole(cib) = &save {
-                idle.log(cib);
+                ignored.log(cib);
             }
         });
     }
 
     fn set_aside(&mut self, doc: Doc, reason: String) {
         let (files, why) = (Arc::clone(&self.files), reason.clone());
-        let sent = self.agents.errands.send(move || match files.set_aside(&doc) {
+        let sent = self.agents.worker.send(move || match files.set_aside(&doc) {
             Ok(path) => warn!("{reason}; the other CIB was saved as {}", path.display()),
             Err(error) => error!("{reason}; the other CIB could not be saved: {error}"),
         });
@@ -139,7 +139,7 @@ impl Driver for Daemon {
 
     fn secrets(&mut self, job: SecretJob) -> Result<(), String> {
         let (mut secrets, inputs) = (self.agents.secrets.clone(), self.sender.inputs());
-        self.agents.errands.send(move || {
+        self.agents.worker.send(move || {
             job.execute(&mut secrets).into_iter().for_each(|input| inputs.send_from_thread(input));
         })
     }
@@ -162,13 +162,13 @@ impl Driver for Daemon {
         self.archive.fact(at_ms, fact);
     }
 
-    fn ask(&mut self, id: u64, question: Question) -> Result<(), String> {
-        let user = question.user().to_owned();
-        self.questions.add(&user, id, question)
+    fn ask(&mut self, id: u64, query: Query) -> Result<(), String> {
+        let user = query.user().to_owned();
+        self.queries.add(&user, id, query)
     }
 
     fn reply(&mut self, id: u64, response: Response) {
-        self.questions.replied(id);
+        self.queries.replied(id);
         if let Some(client) = self.clients.remove(&id) {
             reply(&client, response);
         }
@@ -236,7 +236,7 @@ impl Driver for Daemon {
         // Avoid a deadlock: the ring's thread must not block on this one. It also pauses while the main loop
         // appears stalled.
         self.receiver.ignore_ring();
-        self.alive.beat();
+        self.heartbeat.beat();
         self.ring.leave();
     }
 
@@ -262,7 +262,7 @@ impl Driver for Daemon {
         };
         // Avoid a deadlock: the ring's thread must not block on this one.
         self.receiver.close();
-        self.alive.beat();
+        self.heartbeat.beat();
         self.ring.leave();
         info!("left the cluster");
         self.exit = Some(status);

@@ -19,11 +19,11 @@ impl IgnoredSettings {
     fn new_in(&self, cib: &Doc) -> Vec<String> {
         // The node logs these itself.
         let resources = cib_model::unsupported(cib.root());
-        let idle = cib_model::without_effect(cib.root(), None).into_iter();
-        let now: BTreeSet<String> = idle.filter(|text| !resources.contains(text)).collect();
-        let mut told = self.0.lock().unwrap_or_else(|e| e.into_inner());
-        let new = now.difference(&told).cloned().collect();
-        *told = now;
+        let ignored = cib_model::without_effect(cib.root(), None).into_iter();
+        let now: BTreeSet<String> = ignored.filter(|text| !resources.contains(text)).collect();
+        let mut logged = self.0.lock().unwrap_or_else(|e| e.into_inner());
+        let new = now.difference(&logged).cloned().collect();
+        *logged = now;
         new
     }
 }

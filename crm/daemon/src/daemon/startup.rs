@@ -6,23 +6,23 @@ use std::sync::Arc;
 use anyhow::Context;
 use crm_logging::Log;
 use crm_node::Node;
-use crm_runner::{Agents, KillHandles, StartedFiles};
+use crm_runner::{Agents, KillHandles, StartParams};
 use membership_base::Instant;
 use tracing::{error, info, warn};
 
-use super::database_preflight::Surveys;
+use super::database_preflight::Preflight;
 use super::ignored_settings::IgnoredSettings;
 use super::load::LoadMeter;
 use super::vip_watcher::Vips;
 use super::{Daemon, library_clients};
 use crate::clock::Clock;
 use crate::event_queue::{self, Incoming};
-use crate::heartbeat::ServiceNotifier;
+use crate::heartbeat::Heartbeat;
 use crate::ipc::fair_queue::FairQueue;
 use crate::planner::Planner;
 use crate::remote_nodes::RemoteNodes;
 use crate::ring::startup::Prepared;
-use crate::self_fence::fail_fast::Running;
+use crate::self_fence::fail_fast::CrashMarker;
 use crate::self_fence::sbd::{self, Disks};
 use crate::self_fence::watchdog::{self, SILENCE_NOTICED, Watchdog};
 use crate::statistics::Durations;
@@ -36,7 +36,7 @@ impl Daemon {
     pub(super) fn start(options: Options, log: Log) -> anyhow::Result<Daemon> {
         let locks = lock::take(&options)?;
         let (sender, receiver) = event_queue::channel();
-        let alive = ServiceNotifier::new();
+        let heartbeat = Heartbeat::new();
         let clock = Clock::start();
         let files = CibFiles::open(&options.state_dir.join("cib")).with_context(|| {
             format!("cannot use the directory {}", options.state_dir.join("cib").display())
@@ -55,27 +55,27 @@ impl Daemon {
         let config = &prepared.config;
         log.configure(&config.logging, &environment);
         environment.without_effect().iter().for_each(|text| warn!("{text}"));
-        watchdog::settle(&mut environment, watchdog::sbd_is_enabled(), &config.watchdog);
+        watchdog::resolve_settings(&mut environment, watchdog::sbd_is_enabled(), &config.watchdog);
         crm_runner::fence::use_environment(&environment);
-        let running = Running::begin(&options.run_dir, &environment, &log)?;
-        let idle = IgnoredSettings::default();
-        idle.log(&loaded.doc);
+        let crash_marker = CrashMarker::begin(&options.run_dir, &environment, &log)?;
+        let ignored = IgnoredSettings::default();
+        ignored.log(&loaded.doc);
         let remote_port = cib_model::remote_port(loaded.doc.root());
         let archive = Archive::start(&options.state_dir, &loaded.doc)
             .context("cannot start the history writer thread")?;
         let directory = options.run_dir.join("started");
         let (started_files, started) =
-            StartedFiles::open(directory.clone(), Some(prepared.incarnation))
+            StartParams::open(directory.clone(), Some(prepared.incarnation))
                 .with_context(|| format!("cannot use the directory {}", directory.display()))?;
         let name = prepared.nodes.get(&prepared.local).cloned().unwrap_or_default();
-        let continues = running.follows_crash || !started.is_empty();
+        let continues = crash_marker.follows_crash || !started.is_empty();
         let to_loop = sender.clone();
         let (watchdog, disks) = sbd::configured(&environment, &name, continues, move || {
             to_loop.wake_for_disks();
         })?;
         let token = config.totem.token;
         let (attribute_file, attributes) =
-            AttributeFile::open(&options.run_dir, running.follows_crash)
+            AttributeFile::open(&options.run_dir, crash_marker.follows_crash)
                 .context("cannot read the boot id of this host")?;
         let vips = Vips::start(sender.inputs(), started.values());
         let node = Node::new(crm_node::Setup {
@@ -111,15 +111,15 @@ impl Daemon {
         let orders = library_clients::orders(sender.clone());
         let leeway = disks.as_ref().map(Disks::leeway);
         let limit = watchdog.as_ref().map(|_| watchdog::silence_limit(leeway, token));
-        let ring = prepared.start(alive.pulse(), limit, orders, move |event| {
+        let ring = prepared.start(heartbeat.pulse(), limit, orders, move |event| {
             to_loop.send_message(Incoming::Ring(event));
         })?;
         let agents = Agents::new(sender.inputs(), &options.state_dir, log.clone())
             .context("cannot start the file writer thread")?;
-        let (secrets, errands) = (agents.secrets.clone(), agents.errands.clone());
+        let (secrets, worker) = (agents.secrets.clone(), agents.worker.clone());
         let ipc_context = Arc::clone(&remote.ipc_context);
         let remote_nodes =
-            RemoteNodes::new(sender.inputs(), &environment, secrets, errands, ipc_context);
+            RemoteNodes::new(sender.inputs(), &environment, secrets, worker, ipc_context);
         let load = LoadMeter::new(environment::action_limit(&environment));
         Ok(Daemon {
             node,
@@ -127,11 +127,11 @@ impl Daemon {
             files: Arc::new(files),
             log,
             environment,
-            idle,
+            ignored,
             started: started_files,
             attribute_file,
             archive,
-            surveys: Surveys::new(agents.clone(), sender.inputs()),
+            preflight: Preflight::new(agents.clone(), sender.inputs()),
             agents,
             vips,
             remote_nodes,
@@ -141,7 +141,7 @@ impl Daemon {
             own: VecDeque::new(),
             planner: Planner::default(),
             planning: Durations::default(),
-            alive,
+            heartbeat,
             watchdog: watchdog.map(Watchdog::Unused),
             disks,
             views: 0,
@@ -151,12 +151,12 @@ impl Daemon {
             remote,
             clients: BTreeMap::new(),
             client_count: 0,
-            questions: FairQueue::default(),
+            queries: FairQueue::default(),
             subscribers: Vec::new(),
             kills: KillHandles::default(),
             fence_kills: KillHandles::default(),
             exit: None,
-            _running: running,
+            _crash_marker: crash_marker,
             _locks: locks,
         })
     }

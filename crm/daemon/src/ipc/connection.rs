@@ -39,7 +39,7 @@ pub(crate) struct IpcContext {
     trusted: mpsc::Sender<ClientRequest>,
     others: mpsc::Sender<ClientRequest>,
     slots: Arc<Slots>,
-    register: PeerResolver,
+    resolver: PeerResolver,
     /// The id of the cluster user, once it has been looked up.
     pub(super) cluster: OnceLock<Option<u32>>,
     /// The PAM service that checks passwords.
@@ -49,9 +49,9 @@ pub(crate) struct IpcContext {
 impl IpcContext {
     pub(super) fn new(pam_service: &str) -> (IpcContext, Requests) {
         let (trusted, others, requests) = Requests::channels();
-        let (slots, register, cluster) = (Arc::default(), PeerResolver::new(), OnceLock::new());
+        let (slots, resolver, cluster) = (Arc::default(), PeerResolver::new(), OnceLock::new());
         let pam_service = pam_service.to_owned();
-        (IpcContext { trusted, others, slots, register, cluster, pam_service }, requests)
+        (IpcContext { trusted, others, slots, resolver, cluster, pam_service }, requests)
     }
 
     fn cluster_user(&self) -> Option<u32> {
@@ -70,7 +70,7 @@ impl IpcContext {
     ) -> Result<mpsc::Receiver<Response>, Response> {
         let refuse = |(code, reason)| Response::Failed { code, reason };
         let root = Requester { user: "root".to_owned(), client, ..Requester::default() };
-        let who = self.register.on_behalf_of(&root, user.to_owned(), Some(Vec::new()));
+        let who = self.resolver.on_behalf_of(&root, user.to_owned(), Some(Vec::new()));
         let who = who.await.map_err(refuse)?;
         let sink = if is_trusted(&who.user) { &self.trusted } else { &self.others };
         let (answer, answers) = mpsc::channel(if request.subscribes() { BACKLOG_MAX } else { 1 });
@@ -80,7 +80,7 @@ impl IpcContext {
     }
 
     /// Serves a new connection, or refuses it with a reason.
-    pub(super) fn welcome(self: &Arc<IpcContext>, stream: UnixStream, credentials: UCred) {
+    pub(super) fn accept(self: &Arc<IpcContext>, stream: UnixStream, credentials: UCred) {
         match self.slots.take(credentials.uid(), self.cluster_user()) {
             Ok(slot) => {
                 let ipc_context = Arc::clone(self);
@@ -99,7 +99,7 @@ impl IpcContext {
         credentials: UCred,
         _slot: Slot,
     ) -> anyhow::Result<()> {
-        let who = match self.register.identify(credentials, self.cluster_user()).await {
+        let who = match self.resolver.identify(credentials, self.cluster_user()).await {
             Ok(who) => who,
             Err((code, reason)) => {
                 refuse(&stream, code, reason);
@@ -111,7 +111,7 @@ impl IpcContext {
             true => (Limits::TRUSTED, &self.trusted),
             false => (Limits::OTHERS, &self.others),
         };
-        self.converse(stream.into_split(), who, limits, sink).await
+        self.exchange(stream.into_split(), who, limits, sink).await
     }
 
     /// Serves a user who has logged in from another host.
@@ -123,7 +123,7 @@ impl IpcContext {
     ) -> anyhow::Result<()> {
         let (reader, mut writer) = tokio::io::split(stream);
         match self.slots.take(uid, self.cluster_user()) {
-            Ok(_slot) => self.converse((reader, writer), who, Limits::REMOTE, &self.others).await,
+            Ok(_slot) => self.exchange((reader, writer), who, Limits::REMOTE, &self.others).await,
             Err(reason) => {
                 let refusal = Response::Failed { code: exit::ERROR, reason };
                 timeout(RESPONSE_TIMEOUT, send(&mut writer, &crm_ipc::encode(&refusal)?)).await??;
@@ -132,16 +132,16 @@ impl IpcContext {
         }
     }
 
-    async fn converse(
+    async fn exchange(
         &self,
         (reader, writer): (impl AsyncRead + Unpin, impl AsyncWrite + Unpin),
         who: Requester,
         limits: Limits,
         sink: &mpsc::Sender<ClientRequest>,
     ) -> anyhow::Result<()> {
-        let (turns, answers) = mpsc::channel(limits.ahead);
+        let (replies, answers) = mpsc::channel(limits.ahead);
         let (reader, writer) = (BufReader::new(reader), BufWriter::new(writer));
-        tokio::try_join!(self.take(reader, limits, who, sink, turns), answer(writer, answers))?;
+        tokio::try_join!(self.take(reader, limits, who, sink, replies), answer(writer, answers))?;
         Ok(())
     }
 
@@ -152,7 +152,7 @@ impl IpcContext {
         from: IpAddr,
     ) -> Result<(Requester, u32), Response> {
         let user = login.user.clone();
-        let checked = login::check(&self.register, &self.pam_service, login, from).await;
+        let checked = login::check(&self.resolver, &self.pam_service, login, from).await;
         checked.map_err(|refusal| login::refuse(&user, from, refusal))
     }
 
@@ -175,14 +175,14 @@ impl IpcContext {
         }
     }
 
-    /// Reads requests until the client disconnects, as far ahead of the replies as `turns` allows.
+    /// Reads requests until the client disconnects, as far ahead as the capacity of `replies` allows.
     async fn take(
         &self,
         mut stream: impl AsyncRead + Unpin,
         limits: Limits,
         peer: Requester,
         sink: &mpsc::Sender<ClientRequest>,
-        turns: mpsc::Sender<Answers>,
+        replies: mpsc::Sender<Answers>,
     ) -> anyhow::Result<()> {
         let mut begin = limits.begin;
         let mut who = peer.clone();
@@ -193,7 +193,7 @@ impl IpcContext {
                     failed(exit::INSUFFICIENT_PRIVILEGES, reason)
                 }
                 Ok(Some(Request::ActFor { user, groups })) => {
-                    match self.register.on_behalf_of(&peer, user, groups).await {
+                    match self.resolver.on_behalf_of(&peer, user, groups).await {
                         Ok(other) => {
                             who = other;
                             Response::Done
@@ -207,14 +207,14 @@ impl IpcContext {
                 Ok(Some(request)) => {
                     let (answer, answers) =
                         mpsc::channel(if request.subscribes() { BACKLOG_MAX } else { 1 });
-                    turns.send(answers).await?;
+                    replies.send(answers).await?;
                     sink.send(ClientRequest { who: who.clone(), request, answer }).await?;
                     continue;
                 }
                 Ok(None) => return Ok(()),
-                Err((code, reason)) => return reply_in_order(&turns, failed(code, reason)).await,
+                Err((code, reason)) => return reply_in_order(&replies, failed(code, reason)).await,
             };
-            reply_in_order(&turns, response).await?;
+            reply_in_order(&replies, response).await?;
         }
     }
 }
@@ -267,10 +267,10 @@ fn refuse(stream: &UnixStream, code: i32, reason: String) {
 type Answers = mpsc::Receiver<Response>;
 
 /// Replies in request order without involving the main loop.
-async fn reply_in_order(turns: &mpsc::Sender<Answers>, response: Response) -> anyhow::Result<()> {
+async fn reply_in_order(replies: &mpsc::Sender<Answers>, response: Response) -> anyhow::Result<()> {
     let (answer, answers) = mpsc::channel(1);
     answer.send(response).await?;
-    turns.send(answers).await?;
+    replies.send(answers).await?;
     Ok(())
 }
 
@@ -323,9 +323,9 @@ pub(super) async fn send(
 /// Writes the replies in the order of the requests.
 async fn answer(
     mut stream: impl AsyncWrite + Unpin,
-    mut turns: mpsc::Receiver<Answers>,
+    mut replies: mpsc::Receiver<Answers>,
 ) -> anyhow::Result<()> {
-    while let Some(mut answers) = next_or_flush(&mut turns, &mut stream).await? {
+    while let Some(mut answers) = next_or_flush(&mut replies, &mut stream).await? {
         while let Some(response) = next_or_flush(&mut answers, &mut stream).await? {
             let frame = crm_ipc::encode(&response)?;
             timeout(RESPONSE_TIMEOUT, stream.write_all(&frame)).await??;
@@ -392,9 +392,9 @@ mod tests {
     async fn client_that_does_not_read_is_disconnected() {
         let (_tool, daemon) = UnixStream::pair().unwrap();
         let (_reader, writer) = daemon.into_split();
-        let (turns, waiting) = mpsc::channel(1);
+        let (replies, waiting) = mpsc::channel(1);
         let (sender, answers) = mpsc::channel(1);
-        turns.send(answers).await.unwrap();
+        replies.send(answers).await.unwrap();
         let large = Response::Cib(Some("x".repeat(8 << 20)));
         sender.send(large).await.unwrap();
         assert!(answer(writer, waiting).await.is_err());

@@ -43,18 +43,18 @@ impl<Q> FairQueue<Q> {
     ///
     /// # Errors
     /// If the user's queue is full.
-    pub(crate) fn add(&mut self, user: &str, id: u64, question: Q) -> Result<(), String> {
+    pub(crate) fn add(&mut self, user: &str, id: u64, query: Q) -> Result<(), String> {
         let trusted = is_trusted(user);
-        let lane = if trusted { &mut self.trusted } else { &mut self.others };
-        match lane.waiting.iter_mut().find(|(waiting, _)| waiting == user) {
+        let queue = if trusted { &mut self.trusted } else { &mut self.others };
+        match queue.waiting.iter_mut().find(|(waiting, _)| waiting == user) {
             Some((_, own)) if !trusted && own.len() >= WAITING_MAX => {
                 return Err(format!(
                     "{WAITING_MAX} requests of user {user} are already queued: try again when some have \
                      completed"
                 ));
             }
-            Some((_, own)) => own.push_back((id, question)),
-            None => lane.waiting.push_back((user.to_owned(), [(id, question)].into())),
+            Some((_, own)) => own.push_back((id, query)),
+            None => queue.waiting.push_back((user.to_owned(), [(id, query)].into())),
         }
         Ok(())
     }
@@ -78,22 +78,22 @@ impl<Q> FairQueue<Q> {
 }
 
 impl<Q> UserQueue<Q> {
-    fn next(&mut self, under_way_max: usize) -> Option<(u64, Q)> {
+    fn next(&mut self, in_flight_max: usize) -> Option<(u64, Q)> {
         if self.running.len() >= RUNNING_MAX {
             return None;
         }
         let may = |user: &String| {
-            self.in_flight.values().filter(|of| *of == user).count() < under_way_max
+            self.in_flight.values().filter(|of| *of == user).count() < in_flight_max
         };
         let at = self.waiting.iter().position(|(user, _)| may(user))?;
         let (user, mut own) = self.waiting.remove(at)?;
-        let (id, question) = own.pop_front()?;
+        let (id, query) = own.pop_front()?;
         if !own.is_empty() {
             self.waiting.push_back((user.clone(), own));
         }
         self.running.insert(id);
         self.in_flight.insert(id, user);
-        Some((id, question))
+        Some((id, query))
     }
 }
 
@@ -102,11 +102,11 @@ mod tests {
     use super::*;
 
     /// Returns the users in the order in which their queries are served.
-    fn order(turns: &mut FairQueue<&'static str>) -> Vec<&'static str> {
+    fn order(queue: &mut FairQueue<&'static str>) -> Vec<&'static str> {
         let next = || {
-            let (id, user) = turns.next()?;
-            turns.answered(id);
-            turns.replied(id);
+            let (id, user) = queue.next()?;
+            queue.answered(id);
+            queue.replied(id);
             Some(user)
         };
         std::iter::from_fn(next).collect()
@@ -114,53 +114,53 @@ mod tests {
 
     #[test]
     fn users_are_served_round_robin() {
-        let mut turns = FairQueue::default();
+        let mut queue = FairQueue::default();
         for id in 0..3 {
-            turns.add("ann", id, "ann").unwrap();
+            queue.add("ann", id, "ann").unwrap();
         }
-        turns.add("bob", 10, "bob").unwrap();
-        turns.add("root", 11, "root").unwrap();
-        assert_eq!(order(&mut turns), ["root", "ann", "bob", "ann", "ann"]);
+        queue.add("bob", 10, "bob").unwrap();
+        queue.add("root", 11, "root").unwrap();
+        assert_eq!(order(&mut queue), ["root", "ann", "bob", "ann", "ann"]);
     }
 
     #[test]
     fn queue_limit_is_per_user() {
-        let mut turns = FairQueue::default();
-        let taken = (0..1000).take_while(|id| turns.add("ann", *id, ()).is_ok()).count();
+        let mut queue = FairQueue::default();
+        let taken = (0..1000).take_while(|id| queue.add("ann", *id, ()).is_ok()).count();
         assert_eq!(taken, WAITING_MAX);
-        assert!(turns.add("ann", 1000, ()).unwrap_err().contains("try again"));
-        assert!(turns.add("bob", 1001, ()).is_ok());
-        assert!((2000..3000).all(|id| turns.add("root", id, ()).is_ok()));
+        assert!(queue.add("ann", 1000, ()).unwrap_err().contains("try again"));
+        assert!(queue.add("bob", 1001, ()).is_ok());
+        assert!((2000..3000).all(|id| queue.add("root", id, ()).is_ok()));
     }
 
     #[test]
     fn hung_queries_do_not_block_root_or_the_cluster_user() {
-        let mut turns = FairQueue::default();
+        let mut queue = FairQueue::default();
         for id in 0..10 {
-            turns.add("ann", id, "ann").unwrap();
+            queue.add("ann", id, "ann").unwrap();
         }
-        let begun = std::iter::from_fn(|| turns.next()).count();
+        let begun = std::iter::from_fn(|| queue.next()).count();
         assert_eq!(begun, RUNNING_MAX);
-        turns.add("hacluster", 20, "hacluster").unwrap();
-        turns.add("root", 21, "root").unwrap();
-        assert_eq!(order(&mut turns), ["hacluster", "root"]);
+        queue.add("hacluster", 20, "hacluster").unwrap();
+        queue.add("root", 21, "root").unwrap();
+        assert_eq!(order(&mut queue), ["hacluster", "root"]);
     }
 
     #[test]
     fn in_flight_limit_delays_only_that_user() {
-        let mut turns = FairQueue::default();
+        let mut queue = FairQueue::default();
         for id in 0..10 {
-            turns.add("ann", id, "ann").unwrap();
+            queue.add("ann", id, "ann").unwrap();
         }
         let tried = std::iter::from_fn(|| {
-            let (id, _) = turns.next()?;
-            turns.answered(id);
+            let (id, _) = queue.next()?;
+            queue.answered(id);
             Some(id)
         });
         assert_eq!(tried.count(), IN_FLIGHT_MAX);
-        turns.add("bob", 20, "bob").unwrap();
-        assert_eq!(order(&mut turns), ["bob"]);
-        turns.replied(0);
-        assert_eq!(turns.next(), Some((4, "ann")));
+        queue.add("bob", 20, "bob").unwrap();
+        assert_eq!(order(&mut queue), ["bob"]);
+        queue.replied(0);
+        assert_eq!(queue.next(), Some((4, "ann")));
     }
 }

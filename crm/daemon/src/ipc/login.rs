@@ -24,7 +24,7 @@ const PAM_TIME: Duration = Duration::from_secs(20);
 /// Authenticates a user and returns the identity and user id. Only members of the cluster group reach PAM,
 /// which prevents password guessing against, and lockout of, other accounts.
 pub(super) async fn check(
-    register: &PeerResolver,
+    resolver: &PeerResolver,
     service: &str,
     login: Login,
     from: IpAddr,
@@ -36,7 +36,7 @@ pub(super) async fn check(
             "the user name or password contains a line break or a NUL character".to_owned(),
         ));
     }
-    let (who, uid) = register.member(&user, from).await?;
+    let (who, uid) = resolver.member(&user, from).await?;
     let mut command = Command::new("/proc/self/exe");
     command.args([CHECK_PASSWORD, service]).current_dir("/");
     let input = format!("{}\n{from}\n{password}", who.user);

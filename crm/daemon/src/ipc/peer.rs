@@ -269,7 +269,7 @@ mod tests {
 
     #[tokio::test]
     async fn impersonation_is_restricted_and_grants_no_privileges() {
-        let register = PeerResolver::new();
+        let resolver = PeerResolver::new();
         let own = |user: &str| Requester {
             user: user.into(),
             client: "tool".into(),
@@ -277,7 +277,7 @@ mod tests {
         };
         let act = async |user: &str, other: &str, groups: Option<&str>| {
             let groups = groups.map(|name| vec![name.to_owned()]);
-            let who = register.on_behalf_of(&own(user), other.to_owned(), groups).await;
+            let who = resolver.on_behalf_of(&own(user), other.to_owned(), groups).await;
             who.map(|who| (who.user, who.groups)).map_err(|(code, _)| code)
         };
         let (ann, staff) = ("ann".to_owned(), vec!["staff".to_owned()]);

@@ -40,12 +40,12 @@ pub(crate) struct Remote {
     /// 0 if not listening.
     port: u16,
     /// The accept task. Aborting it closes all its connections.
-    door: Option<JoinHandle<()>>,
+    acceptor: Option<JoinHandle<()>>,
 }
 
 impl Remote {
     pub(super) fn new(ipc_context: Arc<IpcContext>) -> Remote {
-        Remote { ipc_context, port: 0, door: None }
+        Remote { ipc_context, port: 0, acceptor: None }
     }
 
     /// Switches to listening on this port; 0 closes all connections.
@@ -54,8 +54,8 @@ impl Remote {
             return;
         }
         self.port = port;
-        if let Some(door) = self.door.take() {
-            door.abort();
+        if let Some(acceptor) = self.acceptor.take() {
+            acceptor.abort();
             info!("closing connections from other hosts: remote-tls-port changed");
         }
         if port == 0 {
@@ -68,8 +68,8 @@ impl Remote {
             );
             return;
         };
-        let door = Acceptor { ipc_context: Arc::clone(&self.ipc_context), certificates };
-        self.door = Some(tasks::spawn(Arc::new(door).open(port)));
+        let acceptor = Acceptor { ipc_context: Arc::clone(&self.ipc_context), certificates };
+        self.acceptor = Some(tasks::spawn(Arc::new(acceptor).open(port)));
     }
 }
 
@@ -113,16 +113,16 @@ impl Acceptor {
                         continue;
                     };
                     let full = connections.len() >= CONNECTIONS_MAX;
-                    let place = unauthenticated.try_admit(from.ip());
+                    let slot = unauthenticated.try_admit(from.ip());
                     // Over the limit: drop the connection. The client may retry.
-                    let Some(place) = place.filter(|_| !full) else { continue };
-                    let door = Arc::clone(&self);
+                    let Some(slot) = slot.filter(|_| !full) else { continue };
+                    let acceptor = Arc::clone(&self);
                     connections.spawn(async move {
-                        let known = door.admit(stream, from).await;
-                        drop(place);
+                        let known = acceptor.admit(stream, from).await;
+                        drop(slot);
                         if let Some(Authenticated { stream, who, uid }) = known {
                             // A disconnect or malformed request affects only that client.
-                            let _ = door.ipc_context.serve_remote(stream, who, uid).await;
+                            let _ = acceptor.ipc_context.serve_remote(stream, who, uid).await;
                         }
                     });
                 }

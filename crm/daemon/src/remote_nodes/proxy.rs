@@ -33,10 +33,10 @@ pub(super) struct Tools {
     node: String,
     ipc_context: Arc<IpcContext>,
     outbound: mpsc::Sender<Proxied>,
-    turns: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     sessions: BTreeMap<String, Session>,
     /// Background tasks for the remote node itself.
-    errands: JoinSet<()>,
+    tasks: JoinSet<()>,
 }
 
 struct Session {
@@ -51,14 +51,14 @@ impl Tools {
         ipc_context: Arc<IpcContext>,
         outbound: mpsc::Sender<Proxied>,
     ) -> Tools {
-        let (sessions, errands) = Default::default();
-        let turns = Arc::new(Semaphore::new(CONCURRENT_REQUESTS_MAX));
-        Tools { node: node.to_owned(), ipc_context, outbound, turns, sessions, errands }
+        let (sessions, tasks) = Default::default();
+        let permits = Arc::new(Semaphore::new(CONCURRENT_REQUESTS_MAX));
+        Tools { node: node.to_owned(), ipc_context, outbound, permits, sessions, tasks }
     }
 
     /// Handles a message from the remote node. Replies are sent to the connection task.
     pub(super) fn receive(&mut self, message: Proxied) {
-        while self.errands.try_join_next().is_some() {}
+        while self.tasks.try_join_next().is_some() {}
         match message {
             Proxied::New { session, service } => {
                 let services = [
@@ -79,23 +79,23 @@ impl Tools {
                         false => "the service is available only on cluster nodes",
                     };
                     info!("a tool on {} cannot use the service {service}: {reason}", self.node);
-                    self.hang_up(session);
+                    self.disconnect(session);
                 }
             }
             Proxied::Request { session, id, flags, client, message, .. } => {
                 let Some(open) = self.sessions.get_mut(&session) else {
-                    return self.hang_up(session);
+                    return self.disconnect(session);
                 };
                 while open.requests.try_join_next().is_some() {}
                 if open.requests.len() >= REQUESTS_MAX {
                     self.sessions.remove(&session);
-                    return self.hang_up(session);
+                    return self.disconnect(session);
                 }
                 let caller = Caller {
                     node: self.node.clone(),
                     ipc_context: Arc::clone(&self.ipc_context),
                     outbound: self.outbound.clone(),
-                    turns: Arc::clone(&self.turns),
+                    permits: Arc::clone(&self.permits),
                     session,
                     id,
                     wants_response: flags & WANTS_RESPONSE != 0,
@@ -114,11 +114,11 @@ impl Tools {
         }
     }
 
-    fn hang_up(&mut self, session: String) {
+    fn disconnect(&mut self, session: String) {
         let outbound = self.outbound.clone();
         // If the connection has ended, so have its sessions.
-        let hangs_up = async move { drop(outbound.send(Proxied::Destroy { session }).await) };
-        self.errands.spawn(hangs_up);
+        let disconnect = async move { drop(outbound.send(Proxied::Destroy { session }).await) };
+        self.tasks.spawn(disconnect);
     }
 
     /// Requests that the node's resources be stopped, and then its connection.
@@ -126,10 +126,10 @@ impl Tools {
         info!("remote node {} is shutting down: stopping its resources", self.node);
         let (ipc_context, outbound, node) =
             (Arc::clone(&self.ipc_context), self.outbound.clone(), self.node.clone());
-        self.errands.spawn(async move {
+        self.tasks.spawn(async move {
             let now = wall().as_secs().to_string();
             let request = Request::UpdateAttributes(vec![Update::set(&node, "shutdown", &now)]);
-            let response = first(&ipc_context, "root", format!("the remote node {node}"), request).await;
+            let response = first_response(&ipc_context, "root", format!("the remote node {node}"), request).await;
             let answer = match response {
                 Response::Done => Proxied::ShutdownAck,
                 response => {
@@ -151,7 +151,7 @@ struct Caller {
     node: String,
     ipc_context: Arc<IpcContext>,
     outbound: mpsc::Sender<Proxied>,
-    turns: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     session: String,
     id: u32,
     wants_response: bool,
@@ -160,12 +160,12 @@ struct Caller {
 
 impl Caller {
     async fn serve(&self, service: &str, message: Doc) {
-        let turn = self.turns.acquire().await;
+        let permit = self.permits.acquire().await;
         match service {
             attributes::SERVICE => self.serve_attributes(&message).await,
             controller::SERVICE => self.serve_controller(&message).await,
             fencer::SERVICE => self.serve_fencer(&message).await,
-            own::SERVICE => self.serve_own(&message, turn).await,
+            own::SERVICE => self.serve_own(&message, permit).await,
             _ => self.serve_cib(&message, service == cib::SERVICE_TO_READ).await,
         }
     }
@@ -178,7 +178,7 @@ impl Caller {
         }
     }
 
-    async fn tell(&self, message: Doc) {
+    async fn send_event(&self, message: Doc) {
         let session = self.session.clone();
         // As above.
         let _ = self.outbound.send(Proxied::Event { session, message }).await;
@@ -190,7 +190,7 @@ impl Caller {
     }
 
     async fn ask(&self, request: Request) -> Response {
-        first(&self.ipc_context, self.user(&request), self.client.clone(), request).await
+        first_response(&self.ipc_context, self.user(&request), self.client.clone(), request).await
     }
 
     /// The user whose permissions apply. Agents need access to the attributes of their own node.
@@ -298,7 +298,7 @@ impl Caller {
         }
         self.respond(acknowledgement(exit::OK)).await;
         if !call.discards_answer {
-            self.tell(answer).await;
+            self.send_event(answer).await;
         }
     }
 
@@ -320,7 +320,7 @@ impl Caller {
             // A tool sends this before it requests fencing.
             Ok(Asked::Notify { .. }) | Err(_) => {
                 let reason = "remote nodes can only view and clear the fencing history";
-                return self.hang_up(reason).await;
+                return self.disconnect(reason).await;
             }
             Ok(Asked::History { call, target }) => (call, target, Request::FencingHistory),
             Ok(Asked::Forget { call, target }) => {
@@ -340,7 +340,7 @@ impl Caller {
     }
 
     /// Disconnects a tool that would otherwise wait forever for an event.
-    async fn hang_up(&self, reason: &str) {
+    async fn disconnect(&self, reason: &str) {
         info!("disconnecting {}: {reason}", self.client);
         let session = self.session.clone();
         // If the connection has ended, so has the session.
@@ -351,7 +351,7 @@ impl Caller {
         let Ok(request) = controller::Request::read(message.root()) else {
             let reason = "remote nodes can query the controller only for node information; use a cluster \
                 node";
-            return self.hang_up(reason).await;
+            return self.disconnect(reason).await;
         };
         self.respond(acknowledgement(exit::OK)).await;
         if request.command == controller::Command::Hello {
@@ -370,7 +370,7 @@ impl Caller {
             command => (info.name.clone(), self.answer(&info, command)),
         };
         let (reference, to) = (request.reference, request.sender);
-        self.tell(controller::Reply { reference, to, from, answer }.to_doc()).await;
+        self.send_event(controller::Reply { reference, to, from, answer }.to_doc()).await;
     }
 
     fn answer(&self, info: &Info, command: controller::Command) -> controller::Answer {
@@ -402,15 +402,15 @@ impl Caller {
         }
     }
 
-    async fn serve_own(&self, message: &Doc, turn: impl Send) {
+    async fn serve_own(&self, message: &Doc, permit: impl Send) {
         let frame = own::unwrap(message.root()).unwrap_or_default();
         let request = match crm_ipc::decode(frame.get(4..).unwrap_or_default()) {
             Ok(request) => own::from_node(request, &self.node),
             Err(error) => Err(Response::Failed { code: 76, reason: error.to_string() }),
         };
         // Release the permit: the operations being waited for may need permits for their own requests.
-        let mut turn = (!matches!(request, Ok(Request::AwaitIdle { .. } | Request::Ping { .. })))
-            .then_some(turn);
+        let mut permit = (!matches!(request, Ok(Request::AwaitIdle { .. } | Request::Ping { .. })))
+            .then_some(permit);
         let ask = async {
             let request = request?;
             self.ipc_context.ask(self.user(&request), self.client.clone(), request).await
@@ -424,10 +424,10 @@ impl Caller {
             let frame = frame_of(own::to_node(response, &self.node));
             match std::mem::take(&mut is_first) {
                 true => self.respond(frame).await,
-                false => self.tell(frame).await,
+                false => self.send_event(frame).await,
             }
             // Subscribers keep receiving events without holding a permit.
-            drop(turn.take());
+            drop(permit.take());
         }
     }
 }
@@ -438,7 +438,12 @@ fn frame_of(response: Response) -> Doc {
 }
 
 /// Submits a request and waits for the first response.
-async fn first(ipc_context: &IpcContext, user: &str, client: String, request: Request) -> Response {
+async fn first_response(
+    ipc_context: &IpcContext,
+    user: &str,
+    client: String,
+    request: Request,
+) -> Response {
     let gone = || failed(exit::DISCONNECT, "the cluster node does not respond");
     match ipc_context.ask(user, client, request).await {
         Ok(mut answers) => answers.recv().await.unwrap_or_else(gone),

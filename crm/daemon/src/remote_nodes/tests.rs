@@ -26,7 +26,7 @@ fn access(directory: &tempfile::TempDir, key: &str) -> Access {
 
 fn cluster(directory: &tempfile::TempDir) -> (RemoteNodes, mpsc::Receiver<Input>) {
     let (inputs, receiver) = crm_runner::input_channel();
-    let errands = FileWorker::start().unwrap();
+    let worker = FileWorker::start().unwrap();
     let (_requests, remote) = ipc::listen(&directory.path().join("socket"), "login").unwrap();
     let secrets = Secrets::new(Path::new("/nowhere"));
     (
@@ -34,7 +34,7 @@ fn cluster(directory: &tempfile::TempDir) -> (RemoteNodes, mpsc::Receiver<Input>
             inputs,
             &environment(directory, "ours"),
             secrets,
-            errands,
+            worker,
             remote.ipc_context.clone(),
         ),
         receiver,
@@ -192,8 +192,8 @@ async fn start_state_is_reported_unless_the_connection_migrates() {
         let connects = Operation { timeout_ms: 60_000, ..operation("far", action, port) };
         assert_eq!(nodes.act(&connects).await, Outcome::done(code::OK), "{version}");
     }
-    let told = next(&mut receiver).await;
-    assert!(matches!(told, Input::RemoteStartState { node, standby: true } if node == "far"));
+    let publisher = next(&mut receiver).await;
+    assert!(matches!(publisher, Input::RemoteStartState { node, standby: true } if node == "far"));
 }
 
 /// Returns the failure of a start against a peer that handles the connection this way.
@@ -235,8 +235,8 @@ async fn failed_start_reports_the_peer_error() {
         let _ = connection.next().await;
     });
     let newer = refusal(&nodes, |stream| registers(stream, also_ours, "2.0", None));
-    let told = tokio::join!(nobody, silent, noise, other_key, garbage, newer);
-    let told = [told.0, told.1, told.2, told.3, told.4, told.5];
+    let publisher = tokio::join!(nobody, silent, noise, other_key, garbage, newer);
+    let publisher = [publisher.0, publisher.1, publisher.2, publisher.3, publisher.4, publisher.5];
     let expected = [
         "closed the connection during the TLS handshake",
         "did not start a TLS handshake",
@@ -245,8 +245,8 @@ async fn failed_start_reports_the_peer_error() {
         "a message that is not XML",
         "protocol version 2.0 is incompatible with",
     ];
-    for (told, expected) in told.iter().zip(expected) {
-        assert!(told.contains(expected), "{told}");
+    for (publisher, expected) in publisher.iter().zip(expected) {
+        assert!(publisher.contains(expected), "{publisher}");
     }
 }
 

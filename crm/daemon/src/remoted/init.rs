@@ -17,7 +17,7 @@ const SIGNALS: [Signal; 5] =
 ///
 /// # Errors
 /// If the fork fails.
-pub fn leave_first_place() -> anyhow::Result<()> {
+pub fn fork_if_init() -> anyhow::Result<()> {
     if std::process::id() != 1 {
         return Ok(());
     }

@@ -100,7 +100,7 @@ async fn receive(listener: TcpListener, access: Access, events: mpsc::Sender<Fro
             tokio::time::sleep(PAUSE).await;
             continue;
         };
-        unauthenticated.retain(|(_, stranger)| !stranger.is_finished());
+        unauthenticated.retain(|(_, handshake)| !handshake.is_finished());
         // A host evicts its own pending connections first, so that it cannot lock the cluster out.
         if unauthenticated.len() >= UNAUTHENTICATED_MAX {
             let own = unauthenticated.iter().position(|(ip, _)| *ip == from.ip());

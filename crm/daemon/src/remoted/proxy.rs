@@ -28,14 +28,14 @@ const GRACE: Duration = Duration::from_secs(5);
 pub(super) struct Tools {
     prefix: String,
     count: u64,
-    open: BTreeMap<String, Question>,
+    open: BTreeMap<String, Pending>,
     /// The name of this node, as reported by Pacemaker.
     node: Option<String>,
 }
 
-struct Question {
+struct Pending {
     tool: Tool,
-    way: Way,
+    protocol: Protocol,
 }
 
 /// The requesting tool.
@@ -47,7 +47,7 @@ struct Tool {
     until: Option<Instant>,
 }
 
-enum Way {
+enum Protocol {
     Frames,
     Inquiry(Box<Inquiry>),
 }
@@ -92,12 +92,12 @@ impl Tools {
                     let reason = "the request is too large for a remote node: use a cluster node";
                     finish(&tool.answer, failed(exit::DATAERR, reason))
                 }
-                Ok(frame) => self.open(tool, Way::Frames, own::SERVICE, own::wrap(&frame)),
+                Ok(frame) => self.open(tool, Protocol::Frames, own::SERVICE, own::wrap(&frame)),
                 Err(error) => finish(&tool.answer, failed(error.exit_code(), error)),
             };
         }
         let (inquiry, step) = Inquiry::begin(request, node.or_else(|| self.node.clone()));
-        self.go_on(tool, Box::new(inquiry), step)
+        self.advance(tool, Box::new(inquiry), step)
     }
 
     /// Handles a message for a tool and returns the messages to send.
@@ -107,38 +107,42 @@ impl Tools {
                 (session, message)
             }
             Proxied::Destroy { session } => {
-                if let Some(question) = self.open.remove(&session) {
+                if let Some(pending) = self.open.remove(&session) {
                     let reason =
                         "the cluster node closed the connection; the request may still take effect";
-                    reply(&question.tool.answer, failed(exit::DISCONNECT, reason));
+                    reply(&pending.tool.answer, failed(exit::DISCONNECT, reason));
                 }
                 return Vec::new();
             }
             _ => return Vec::new(),
         };
         // Ignore the reply to an abandoned request.
-        let Some(Question { tool, way }) = self.open.remove(&session) else { return Vec::new() };
+        let Some(Pending { tool, protocol }) = self.open.remove(&session) else {
+            return Vec::new();
+        };
         let mut messages = Vec::new();
-        match way {
-            Way::Frames => {
+        match protocol {
+            Protocol::Frames => {
                 let response = own::unwrap(message.root())
                     .and_then(|frame| crm_ipc::decode(frame.get(4..)?).ok())
                     .unwrap_or_else(|| failed(76, "cannot parse the cluster's response"));
-                let hears_on = tool.until.is_none() && !matches!(response, Response::Failed { .. });
-                if tool.answer.try_send(response).is_ok() && hears_on {
-                    self.open.insert(session, Question { tool, way: Way::Frames });
+                let is_subscribed =
+                    tool.until.is_none() && !matches!(response, Response::Failed { .. });
+                if tool.answer.try_send(response).is_ok() && is_subscribed {
+                    self.open.insert(session, Pending { tool, protocol: Protocol::Frames });
                 } else {
                     messages.push(Proxied::Destroy { session });
                 }
             }
-            Way::Inquiry(mut inquiry) => {
+            Protocol::Inquiry(mut inquiry) => {
                 let step = inquiry.receive(message.root());
                 self.node = inquiry.node().map(str::to_owned).or_else(|| self.node.take());
                 if matches!(step, Step::Wait) {
-                    self.open.insert(session, Question { tool, way: Way::Inquiry(inquiry) });
+                    self.open
+                        .insert(session, Pending { tool, protocol: Protocol::Inquiry(inquiry) });
                 } else {
                     messages.push(Proxied::Destroy { session });
-                    messages.extend(self.go_on(tool, inquiry, step));
+                    messages.extend(self.advance(tool, inquiry, step));
                 }
             }
         }
@@ -148,22 +152,22 @@ impl Tools {
     /// Handles a change or loss of the connection host.
     pub(super) fn server_changed(&mut self) {
         self.node = None;
-        for question in std::mem::take(&mut self.open).into_values() {
+        for pending in std::mem::take(&mut self.open).into_values() {
             let reason = "the connection to the cluster changed; the request may still take effect";
-            reply(&question.tool.answer, failed(exit::DISCONNECT, reason));
+            reply(&pending.tool.answer, failed(exit::DISCONNECT, reason));
         }
     }
 
     /// Abandons requests that have timed out, or whose tools have disconnected.
     pub(super) fn expire(&mut self, now: Instant) -> Vec<Proxied> {
-        let is_over = |_: &String, question: &mut Question| {
-            let Tool { answer, until, .. } = &question.tool;
+        let is_over = |_: &String, pending: &mut Pending| {
+            let Tool { answer, until, .. } = &pending.tool;
             until.is_some_and(|until| until <= now) || answer.is_closed()
         };
         let ended = self.open.extract_if(.., is_over);
-        let ended = ended.map(|(session, question)| {
+        let ended = ended.map(|(session, pending)| {
             let reason = "the cluster did not respond; the request may still take effect";
-            reply(&question.tool.answer, failed(exit::TIMEOUT, reason));
+            reply(&pending.tool.answer, failed(exit::TIMEOUT, reason));
             Proxied::Destroy { session }
         });
         ended.collect()
@@ -171,24 +175,30 @@ impl Tools {
 
     /// When [`Tools::expire`] should be called.
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        self.open.values().filter_map(|question| question.tool.until).min()
+        self.open.values().filter_map(|pending| pending.tool.until).min()
     }
 
-    fn go_on(&mut self, tool: Tool, inquiry: Box<Inquiry>, step: Step) -> Vec<Proxied> {
+    fn advance(&mut self, tool: Tool, inquiry: Box<Inquiry>, step: Step) -> Vec<Proxied> {
         match step {
             Step::Ask { service, message } => {
-                self.open(tool, Way::Inquiry(inquiry), service, message)
+                self.open(tool, Protocol::Inquiry(inquiry), service, message)
             }
             Step::Done(response) => finish(&tool.answer, response),
             Step::Wait => unreachable!("an inquiry waits only for the answer to a question"),
         }
     }
 
-    fn open(&mut self, tool: Tool, way: Way, service: &str, message: Doc) -> Vec<Proxied> {
+    fn open(
+        &mut self,
+        tool: Tool,
+        protocol: Protocol,
+        service: &str,
+        message: Doc,
+    ) -> Vec<Proxied> {
         self.count += 1;
         let session = format!("{}-{}", self.prefix, self.count);
         let (client, user) = (tool.client.clone(), tool.user.clone());
-        self.open.insert(session.clone(), Question { tool, way });
+        self.open.insert(session.clone(), Pending { tool, protocol });
         let flags = WANTS_RESPONSE | IS_PROXIED;
         vec![
             Proxied::New { session: session.clone(), service: service.to_owned() },

@@ -16,13 +16,13 @@ use tracing::error;
 use crate::self_fence::{host, watchdog};
 
 /// The flag file; removed on a graceful exit.
-pub(crate) struct Running {
+pub(crate) struct CrashMarker {
     file: PathBuf,
     /// Whether an earlier daemon has crashed since the host was started.
     pub(crate) follows_crash: bool,
 }
 
-impl Running {
+impl CrashMarker {
     /// Reboots the host if an earlier daemon crashed and fail-fast is enabled. Otherwise kills the leftover
     /// processes of that daemon's actions.
     ///
@@ -32,23 +32,23 @@ impl Running {
         directory: &Path,
         environment: &Environment,
         log: &Log,
-    ) -> anyhow::Result<Running> {
+    ) -> anyhow::Result<CrashMarker> {
         let file = directory.join("running");
         let follows_crash = file.exists();
         if follows_crash && environment.is_on("PCMK_fail_fast") {
             error!("the daemon crashed: rebooting this host (PCMK_fail_fast)");
             let _ = fs::remove_file(&file);
-            let before_crash = || watchdog::disarm_left_one(environment);
+            let before_crash = || watchdog::disarm_inherited(environment);
             let error = host::panic(environment, log, before_crash);
             error!("cannot reboot this host ({error}): the daemon continues");
         }
         orphans::take_over(directory)?;
         fs::write(&file, "").with_context(|| format!("cannot write {}", file.display()))?;
-        Ok(Running { file, follows_crash })
+        Ok(CrashMarker { file, follows_crash })
     }
 }
 
-impl Drop for Running {
+impl Drop for CrashMarker {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_file(&self.file) {
             error!("cannot remove {}: {error}", self.file.display());

@@ -70,7 +70,7 @@ pub(crate) fn panic(
         log.finish();
         within(SYNC_TIME, nix::unistd::sync);
     }
-    end(on_panic(environment), before_crash)
+    self_fence(on_panic(environment), before_crash)
 }
 
 /// With SBD, its action is the default.
@@ -85,9 +85,9 @@ fn on_panic(environment: &Environment) -> Fence {
 }
 
 /// Self-fences immediately. `before_crash` is called before crashing the kernel. Returns only on failure.
-pub(crate) fn end(fence: Fence, before_crash: impl FnOnce()) -> nix::Error {
+pub(crate) fn self_fence(fence: Fence, before_crash: impl FnOnce()) -> nix::Error {
     if fence == Fence::Crashdump
-        && let Err(reason) = command_kernel("c", before_crash)
+        && let Err(reason) = sysrq("c", before_crash)
     {
         error!("cannot trigger a kernel crash ({reason}): rebooting the host instead");
     }
@@ -97,7 +97,7 @@ pub(crate) fn end(fence: Fence, before_crash: impl FnOnce()) -> nix::Error {
         let _ = kill(Pid::from_raw(-1), Signal::SIGKILL);
         RebootMode::RB_POWER_OFF
     } else {
-        let _ = command_kernel("b", || {});
+        let _ = sysrq("b", || {});
         RebootMode::RB_AUTOBOOT
     };
     let Err(error) = reboot(mode);
@@ -105,7 +105,7 @@ pub(crate) fn end(fence: Fence, before_crash: impl FnOnce()) -> nix::Error {
 }
 
 /// Calls `before`, then triggers a SysRq command: proc(5), "/proc/sysrq-trigger".
-fn command_kernel(key: &str, before: impl FnOnce()) -> Result<(), String> {
+fn sysrq(key: &str, before: impl FnOnce()) -> Result<(), String> {
     if is_container() {
         return Err("a container shares the kernel with its host".to_owned());
     }

@@ -51,11 +51,11 @@ pub(crate) enum Order {
     /// Leave the cluster gracefully.
     Leave(String),
     /// Self-fence.
-    End(End),
+    SelfFence(SelfFence),
 }
 
 /// A pending self-fence.
-pub(crate) struct End {
+pub(crate) struct SelfFence {
     fence: Fence,
     /// The message that requested it, and the index of its disk.
     mail: Option<(usize, Mail)>,
@@ -184,8 +184,8 @@ impl Disks {
                 if let Effect::Refuse(reason) = effect {
                     bail!(reason);
                 }
-                if let Some(Order::End(end)) = disks.execute(effect) {
-                    let error = end.execute(None, &mut None);
+                if let Some(Order::SelfFence(fence)) = disks.execute(effect) {
+                    let error = fence.execute(None, &mut None);
                     bail!(
                         "this node was fenced, but its host cannot be rebooted or powered off: {error}"
                     );
@@ -221,14 +221,14 @@ impl Disks {
             }
             Effect::Leave(reason) => return Some(Order::Leave(reason)),
             Effect::End(fence, disk, mail) => {
-                return Some(Order::End(End { fence, mail: Some((disk, mail)) }));
+                return Some(Order::SelfFence(SelfFence { fence, mail: Some((disk, mail)) }));
             }
             Effect::Starved => {
                 error!(
                     "this node has no quorum, and the other nodes cannot fence it by disk: self-fencing \
                      (SBD_TIMEOUT_ACTION)"
                 );
-                return Some(Order::End(End { fence: self.if_starved, mail: None }));
+                return Some(Order::SelfFence(SelfFence { fence: self.if_starved, mail: None }));
             }
         }
         None
@@ -252,7 +252,7 @@ impl Disks {
     }
 }
 
-impl End {
+impl SelfFence {
     /// Self-fences. Returns only on failure.
     pub(crate) fn execute(
         self,
@@ -265,12 +265,12 @@ impl End {
         if fence == Fence::Reset {
             self.confirm(disks, watchdog.as_mut());
         }
-        host::end(fence, || watchdog::let_dump_finish(watchdog))
+        host::self_fence(fence, || watchdog::let_dump_finish(watchdog))
     }
 
     /// If a watchdog guarantees the reset, tells the message's sender by when it will have happened.
     fn confirm(self, disks: Option<&Disks>, watchdog: Option<&mut Watchdog>) {
-        let within = watchdog.and_then(Watchdog::hurry);
+        let within = watchdog.and_then(Watchdog::expire_soon);
         if let (Some(disks), Some(within), Some((disk, mail))) = (disks, within, self.mail)
             && mail.ticket != 0
         {

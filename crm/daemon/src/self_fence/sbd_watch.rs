@@ -41,8 +41,8 @@ pub fn watch_disks(paths: &[PathBuf], node: Option<String>) -> anyhow::Result<()
                     info!("{reason}: no longer watching the disks");
                     break;
                 }
-                Some(Order::End(end)) => {
-                    let error = end.execute(Some(&disks), &mut watchdog);
+                Some(Order::SelfFence(fence)) => {
+                    let error = fence.execute(Some(&disks), &mut watchdog);
                     bail!(
                         "this host must self-fence, but cannot be rebooted or powered off: {error}"
                     );

@@ -64,7 +64,7 @@ pub(crate) fn sbd_is_enabled() -> bool {
 
 /// Keeps only the effective SBD variables: the SBD package sets them even if SBD is not in use. The watchdog
 /// in `corosync.conf` always applies, unless SBD configures another one.
-pub(crate) fn settle(
+pub(crate) fn resolve_settings(
     environment: &mut Environment,
     has_sbd: bool,
     in_conf: &membership_conf::Watchdog,
@@ -100,7 +100,7 @@ fn disarm_for_dump(watchdog: &mut Option<Watchdog>, crash_kernel: &Path) {
 }
 
 /// Like `let_dump_finish`, for the watchdog that a crashed daemon left armed.
-pub(crate) fn disarm_left_one(environment: &Environment) {
+pub(crate) fn disarm_inherited(environment: &Environment) {
     let path = Device::path(environment, environment.get("SBD_DEVICE").is_some());
     let path = path.filter(|_| is_loaded(Path::new(CRASH_KERNEL)));
     let opened = path.map(|path| File::options().write(true).open(path));
@@ -261,10 +261,10 @@ impl Watchdog {
 
     /// Makes the watchdog reset the host as soon as possible, unless it is fed again. Returns the time until
     /// the reset.
-    pub(crate) fn hurry(&mut self) -> Option<Duration> {
+    pub(crate) fn expire_soon(&mut self) -> Option<Duration> {
         match self {
             Watchdog::Unused(_) => None,
-            Watchdog::Armed(armed) => Some(armed.hurry()),
+            Watchdog::Armed(armed) => Some(armed.expire_soon()),
         }
     }
 
@@ -312,7 +312,7 @@ impl Armed {
         unsafe { ioctl::set_timeout(self.device.as_raw_fd(), seconds) }.map(drop)
     }
 
-    fn hurry(&mut self) -> Duration {
+    fn expire_soon(&mut self) -> Duration {
         let mut seconds = 1;
         let set = self.set_timeout(&mut seconds);
         // Some drivers do not restart the countdown by themselves.
@@ -401,7 +401,11 @@ mod tests {
                 "SBD_DEVICE=/dev/sdx\nSBD_WATCHDOG_DEV=/dev/watchdog\nSBD_WATCHDOG_TIMEOUT=5\n",
             );
             let device = device.map(str::to_owned);
-            settle(&mut environment, has_sbd, &membership_conf::Watchdog { device, timeout_s });
+            resolve_settings(
+                &mut environment,
+                has_sbd,
+                &membership_conf::Watchdog { device, timeout_s },
+            );
             let has_disks = environment.get("SBD_DEVICE").is_some();
             assert_eq!(has_disks, has_sbd);
             let timeout = environment.get("SBD_WATCHDOG_TIMEOUT").unwrap_or("none");

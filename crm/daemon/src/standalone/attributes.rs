@@ -18,15 +18,15 @@ pub(super) struct StandaloneAttributes {
 impl StandaloneAttributes {
     /// An attribute manager whose only member is the host `name`.
     pub(super) fn new(name: &str, now: Instant) -> StandaloneAttributes {
-        let mut alone =
+        let mut manager =
             StandaloneAttributes { name: name.to_owned(), attributes: Attributes::new(name) };
         let members = vec![name.to_owned()];
         let (nodes, speaker) = (members.clone(), Some(name.to_owned()));
         let (apart, was_quorate) = (true, false);
         let view = Input::View { id: 1, members, nodes, speaker, apart, was_quorate };
-        alone.handle(now, view);
-        alone.handle(now, Input::Writer(true));
-        alone
+        manager.handle(now, view);
+        manager.handle(now, Input::Writer(true));
+        manager
     }
 
     fn handle(&mut self, now: Instant, input: Input) {

@@ -30,7 +30,7 @@ pub(super) struct StandaloneExecutor {
     agents: Agents,
     kills: KillHandles<RunId>,
     resources: BTreeMap<String, Agent>,
-    audiences: BTreeMap<Key, Subscribers>,
+    subscribers: BTreeMap<Key, Subscribers>,
     listeners: Vec<(u32, mpsc::Sender<Response>)>,
     /// Cancellations, by tag.
     cancels: BTreeMap<String, mpsc::Sender<Response>>,
@@ -45,7 +45,7 @@ impl StandaloneExecutor {
             agents: agents.context("cannot start the file reader thread")?,
             kills: KillHandles::default(),
             resources: BTreeMap::new(),
-            audiences: BTreeMap::new(),
+            subscribers: BTreeMap::new(),
             listeners: Vec::new(),
             cancels: BTreeMap::new(),
             tags: 0,
@@ -81,9 +81,9 @@ impl StandaloneExecutor {
         }
         let key = key(&report.operation);
         let (code, status) = (report.outcome.code, report.outcome.status);
-        if let Some(audience) = self.audiences.get_mut(&key) {
-            audience.code = code;
-            if audience.changes && !changed {
+        if let Some(recipients) = self.subscribers.get_mut(&key) {
+            recipients.code = code;
+            if recipients.changes && !changed {
                 return;
             }
         }
@@ -95,9 +95,10 @@ impl StandaloneExecutor {
         let response = match operation {
             Some(operation) => {
                 let key = key(&operation);
-                let code = self.audiences.get(&key).map_or(code::OK, |audience| audience.code);
+                let code =
+                    self.subscribers.get(&key).map_or(code::OK, |recipients| recipients.code);
                 self.executed(&key, code, Status::Cancelled);
-                self.audiences.remove(&key);
+                self.subscribers.remove(&key);
                 Response::Done
             }
             None => failed(exit::ERROR, "no such operation is running or queued"),
@@ -107,7 +108,7 @@ impl StandaloneExecutor {
 
     fn executed(&mut self, key: &Key, code: i32, status: Status) {
         let (resource, action, interval_ms) = key.clone();
-        let only = self.audiences.get(key).and_then(|audience| audience.only);
+        let only = self.subscribers.get(key).and_then(|recipients| recipients.only);
         let kind = EventKind::Executed { action, interval_ms, code, status };
         self.send_event(only, Event { resource, kind });
     }
@@ -136,7 +137,7 @@ impl StandaloneExecutor {
             }
             Command::RemoveResource { id } => {
                 self.resources.remove(&id);
-                self.audiences.retain(|key, _| key.0 != id);
+                self.subscribers.retain(|key, _| key.0 != id);
                 self.handle(now, Input::Forget { resource: id.clone() });
                 self.send_event(None, Event { resource: id, kind: EventKind::Removed });
                 Response::Done
@@ -150,9 +151,10 @@ impl StandaloneExecutor {
                     return reply(&answer, unknown(&call.resource));
                 };
                 let Call { resource, action, interval_ms, timeout_ms, start_delay_ms, .. } = *call;
-                let audience =
+                let recipients =
                     Subscribers { only: call.only, changes: call.changes, code: code::OK };
-                self.audiences.insert((resource.clone(), action.clone(), interval_ms), audience);
+                self.subscribers
+                    .insert((resource.clone(), action.clone(), interval_ms), recipients);
                 reply(&answer, Response::Done);
                 let operation = Operation {
                     resource,

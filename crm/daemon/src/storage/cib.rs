@@ -92,7 +92,7 @@ impl CibFiles {
             Ok(None) => {}
             Err(ReadError::Io(error)) => return Err(error),
             Err(ReadError::Damaged(reason)) => {
-                let aside = self.set_aside_name("cib.xml.damaged");
+                let aside = self.backup_name("cib.xml.damaged");
                 fs::rename(&path, &aside)?;
                 let (path, aside) = (path.display(), aside.display());
                 warnings.push(format!("{path} is damaged ({reason}); it was saved as {aside}"));
@@ -111,7 +111,7 @@ impl CibFiles {
             );
         }
         if !journal.is_empty() {
-            warnings.push(self.set_journal_aside()?);
+            warnings.push(self.back_up_journal()?);
         }
         Ok(Loaded { doc: cib_store::empty_cib(), warnings })
     }
@@ -138,7 +138,7 @@ impl CibFiles {
             });
         }
         if found.journal == ReplayResult::Foreign {
-            warnings.push(self.set_journal_aside()?);
+            warnings.push(self.back_up_journal()?);
         }
         // The next full write of the CIB includes these changes.
         if let Err(error) = self.move_journal(state, &found) {
@@ -158,14 +158,14 @@ impl CibFiles {
         }
         state.journal = None;
         if matches!(found.journal, ReplayResult::Changes { lost: true, .. }) {
-            return fs::rename(self.path(JOURNAL), self.set_aside_name("cib.journal.lost"));
+            return fs::rename(self.path(JOURNAL), self.backup_name("cib.journal.lost"));
         }
         if_exists(fs::remove_file(self.path(JOURNAL))).map(drop)
     }
 
     /// Backs up a journal that belongs to a different `cib.xml`, and returns a warning.
-    fn set_journal_aside(&self) -> io::Result<String> {
-        let (path, aside) = (self.path(JOURNAL), self.set_aside_name("cib.journal.lost"));
+    fn back_up_journal(&self) -> io::Result<String> {
+        let (path, aside) = (self.path(JOURNAL), self.backup_name("cib.journal.lost"));
         fs::rename(&path, &aside)?;
         Ok(format!(
             "{} contains changes to a cib.xml that no longer exists; they were not applied, and the file \
@@ -199,7 +199,7 @@ impl CibFiles {
         match read_checked(&self.path("cib.xml"), &journal) {
             Ok(Some(found)) if found.journal != ReplayResult::Foreign => {
                 self.move_journal(&mut state, &found)?;
-                self.hand_over(&found.stored)
+                self.write_for_pacemaker(&found.stored)
             }
             Err(ReadError::Io(error)) => Err(error),
             // The next daemon reports the corruption.
@@ -208,7 +208,7 @@ impl CibFiles {
     }
 
     /// Writes the files as Pacemaker expects them: with a single digest, and owned by its user.
-    fn hand_over(&self, stored: &Doc) -> io::Result<()> {
+    fn write_for_pacemaker(&self, stored: &Doc) -> io::Result<()> {
         const NEW: &str = "cib.xml.spare";
         let files = disk::to_bytes(stored);
         let (owner, directory) = (Owner::look_up(), Directory::open(&self.dir)?);
@@ -271,12 +271,12 @@ impl CibFiles {
     /// # Errors
     /// If it cannot be written.
     pub fn set_aside(&self, doc: &Doc) -> io::Result<PathBuf> {
-        let path = self.set_aside_name("cib.xml.lost");
+        let path = self.backup_name("cib.xml.lost");
         write_synced(&path, doc.root().to_xml(Style::Pretty).as_bytes())?;
         Ok(path)
     }
 
-    fn set_aside_name(&self, name: &str) -> PathBuf {
+    fn backup_name(&self, name: &str) -> PathBuf {
         let free = |n: &u32| !self.path(&format!("{name}-{n}")).exists();
         let n = (1..).find(free).unwrap_or(0);
         self.path(&format!("{name}-{n}"))

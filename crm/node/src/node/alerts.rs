@@ -36,7 +36,7 @@ impl Node {
     }
 
     /// On the DC, if an alert agent is configured for problems that the cluster cannot repair, returns the
-    /// CIB and the time for checking them. Pass the result as [`Input::Troubles`](crate::Input).
+    /// CIB and the time for checking them. Pass the result as [`Input::UnresolvedProblems`](crate::Input).
     pub fn problem_check_input(&mut self, now: Instant) -> Option<(Arc<Doc>, Time)> {
         let dc = self.controller.dc();
         if dc.is_some_and(|dc| dc != self.setup.local) || !self.alerts.reports_problems() {

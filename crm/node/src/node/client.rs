@@ -7,7 +7,7 @@ use membership_base::{Instant, NodeId};
 
 use super::{Node, Originator};
 use crate::authorization::{self, Authorization, is_restricted};
-use crate::query::{Answer, Asked, Outcome, Question};
+use crate::query::{Answer, Asked, Outcome, Query};
 use crate::{Effect, Message, REQUEST_MAX};
 
 impl Node {
@@ -40,7 +40,7 @@ impl Node {
             }
             (Authorization::Allowed, request) => return self.permitted(now, id, who, request),
         };
-        self.effects.push_back(Effect::Ask { id, question: Question { who, asked } });
+        self.effects.push_back(Effect::Ask { id, query: Query { who, asked } });
     }
 
     /// Decides whether a user may make a request. The node applies this to every [`crate::Input::Client`]; a
@@ -73,8 +73,8 @@ impl Node {
     /// Sends the part of `response` that the user may see.
     pub(super) fn show(&mut self, id: u64, who: Requester, response: Response) {
         if is_restricted(self.cib(), &who) {
-            let question = Question { who, asked: Asked::PartOf(response) };
-            self.effects.push_back(Effect::Ask { id, question });
+            let query = Query { who, asked: Asked::PartOf(response) };
+            self.effects.push_back(Effect::Ask { id, query });
         } else {
             self.reply(id, response);
         }

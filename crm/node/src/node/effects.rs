@@ -94,7 +94,7 @@ impl Node {
                         self.log(Level::Error, text);
                     }
                 }
-                Some(Originator::TakeBack) => self.rollback_finished(result),
+                Some(Originator::Rollback) => self.rollback_finished(result),
                 Some(Originator::Controller(_)) | None => {}
             },
             E::Changed { old, new, patch, config_changed, origin, asked } => {
@@ -137,7 +137,7 @@ impl Node {
             }
             E::SetAside { doc, reason } => self.effects.push_back(Effect::SetAside { doc, reason }),
             E::Warning(text) => self.log(Level::Warning, text),
-            E::Failed(reason) => self.end(now, &reason),
+            E::Failed(reason) => self.emergency_stop(now, &reason),
             E::CannotWrite(reason) => self.cannot_write(now, &reason),
             E::Synced { .. } => {
                 self.rename(now);
@@ -238,7 +238,7 @@ impl Node {
                             }
                         },
                         Some(Originator::Controller(ticket)) => own.push(ticket),
-                        Some(Originator::Machine { .. } | Originator::TakeBack) | None => {}
+                        Some(Originator::Machine { .. } | Originator::Rollback) | None => {}
                     }
                 }
                 let fence = history::fence(self.wall_ms(now), &record, error.as_deref());
@@ -269,7 +269,7 @@ impl Node {
             E::Run { run, operation, keep } => {
                 // During an emergency stop, the other nodes recover this node's resources.
                 assert!(
-                    !self.ending || !operation.may_activate(),
+                    !self.emergency || !operation.may_activate(),
                     "{} of {} after this node has left the cluster",
                     operation.action,
                     operation.resource
@@ -363,7 +363,7 @@ impl Node {
                 let exit = if self.disk_failed { Exit::CannotWrite } else { Exit::Left };
                 self.effects.push_back(Effect::End(exit));
             }
-            E::Fail(reason) => self.end(now, &reason),
+            E::Fail(reason) => self.emergency_stop(now, &reason),
             E::Panic(reason) => self.restart_host(now, &reason),
             E::Log(level, text) => self.log(level, text),
             E::LogAbout(level, text, subject) => {

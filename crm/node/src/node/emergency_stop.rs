@@ -15,8 +15,8 @@ use crate::{Effect, Exit, Input};
 
 impl Node {
     /// Begins the emergency stop.
-    pub(super) fn end(&mut self, now: Instant, reason: &str) {
-        if std::mem::replace(&mut self.ending, true) {
+    pub(super) fn emergency_stop(&mut self, now: Instant, reason: &str) {
+        if std::mem::replace(&mut self.emergency, true) {
             return;
         }
         let text =
@@ -47,7 +47,7 @@ impl Node {
     }
 
     /// Handles input during the emergency stop, when only agent results matter.
-    pub(super) fn handle_ending(&mut self, now: Instant, input: Input) {
+    pub(super) fn handle_in_emergency(&mut self, now: Instant, input: Input) {
         match input {
             Input::AgentFinished { run, outcome } => {
                 self.executor.handle(now, crm_executor::Input::Finished { run, outcome });
@@ -62,10 +62,10 @@ impl Node {
             }
             _ => {}
         }
-        self.settle_ending(now);
+        self.settle_emergency(now);
     }
 
-    pub(super) fn settle_ending(&mut self, now: Instant) {
+    pub(super) fn settle_emergency(&mut self, now: Instant) {
         use crm_executor::Effect as E;
         while let Some(effect) = self.executor.poll_effect() {
             match effect {

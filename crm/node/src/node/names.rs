@@ -127,7 +127,7 @@ impl Node {
         }
         self.rename(now);
         for input in held {
-            if !self.ending {
+            if !self.emergency {
                 self.handle_now(now, input);
             }
         }
@@ -164,14 +164,14 @@ impl Node {
     pub(super) fn set_nodes(&mut self, now: Instant, nodes: BTreeMap<NodeId, String>) {
         let own = self.name();
         let Some(name) = nodes.get(&self.setup.local) else {
-            return self.end(now, "this node is no longer listed in corosync.conf");
+            return self.emergency_stop(now, "this node is no longer listed in corosync.conf");
         };
         if name != own {
             let reason = format!(
                 "another node is also named {own}: set a `name` for both in corosync.conf, or rename this \
                  host"
             );
-            return self.end(now, &reason);
+            return self.emergency_stop(now, &reason);
         }
         self.setup.nodes.clone_from(&nodes);
         let patience = self.setup.patience;

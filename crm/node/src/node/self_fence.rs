@@ -11,16 +11,16 @@ impl Node {
     /// different members than the last view.
     pub fn may_live(&self, is_outdated: bool) -> bool {
         let is_outdated = is_outdated || self.awaits_names();
-        let in_charge = self.view.quorate && !is_outdated && !self.ending;
+        let in_charge = self.view.quorate && !is_outdated && !self.emergency;
         // During a full cluster shutdown, the last nodes have no quorum.
-        let leaves = !self.ending && self.controller.leaves_last();
+        let leaves = !self.emergency && self.controller.leaves_last();
         in_charge || leaves || !self.executor.runs_anything()
     }
 
     /// Whether this node may continue without access to its SBD disks: it has quorum, no other partition can
     /// have it, and it is not being fenced. A node that runs nothing and may not start anything is also safe.
     pub fn is_vouched_for(&self, is_outdated: bool) -> bool {
-        let is_settled = !is_outdated && !self.awaits_names() && !self.ending;
+        let is_settled = !is_outdated && !self.awaits_names() && !self.emergency;
         let in_charge = self.view.quorate && self.view.sole && is_settled;
         let name = self.name();
         let fences_it = |record: &crm_fencer::Record| {
@@ -52,6 +52,6 @@ impl Node {
         let text = format!("{reason}: restarting this host");
         self.log(Level::Error, text);
         self.effects.push_back(Effect::RestartHost);
-        self.end(now, reason);
+        self.emergency_stop(now, reason);
     }
 }

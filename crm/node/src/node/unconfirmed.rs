@@ -56,7 +56,7 @@ impl Node {
             Ok(operation) => {
                 let command = "undo of an unconfirmed change".to_owned();
                 let who = Requester { command, ..cib::internal(cib::CONTROLLER) };
-                self.submit_to_store(now, Originator::TakeBack, who, operation, true);
+                self.submit_to_store(now, Originator::Rollback, who, operation, true);
             }
             Err(why) if why != self.unconfirmed.logged_error => {
                 let text = format!(

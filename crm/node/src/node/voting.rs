@@ -104,8 +104,8 @@ impl Node {
         if self.executor.runs_anything() {
             let reason = "this is a vote-only node (votes_only in corosync.conf), but resources are still running \
                  here";
-            self.end(now, reason);
-            self.handle_ending(now, input);
+            self.emergency_stop(now, reason);
+            self.handle_in_emergency(now, input);
             return None;
         }
         match input {
@@ -142,8 +142,8 @@ impl Node {
         view.members.retain(|node| !is_voter(node));
         // A node that was vote-only until now has missed all deliveries.
         let (local, before) = (self.setup.local, &self.view.members);
-        let came_along = |node: &NodeId| *node == local || before.contains(node);
-        view.transitional_members.retain(|node| !is_voter(node) && came_along(node));
+        let was_member = |node: &NodeId| *node == local || before.contains(node);
+        view.transitional_members.retain(|node| !is_voter(node) && was_member(node));
         let known = std::mem::replace(&mut self.voters.present, present.clone());
         let is_there = |node: NodeId| present.contains(&node) || view.members.contains(&node);
         for node in known.into_iter().filter(|node| !is_there(*node)) {

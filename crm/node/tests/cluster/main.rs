@@ -233,14 +233,13 @@ impl Cluster {
                 }
                 Effect::Secrets(SecretJob::Keep { .. } | SecretJob::Look { .. })
                     if self.disk_hangs == Some(id) => {}
-                Effect::Secrets(errand) => {
-                    if let SecretJob::Keep { change, .. } | SecretJob::Fill { change, .. } = &errand
-                    {
+                Effect::Secrets(job) => {
+                    if let SecretJob::Keep { change, .. } | SecretJob::Fill { change, .. } = &job {
                         self.log.push(format!("{id}: keeps {change:?}"));
                     }
                     let disk = self.kept.entry(id).or_default();
                     disk.full = self.disk_full == Some(id);
-                    let inputs = errand.execute(disk);
+                    let inputs = job.execute(disk);
                     inputs.into_iter().for_each(|input| self.input(id, input));
                 }
                 Effect::Schedule { plan, cib, now } => {
@@ -249,9 +248,9 @@ impl Cluster {
                     let result = Ok((self.planner)(&cib, plan));
                     self.input(id, Input::Planned { plan, result, input: None });
                 }
-                Effect::Ask { id: client, question } => {
+                Effect::Ask { id: client, query } => {
                     let node = self.nodes.get_mut(&id).expect("it asks");
-                    let answer = question.answer(&node.snapshot());
+                    let answer = query.answer(&node.snapshot());
                     self.input(id, Input::Answered { id: client, answer });
                 }
                 Effect::CallAlertAgent { id: number, call } => {

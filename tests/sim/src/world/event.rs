@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use cib_store::Version;
 use crm_graph::Transition;
-use crm_node::{AlertCallId, Exit, Input, Question, SecretJob};
+use crm_node::{AlertCallId, Exit, Input, Query, SecretJob};
 use membership_base::{Instant, NodeId};
 
 use super::fault::Fault;
@@ -38,7 +38,7 @@ pub(super) enum What {
         host: NodeId,
         incarnation: u64,
         client: u64,
-        question: Question,
+        question: Query,
     },
     /// A slow host has finished reading its log for another host.
     LogRead {

@@ -12,7 +12,7 @@ use crm_controller::Level;
 use crm_executor::StartedWith;
 use crm_graph::Transition;
 use crm_history::Fact;
-use crm_node::{AlertCall, AlertCallId, Driver, Exit, Question, SecretJob};
+use crm_node::{AlertCall, AlertCallId, Driver, Exit, Query, SecretJob};
 use crm_scheduler::PlanFlags;
 use membership_base::{Guarantee, NodeId};
 use membership_synchrony as synchrony;
@@ -243,7 +243,7 @@ impl Driver for Surroundings<'_> {
         }
     }
 
-    fn ask(&mut self, client: u64, question: Question) -> Result<(), String> {
+    fn ask(&mut self, client: u64, question: Query) -> Result<(), String> {
         let (host, incarnation) = (self.id, self.incarnation);
         self.world.after(0, 20, What::Asked { host, incarnation, client, question });
         Ok(())

@@ -9,15 +9,15 @@ use super::*;
 const NOISE: [&[u8]; 4] = [b"", b"GET / HTTP/1.1\r\n\r\n", &[0x16, 3, 1, 0x40, 0, 1], &[0; 100]];
 
 /// Many connections from another host, which stay open.
-async fn crowd(door: SocketAddr) -> Vec<TcpStream> {
+async fn crowd(acceptor: SocketAddr) -> Vec<TcpStream> {
     let mut crowd = Vec::new();
     for noise in NOISE.into_iter().cycle().take(3 * UNAUTHENTICATED_MAX) {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind(SocketAddr::from(([127, 0, 0, 2], 0))).unwrap();
-        let mut stranger = socket.connect(door).await.unwrap();
+        let mut handshake = socket.connect(acceptor).await.unwrap();
         // The connection may have been evicted already.
-        let _ = stranger.write_all(noise).await;
-        crowd.push(stranger);
+        let _ = handshake.write_all(noise).await;
+        crowd.push(handshake);
     }
     crowd
 }
