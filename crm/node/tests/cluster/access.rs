@@ -141,7 +141,7 @@ fn all_requests() -> Vec<(Request, &'static str)> {
     let login = crm_api::Login { user: "ann".into(), password: "x".into() };
     vec![
         (cib(cib_store::Operation::query_all()), "++??"),
-        (cib(modify("resources", "<primitive id='r'/>")), "++??"),
+        (cib(modify("resources", "<primitive id='r' description='new'/>")), "++??"),
         (Request::QueryAttributes { name: None, node: None }, "++++"),
         (Request::FencingHistory, "++++"),
         (Request::FencingDevices { target: None }, "++++"),
