@@ -1,49 +1,50 @@
 //! The main loop.
 
+mod database_preflight;
 mod effects;
+mod ignored_settings;
+mod library_clients;
+mod load;
+mod requests;
+mod startup;
+mod vip_watcher;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context;
 use cib_store::Requester;
-use crm_api::{EventKind, Request, Response, exit};
-use crm_node::{Driver, Input, Node, Question};
+use crm_api::{EventKind, Response};
+use crm_logging::{Log, panics};
+use crm_node::{Driver, Input, Node, Query};
+use crm_runner::{Agents, KillHandles, StartParams};
 use crm_settings::environment::Environment;
 use membership_base::Instant;
-use membership_conf::CmapEntry;
-use membership_transport as transport;
-use tokio::runtime::Runtime;
-use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::sync::{mpsc, oneshot};
-use tracing::{error, info, warn};
+use sd_notify::NotifyState;
+use tokio::sync::mpsc;
+use tracing::{info, warn};
 
-use crate::agents::Agents;
-use crate::alive::{BEAT, ServiceNotifier};
-use crate::archive::Archive;
 use crate::clock::Clock;
-use crate::disks::{self, Disks};
-use crate::errands::FileWorker;
-use crate::files::CibFiles;
-use crate::idle::IgnoredSettings;
-use crate::kept_attributes::AttributeFile;
-use crate::load::LoadMeter;
-use crate::log::Log;
-use crate::plan::{Computed, Failed, Planner};
-use crate::queue::Incoming;
+use crate::event_queue::{self, Incoming};
+use crate::heartbeat::{BEAT, Heartbeat, notify_manager};
+use crate::ipc::fair_queue::FairQueue;
+use crate::planner::{Computed, Failed, Planner};
 use crate::remote_nodes::RemoteNodes;
 use crate::ring::{Ring, RingEvent};
-use crate::running::Running;
-use crate::secrets::Secrets;
-use crate::started::StartedFiles;
-use crate::statistics::{self, Durations};
-use crate::surveys::Surveys;
-use crate::turns::FairQueue;
-use crate::vips::Vips;
-use crate::watchdog::{self, SILENCE_NOTICED, Watchdog};
-use crate::{Options, environment, ipc, libraries, lock, panics, queue};
+use crate::runtime::{self, Signalled, Signals};
+use crate::self_fence::fail_fast::CrashMarker;
+use crate::self_fence::sbd::{self, Disks};
+use crate::self_fence::watchdog::Watchdog;
+use crate::statistics::Durations;
+use crate::storage::archive::Archive;
+use crate::storage::attributes::AttributeFile;
+use crate::storage::cib::CibFiles;
+use crate::{Options, ipc};
+use database_preflight::Preflight;
+use ignored_settings::IgnoredSettings;
+use load::LoadMeter;
+use vip_watcher::Vips;
 
 /// Polling interval for problems that the cluster cannot repair. A problem is reported when it is found
 /// twice.
@@ -52,8 +53,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(45);
 const BURST: usize = 64;
 /// Timeout for pending disk writes on exit.
 const FILES_WAIT: Duration = Duration::from_secs(5);
-/// The maximum number of tool requests that wait for a reply.
-const CLIENTS_MAX: usize = 10_000;
 
 /// Runs the daemon until it leaves the cluster; returns the exit status of the process.
 ///
@@ -63,77 +62,10 @@ const CLIENTS_MAX: usize = 10_000;
 pub fn run(options: Options, log: &Log) -> anyhow::Result<i32> {
     panics::abort_unless_contained(log.clone());
     log.keep_recent();
-    // The memory contains secrets, so it is protected from other users' debuggers and core dumps.
-    if let Err(error) = nix::sys::prctl::set_dumpable(false) {
-        warn!("other processes of this user may be able to read the daemon's memory: {error}");
-    }
-    let runtime = runtime()?;
-    let status = runtime.block_on(async {
-        let signals = Signals::catch().context("cannot install signal handlers")?;
+    runtime::protect_memory();
+    runtime::block_on(runtime::with_workers(), async |signals| {
         Daemon::start(options, log.clone())?.serve(signals).await
-    });
-    // Do not wait for threads that are still reading agent output.
-    runtime.shutdown_background();
-    status
-}
-
-pub(crate) fn runtime() -> anyhow::Result<Runtime> {
-    tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .thread_name("systole-worker")
-        .enable_all()
-        .build()
-        .context("cannot start the runtime")
-}
-
-/// The signals that the daemon handles from startup.
-pub(crate) struct Signals {
-    terminate: Signal,
-    interrupt: Signal,
-    /// As in Pacemaker's daemons, `SIGUSR1` enables verbose logging and `SIGUSR2` disables it.
-    more: Signal,
-    less: Signal,
-    /// Pacemaker's daemons dump their recorded messages on one of these, and scripts send the other after log
-    /// rotation. They must not terminate this daemon.
-    _ignored: [Signal; 2],
-}
-
-/// The action requested by a signal.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Signalled {
-    /// Shut down.
-    End,
-    /// Enable or disable verbose logging.
-    Details(bool),
-}
-
-impl Signals {
-    pub(crate) fn catch() -> std::io::Result<Signals> {
-        Ok(Signals {
-            terminate: signal(SignalKind::terminate())?,
-            interrupt: signal(SignalKind::interrupt())?,
-            more: signal(SignalKind::user_defined1())?,
-            less: signal(SignalKind::user_defined2())?,
-            _ignored: [signal(SignalKind::hangup())?, signal(SignalKind::from_raw(libc::SIGTRAP))?],
-        })
-    }
-
-    /// Waits for a signal that is not ignored.
-    pub(crate) async fn next(&mut self) -> Signalled {
-        tokio::select! {
-            // If SIGUSR1 and SIGUSR2 are both pending, verbose logging ends up disabled.
-            biased;
-            _ = self.terminate.recv() => Signalled::End,
-            _ = self.interrupt.recv() => Signalled::End,
-            _ = self.more.recv() => Signalled::Details(true),
-            _ = self.less.recv() => Signalled::Details(false),
-        }
-    }
-
-    /// Waits for a shutdown signal.
-    pub(crate) async fn end(&mut self) {
-        while self.next().await != Signalled::End {}
-    }
+    })
 }
 
 struct Daemon {
@@ -142,25 +74,23 @@ struct Daemon {
     files: Arc<CibFiles>,
     log: Log,
     environment: Environment,
-    idle: IgnoredSettings,
-    started: StartedFiles,
+    ignored: IgnoredSettings,
+    started: StartParams,
     attribute_file: AttributeFile,
     archive: Archive,
     agents: Agents,
     vips: Vips,
-    surveys: Surveys,
+    preflight: Preflight,
     remote_nodes: RemoteNodes,
-    secrets: Secrets,
     clock: Clock,
-    sender: queue::Sender,
-    receiver: queue::Receiver,
+    sender: event_queue::Sender,
+    receiver: event_queue::Receiver,
     /// Events that the loop has produced itself; they are handled first.
     own: VecDeque<Input>,
-    errands: FileWorker,
     planner: Planner,
     /// Planning time statistics.
     planning: Durations,
-    alive: ServiceNotifier,
+    heartbeat: Heartbeat,
     watchdog: Option<Watchdog>,
     disks: Option<Disks>,
     /// Number of views that the node has processed.
@@ -173,157 +103,21 @@ struct Daemon {
     /// Tools that wait for a reply.
     clients: BTreeMap<u64, mpsc::Sender<Response>>,
     client_count: u64,
-    questions: FairQueue<Question>,
+    queries: FairQueue<Query>,
     subscribers: Vec<(Requester, mpsc::Sender<Response>)>,
-    /// The handles to kill running resource agents.
-    kills: BTreeMap<crm_executor::RunId, oneshot::Sender<()>>,
-    /// The handles to kill running fence agents.
-    fence_kills: BTreeMap<crm_fencer::RunId, oneshot::Sender<()>>,
+    kills: KillHandles<crm_executor::RunId>,
+    fence_kills: KillHandles<crm_fencer::RunId>,
     exit: Option<i32>,
-    _running: Running,
+    _crash_marker: CrashMarker,
     /// While these locks are held, no other daemon can start here.
     _locks: [File; 2],
 }
 
 impl Daemon {
-    fn start(options: Options, log: Log) -> anyhow::Result<Daemon> {
-        let locks = lock::take(&options)?;
-        let (sender, receiver) = queue::channel();
-        let alive = ServiceNotifier::new();
-        let clock = Clock::start();
-        let files = CibFiles::open(&options.state_dir.join("cib")).with_context(|| {
-            format!("cannot use the directory {}", options.state_dir.join("cib").display())
-        })?;
-        let loaded = files.load().context("cannot read the CIB")?;
-        loaded.warnings.iter().for_each(|text| error!("{text}"));
-        files.try_to_write(&loaded.doc).with_context(|| {
-            format!(
-                "cannot write the CIB to {}, so this node will not join the cluster; check that the disk \
-                 has free space",
-                files.directory().display()
-            )
-        })?;
-        let prepared = Ring::prepare(&options)?;
-        let mut environment = environment::read()?;
-        log.configure(prepared.logging(), &environment);
-        environment.without_effect().iter().for_each(|text| warn!("{text}"));
-        watchdog::settle(&mut environment, watchdog::sbd_is_enabled(), prepared.watchdog());
-        crate::fence::use_environment(&environment);
-        let running = Running::begin(&options.run_dir, &environment, &log)?;
-        let idle = IgnoredSettings::default();
-        idle.log(&loaded.doc);
-        let remote_port = cib_model::remote_port(loaded.doc.root());
-        let archive = Archive::start(&options.state_dir, &loaded.doc)
-            .context("cannot start the history writer thread")?;
-        let directory = options.run_dir.join("started");
-        let (started_files, started) =
-            StartedFiles::open(directory.clone(), Some(prepared.incarnation))
-                .with_context(|| format!("cannot use the directory {}", directory.display()))?;
-        let name = prepared.nodes.get(&prepared.local).cloned().unwrap_or_default();
-        let continues = running.follows_crash || !started.is_empty();
-        let to_loop = sender.clone();
-        let (watchdog, disks) = disks::configured(&environment, &name, continues, move || {
-            to_loop.wake_for_disks();
-        })?;
-        let token = prepared.token();
-        let (attribute_file, attributes) =
-            AttributeFile::open(&options.run_dir, running.follows_crash)
-                .context("cannot read the boot id of this host")?;
-        let vips = Vips::start(sender.clone(), started.values());
-        let node = Node::new(crm_node::Setup {
-            local: prepared.local,
-            nodes: prepared.nodes.clone(),
-            unnamed: prepared.unnamed.clone(),
-            votes: prepared.votes.clone(),
-            expected_votes: prepared.expected_votes,
-            votes_only: prepared.votes_only.clone(),
-            cluster: prepared.cluster.clone(),
-            incarnation: prepared.incarnation,
-            wall_ms: clock.wall_ms(),
-            zone_s: clock.zone_s(),
-            cib: loaded.doc,
-            started,
-            left_by: started_files.left_by(),
-            encrypted: prepared.encrypted,
-            patience: prepared.patience,
-            start_standby: environment::start_standby(&environment),
-            // Twice the timeout, because a crash closes the device, which feeds it once more. With SBD disks,
-            // the node is fenced through those and need not reset on quorum loss.
-            watchdog: (watchdog.as_ref().filter(|_| disks.is_none()))
-                .map(|device| 2 * device.timeout + token + SILENCE_NOTICED),
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-        })
-        .with_attributes(attributes)
-        .with_system_uuid(&crate::fence::system_uuid());
-        let socket = options.run_dir.join("systole.sock");
-        let (requests, mut remote) = ipc::listen(&socket, environment::pam_service(&environment))?;
-        remote.listen_on(remote_port, &environment);
-        info!("starting node {} of cluster '{}'", node.name(), prepared.cluster);
-        let to_loop = sender.clone();
-        let orders = libraries::orders(sender.clone());
-        let leeway = disks.as_ref().map(Disks::leeway);
-        let limit = watchdog.as_ref().map(|_| watchdog::silence_limit(leeway, token));
-        let ring = prepared.start(alive.pulse(), limit, orders, move |event| {
-            to_loop.send_message(Incoming::Ring(event));
-        })?;
-        let errands =
-            FileWorker::start(sender.clone()).context("cannot start the file writer thread")?;
-        let secrets = Secrets::new(&options.state_dir);
-        let remote_nodes = RemoteNodes::new(
-            sender.clone(),
-            &environment,
-            secrets.clone(),
-            errands.clone(),
-            remote.ipc_context(),
-        );
-        let load = LoadMeter::new(environment::action_limit(&environment));
-        let agents = Agents::new(sender.clone(), secrets.clone(), errands.clone(), log.clone());
-        Ok(Daemon {
-            node,
-            ring,
-            files: Arc::new(files),
-            log,
-            environment,
-            idle,
-            started: started_files,
-            attribute_file,
-            archive,
-            agents,
-            vips,
-            surveys: Surveys::default(),
-            remote_nodes,
-            secrets,
-            clock,
-            sender,
-            receiver,
-            own: VecDeque::new(),
-            errands,
-            planner: Planner::default(),
-            planning: Durations::default(),
-            alive,
-            watchdog: watchdog.map(Watchdog::Unused),
-            disks,
-            views: 0,
-            load,
-            polled_at: Instant::default(),
-            requests,
-            remote,
-            clients: BTreeMap::new(),
-            client_count: 0,
-            questions: FairQueue::default(),
-            subscribers: Vec::new(),
-            kills: BTreeMap::new(),
-            fence_kills: BTreeMap::new(),
-            exit: None,
-            _running: running,
-            _locks: locks,
-        })
-    }
-
     async fn serve(mut self, mut signals: Signals) -> anyhow::Result<i32> {
-        self.alive.ready();
+        notify_manager(NotifyState::Ready);
         loop {
-            self.alive.beat();
+            self.heartbeat.beat();
             self.poll_disks();
             self.feed_watchdog();
             if self.clock.wall_moved() {
@@ -334,18 +128,16 @@ impl Daemon {
                 self.input(Input::Load(load));
             }
             self.poll_problems();
-            self.surveys.update(&self.node, &self.agents, &self.sender);
-            let wait = match self.node.poll_timeout() {
-                Some(at) => at.since(self.clock.now()).min(BEAT),
-                None => BEAT,
-            };
+            self.preflight.update(&self.node);
+            let wait =
+                self.node.poll_timeout().map_or(BEAT, |at| at.since(self.clock.now()).min(BEAT));
             let wait = self.vips.update(&mut self.node).map_or(wait, |soon| soon.min(wait));
             let mut first = None;
             tokio::select! {
                 biased;
                 signalled = signals.next() => match signalled {
-                    Signalled::End => self.input(Input::Shutdown),
-                    Signalled::Details(on) => self.log.log_details(on),
+                    Signalled::Shutdown => self.input(Input::Shutdown),
+                    Signalled::Verbose(on) => self.log.set_verbose(on),
                 },
                 Some(incoming) = self.receiver.recv() => {
                     self.take(incoming);
@@ -359,9 +151,9 @@ impl Daemon {
             }
             // Serve clients even while the cluster is busy.
             let waiting: Vec<_> = first.into_iter().chain(self.requests.waiting()).collect();
-            self.ring.cork();
+            self.ring.queue.cork();
             waiting.into_iter().for_each(|asked| self.take(Incoming::Asked(asked)));
-            self.ring.flush();
+            self.ring.queue.flush();
             let now = self.clock.now();
             if self.node.poll_timeout().is_some_and(|at| at <= now) {
                 self.node.handle_timeout(now);
@@ -390,10 +182,9 @@ impl Daemon {
         let sender = self.sender.clone();
         tokio::task::spawn_blocking(move || {
             // A panic is logged and only skips this poll.
-            if let Ok(found) =
-                panics::contain(|| crm_scheduler::overview::unresolved_problems(&cib, time))
-            {
-                sender.send_from_thread(Incoming::Node(Input::Troubles(found)));
+            let find = || crm_scheduler::overview::unresolved_problems(&cib, time);
+            if let Ok(found) = panics::contain(find) {
+                sender.send_from_thread(Input::UnresolvedProblems(found).into());
             }
         });
     }
@@ -402,12 +193,12 @@ impl Daemon {
     fn poll_disks(&mut self) {
         while let Some(order) = self.disks.as_mut().and_then(Disks::next) {
             match order {
-                disks::Order::Leave(reason) => {
+                sbd::Order::Leave(reason) => {
                     info!("{reason}: this node is leaving the cluster");
                     self.input(Input::Shutdown);
                 }
-                disks::Order::End(end) => {
-                    let error = end.execute(self.disks.as_ref(), &mut self.watchdog);
+                sbd::Order::SelfFence(fence) => {
+                    let error = fence.execute(self.disks.as_ref(), &mut self.watchdog);
                     let reason = format!(
                         "this node was fenced, but its host cannot be rebooted or powered off ({error})"
                     );
@@ -461,7 +252,7 @@ impl Daemon {
                 }
                 self.input(input);
             }
-            Incoming::Ring(RingEvent::Ready) => self.ring.flush(),
+            Incoming::Ring(RingEvent::Ready) => self.ring.queue.flush(),
             // Only a wake-up: every iteration polls the disks.
             Incoming::DiskMessage => {}
             Incoming::Ring(RingEvent::Logging(logging)) => self.log.reload(*logging),
@@ -472,7 +263,7 @@ impl Daemon {
             Incoming::Planned(plan, computed) => self.planned(plan, computed),
             Incoming::Asked(asked) => self.asked(asked),
             Incoming::Answered(id, answer) => {
-                self.questions.answered(id);
+                self.queries.answered(id);
                 self.input(Input::Answered { id, answer });
             }
         }
@@ -486,95 +277,11 @@ impl Daemon {
     fn handle_internal_events(&mut self) {
         while let Some(input) = self.own.pop_front() {
             if matches!(input, Input::Shutdown | Input::NotPersisted { .. }) {
-                self.alive.stopping();
+                notify_manager(NotifyState::Stopping);
             }
             self.node.handle(self.clock.now(), input);
             self.execute();
         }
-    }
-
-    fn asked(&mut self, asked: ipc::ClientRequest) {
-        let ipc::ClientRequest { who, request, answer } = asked;
-        let to = answer.clone();
-        let reply = move |response| {
-            // The client may have disconnected.
-            let _ = to.try_send(response);
-        };
-        match request {
-            Request::Subscribe => {
-                reply(Response::Done);
-                self.subscribers.push((who, answer));
-            }
-            Request::Membership
-            | Request::Cmap { .. }
-            | Request::Absences
-            | Request::History { .. }
-            | Request::Log { .. }
-                if self.node.restricts(&who) =>
-            {
-                let what = match request {
-                    Request::History { .. } => "history",
-                    Request::Log { .. } => "log",
-                    _ => "membership",
-                };
-                let reason = format!(
-                    "user {} is not permitted to view the {what}: ACLs cannot be applied to it",
-                    who.user
-                );
-                reply(Response::Failed { code: exit::INSUFFICIENT_PRIVILEGES, reason });
-            }
-            Request::History { id, limit } => self.archive.read(id, limit, answer),
-            Request::Membership => self.ring.membership(self.node.names().clone(), answer),
-            Request::Cmap { prefix } => self.ring.cmap(prefix, self.statistics(), answer),
-            Request::ExpectVotes(votes) if who.user == "root" => {
-                reply(self.ring.expect_votes(votes));
-            }
-            Request::CancelWaitForAll if who.user == "root" => {
-                reply(self.ring.cancel_wait_for_all());
-            }
-            Request::Reload { text, new_key } if who.user == "root" => {
-                let lost = self.node.lost(self.clock.now());
-                self.ring.reload(transport::Reload { text, new_key, lost }, answer);
-            }
-            request => {
-                if self.ring.is_busy() {
-                    let reason = "too many messages to other members are queued; try again later";
-                    reply(Response::Failed { code: exit::BUSY, reason: reason.to_owned() });
-                    return;
-                }
-                if self.clients.len() >= CLIENTS_MAX {
-                    self.clients.retain(|_, client| !client.is_closed());
-                }
-                if self.clients.len() >= CLIENTS_MAX {
-                    let reason =
-                        format!("{CLIENTS_MAX} requests are already pending; try again later");
-                    reply(Response::Failed { code: exit::BUSY, reason });
-                    return;
-                }
-                // From here on, a start by the service manager waits until the daemon has left.
-                if request == Request::Shutdown && !cib_store::acl::required(&who) {
-                    self.alive.stopping();
-                }
-                self.client_count += 1;
-                let id = self.client_count;
-                self.clients.insert(id, answer);
-                self.input(Input::Client { id, who, request });
-            }
-        }
-    }
-
-    /// The daemon's statistics for monitoring.
-    fn statistics(&self) -> Vec<CmapEntry> {
-        let queues = [
-            ("requests", self.requests.len()),
-            ("answers", self.clients.values().filter(|client| !client.is_closed()).count()),
-            ("events", self.receiver.len()),
-            ("ring", self.ring.backlog()),
-            ("operations", self.node.pending_operations().count()),
-            ("alerts", self.node.alerts_in_flight()),
-        ];
-        let disks = self.disks.as_ref().map(Disks::statistics).unwrap_or_default();
-        [disks, statistics::queues(&queues), self.planning.statistics()].concat()
     }
 
     /// Executes all pending effects of the node.
@@ -584,24 +291,24 @@ impl Daemon {
             self.own.extend(input);
         }
         // The copy is made at this point, so that there are never more copies than threads.
-        while let Some((id, question)) = self.questions.next() {
+        while let Some((id, query)) = self.queries.next() {
             let cib = self.node.snapshot();
             let sender = self.sender.clone();
             tokio::task::spawn_blocking(move || {
-                sender.send_from_thread(Incoming::Answered(id, question.answer(&cib)));
+                sender.send_from_thread(Incoming::Answered(id, query.answer(&cib)));
             });
         }
     }
 
     fn planned(&mut self, plan: u32, computed: Result<Computed, Failed>) {
         let (result, input) = match computed {
-            Ok(computed) => {
-                self.planning.add(computed.took);
-                let path = self.archive.offer(&computed);
-                (Ok(computed.transition), path.map(|path| path.to_string_lossy().into_owned()))
+            Ok(Computed { cib, now, took, transition, series, series_max }) => {
+                self.planning.add(took);
+                let path = self.archive.offer(cib, now, series, series_max);
+                (Ok(transition), path.map(|path| path.to_string_lossy().into_owned()))
             }
             Err(Failed { mut reason, input }) => {
-                let keep = |(cib, now)| self.archive.save_failed_input(&cib, now);
+                let keep = |(cib, now)| self.archive.save_failed_input(cib, now);
                 if let Some(path) = input.and_then(keep) {
                     reason = format!(
                         "{reason}; the scheduler input was saved as {}: please report this with that file. \

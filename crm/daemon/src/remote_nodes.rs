@@ -2,10 +2,10 @@
 //! nodes.
 //!
 //! `start` connects, `monitor` checks liveness, and `stop` disconnects. [`link`] handles the traffic of a
-//! connection, and [`tools`] the requests of tools on the remote node.
+//! connection, and [`proxy`] the requests of tools on the remote node.
 
 mod link;
-mod tools;
+mod proxy;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,18 +13,16 @@ use std::time::Duration;
 
 use crm_executor::{Operation, Outcome, RunId, Status, code};
 use crm_node::Input;
+use crm_runner::{FileWorker, Inputs, Secrets, resource, tasks};
 use crm_settings::environment::Environment;
 use crm_tls::{Access, Failure};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::info;
 
-use crate::errands::FileWorker;
+use crate::environment;
 use crate::ipc::IpcContext;
-use crate::queue::{self, Incoming};
-use crate::secrets::Secrets;
-use crate::{agents, environment, tasks};
-use link::{Link, Order};
+use link::{Link, Order, State};
 
 /// Delay between connection attempts.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -42,19 +40,9 @@ const METADATA: &str = "<resource-agent><parameters><parameter name='server'/>\
     <parameter name='reconnect_interval' reloadable='1'/></parameters>\
     <actions><action name='reload-agent'/></actions></resource-agent>";
 
-/// State of a connection.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum State {
-    Connected,
-    /// The connection broke, for this reason. The local node has been notified.
-    Lost(String),
-    /// The connection was closed on request.
-    Closed,
-}
-
 /// The connection to a remote node.
 #[derive(Clone)]
-struct RemoteConnection {
+struct LinkHandle {
     orders: mpsc::Sender<Order>,
     state: watch::Receiver<State>,
 }
@@ -62,87 +50,78 @@ struct RemoteConnection {
 /// The remote nodes that this node is, or was, connected to.
 #[derive(Clone)]
 pub(crate) struct RemoteNodes {
-    sender: queue::Sender,
+    inputs: Inputs,
     access: Access,
     /// Default port of remote nodes.
     port: u16,
     secrets: Secrets,
-    errands: FileWorker,
+    worker: FileWorker,
     ipc_context: Arc<IpcContext>,
     /// By the name of the remote node, which is the id of its connection resource.
-    contacts: Arc<Mutex<BTreeMap<String, RemoteConnection>>>,
+    links: Arc<Mutex<BTreeMap<String, LinkHandle>>>,
 }
 
 impl RemoteNodes {
     pub(crate) fn new(
-        sender: queue::Sender,
+        inputs: Inputs,
         environment: &Environment,
         secrets: Secrets,
-        errands: FileWorker,
+        worker: FileWorker,
         ipc_context: Arc<IpcContext>,
     ) -> RemoteNodes {
         let (access, port) = (Access::new(environment), environment::remote_port(environment));
-        RemoteNodes {
-            sender,
-            access,
-            port,
-            secrets,
-            errands,
-            ipc_context,
-            contacts: Arc::default(),
-        }
+        let links = Arc::default();
+        RemoteNodes { inputs, access, port, secrets, worker, ipc_context, links }
     }
 
-    /// Executes an operation of a connection resource. The result is sent to the main loop; a message on the
-    /// returned channel cancels the attempt.
-    pub(crate) fn start(&self, run: RunId, operation: Operation) -> oneshot::Sender<()> {
-        let (kill, killed) = oneshot::channel();
+    /// Executes an operation of a connection resource. The result is sent to the main loop; a message on
+    /// `kill` cancels the attempt.
+    pub(crate) fn start(&self, run: RunId, operation: Operation, kill: oneshot::Receiver<()>) {
         let nodes = self.clone();
         tasks::spawn(async move {
             let outcome = tokio::select! {
                 outcome = nodes.act(&operation) => outcome,
-                _ = killed => Outcome::broken(Status::TimedOut, code::ERROR, "timed out"),
+                _ = kill => Outcome::broken(Status::TimedOut, code::ERROR, "timed out"),
             };
             // The history of a start records which parameters can change without a restart.
             if matches!(operation.action.as_str(), "start" | "migrate_from") {
                 let (agent, text) = (operation.agent, METADATA.to_owned());
-                nodes.sender.send(Incoming::Node(Input::Metadata { agent, text })).await;
+                nodes.inputs.send(Input::Metadata { agent, text }).await;
             }
-            nodes.sender.send(Incoming::Node(Input::AgentFinished { run, outcome })).await;
+            nodes.inputs.send(Input::AgentFinished { run, outcome }).await;
         });
-        kill
     }
 
     /// Calls an agent on a remote node. If the connection breaks before the result arrives, no result is sent
     /// to the main loop, which must assume that the agent was called.
     pub(crate) fn run(&self, node: &str, run: RunId, operation: Operation) {
-        let contact = self.contacts().get(node).cloned();
+        let handle = self.links().get(node).cloned();
         let (nodes, node) = (self.clone(), node.to_owned());
         tasks::spawn(async move {
-            let Err(outcome) = nodes.order(contact, &node, run, operation).await else { return };
-            nodes.sender.send(Incoming::Node(Input::RemoteFinished { node, run, outcome })).await;
+            let Err(outcome) = nodes.order(handle, &node, run, operation).await else { return };
+            nodes.inputs.send(Input::RemoteFinished { node, run, outcome }).await;
         });
     }
 
     async fn order(
         &self,
-        contact: Option<RemoteConnection>,
+        handle: Option<LinkHandle>,
         node: &str,
         run: RunId,
         mut operation: Operation,
     ) -> Result<(), Outcome> {
         let failed = |reason: String| Outcome::broken(Status::Error, code::ERROR, reason);
         let what = format!("{} of {} was not executed", operation.action, operation.resource);
-        let Some(mut contact) = contact else {
+        let Some(mut handle) = handle else {
             return Err(failed(format!("{what}: this node is not connected to {node}")));
         };
-        let hidden = agents::fill_in(&mut operation, &self.secrets, &self.errands).await?;
+        let hidden = resource::fill_in(&mut operation, &self.secrets, &self.worker).await?;
         let operation = Box::new(operation);
-        if contact.orders.send(Order::Run { run, operation, hidden }).await.is_ok() {
+        if handle.orders.send(Order::Run { run, operation, hidden }).await.is_ok() {
             return Ok(());
         }
         // The main loop must learn of the disconnect first, because that covers all its earlier requests.
-        let state = contact.state.wait_for(|state| *state != State::Connected).await;
+        let state = handle.state.wait_for(|state| *state != State::Connected).await;
         let why = match state.as_deref() {
             Ok(State::Lost(reason)) => format!("lost the connection to {node}: {reason}"),
             _ => format!("the connection to {node} was closed"),
@@ -156,18 +135,16 @@ impl RemoteNodes {
             "start" | "migrate_from" => self.connect(operation).await,
             "monitor" | "status" => self.check(node, operation.interval_ms == 0).await,
             "stop" => {
-                let contact = self.contacts().remove(node);
-                if let Some(contact) = contact {
-                    close(contact).await;
+                if self.disconnect(node).await {
                     info!("closed the connection to the remote node {node}");
                 }
                 Outcome::done(code::OK)
             }
             "migrate_to" => {
-                let contact = self.contacts().get(node).cloned();
-                if let Some(contact) = contact {
+                let handle = self.links().get(node).cloned();
+                if let Some(handle) = handle {
                     // If the connection has just broken, the other node connects anyway.
-                    let _ = contact.orders.send(Order::ExpectTakeover).await;
+                    let _ = handle.orders.send(Order::ExpectTakeover).await;
                 }
                 Outcome::done(code::OK)
             }
@@ -186,10 +163,7 @@ impl RemoteNodes {
             Ok(address) => address,
             Err(reason) => return Outcome::broken(Status::Done, code::NOT_CONFIGURED, reason),
         };
-        let old = self.contacts().remove(node);
-        if let Some(old) = old {
-            close(old).await;
-        }
+        self.disconnect(node).await;
         let (mut refusals, mut foreign) = (0, None);
         loop {
             let (stage, progress) = watch::channel("the remote node does not respond");
@@ -201,7 +175,7 @@ impl RemoteNodes {
                     let begins = operation.action == "start";
                     if let Some(standby) = link.start_standby.filter(|_| begins) {
                         let state = Input::RemoteStartState { node: node.clone(), standby };
-                        self.sender.send(Incoming::Node(state)).await;
+                        self.inputs.send(state).await;
                     }
                     self.add(node, link);
                     info!("connected to the remote node {node} at {server}, port {port}");
@@ -209,10 +183,9 @@ impl RemoteNodes {
                 }
                 Ok(Err(failure)) => failure,
                 // The last attempt may have timed out before reproducing the earlier error.
-                Err(_) => match foreign.take() {
-                    Some(earlier) => earlier,
-                    None => Failure::Other((*progress.borrow()).to_owned()),
-                },
+                Err(_) => {
+                    foreign.take().unwrap_or_else(|| Failure::Other(progress.borrow().to_string()))
+                }
             };
             let reason = format!("cannot connect to {server}, port {port}: {failure}");
             match failure {
@@ -237,21 +210,21 @@ impl RemoteNodes {
 
     fn add(&self, node: &str, link: Link) {
         let (orders, received) = mpsc::channel(ORDERS_MAX);
-        let (told, state) = watch::channel(State::Connected);
-        self.contacts().insert(node.to_owned(), RemoteConnection { orders, state });
-        let (sender, ipc_context) = (self.sender.clone(), Arc::clone(&self.ipc_context));
-        tasks::spawn(link.serve(received, told, sender, ipc_context));
+        let (publisher, state) = watch::channel(State::Connected);
+        self.links().insert(node.to_owned(), LinkHandle { orders, state });
+        let (inputs, ipc_context) = (self.inputs.clone(), Arc::clone(&self.ipc_context));
+        tasks::spawn(link.serve(received, publisher, inputs, ipc_context));
     }
 
     /// Checks liveness. A probe only checks whether a connection exists.
     async fn check(&self, node: &str, is_probe: bool) -> Outcome {
-        let contact = self.contacts().get(node).cloned();
-        let Some(mut contact) = contact else { return Outcome::done(code::NOT_RUNNING) };
+        let handle = self.links().get(node).cloned();
+        let Some(mut handle) = handle else { return Outcome::done(code::NOT_RUNNING) };
         let (answer, answered) = oneshot::channel();
-        if contact.orders.send(Order::Check(answer)).await.is_ok() && answered.await.is_ok() {
+        if handle.orders.send(Order::Check(answer)).await.is_ok() && answered.await.is_ok() {
             return Outcome::done(code::OK);
         }
-        let state = contact.state.wait_for(|state| *state != State::Connected).await;
+        let state = handle.state.wait_for(|state| *state != State::Connected).await;
         match state.as_deref() {
             Ok(State::Lost(reason)) if !is_probe => {
                 let reason = format!("lost the connection: {reason}");
@@ -277,21 +250,23 @@ impl RemoteNodes {
         }
     }
 
-    fn contacts(&self) -> MutexGuard<'_, BTreeMap<String, RemoteConnection>> {
-        self.contacts.lock().unwrap_or_else(PoisonError::into_inner)
+    fn links(&self) -> MutexGuard<'_, BTreeMap<String, LinkHandle>> {
+        self.links.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
 
-async fn close(contact: RemoteConnection) {
-    let (closed, wait) = oneshot::channel();
-    let closing = async {
-        // An error means that the connection has already ended.
-        if contact.orders.send(Order::Close(closed)).await.is_ok() {
-            let _ = wait.await;
-        }
-    };
-    // On timeout, the task continues and exits even without a reply.
-    let _ = timeout(CLOSE_TIME, closing).await;
+    /// Closes the connection to a node, and returns whether there was one.
+    async fn disconnect(&self, node: &str) -> bool {
+        let Some(handle) = self.links().remove(node) else { return false };
+        let (closed, wait) = oneshot::channel();
+        let closing = async {
+            // An error means that the connection has already ended.
+            handle.orders.send(Order::Close(closed)).await.ok()?;
+            wait.await.ok()
+        };
+        // On timeout, the task continues and exits even without a reply.
+        let _ = timeout(CLOSE_TIME, closing).await;
+        true
+    }
 }
 
 #[cfg(test)]

@@ -4,44 +4,41 @@
 //! [`crm_remote::service`] makes the decisions; agents run as on cluster nodes. Tools use the same socket
 //! path as for the cluster daemon, and their requests are proxied over the connection.
 
-mod door;
-mod first;
-mod memory;
-mod tools;
+mod init;
+mod listener;
+mod proxy;
+mod resident_memory;
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context;
-use crm_executor::{Operation, Outcome, RunId, StartedWith, Status, code};
-use crm_remote::message;
-use crm_remote::message::{Notice, Proxied};
+use crm_executor::{Operation, RunId, StartedWith};
+use crm_logging::{Log, panics};
+use crm_remote::message::{self, Notice, Proxied};
 use crm_remote::service::{Connection, Effect, Input, Service};
+use crm_runner::{Agents, Inputs, KillHandles, StartParams, orphans, tasks};
 use crm_tls::Access;
 use membership_conf::Logging;
 use sd_notify::NotifyState;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tracing::{error, info, warn};
 
-use crate::agents::Agents;
 use crate::clock::Clock;
-use crate::daemon::{Signalled, Signals};
-use crate::errands::FileWorker;
 use crate::ipc::{self, ClientRequest};
-use crate::queue::{self, Incoming};
-use crate::secrets::Secrets;
-use crate::started::StartedFiles;
-use crate::{Log, Options, alive, environment, lock, orphans, panics, tasks};
-use door::{Acceptor, FromCluster, Outbox};
-pub use first::leave_first_place;
-use tools::Tools;
+use crate::runtime::{self, Signalled, Signals};
+use crate::storage::lock;
+use crate::{Options, environment, heartbeat};
+use listener::{Acceptor, FromCluster, Outbox};
+use proxy::Tools;
+
+pub use init::fork_if_init;
 
 /// Maximum interval between clock checks.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// Timeout for flushing connections on exit.
-const FAREWELL: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The exit status after which systemd does not start the daemon again.
 const STAY_DOWN: i32 = 100;
 
@@ -52,38 +49,29 @@ const STAY_DOWN: i32 = 100;
 /// If it cannot start, for instance because this host is a cluster node.
 pub fn run_remote(options: &Options, port: Option<u16>, log: &Log) -> anyhow::Result<i32> {
     panics::abort_unless_contained(log.clone());
-    if let Err(error) = nix::sys::prctl::set_dumpable(false) {
-        warn!("other processes of this user may be able to read the daemon's memory: {error}");
-    }
+    runtime::protect_memory();
     // Agents run as separate processes, so one thread is enough, and a host may run many such daemons.
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .context("cannot start the runtime")?;
-    let status = runtime.block_on(async {
-        let signals = Signals::catch().context("cannot install signal handlers")?;
+    runtime::block_on(tokio::runtime::Builder::new_current_thread(), async |signals| {
         Daemon::start(options, port, log).await?.serve(signals).await
-    });
-    runtime.shutdown_background();
-    status
+    })
 }
 
 struct Daemon {
     service: Service,
     tools: Tools,
     agents: Agents,
-    started: StartedFiles,
-    kills: BTreeMap<RunId, oneshot::Sender<()>>,
+    started: StartParams,
+    kills: KillHandles<RunId>,
     clock: Clock,
     requests: ipc::Requests,
     /// The listener; `None` during shutdown.
-    door: Option<Acceptor>,
+    acceptor: Option<Acceptor>,
     from_clusters: mpsc::Receiver<FromCluster>,
     outboxes: BTreeMap<Connection, Outbox>,
-    sender: queue::Sender,
-    receiver: queue::Receiver,
+    inputs: Inputs,
+    receiver: mpsc::Receiver<crm_node::Input>,
     /// Whether a rare event has recently paged in code that can be released again.
-    is_bloated: bool,
+    has_unused_pages: bool,
     exit: Option<i32>,
     log: Log,
     /// While it is held, no other daemon can start here.
@@ -103,7 +91,7 @@ impl Daemon {
         }
         orphans::take_over(&options.run_dir)?;
         let directory = options.run_dir.join("started");
-        let (started, left) = StartedFiles::open(directory.clone(), None)
+        let (started, left) = StartParams::open(directory.clone(), None)
             .with_context(|| format!("cannot use the directory {}", directory.display()))?;
         if !left.is_empty() {
             let names: Vec<&str> = left.keys().map(String::as_str).collect();
@@ -111,35 +99,34 @@ impl Daemon {
         }
         let start_state = environment::start_standby(&environment)
             .map(|standby| if standby { "standby" } else { "online" }.to_owned());
-        let (sender, receiver) = queue::channel();
-        let (clusters, from_clusters) = mpsc::channel(door::WAITING_MAX);
+        let (inputs, receiver) = crm_runner::input_channel();
+        let (clusters, from_clusters) = mpsc::channel(listener::WAITING_MAX);
         let address = environment.get("PCMK_remote_address");
         let port = port.unwrap_or_else(|| environment::remote_port(&environment));
-        let door = Acceptor::open(address, port, Access::new(&environment), clusters).await?;
+        let acceptor = Acceptor::open(address, port, Access::new(&environment), clusters).await?;
         let socket = options.run_dir.join("systole.sock");
         let (requests, _) = ipc::listen(&socket, environment::PAM_SERVICE)?;
-        let errands =
-            FileWorker::start(sender.clone()).context("cannot start the file reader thread")?;
-        let secrets = Secrets::new(&options.state_dir);
+        let agents = Agents::new(inputs.clone(), &options.state_dir, log.clone());
+        let agents = agents.context("cannot start the file reader thread")?;
         let clock = Clock::start();
         let mut service = Service::new(left, start_state);
         service.handle(clock.now(), Input::WallClock(clock.wall_ms()));
         info!("waiting for a cluster to connect to port {port}");
-        alive::notify_manager(&[NotifyState::Ready]);
+        heartbeat::notify_manager(NotifyState::Ready);
         Ok(Daemon {
             service,
             tools: Tools::new(&session_prefix()?),
-            agents: Agents::new(sender.clone(), secrets, errands, log.clone()),
+            agents,
             started,
-            kills: BTreeMap::new(),
+            kills: KillHandles::default(),
             clock,
             requests,
-            door: Some(door),
+            acceptor: Some(acceptor),
             from_clusters,
             outboxes: BTreeMap::new(),
-            sender,
+            inputs,
             receiver,
-            is_bloated: true,
+            has_unused_pages: true,
             exit: None,
             log: log.clone(),
             _lock: lock,
@@ -162,7 +149,7 @@ impl Daemon {
                 info!("the daemon is shutting down");
                 // Dropping an outbox closes its connection.
                 self.outboxes.clear();
-                let _ = tokio::time::timeout(FAREWELL, self.all_closed()).await;
+                let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.all_closed()).await;
                 return Ok(status);
             }
             let due =
@@ -170,15 +157,15 @@ impl Daemon {
             let wait = due.map_or(PAUSE_MAX, |at| at.since(now).min(PAUSE_MAX));
             tokio::select! {
                 signalled = signals.next() => match signalled {
-                    Signalled::End => self.end(),
-                    Signalled::Details(on) => self.log.log_details(on),
+                    Signalled::Shutdown => self.end(),
+                    Signalled::Verbose(on) => self.log.set_verbose(on),
                 },
                 Some(event) = self.from_clusters.recv() => self.handle_cluster_event(event),
-                Some(Incoming::Node(input)) = self.receiver.recv() => self.agent_event(input),
+                Some(input) = self.receiver.recv() => self.agent_event(input),
                 Some(asked) = self.requests.next() => self.asked(asked),
                 () = tokio::time::sleep(wait) => {
-                    if std::mem::take(&mut self.is_bloated) {
-                        memory::release_startup_pages();
+                    if std::mem::take(&mut self.has_unused_pages) {
+                        resident_memory::release_startup_pages();
                     }
                 }
             }
@@ -187,14 +174,14 @@ impl Daemon {
 
     async fn all_closed(&mut self) {
         // Each connection and the listener hold a sender, so the channel closes once all have ended.
-        self.door = None;
+        self.acceptor = None;
         while self.from_clusters.recv().await.is_some() {}
     }
 
     fn end(&mut self) {
-        alive::notify_manager(&[NotifyState::Stopping]);
+        heartbeat::notify_manager(NotifyState::Stopping);
         // The port is closed, so that the cluster does not connect again in the meantime.
-        self.door = None;
+        self.acceptor = None;
         self.input(Input::End);
     }
 
@@ -211,7 +198,7 @@ impl Daemon {
         match event {
             FromCluster::Connected(connection, outbox) => {
                 self.outboxes.insert(connection, outbox);
-                self.is_bloated = true;
+                self.has_unused_pages = true;
                 self.input(Input::Connected(connection));
             }
             FromCluster::Received(connection, request) => {
@@ -227,8 +214,7 @@ impl Daemon {
     fn agent_event(&mut self, input: crm_node::Input) {
         match input {
             crm_node::Input::AgentFinished { run, outcome } => {
-                self.kills.remove(&run);
-                self.input(Input::Finished { run, outcome });
+                self.input(Input::Finished { run, outcome })
             }
             crm_node::Input::CheckNow(suspect) => self.input(Input::CheckNow(suspect)),
             _ => {}
@@ -238,7 +224,7 @@ impl Daemon {
     /// Handles a tool's request.
     fn asked(&mut self, asked: ClientRequest) {
         if matches!(asked.request, crm_api::Request::Shutdown) && ipc::is_trusted(&asked.who.user) {
-            tools::reply(&asked.answer, crm_api::Response::Done);
+            ipc::reply(&asked.answer, crm_api::Response::Done);
             return self.end();
         }
         let node = self.service.node().map(str::to_owned);
@@ -263,10 +249,7 @@ impl Daemon {
                         );
                     }
                 }
-                Effect::Kill { run } => {
-                    // The run may have just ended.
-                    let _ = self.kills.remove(&run).map(|kill| kill.send(()));
-                }
+                Effect::Kill { run } => self.kills.kill(&run),
                 Effect::Log(text) => info!("{text}"),
                 Effect::Error(text) => error!("{text}"),
                 Effect::Exit { may_restart } => {
@@ -278,24 +261,14 @@ impl Daemon {
 
     fn run(&mut self, run: RunId, operation: Operation, keep: Option<StartedWith>) {
         let kept = keep.map_or(Ok(()), |with| self.started.keep(&operation.resource, Some(with)));
-        let (sender, agents) = (self.sender.clone(), self.agents.clone());
-        let (kill, killed) = oneshot::channel();
-        self.kills.insert(run, kill);
+        let (inputs, agents) = (self.inputs.clone(), self.agents.clone());
+        let killed = self.kills.register(run);
         tasks::spawn(async move {
             let outcome = match kept {
                 Ok(()) => agents.run(operation, killed).await,
-                // Without the record, a later daemon could not stop the resource.
-                Err(error) => Outcome::broken(
-                    Status::Error,
-                    code::ERROR,
-                    format!(
-                        "not starting {}: cannot record its start parameters: {error}",
-                        operation.resource
-                    ),
-                ),
+                Err(error) => crm_node::unrecorded_start(&operation.resource, &error),
             };
-            let finished = crm_node::Input::AgentFinished { run, outcome };
-            sender.send(Incoming::Node(finished)).await;
+            inputs.send(crm_node::Input::AgentFinished { run, outcome }).await;
         });
     }
 
@@ -320,7 +293,6 @@ impl Daemon {
 
 /// A prefix that makes session names unique across a cluster's remote nodes.
 fn session_prefix() -> anyhow::Result<String> {
-    let file = Path::new("/proc/sys/kernel/random/uuid");
-    let text = std::fs::read_to_string(file).context("cannot get a random number")?;
-    Ok(text.trim().to_owned())
+    let text = std::fs::read_to_string("/proc/sys/kernel/random/uuid");
+    Ok(text.context("cannot get a random number")?.trim().to_owned())
 }

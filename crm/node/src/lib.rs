@@ -5,19 +5,22 @@
 //! ring messages, files, processes, replies to tools. The ring is not part of the node; it provides
 //! [`Input::View`] and [`Input::Delivered`].
 //!
-//! The node contains no policy, with one exception: a plan is computed only from a CIB that contains all of
-//! this node's earlier writes.
+//! The node itself authorizes requests ([`Node::authorize`]), and ensures that a plan is computed only from a
+//! CIB that contains all of this node's earlier writes.
 
 #![forbid(unsafe_code)]
 
+mod acl_filter;
+mod authorization;
 mod cib;
 mod driver;
-mod errand;
 mod history;
 mod node;
 mod protocol;
-mod question;
-mod visible;
+mod query;
+mod secret_job;
+mod secrets;
+mod watchdog;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,13 +38,14 @@ use crm_history::{Fact, Note};
 use membership_base::{Delivered, Guarantee, Incarnation, NodeId, View};
 use serde::{Deserialize, Serialize};
 
+pub use authorization::Authorization;
 pub use crm_alerts::{Call as AlertCall, CallId as AlertCallId};
 pub use crm_controller::Load;
 pub use crm_fencer::AgentFailure;
-pub use driver::{Driver, Exit, execute};
-pub use errand::{SecretFiles, SecretJob, fill_in_secrets};
+pub use driver::{Driver, Exit, execute, unrecorded_start};
 pub use node::Node;
-pub use question::{Answer, Question};
+pub use query::{Answer, Query};
+pub use secret_job::{SecretFiles, SecretJob, fill_in_secrets};
 
 /// A node's startup parameters.
 pub struct Setup {
@@ -95,7 +99,7 @@ enum Message {
     Fencer(crm_fencer::Message),
     Controller(crm_controller::Message),
     History(Note),
-    Secret(node::SecretMessage),
+    Secret(secrets::SecretMessage),
     /// Asks a member to reboot itself, because its watchdog is its only fence device.
     Restart {
         node: NodeId,
@@ -198,8 +202,8 @@ pub enum Input {
     },
     /// The result of [`Effect::CallAlertAgent`].
     AlertAgentEnded { id: AlertCallId, result: Result<(), String> },
-    /// The current problems that the cluster cannot repair; see [`Node::wants_troubles`].
-    Troubles(BTreeSet<UnresolvedProblem>),
+    /// The current problems that the cluster cannot repair; see [`Node::problem_check_input`].
+    UnresolvedProblems(BTreeSet<UnresolvedProblem>),
     /// A plan has been computed.
     Planned {
         plan: u32,
@@ -362,7 +366,7 @@ pub enum Effect {
     Ask {
         /// The client id assigned by the driver.
         id: u64,
-        question: Question,
+        query: Query,
     },
     /// Reply to a tool.
     Reply {

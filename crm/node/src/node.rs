@@ -5,18 +5,17 @@ mod barrier;
 mod client;
 mod edits;
 mod effects;
-mod ending;
-mod kept;
+mod emergency_stop;
 mod log;
 mod names;
 mod observed;
 mod ping;
 mod remote;
 mod removal;
-mod secrets;
+mod saved_attributes;
+mod self_fence;
 mod unconfirmed;
 mod voting;
-mod watchdog;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -37,15 +36,14 @@ use self::names::Names;
 use self::observed::Observations;
 use self::ping::Pings;
 use self::remote::Remotes;
-use self::secrets::Secrets;
 use self::voting::Voters;
-use self::watchdog::Watchdogs;
+use crate::secrets::Secrets;
+use crate::watchdog::Watchdogs;
 use crate::{Effect, Exit, Input, MESSAGE_MAX, Message, Setup, cib, history};
 
 pub(crate) use self::barrier::BarrierMessage;
 pub(crate) use self::log::LogMessage;
 pub(crate) use self::ping::PingMessage;
-pub(crate) use self::secrets::SecretMessage;
 
 /// The node attribute with the feature set of a node, which Pacemaker sets since 3.15.1.
 const FEATURE_SET_OF: &str = "#feature-set";
@@ -65,7 +63,7 @@ enum Originator {
         before_plan: bool,
     },
     /// [`Node::roll_back`].
-    TakeBack,
+    Rollback,
     /// A tool, by its client id.
     Client(u64),
     /// The controller's own ticket.
@@ -116,8 +114,8 @@ pub struct Node {
     barrier: Barrier,
     pings: Pings,
     observations: Observations,
-    /// The node has left the ring and is stopping its resources: see [`Node::end`].
-    ending: bool,
+    /// The node has left the ring and is stopping its resources: see [`Node::emergency_stop`].
+    emergency: bool,
     /// The node is leaving because it could not write the CIB.
     disk_failed: bool,
     effects: VecDeque<Effect>,
@@ -138,17 +136,14 @@ impl Node {
             doc: setup.cib.clone(),
             part_max: MESSAGE_MAX / 2,
         });
+        let started = setup.started.iter().map(|(id, with)| (id.clone(), with.agent.clone()));
         let controller = Controller::new(crm_controller::Setup {
             local: setup.local,
             nodes: setup.nodes.clone(),
             cluster_name: setup.cluster.clone(),
             incarnation: setup.incarnation,
             wall_ms: setup.wall_ms,
-            left_running: setup
-                .started
-                .iter()
-                .map(|(resource, with)| (resource.clone(), with.agent.clone()))
-                .collect(),
+            left_running: started.collect(),
             patience: setup.patience,
             start_standby: setup.start_standby,
             watchdog: setup.watchdog,
@@ -185,7 +180,7 @@ impl Node {
             barrier: Barrier::default(),
             pings: Pings::default(),
             observations: Observations::default(),
-            ending: false,
+            emergency: false,
             disk_failed: false,
             effects: VecDeque::new(),
             setup,
@@ -194,8 +189,8 @@ impl Node {
 
     /// Handles one input. Drain [`Node::poll_effect`] before the next one.
     pub fn handle(&mut self, now: Instant, input: Input) {
-        if self.ending {
-            return self.handle_ending(now, input);
+        if self.emergency {
+            return self.handle_in_emergency(now, input);
         }
         match self.when_named(now, input) {
             Some(input) => self.handle_now(now, input),
@@ -206,7 +201,7 @@ impl Node {
     fn handle_now(&mut self, now: Instant, input: Input) {
         let Some(input) = self.unless_voting(now, input) else { return self.settle(now) };
         match input {
-            Input::Fail { reason } => self.end(now, &reason),
+            Input::Fail { reason } => self.emergency_stop(now, &reason),
             Input::Clock { wall_ms, zone_s } => {
                 self.setup.wall_ms = wall_ms;
                 self.setup.zone_s = zone_s;
@@ -236,18 +231,26 @@ impl Node {
             Input::AgentFinished { run, outcome } => {
                 self.executor.handle(now, crm_executor::Input::Finished { run, outcome });
             }
-            Input::Metadata { agent, text } => {
+            Input::Metadata { agent, text } | Input::RemoteMetadata { agent, text, .. } => {
                 self.controller.handle(now, crm_controller::Input::Metadata { agent, text });
             }
-            Input::RemoteFinished { .. }
-            | Input::RemoteMetadata { .. }
-            | Input::RemoteStartState { .. }
-            | Input::RemoteLost { .. } => self.remote_input(now, input),
+            Input::RemoteFinished { node, run, outcome } => {
+                self.remotes.handle(now, &node, crm_executor::Input::Finished { run, outcome });
+            }
+            Input::RemoteStartState { node, standby } => {
+                let state = crm_controller::Input::RemoteStartState { node, standby };
+                self.controller.handle(now, state);
+            }
+            Input::RemoteLost { node, reason, claimed } => {
+                self.remote_lost(now, node, reason, claimed)
+            }
             Input::FenceAgentFinished { run, result } => {
                 self.fencer.handle(now, crm_fencer::Input::Finished { run, result });
             }
             Input::AlertAgentEnded { id, result } => self.alerts.ended(id, result),
-            Input::Troubles(found) => self.alerts.unresolved_problems(self.wall_ms(now), found),
+            Input::UnresolvedProblems(found) => {
+                self.alerts.unresolved_problems(self.wall_ms(now), found)
+            }
             Input::Planned { plan, result, input } => {
                 // Settings that depend on the time or on node attributes are re-evaluated with each plan.
                 if cib_model::has_rules(self.cib().root()) {
@@ -260,12 +263,18 @@ impl Node {
                 self.store.handle(now, cib_store::Input::Persisted { version });
             }
             Input::NotPersisted { reason } => self.cannot_write(now, &reason),
-            Input::SecretFilled { place, error } => self.secret_filled(&place, error),
-            Input::SecretKept { asker, number, error } => {
-                self.secret_stored(asker, number, error);
+            Input::SecretFilled { place, error } => {
+                self.with_secrets(now, |secrets, _| secrets.filled(&place, error))
             }
-            Input::SecretsFound { view, secrets } => self.secrets_found(view, secrets),
-            Input::SecretRead { at_ms, change } => self.fill_secret(at_ms, change),
+            Input::SecretKept { asker, number, error } => {
+                self.with_secrets(now, |secrets, _| secrets.stored(asker, number, error));
+            }
+            Input::SecretsFound { view, secrets: found } => {
+                self.with_secrets(now, |secrets, cx| secrets.found(cx, view, found))
+            }
+            Input::SecretRead { at_ms, change } => {
+                self.with_secrets(now, |secrets, _| secrets.read(at_ms, change))
+            }
             Input::LogRead { asker, span, log } => self.log_read(asker, span, log),
             Input::Load(load) => {
                 self.controller.handle(now, crm_controller::Input::Load(load));
@@ -292,9 +301,9 @@ impl Node {
         self.logs_timeout(now);
         self.barrier_timeout(now);
         self.pings_timeout(now);
-        if self.ending {
+        if self.emergency {
             self.executor.handle_timeout(now);
-            return self.settle_ending(now);
+            return self.settle_emergency(now);
         }
         if self.only_votes() {
             return;
@@ -305,7 +314,7 @@ impl Node {
         self.executor.handle_timeout(now);
         self.remotes.handle_timeout(now);
         self.controller.handle_timeout(now);
-        self.secrets_timeout(now);
+        self.with_secrets(now, Secrets::handle_timeout);
         self.roll_back(now);
         if self.configured_until.is_some_and(|at| at <= now) {
             self.configure(now);
@@ -321,7 +330,7 @@ impl Node {
     pub fn poll_timeout(&self) -> Option<Instant> {
         let tools = [self.logs_deadline(), self.barrier.deadline(), self.pings.deadline()];
         let tools = tools.into_iter().flatten().min();
-        if self.ending {
+        if self.emergency {
             return self.executor.poll_timeout().into_iter().chain(tools).min();
         }
         if self.only_votes() {
@@ -334,9 +343,9 @@ impl Node {
             self.executor.poll_timeout(),
             self.remotes.poll_timeout(),
             self.controller.poll_timeout(),
-            self.secrets_deadline(),
+            self.secrets.poll_timeout(),
             tools,
-            self.watchdogs_deadline(),
+            self.watchdogs.poll_timeout(),
             self.unconfirmed_deadline(),
             self.configured_until,
         ]
@@ -428,13 +437,17 @@ impl Node {
         cib_model::Time { seconds, offset: self.setup.zone_s }
     }
 
+    fn log(&mut self, level: Level, text: String) {
+        self.effects.push_back(Effect::Log(level, text));
+    }
+
     fn record(&mut self, now: Instant, fact: Fact) {
         let at_ms = self.wall_ms(now);
         self.effects.push_back(Effect::History { at_ms, fact });
     }
 
-    fn members(&self, view: &View) -> Vec<String> {
-        view.members.iter().filter_map(|id| self.setup.nodes.get(id).cloned()).collect()
+    fn names_of<'a>(&self, nodes: impl IntoIterator<Item = &'a NodeId>) -> Vec<String> {
+        nodes.into_iter().filter_map(|id| self.setup.nodes.get(id).cloned()).collect()
     }
 
     fn send(&mut self, message: Message) {
@@ -449,7 +462,7 @@ impl Node {
                      attributes or clean up failed resources, then restart this daemon",
                     bytes.len()
                 );
-                self.effects.push_back(Effect::Log(Level::Error, text));
+                self.log(Level::Error, text);
             }
             Ok(bytes) => {
                 self.own_sent += u64::from(counts);
@@ -457,8 +470,7 @@ impl Node {
                 self.effects.push_back(Effect::Send { bytes, guarantee: message.guarantee() });
             }
             Err(error) => {
-                let text = format!("a message could not be encoded: {error}");
-                self.effects.push_back(Effect::Log(Level::Error, text));
+                self.log(Level::Error, format!("a message could not be encoded: {error}"));
             }
         }
     }
@@ -473,23 +485,17 @@ impl Node {
         self.waiting_replies.len() >= REPLIES_MAX
     }
 
-    fn new_ticket(&mut self, client: u64) -> u64 {
+    fn new_ticket(&mut self, originator: Originator) -> u64 {
         self.requests += 1;
-        self.fence_tickets.insert(self.requests, Originator::Client(client));
+        self.fence_tickets.insert(self.requests, originator);
         self.requests
     }
 
     fn view_changed(&mut self, now: Instant, view: View) {
         self.alert_members(now, &view);
         let view = self.without_voters(now, view);
-        let lost: Vec<String> = self
-            .view
-            .members
-            .iter()
-            .filter(|m| !view.members.contains(m))
-            .filter_map(|id| self.setup.nodes.get(id).cloned())
-            .collect();
-        let members = self.members(&view);
+        let lost = self.names_of(self.view.members.iter().filter(|m| !view.members.contains(m)));
+        let members = self.names_of(&view.members);
         let quorate = view.quorate;
         let before = std::mem::replace(&mut self.view, view.clone());
         if (before.id, &before.members) != (view.id, &view.members) {
@@ -497,7 +503,7 @@ impl Node {
             self.pings_view_changed();
         }
         self.sync_unreported = false;
-        self.secrets_view_changed();
+        self.with_secrets(now, Secrets::view_changed);
         self.effects.push_back(Effect::Event(EventKind::Membership {
             members: members.clone(),
             lost,
@@ -506,9 +512,7 @@ impl Node {
         self.store.handle(now, cib_store::Input::View(view.clone()));
         self.controller.handle(now, crm_controller::Input::View(view));
         let ours = &self.view.transitional_members;
-        let newcomers = self.view.members.iter().filter(|id| !ours.contains(id));
-        let newcomers: Vec<String> =
-            newcomers.filter_map(|id| self.setup.nodes.get(id).cloned()).collect();
+        let newcomers = self.names_of(self.view.members.iter().filter(|id| !ours.contains(id)));
         let (id, apart) = (self.view.id, !newcomers.is_empty());
         let speaker = ours.iter().min().and_then(|id| self.setup.nodes.get(id).cloned());
         let attributes = crm_attributes::Input::View {
@@ -599,7 +603,9 @@ impl Node {
                 let event = ended.map(|id| Effect::Event(EventKind::TransitionEnded { id }));
                 self.effects.extend(event);
             }
-            Ok(Message::Secret(message)) => self.secret_delivered(now, sender, message),
+            Ok(Message::Secret(message)) => {
+                self.with_secrets(now, |secrets, cx| secrets.delivered(cx, sender, message))
+            }
             Ok(Message::Restart { node, incarnation, reason }) => {
                 self.restart_requested(now, (node, incarnation), &reason);
             }
@@ -612,20 +618,9 @@ impl Node {
             Ok(Message::Barrier(message)) => self.barrier_delivered(sender, message),
             Err(error) => {
                 let text = format!("cannot decode a message from node {name}: {error}");
-                self.effects.push_back(Effect::Log(Level::Error, text));
+                self.log(Level::Error, text);
             }
         }
-    }
-
-    fn cib_request(
-        &mut self,
-        now: Instant,
-        client: u64,
-        who: Requester,
-        op: Operation,
-        force: bool,
-    ) {
-        self.submit_to_store(now, Originator::Client(client), who, op, force);
     }
 
     fn submit_to_store(
@@ -646,8 +641,8 @@ impl Node {
     /// Routes the machines' output until none is left.
     fn settle(&mut self, now: Instant) {
         loop {
-            if self.ending {
-                return self.settle_ending(now);
+            if self.emergency {
+                return self.settle_emergency(now);
             } else if let Some(effect) = self.store.poll_effect() {
                 self.store_effect(now, effect);
             } else if let Some(effect) = self.attributes.poll_effect() {
@@ -660,7 +655,7 @@ impl Node {
                 self.remote_effect(now, node, effect);
             } else if let Some(effect) = self.controller.poll_effect() {
                 self.controller_effect(now, effect);
-            } else if !self.check_watchdogs(now) && !self.alerts_effect() {
+            } else if !self.with_watchdogs(now, Watchdogs::check) && !self.alerts_effect() {
                 break;
             }
         }
@@ -699,7 +694,7 @@ impl Node {
         let devices = crm_fencer::Configuration::from(fencing);
         if *self.fencer.configuration() != devices {
             for flaw in devices.flaws() {
-                self.effects.push_back(Effect::Log(Level::Warning, flaw));
+                self.log(Level::Warning, flaw);
             }
             self.fencer.handle(now, crm_fencer::Input::Configure(devices));
         }
@@ -707,7 +702,7 @@ impl Node {
         self.alerts.configure(cib_model::alerts(root, at));
         let options = cib_model::cluster_options(root, at);
         // The devices already reflect these options.
-        self.watchdogs_changed(&options);
+        self.watchdogs.timeout_changed(&options);
         self.set_options(now, &options);
     }
 
@@ -719,7 +714,7 @@ impl Node {
                 return self.note_unconfirmed();
             }
             let options = cib_model::cluster_options(root, self.local_time(now));
-            if !self.watchdogs_changed(&options) {
+            if !self.watchdogs.timeout_changed(&options) {
                 return self.set_options(now, &options);
             }
         }
@@ -741,9 +736,8 @@ impl Node {
 
     fn warn_of_unsupported(&mut self) {
         let found = cib_model::unsupported(self.store.doc().root());
-        for text in found.iter().filter(|text| !self.unsupported.contains(text)) {
-            self.effects.push_back(Effect::Log(Level::Warning, text.clone()));
-        }
+        let new = found.iter().filter(|text| !self.unsupported.contains(text));
+        self.effects.extend(new.map(|text| Effect::Log(Level::Warning, text.clone())));
         self.unsupported = found;
     }
 }

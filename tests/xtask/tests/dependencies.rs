@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::Value;
 
 /// Crates without clock, socket, file, environment or randomness of their own.
-const PURE: [&str; 26] = [
+const PURE: [&str; 27] = [
     "cib-model",
     "cib-schema",
     "cib-store",
@@ -34,6 +34,7 @@ const PURE: [&str; 26] = [
     "membership-synchrony",
     "membership-totem",
     "text-base",
+    "text-environment",
 ];
 
 /// External crates that pure crates may use: data and computation only.
@@ -58,8 +59,10 @@ const DATA: [&str; 18] = [
     "zeroize",
 ];
 
-const DRIVERS: [&str; 6] = [
+const DRIVERS: [&str; 8] = [
     "crm-daemon",
+    "crm-logging",
+    "crm-runner",
     "crm-tls",
     "membership-clients",
     "membership-corosync",
@@ -154,6 +157,11 @@ fn membership_does_not_depend_on_cib_or_crm() {
 #[test]
 fn cib_does_not_depend_on_crm() {
     check("rule 2", |name, used| !name.starts_with("cib-") || !used.starts_with("crm-"));
+}
+
+#[test]
+fn fence_agents_do_not_depend_on_crm() {
+    check("rule 9", |name, used| !name.starts_with("fence-agents-") || !used.starts_with("crm-"));
 }
 
 /// `cib-model` reads and writes CIBs for them.
@@ -284,11 +292,12 @@ fn only_listed_crates_are_built_in_two_versions() {
 }
 
 /// Crates that make system calls for which no safe interface is sufficient.
-const UNSAFE: [&str; 12] = [
+const UNSAFE: [&str; 13] = [
     "cli-hosts",
     "cli-systole",
     "cli-tools",
     "crm-daemon",
+    "crm-runner",
     "crm-tls",
     "fence-agents-scsi",
     "membership-corosync",

@@ -97,12 +97,8 @@ impl PeerResolver {
         let known = within(&self.lookups, LOOKUP_TIMEOUT, look_up).await;
         let known = known.ok_or_else(|| lookup_timed_out(&format!("user {user}"), user))?;
         let member = known.filter(|(_, groups)| groups.iter().any(|group| group == GROUP));
-        let (known, groups) = member.ok_or_else(|| {
-            (
-                exit::INSUFFICIENT_PRIVILEGES,
-                format!("the user is not a member of the group {GROUP}"),
-            )
-        })?;
+        let reason = format!("the user is not a member of the group {GROUP}");
+        let (known, groups) = member.ok_or((exit::INSUFFICIENT_PRIVILEGES, reason))?;
         let client = format!("a tool on {from}");
         let id = known.uid.as_raw();
         Ok((Requester { user: known.name, groups, client, ..Requester::default() }, id))
@@ -273,7 +269,7 @@ mod tests {
 
     #[tokio::test]
     async fn impersonation_is_restricted_and_grants_no_privileges() {
-        let register = PeerResolver::new();
+        let resolver = PeerResolver::new();
         let own = |user: &str| Requester {
             user: user.into(),
             client: "tool".into(),
@@ -281,7 +277,7 @@ mod tests {
         };
         let act = async |user: &str, other: &str, groups: Option<&str>| {
             let groups = groups.map(|name| vec![name.to_owned()]);
-            let who = register.on_behalf_of(&own(user), other.to_owned(), groups).await;
+            let who = resolver.on_behalf_of(&own(user), other.to_owned(), groups).await;
             who.map(|who| (who.user, who.groups)).map_err(|(code, _)| code)
         };
         let (ann, staff) = ("ann".to_owned(), vec!["staff".to_owned()]);

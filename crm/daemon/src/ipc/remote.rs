@@ -9,8 +9,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use cib_store::Requester;
-use crm_api::{Login, Request, Response};
+use crm_api::{Login, Response};
 use crm_ipc::remote::{Certificates, LOGIN_MAX};
+use crm_runner::tasks;
 use crm_settings::environment::Environment;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -20,8 +21,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tracing::{debug, info, warn};
 
-use super::{IpcContext, Limits, login, send};
-use crate::tasks;
+use super::connection::{IpcContext, send};
 
 /// Maximum number of connections from other hosts.
 const CONNECTIONS_MAX: usize = 64;
@@ -34,38 +34,18 @@ const LOGIN_TIME: Duration = Duration::from_secs(15);
 /// Backoff after a system error, such as too many open files.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Whether a request is allowed remotely: it concerns the CIB, or other data that `crm_mon` shows.
-pub(super) fn serves(request: &Request) -> bool {
-    matches!(
-        request,
-        Request::Cib { .. }
-            | Request::QueryAttributes { .. }
-            | Request::FencingHistory
-            | Request::FencingDevices { .. }
-            | Request::Info
-            | Request::AwaitIdle { .. }
-            | Request::Ping { .. }
-            | Request::Subscribe
-    )
-}
-
 /// The listener for other hosts.
 pub(crate) struct Remote {
-    ipc_context: Arc<IpcContext>,
+    pub(crate) ipc_context: Arc<IpcContext>,
     /// 0 if not listening.
     port: u16,
     /// The accept task. Aborting it closes all its connections.
-    door: Option<JoinHandle<()>>,
+    acceptor: Option<JoinHandle<()>>,
 }
 
 impl Remote {
     pub(super) fn new(ipc_context: Arc<IpcContext>) -> Remote {
-        Remote { ipc_context, port: 0, door: None }
-    }
-
-    /// The shared state that serves requests from other hosts.
-    pub(crate) fn ipc_context(&self) -> Arc<IpcContext> {
-        Arc::clone(&self.ipc_context)
+        Remote { ipc_context, port: 0, acceptor: None }
     }
 
     /// Switches to listening on this port; 0 closes all connections.
@@ -74,8 +54,8 @@ impl Remote {
             return;
         }
         self.port = port;
-        if let Some(door) = self.door.take() {
-            door.abort();
+        if let Some(acceptor) = self.acceptor.take() {
+            acceptor.abort();
             info!("closing connections from other hosts: remote-tls-port changed");
         }
         if port == 0 {
@@ -88,8 +68,8 @@ impl Remote {
             );
             return;
         };
-        let door = Acceptor { ipc_context: Arc::clone(&self.ipc_context), certificates };
-        self.door = Some(tasks::spawn(Arc::new(door).open(port)));
+        let acceptor = Acceptor { ipc_context: Arc::clone(&self.ipc_context), certificates };
+        self.acceptor = Some(tasks::spawn(Arc::new(acceptor).open(port)));
     }
 }
 
@@ -133,16 +113,16 @@ impl Acceptor {
                         continue;
                     };
                     let full = connections.len() >= CONNECTIONS_MAX;
-                    let place = unauthenticated.try_admit(from.ip());
+                    let slot = unauthenticated.try_admit(from.ip());
                     // Over the limit: drop the connection. The client may retry.
-                    let Some(place) = place.filter(|_| !full) else { continue };
-                    let door = Arc::clone(&self);
+                    let Some(slot) = slot.filter(|_| !full) else { continue };
+                    let acceptor = Arc::clone(&self);
                     connections.spawn(async move {
-                        let known = door.admit(stream, from).await;
-                        drop(place);
+                        let known = acceptor.admit(stream, from).await;
+                        drop(slot);
                         if let Some(Authenticated { stream, who, uid }) = known {
                             // A disconnect or malformed request affects only that client.
-                            let _ = door.ipc_context.serve_remote(stream, who, uid).await;
+                            let _ = acceptor.ipc_context.serve_remote(stream, who, uid).await;
                         }
                     });
                 }
@@ -163,28 +143,16 @@ impl Acceptor {
         // Keepalive releases the slot of a client whose host is gone.
         let _ = socket2::SockRef::from(&stream).set_keepalive(true);
         let begun = timeout(LOGIN_TIME, self.begin(stream)).await;
-        let (mut stream, login) =
-            match begun.unwrap_or_else(|_| Err("the client timed out".to_owned())) {
-                Ok(begun) => begun,
-                Err(reason) => {
-                    debug!("refused a connection from {}: {reason}", from.ip());
-                    return None;
-                }
-            };
+        let begun = begun.unwrap_or_else(|_| Err("the client timed out".to_owned()));
+        let log = |reason: &String| debug!("refused a connection from {}: {reason}", from.ip());
+        let (mut stream, login) = begun.inspect_err(log).ok()?;
         let user = login.user.clone();
-        let known = login::check(
-            &self.ipc_context.register,
-            &self.ipc_context.pam_service,
-            login,
-            from.ip(),
-        )
-        .await;
-        let (response, known) = match known {
+        let (response, known) = match self.ipc_context.log_in(login, from.ip()).await {
             Ok(known) => {
                 info!("user {user} logged in from {}", from.ip());
                 (Response::Done, Some(known))
             }
-            Err(refusal) => (login::refuse(&user, from.ip(), refusal), None),
+            Err(refusal) => (refusal, None),
         };
         let frame = crm_ipc::encode(&response).ok()?;
         timeout(LOGIN_TIME, send(&mut stream, &frame)).await.ok()?.ok()?;
@@ -256,9 +224,6 @@ async fn listen(port: u16) -> std::io::Result<TcpListener> {
     }
 }
 
-/// Remote users share the limits of unprivileged local users.
-pub(super) const LIMITS: Limits = Limits { remote: true, ..Limits::OTHERS };
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -273,16 +238,5 @@ mod tests {
         let refused = read_login(&mut &crm_ipc::encode(&large).unwrap()[..]).await.unwrap_err();
         assert!(refused.contains("bytes"), "{refused}");
         assert!(!format!("{login:?}").contains("secret"));
-    }
-
-    #[test]
-    fn remote_clients_can_only_change_the_cib() {
-        let operation = cib_store::Operation::Erase;
-        assert!(serves(&Request::Cib { operation, force: false }) && serves(&Request::Info));
-        let target = "node1".to_owned();
-        let act = Request::ActFor { user: "root".to_owned(), groups: None };
-        for request in [Request::Shutdown, Request::ConfirmFenced { target }, act] {
-            assert!(!serves(&request), "{request:?}");
-        }
     }
 }

@@ -1,12 +1,13 @@
 //! Handles client requests.
 
-use cib_store::{Requester, acl};
+use cib_store::Requester;
 use crm_api::{EventKind, Info, Request, Response, exit};
 use crm_attributes::Update;
 use membership_base::{Instant, NodeId};
 
-use super::Node;
-use crate::question::{Answer, Asked, Outcome, Question};
+use super::{Node, Originator};
+use crate::authorization::{self, Authorization, is_restricted};
+use crate::query::{Answer, Asked, Outcome, Query};
 use crate::{Effect, Message, REQUEST_MAX};
 
 impl Node {
@@ -27,44 +28,31 @@ impl Node {
                 status: run this command on another node";
             return self.fail(id, exit::DISCONNECT, reason);
         }
-        if let Request::Cib { operation, force } = request {
-            if operation.is_query() || acl::required(&who) {
-                let question = Question { who, asked: Asked::Cib { operation, force } };
-                self.effects.push_back(Effect::Ask { id, question });
-            } else {
-                self.cib_request(now, id, who, operation, force);
-            }
-            return;
-        }
-        if let Request::KeepSecret(change) = request {
-            self.store_secret(now, id, &who.user, change);
-            return;
-        }
-        if let Some(who_may) = reserved_for(&who, &request) {
-            let reason = format!(
-                "user {} is not permitted to make this request: it is restricted to \
-                {who_may}",
-                who.user
-            );
-            return self.fail(id, exit::INSUFFICIENT_PRIVILEGES, &reason);
-        }
         let request = self.with_known_names(request);
-        if !reads(&request) && self.restricts(&who) {
-            let question = Question { who, asked: Asked::Act(request) };
-            return self.effects.push_back(Effect::Ask { id, question });
-        }
-        self.permitted(now, id, who, request);
+        let asked = match (self.authorize(&who, &request), request) {
+            (Authorization::Denied(response), _) => return self.reply(id, response),
+            (Authorization::SubjectToAcls, Request::Cib { operation, force }) => {
+                Asked::Cib { operation, force }
+            }
+            (Authorization::SubjectToAcls, request) => Asked::Act(request),
+            (Authorization::Allowed, Request::Cib { operation, force }) if operation.is_query() => {
+                Asked::Cib { operation, force }
+            }
+            (Authorization::Allowed, request) => return self.permitted(now, id, who, request),
+        };
+        self.effects.push_back(Effect::Ask { id, query: Query { who, asked } });
     }
 
-    /// Whether ACLs apply to a user, so that responses may need filtering.
-    pub fn restricts(&self, who: &Requester) -> bool {
-        acl::required(who) && acl::enabled(self.cib())
+    /// Decides whether a user may make a request. The node applies this to every [`crate::Input::Client`]; a
+    /// driver may answer a request itself only if it is [`Authorization::Allowed`].
+    pub fn authorize(&self, who: &Requester, request: &Request) -> Authorization {
+        authorization::authorize(self.cib(), who, request)
     }
 
     /// Filters an event for a subscriber; `None` if it is hidden entirely.
     pub fn visible_event(&self, who: &Requester, event: &EventKind) -> Option<EventKind> {
         match event {
-            _ if !self.restricts(who) => Some(event.clone()),
+            _ if !is_restricted(self.cib(), who) => Some(event.clone()),
             // For details, the subscriber reads the CIB, subject to its ACLs.
             EventKind::CibChanged(_) => Some(EventKind::CibChanged(None)),
             _ => None,
@@ -76,7 +64,7 @@ impl Node {
         match answer.0 {
             Outcome::Reply(response) => self.reply(id, response),
             Outcome::Change { who, operation, force } => {
-                self.cib_request(now, id, who, operation, force);
+                self.submit_to_store(now, Originator::Client(id), who, operation, force);
             }
             Outcome::Act { who, request } => self.permitted(now, id, who, request),
         }
@@ -84,20 +72,26 @@ impl Node {
 
     /// Sends the part of `response` that the user may see.
     pub(super) fn show(&mut self, id: u64, who: Requester, response: Response) {
-        if self.restricts(&who) {
-            let question = Question { who, asked: Asked::PartOf(response) };
-            self.effects.push_back(Effect::Ask { id, question });
+        if is_restricted(self.cib(), &who) {
+            let query = Query { who, asked: Asked::PartOf(response) };
+            self.effects.push_back(Effect::Ask { id, query });
         } else {
             self.reply(id, response);
         }
     }
 
     fn permitted(&mut self, now: Instant, id: u64, who: Requester, request: Request) {
-        if !reads(&request) && self.is_behind() {
+        if is_subject_to_backpressure(&request) && self.is_behind() {
             let reason = "too many requests are queued for the ring; try again in a moment";
             return self.fail(id, exit::BUSY, reason);
         }
         match request {
+            Request::Cib { operation, force } => {
+                self.submit_to_store(now, Originator::Client(id), who, operation, force)
+            }
+            Request::KeepSecret(change) => {
+                self.with_secrets(now, |secrets, cx| secrets.request_change(cx, id, change))
+            }
             Request::UpdateAttributes(updates) => {
                 let is_known = |u: &Update| self.knows(&u.node);
                 if let Some(unknown) = updates.iter().find(|u| !is_known(u)) {
@@ -119,12 +113,22 @@ impl Node {
                 self.attributes.handle(now, crm_attributes::Input::Refresh);
                 self.reply(id, Response::Done);
             }
+            Request::Fence { action, .. } if !matches!(&*action, "reboot" | "off" | "on") => {
+                let reason = format!("'{action}' is not a fencing action: use reboot, off or on");
+                self.fail(id, exit::USAGE, &reason);
+            }
             Request::Fence { target, action, timeout_ms, delay_ms, tag } => {
-                let client = match tag {
-                    Some(tag) => format!("{}.{tag}", who.client),
-                    None => who.client,
+                let input = crm_fencer::Input::Request {
+                    ticket: self.new_ticket(Originator::Client(id)),
+                    incarnation: self.controller.incarnation(&target),
+                    target,
+                    action,
+                    client: tag.map_or(who.client.clone(), |tag| format!("{}.{tag}", who.client)),
+                    timeout_ms,
+                    unless_returned: false,
+                    delay_ms,
                 };
-                self.fence_request(now, id, client, (target, action), (timeout_ms, delay_ms));
+                self.fencer.handle(now, input);
             }
             Request::ConfirmFenced { target } if !self.may_need_fencing(&target) => {
                 let nodes: Vec<&str> = self.setup.nodes.values().map(String::as_str).collect();
@@ -148,16 +152,12 @@ impl Node {
                 self.fencer.handle(now, crm_fencer::Input::Forget { target });
                 self.reply_when_delivered(id, Response::Done);
             }
-            Request::Readiness => {
-                self.show(id, who, Response::Readiness(self.fencer.readiness()));
-            }
+            Request::Readiness => self.show(id, who, Response::Readiness(self.fencer.readiness())),
             Request::FencingDevices { target } => {
                 let ids = self.fencer.devices_for(target.as_deref());
                 self.show(id, who, Response::Devices(ids));
             }
-            Request::ForgetResource { node, resource } => {
-                self.forget_request(id, node, resource);
-            }
+            Request::ForgetResource { node, resource } => self.forget_request(id, node, resource),
             Request::FailResource { node, resource } => {
                 let reason =
                     format!("Simulated failure, requested by {} ({})", who.client, who.user);
@@ -182,9 +182,7 @@ impl Node {
                     "this request is only for stand-alone daemons: in a cluster, change the CIB";
                 self.fail(id, exit::ERROR, reason);
             }
-            Request::Cib { .. }
-            | Request::KeepSecret(_)
-            | Request::Membership
+            Request::Membership
             | Request::Cmap { .. }
             | Request::ExpectVotes(_)
             | Request::CancelWaitForAll
@@ -272,35 +270,6 @@ impl Node {
             || self.fencer.history().any(|record| record.target == node)
     }
 
-    fn fence_request(
-        &mut self,
-        now: Instant,
-        id: u64,
-        client: String,
-        (target, action): (String, String),
-        (timeout_ms, delay_ms): (u64, Option<u64>),
-    ) {
-        if !matches!(action.as_str(), "reboot" | "off" | "on") {
-            let reason = format!("'{action}' is not a fencing action: use reboot, off or on");
-            self.fail(id, exit::USAGE, &reason);
-            return;
-        }
-        let (ticket, incarnation) = (self.new_ticket(id), self.controller.incarnation(&target));
-        self.fencer.handle(
-            now,
-            crm_fencer::Input::Request {
-                ticket,
-                target,
-                action,
-                incarnation,
-                client,
-                timeout_ms,
-                unless_returned: false,
-                delay_ms,
-            },
-        );
-    }
-
     fn forget_request(&mut self, id: u64, node: Option<String>, resource: Option<String>) {
         let is_meant = |name: &String| node.as_ref().is_none_or(|n| n == name);
         let members = self.setup.nodes.iter().filter(|(_, name)| is_meant(name));
@@ -367,6 +336,8 @@ impl Node {
     /// The state of this node and of the cluster.
     fn info(&self, now: Instant) -> Info {
         let name_of = |id| self.setup.nodes.get(&id).cloned();
+        let node =
+            |(id, name): (&NodeId, &String)| (*id, name.clone(), self.view.members.contains(id));
         Info {
             local: self.setup.local,
             name: self.name().to_owned(),
@@ -374,12 +345,7 @@ impl Node {
             dc: self.controller.dc().and_then(name_of),
             state: self.controller.phase().name().to_owned(),
             quorate: self.view.quorate,
-            nodes: self
-                .setup
-                .nodes
-                .iter()
-                .map(|(id, name)| (*id, name.clone(), self.view.members.contains(id)))
-                .collect(),
+            nodes: self.setup.nodes.iter().map(node).collect(),
             awaited: self.controller.awaited(now),
             fenced: self.controller.fenced_nodes(),
             detained: self.controller.blocked_shutdown_nodes(),
@@ -397,11 +363,14 @@ impl Node {
     }
 }
 
-/// Whether a request changes nothing, and adds no message of its own to the ring's queue.
-fn reads(request: &Request) -> bool {
-    matches!(
+/// Whether a request is refused while too many replies wait for the ring. Queries are not, and changes of
+/// the CIB or of secrets do not use that queue.
+fn is_subject_to_backpressure(request: &Request) -> bool {
+    !matches!(
         request,
-        Request::QueryAttributes { .. }
+        Request::Cib { .. }
+            | Request::KeepSecret(_)
+            | Request::QueryAttributes { .. }
             | Request::FencingHistory
             | Request::FencingDevices { .. }
             | Request::Readiness
@@ -410,16 +379,4 @@ fn reads(request: &Request) -> bool {
             | Request::AwaitIdle { .. }
             | Request::Ping { .. }
     )
-}
-
-/// If `who` lacks the privilege for this request, returns who may make it. Applies to requests about the
-/// daemon or the ring, which ACLs cannot permit.
-fn reserved_for(who: &Requester, request: &Request) -> Option<&'static str> {
-    match request {
-        Request::ExpectVotes(_) | Request::CancelWaitForAll | Request::Reload { .. } => {
-            (who.user != "root").then_some("root")
-        }
-        Request::Shutdown => acl::required(who).then_some("root and hacluster"),
-        _ => None,
-    }
 }

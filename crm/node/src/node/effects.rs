@@ -10,7 +10,9 @@ use crm_history::Fact;
 use membership_base::Instant;
 
 use super::{Node, Originator};
-use crate::question::refusal;
+use crate::query::refusal;
+use crate::secrets::{self, Secrets};
+use crate::watchdog::{self, Watchdogs};
 use crate::{Effect, Exit, Message, cib, history};
 
 /// Fencing delay of one side in a two-node split, to avoid a fence race, unless the configuration has its own
@@ -18,17 +20,69 @@ use crate::{Effect, Exit, Message, cib, history};
 const YIELD_MS: u64 = 5000;
 
 impl Node {
+    /// Calls the secrets machine, and routes its effects at once.
+    pub(super) fn with_secrets(
+        &mut self,
+        now: Instant,
+        call: impl FnOnce(&mut Secrets, &secrets::Context<'_>),
+    ) {
+        use secrets::Effect as E;
+        let (wall_ms, time) = (self.wall_ms(now), self.local_time(now));
+        let (setup, view, store) = (&self.setup, &self.view, &self.store);
+        call(&mut self.secrets, &secrets::Context { now, wall_ms, time, setup, view, store });
+        while let Some(effect) = self.secrets.poll_effect() {
+            match effect {
+                E::Broadcast(message) => self.send(Message::Secret(message)),
+                E::Run(job) => self.effects.push_back(Effect::Secrets(job)),
+                E::Reply(client, response) => self.reply(client, response),
+                E::Log(level, text) => self.log(level, text),
+                E::Synced(seen) => {
+                    self.sync_unreported = true;
+                    self.report_synced(now);
+                    self.controller.handle(now, crm_controller::Input::Synced { seen });
+                }
+            }
+        }
+    }
+
+    /// Calls the watchdog machine, and routes its effects at once. Returns whether there were any.
+    pub(super) fn with_watchdogs(
+        &mut self,
+        now: Instant,
+        call: impl FnOnce(&mut Watchdogs, &watchdog::Context<'_>),
+    ) -> bool {
+        let (setup, view, controller) = (&self.setup, &self.view, &self.controller);
+        call(&mut self.watchdogs, &watchdog::Context { now, setup, view, controller });
+        let mut any = false;
+        while let Some(effect) = self.watchdogs.poll_effect() {
+            any = true;
+            match effect {
+                watchdog::Effect::RequestRestart(node, incarnation) => {
+                    let reason =
+                        "the node must be fenced, and its watchdog is the only fence device";
+                    self.send(Message::Restart { node, incarnation, reason: reason.to_owned() });
+                }
+                watchdog::Effect::Finished(run, result) => {
+                    let result = result.map_err(Into::into);
+                    self.fencer.handle(now, crm_fencer::Input::Finished { run, result });
+                }
+            }
+        }
+        any
+    }
+
     pub(super) fn store_effect(&mut self, now: Instant, effect: cib_store::Effect) {
+        use cib_store::Effect as E;
         match effect {
-            cib_store::Effect::Broadcast(message) => self.send(Message::Cib(message)),
-            cib_store::Effect::Persist { save, version } => {
+            E::Broadcast(message) => self.send(Message::Cib(message)),
+            E::Persist { save, version } => {
                 // This scans all resources, which is too expensive for every change.
                 if matches!(save, Save::Whole(_)) {
                     self.warn_of_unsupported();
                 }
                 self.effects.push_back(Effect::Persist { save, version });
             }
-            cib_store::Effect::Reply { id, result } => match self.cib_requests.remove(&id) {
+            E::Reply { id, result } => match self.cib_requests.remove(&id) {
                 Some(Originator::Client(client)) => {
                     self.reply(client, result.map_or_else(refusal, |()| Response::Cib(None)));
                 }
@@ -37,13 +91,13 @@ impl Node {
                     let refused = |e: &StoreError| e.kind != ErrorKind::Overtaken;
                     if let Some(error) = result.err().filter(refused) {
                         let text = format!("the {name}'s change of the CIB was refused: {error}");
-                        self.effects.push_back(Effect::Log(Level::Error, text));
+                        self.log(Level::Error, text);
                     }
                 }
-                Some(Originator::TakeBack) => self.rollback_finished(result),
+                Some(Originator::Rollback) => self.rollback_finished(result),
                 Some(Originator::Controller(_)) | None => {}
             },
-            cib_store::Effect::Changed { old, new, patch, config_changed, origin, asked } => {
+            E::Changed { old, new, patch, config_changed, origin, asked } => {
                 self.forget_removed(now);
                 if !self.config_seen {
                     self.configure(now);
@@ -71,7 +125,7 @@ impl Node {
                     let text = format!(
                         "{by} changed or removed CIB entries that the cluster maintains: restoring them"
                     );
-                    self.effects.push_back(Effect::Log(Level::Notice, text));
+                    self.log(Level::Notice, text);
                     self.attributes.handle(now, crm_attributes::Input::Refresh);
                 }
                 if config_changed {
@@ -81,15 +135,11 @@ impl Node {
                 self.controller.handle(now, crm_controller::Input::CibChanged(change));
                 self.effects.push_back(Effect::Event(EventKind::CibChanged(Some(changes))));
             }
-            cib_store::Effect::SetAside { doc, reason } => {
-                self.effects.push_back(Effect::SetAside { doc, reason });
-            }
-            cib_store::Effect::Warning(text) => {
-                self.effects.push_back(Effect::Log(Level::Warning, text));
-            }
-            cib_store::Effect::Failed(reason) => self.end(now, &reason),
-            cib_store::Effect::CannotWrite(reason) => self.cannot_write(now, &reason),
-            cib_store::Effect::Synced { .. } => {
+            E::SetAside { doc, reason } => self.effects.push_back(Effect::SetAside { doc, reason }),
+            E::Warning(text) => self.log(Level::Warning, text),
+            E::Failed(reason) => self.emergency_stop(now, &reason),
+            E::CannotWrite(reason) => self.cannot_write(now, &reason),
+            E::Synced { .. } => {
                 self.rename(now);
                 self.forget_removed(now);
                 self.configure(now);
@@ -99,7 +149,7 @@ impl Node {
                 let contested = self.view.quorate && !self.view.exclusive;
                 let rivals = if contested { self.store.rivals() } else { Vec::new() };
                 let seen = cib::seen_nodes(self.store.doc().root(), &rivals);
-                self.secrets_synced(now, seen);
+                self.with_secrets(now, |secrets, cx| secrets.cib_synced(cx, seen));
                 // The CIB may come from another node, so this node's attributes are written again.
                 self.attributes.handle(now, crm_attributes::Input::Refresh);
             }
@@ -107,9 +157,10 @@ impl Node {
     }
 
     pub(super) fn attributes_effect(&mut self, now: Instant, effect: crm_attributes::Effect) {
+        use crm_attributes::Effect as E;
         match effect {
-            crm_attributes::Effect::Broadcast(message) => self.send(Message::Attributes(message)),
-            crm_attributes::Effect::Write(written) => {
+            E::Broadcast(message) => self.send(Message::Attributes(message)),
+            E::Write(written) => {
                 self.alert_attributes(now, &written);
                 let updates = cib::attribute_updates(written, &self.setup.nodes);
                 let operation = Operation::record(&updates);
@@ -117,12 +168,8 @@ impl Node {
                 let asker = Originator::Machine { name: "attribute manager", before_plan: true };
                 self.submit_to_store(now, asker, who, operation, true);
             }
-            crm_attributes::Effect::Log(text) => {
-                self.effects.push_back(Effect::Log(Level::Info, text));
-            }
-            crm_attributes::Effect::Error(text) => {
-                self.effects.push_back(Effect::Log(Level::Error, text));
-            }
+            E::Log(text) => self.log(Level::Info, text),
+            E::Error(text) => self.log(Level::Error, text),
         }
     }
 
@@ -134,29 +181,26 @@ impl Node {
     }
 
     pub(super) fn fencer_effect(&mut self, now: Instant, effect: crm_fencer::Effect) {
+        use crm_fencer::Effect as E;
         match effect {
-            crm_fencer::Effect::Broadcast(message)
+            E::Broadcast(message)
                 if message.is_optional() && message.since() > self.view.version => {}
-            crm_fencer::Effect::Broadcast(message) => self.send(Message::Fencer(message)),
-            crm_fencer::Effect::Run { run, agent, options, timeout_ms, .. }
+            E::Broadcast(message) => self.send(Message::Fencer(message)),
+            E::Run { run, agent, options, timeout_ms, .. }
                 if agent == cib_model::WATCHDOG_AGENT =>
             {
-                self.run_watchdog(now, run, &options, timeout_ms);
-            }
-            crm_fencer::Effect::Run { run, device, agent, options, timeout_ms } => {
-                self.effects.push_back(Effect::RunFenceAgent {
-                    run,
-                    device,
-                    agent,
-                    options,
-                    timeout_ms,
+                let cluster = cib_model::cluster_options(self.cib().root(), self.local_time(now));
+                self.with_watchdogs(now, |all, cx| {
+                    all.run(cx, run, &options, &cluster, timeout_ms)
                 });
             }
-            crm_fencer::Effect::EndRun { run } => {
-                self.effects.push_back(Effect::KillFenceAgent { run });
+            E::Run { run, device, agent, options, timeout_ms } => {
+                let effect = Effect::RunFenceAgent { run, device, agent, options, timeout_ms };
+                self.effects.push_back(effect);
             }
-            crm_fencer::Effect::Log(text) => self.effects.push_back(Effect::Log(Level::Info, text)),
-            crm_fencer::Effect::Readiness(changed) => {
+            E::EndRun { run } => self.effects.push_back(Effect::KillFenceAgent { run }),
+            E::Log(text) => self.log(Level::Info, text),
+            E::Readiness(changed) => {
                 for verdict in crm_fencer::Verdict::all(&changed) {
                     self.alert_readiness(now, &verdict);
                     let level = match verdict.state {
@@ -164,20 +208,20 @@ impl Node {
                         Ready::Reduced => Level::Warning,
                         Ready::Yes | Ready::Unknown => Level::Notice,
                     };
-                    self.effects.push_back(Effect::Log(level, verdict.to_string()));
+                    self.log(level, verdict.to_string());
                 }
                 let events = changed.into_iter().map(EventKind::Readiness).map(Effect::Event);
                 self.effects.extend(events);
             }
-            crm_fencer::Effect::PoweredOff { target } => {
+            E::PoweredOff { target } => {
                 self.controller.handle(now, crm_controller::Input::PoweredOff { target });
             }
-            crm_fencer::Effect::LockedOut { target } => {
+            E::LockedOut { target } => {
                 let delete = crm_attributes::Change::Delete;
                 let update = crm_attributes::Update::new(&target, crm_graph::NODE_UNFENCED, delete);
                 self.send(Message::Attributes(crm_attributes::Message::Update(vec![update])));
             }
-            crm_fencer::Effect::Ended { tickets, record, outdated } => {
+            E::Ended { tickets, record, outdated } => {
                 self.alert_fencing(now, &record);
                 self.effects.extend(record.left_off().map(|text| Effect::Log(Level::Error, text)));
                 let error = match &record.state {
@@ -194,7 +238,7 @@ impl Node {
                             }
                         },
                         Some(Originator::Controller(ticket)) => own.push(ticket),
-                        Some(Originator::Machine { .. } | Originator::TakeBack) | None => {}
+                        Some(Originator::Machine { .. } | Originator::Rollback) | None => {}
                     }
                 }
                 let fence = history::fence(self.wall_ms(now), &record, error.as_deref());
@@ -220,35 +264,31 @@ impl Node {
     }
 
     pub(super) fn executor_effect(&mut self, now: Instant, effect: crm_executor::Effect) {
+        use crm_executor::Effect as E;
         match effect {
-            crm_executor::Effect::Run { run, operation, keep } => {
+            E::Run { run, operation, keep } => {
                 // During an emergency stop, the other nodes recover this node's resources.
                 assert!(
-                    !self.ending || !operation.may_activate(),
+                    !self.emergency || !operation.may_activate(),
                     "{} of {} after this node has left the cluster",
                     operation.action,
                     operation.resource
                 );
                 self.effects.push_back(Effect::RunAgent { run, operation, keep });
             }
-            crm_executor::Effect::Keep { resource, with } => {
+            E::Keep { resource, with } => {
                 self.effects.push_back(Effect::KeepStarted { resource, with });
             }
-            crm_executor::Effect::Kill { run } => {
-                self.effects.push_back(Effect::KillAgent { run });
-            }
-            // Only occurs during an emergency stop, which handles the result itself.
-            crm_executor::Effect::AllStopped { .. } => {}
-            crm_executor::Effect::Unchanged(_) => {}
-            crm_executor::Effect::Retired(report) => {
-                self.alert_result(now, self.name().to_owned(), &report);
-            }
-            crm_executor::Effect::Report(report) => {
+            E::Kill { run } => self.effects.push_back(Effect::KillAgent { run }),
+            // `AllStopped` occurs only during an emergency stop, which handles it itself.
+            E::AllStopped { .. } | E::Unchanged(_) => {}
+            E::Retired(report) => self.alert_result(now, self.name().to_owned(), &report),
+            E::Report(report) => {
                 self.alert_result(now, self.name().to_owned(), &report);
                 self.pass_on_remote_history(now, &report);
                 self.controller.handle(now, crm_controller::Input::Report(report));
             }
-            crm_executor::Effect::Cancelled { operation, tag } => {
+            E::Cancelled { operation, tag } => {
                 let input = crm_controller::Input::Cancelled { operation, tag };
                 self.controller.handle(now, input);
             }
@@ -273,26 +313,24 @@ impl Node {
                 self.send(Message::Attributes(crm_attributes::Message::Clear { node, prefix }));
             }
             E::Execute(input) => self.executor.handle(now, input),
-            E::ExecuteRemotely { .. }
-            | E::Connected { .. }
-            | E::Disconnected { .. }
-            | E::RemoteReturned { .. }
-            | E::RemoteNode { .. } => self.remote_order(now, effect),
+            E::ExecuteRemotely { node, input } => self.remotes.handle(now, &node, input),
+            E::Connected { node, started, calls } => self.remotes.connect(node, started, calls),
+            E::Disconnected { node } => self.remotes.disconnect(&node),
+            E::RemoteReturned { node } => {
+                self.fencer.handle(now, crm_fencer::Input::Returned { target: node });
+            }
+            E::RemoteNode { node, up } => self.alert_remote_node(now, node, up),
             E::Schedule { plan } => self.plan_wanted = Some(plan),
             E::KeepInput => self.effects.push_back(Effect::KeepInput),
             E::Fence { ticket: own, target, action, incarnation, timeout_ms, delay_ms, yields } => {
                 let yields = yields && !self.configured_delays(now);
                 let delay_ms = if yields { delay_ms.max(YIELD_MS) } else { delay_ms };
-                self.requests += 1;
-                let ticket = self.requests;
-                self.fence_tickets.insert(ticket, Originator::Controller(own));
-                let client = cib::CONTROLLER.to_owned();
                 let input = crm_fencer::Input::Request {
-                    ticket,
+                    ticket: self.new_ticket(Originator::Controller(own)),
                     target,
                     action,
                     incarnation,
-                    client,
+                    client: cib::CONTROLLER.to_owned(),
                     timeout_ms,
                     unless_returned: true,
                     delay_ms: Some(delay_ms),
@@ -325,9 +363,9 @@ impl Node {
                 let exit = if self.disk_failed { Exit::CannotWrite } else { Exit::Left };
                 self.effects.push_back(Effect::End(exit));
             }
-            E::Fail(reason) => self.end(now, &reason),
+            E::Fail(reason) => self.emergency_stop(now, &reason),
             E::Panic(reason) => self.restart_host(now, &reason),
-            E::Log(level, text) => self.effects.push_back(Effect::Log(level, text)),
+            E::Log(level, text) => self.log(level, text),
             E::LogAbout(level, text, subject) => {
                 self.effects.push_back(Effect::LogAbout(level, text, subject));
             }

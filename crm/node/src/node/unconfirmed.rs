@@ -7,7 +7,7 @@ use crm_controller::Level;
 use membership_base::Instant;
 
 use super::{Node, Originator};
-use crate::{Effect, cib};
+use crate::cib;
 
 /// State of the change that awaits confirmation.
 #[derive(Default)]
@@ -56,14 +56,14 @@ impl Node {
             Ok(operation) => {
                 let command = "undo of an unconfirmed change".to_owned();
                 let who = Requester { command, ..cib::internal(cib::CONTROLLER) };
-                self.submit_to_store(now, Originator::TakeBack, who, operation, true);
+                self.submit_to_store(now, Originator::Rollback, who, operation, true);
             }
             Err(why) if why != self.unconfirmed.logged_error => {
                 let text = format!(
                     "the configuration change was not confirmed in time and cannot be rolled back: {why}; \
                      undo that change as well, or run 'systole confirm' to keep both"
                 );
-                self.effects.push_back(Effect::Log(Level::Warning, text));
+                self.log(Level::Warning, text);
                 self.unconfirmed.logged_error = why;
             }
             Err(_) => {}
@@ -82,6 +82,6 @@ impl Node {
             }
             Err(error) => (Level::Error, format!("{WHAT}, and the rollback was refused: {error}")),
         };
-        self.effects.push_back(Effect::Log(level, text));
+        self.log(level, text);
     }
 }
