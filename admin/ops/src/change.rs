@@ -3,10 +3,12 @@
 use admin_base::agent_state::marks;
 use admin_base::checks::{Agents, new_problems};
 use anyhow::{Context as _, bail};
-use cib_store::{Context, ErrorKind, Operation, Requester, StoreError, Version, unconfirmed};
+use cib_store::{Context, Operation, Requester, StoreError, Version, unconfirmed};
 use cib_xml::patch::{self, Positions};
 use cib_xml::{Doc, Node, NodeId};
 use crm_scheduler::{PlanFlags, explain, schedule_model};
+use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::advice;
 use crate::changes::words;
@@ -25,6 +27,24 @@ pub struct Preview {
     pub effects: Vec<String>,
     /// Non-fatal problems that the change introduces.
     pub warnings: Vec<String>,
+}
+
+/// The result of a change or dry run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
+pub struct Changed {
+    /// Whether anything was changed.
+    pub applied: bool,
+    /// The changes to the configuration and the recorded status, one per line.
+    pub changes: Vec<String>,
+    /// The resulting cluster actions; `null` if they cannot be predicted from the data visible to the user.
+    pub effects: Option<Vec<String>>,
+    /// Non-fatal problems that the change introduces.
+    pub warnings: Vec<String>,
+    /// Changes that were skipped because they affect state owned by resource agents, one per line.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub left_alone: Vec<String>,
+    /// The resulting configuration version, for `If-Match`.
+    pub version: String,
 }
 
 /// The CIB after an operation.
@@ -61,31 +81,6 @@ pub fn differences(before: &Doc, after: &Doc) -> Vec<String> {
     Version::of(before).write(&mut after);
     let patch = patch::make(before, &after, Positions::Ignore);
     patch.as_ref().map_or_else(Vec::new, words)
-}
-
-/// Makes the operation conditional: it is rejected if the CIB, including its status, has changed since
-/// `before`.
-pub fn only_after(before: &Doc, operation: Operation) -> Operation {
-    let Version { admin_epoch, epoch, num_updates } = Version::of(before);
-    let next = epoch + 1;
-    // An empty patchset that applies to exactly one version.
-    let xml = format!(
-        "<diff format=\"2\"><version><source admin_epoch=\"{admin_epoch}\" epoch=\"{epoch}\" \
-         num_updates=\"{num_updates}\"/><target admin_epoch=\"{admin_epoch}\" epoch=\"{next}\" \
-         num_updates=\"0\"/></version></diff>"
-    );
-    let mut steps = vec![Operation::Patch { xml }];
-    match operation {
-        Operation::Transaction(more) => steps.extend(more),
-        one => steps.push(one),
-    }
-    Operation::Transaction(steps)
-}
-
-/// Whether the error is a version conflict from [`only_after`].
-pub fn is_outdated(error: &anyhow::Error) -> bool {
-    let code = error.downcast_ref::<crm_ipc::Error>().map(crm_ipc::Error::exit_code);
-    code == Some(ErrorKind::OldData.exit_code())
 }
 
 /// A CIB's schema violations.
@@ -190,26 +185,6 @@ mod tests {
         let after = with_file(&live, &Doc::parse(file).unwrap()).unwrap();
         let patch = patch::make(&live, &after, Positions::Ignore);
         patch.as_ref().map_or_else(Vec::new, words)
-    }
-
-    #[test]
-    fn conditional_change_requires_expected_version() {
-        let live = Doc::parse(
-            &LIVE.replace("epoch=\"3\"", "admin_epoch=\"0\" epoch=\"3\" num_updates=\"7\""),
-        )
-        .unwrap();
-        let xpath = "//primitive[@id='a']".to_owned();
-        let operation = only_after(&live, Operation::DeleteAll { xpath });
-        let done = after(&live, &operation).unwrap();
-        assert!(done.xpath("//primitive").unwrap().is_empty());
-        assert_eq!(Version::of(&done).config(), (0, 4));
-        assert_eq!(differences(&live, &done), ["- resources/primitive[@id='a']"]);
-        for (name, value) in [("epoch", "4"), ("num_updates", "8")] {
-            let mut later = live.clone();
-            later.set_attr(live.root_id(), name, value);
-            let refused = after(&later, &operation).unwrap_err();
-            assert_eq!(refused.exit_code(), ErrorKind::OldData.exit_code(), "{refused}");
-        }
     }
 
     #[test]

@@ -80,6 +80,18 @@ impl Cluster {
         }
     }
 
+    /// Writes to the CIB without any check. Operators' changes use a
+    /// [`Transaction`](crate::transaction::Transaction) instead.
+    ///
+    /// # Errors
+    /// As [`Cluster::ask`].
+    pub fn write(&mut self, operation: Operation) -> anyhow::Result<()> {
+        if matches!(&operation, Operation::Transaction(steps) if steps.is_empty()) {
+            return Ok(());
+        }
+        self.ask(Request::Cib { operation, force: false }).map(drop)
+    }
+
     /// Sends a request; `None` if the user lacks permission or the information is unavailable.
     ///
     /// # Errors

@@ -4,6 +4,7 @@ use anyhow::bail;
 use cib_store::Operation;
 use cib_xml::{Doc, Node, quoted};
 
+use crate::ErrorKind;
 use crate::edit::{self, free_id};
 use crate::resource::find;
 
@@ -73,7 +74,7 @@ pub fn create(cib: &Doc, mut constraint: Doc, id: Option<&str>) -> anyhow::Resul
     }
     let id = constraint.root().attr("id").unwrap_or_default();
     if cib.root().find_id(id).is_some() {
-        return Err(edit::refusal(admin_base::exit::EXISTS, format!("'{id}' already exists")));
+        return Err(ErrorKind::Exists.error(format!("'{id}' already exists")));
     }
     Ok(edit::create("constraints", &constraint))
 }

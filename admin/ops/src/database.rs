@@ -11,13 +11,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
 use cib_xml::{Doc, Node};
-use crm_api::{Request, Response, exit};
+use crm_api::{Request, Response};
 use crm_attributes::Update;
 use database_replication::{Record, Report, Reports, election, names};
 
-use crate::edit::{pairs_of, refusal, unknown};
+use crate::edit::{pairs_of, unknown};
 use crate::status::view_of;
-use crate::{Cluster, resource};
+use crate::{Cluster, ErrorKind, resource};
 
 pub use create::{Created, New, create, delete, wait_until_ready};
 pub use operate::{loss, promote, rebuild, switchover, switchover_target};
@@ -91,10 +91,8 @@ impl Snapshot {
             let running = if running.is_empty() { "no node" } else { &running };
             let why =
                 self.absence(node).map(|state| format!(", which is {state}")).unwrap_or_default();
-            refusal(
-                exit::NOSUCH,
-                format!("{} has no instance on {node}{why}; it runs on {running}", self.id),
-            )
+            ErrorKind::NotFound
+                .error(format!("{} has no instance on {node}{why}; it runs on {running}", self.id))
         })
     }
 
@@ -155,7 +153,7 @@ fn wait(
                 "{what} within {} s{problems}; see 'systole database status {id}'",
                 timeout.as_secs()
             );
-            return Err(refusal(exit::TIMEOUT, reason));
+            return Err(ErrorKind::Timeout.error(reason));
         }
         std::thread::sleep(POLL.max(began.elapsed() / 20).min(Duration::from_secs(1)));
     }

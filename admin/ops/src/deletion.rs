@@ -8,9 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use admin_base::dates::Date;
-use admin_base::exit;
 use cib_model::is_true;
-use cib_store::Operation;
 use cib_xml::{Doc, Node};
 use crm_api::{Idle, Request};
 use crm_attributes::{Change, Update};
@@ -18,71 +16,34 @@ use crm_scheduler::DELETING;
 use crm_scheduler::overview::{Overview, RscView};
 
 use crate::change::after;
-use crate::disruption::{self, DisruptionPolicy};
-use crate::edit::{KINDS, refusal};
+use crate::edit::KINDS;
 use crate::status::view_of;
-use crate::{Cluster, node};
+use crate::{Cluster, ErrorKind, disruption, node};
 
 /// Timeout for the stops. The stop requests expire after it, even if the command is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(600);
 /// Maximum interval between checks for whether the resources have stopped.
 const POLL: Duration = Duration::from_millis(500);
 
-/// Like [`disruption::change`], but first stops the resources to be deleted, unless the change is forced.
-///
-/// # Errors
-/// Also any error from [`Stops::prepare`].
-pub fn change(
-    cluster: &mut Cluster,
-    cib: Doc,
-    consent: DisruptionPolicy,
-    plan: &mut dyn FnMut(&Doc) -> anyhow::Result<Operation>,
-) -> anyhow::Result<Doc> {
-    if matches!(consent, DisruptionPolicy::Forced) || !cluster.is_live() {
-        return disruption::change(cluster, cib, consent, plan);
-    }
-    with_stops(cluster, |cluster, stops| {
-        let operation = plan(&cib)?;
-        // If the change is invalid, the cluster reports the error.
-        if let Ok(next) = after(&cib, &operation)
-            && stops.prepare(cluster, &cib, &next)?
-        {
-            let stopped = cluster.cib()?;
-            return disruption::change(cluster, stopped, consent, plan).map(|_| cib);
-        }
-        let mut first = Some(operation);
-        let plan = &mut |cib: &Doc| first.take().map_or_else(|| plan(cib), Ok);
-        disruption::change(cluster, cib, consent, plan)
-    })
-}
-
-/// Runs `work`, then withdraws its stop requests: resources that were not deleted start again.
-///
-/// # Errors
-/// Any error from `work`.
-pub fn with_stops<T>(
-    cluster: &mut Cluster,
-    work: impl FnOnce(&mut Cluster, &mut Stops) -> anyhow::Result<T>,
-) -> anyhow::Result<T> {
-    let mut stops = Stops(BTreeSet::new());
-    let result = work(cluster, &mut stops);
-    if !stops.0.is_empty() {
-        // Ignore failure: the requests expire anyway, and the result of `work` takes priority.
-        let _ = cluster.ask(Request::UpdateAttributes(updates(&stops.0, &Change::Delete)));
-    }
-    result
-}
-
 /// The resources that are being kept stopped.
-pub struct Stops(BTreeSet<String>);
+#[derive(Default)]
+pub(crate) struct Stops(BTreeSet<String>);
 
 impl Stops {
-    /// Stops the resources from [`stopped_first`] and waits for them. Returns whether there were any.
+    /// Withdraws the stop requests: resources that were not deleted start again.
+    pub(crate) fn withdraw(self, cluster: &mut Cluster) {
+        if !self.0.is_empty() {
+            // Ignore failure: the requests expire anyway, and the result of the change takes priority.
+            let _ = cluster.ask(Request::UpdateAttributes(updates(&self.0, &Change::Delete)));
+        }
+    }
+
+    /// Stops the resources from [`stopped_first`] and waits for them. Returns whether there were new ones.
     ///
     /// # Errors
     /// On timeout, if stopping them violates a hold or disruption limit, or if the change deletes a resource
     /// that cannot be stopped.
-    pub fn prepare(
+    pub(crate) fn prepare(
         &mut self,
         cluster: &mut Cluster,
         before: &Doc,
@@ -95,7 +56,7 @@ impl Stops {
         let view = view_of(before.clone());
         ensure_stoppable(before, &view, &deleted)?;
         let ids = needing_stop(before, &view, &deleted);
-        if ids.is_empty() {
+        if ids.is_subset(&self.0) {
             return Ok(false);
         }
         let until = Date::now().epoch().saturating_add_unsigned(STOP_TIMEOUT.as_secs());
@@ -118,7 +79,7 @@ impl Stops {
 
 /// The top-level resources to stop before the change: active ones being deleted that have several members,
 /// are promotable, use notifications, or are ordered relative to each other.
-pub fn stopped_first(before: &Doc, after: &Doc) -> BTreeSet<String> {
+fn stopped_first(before: &Doc, after: &Doc) -> BTreeSet<String> {
     let deleted = deleted(before, after);
     if deleted.is_empty() {
         return BTreeSet::new();
@@ -126,7 +87,7 @@ pub fn stopped_first(before: &Doc, after: &Doc) -> BTreeSet<String> {
     needing_stop(before, &view_of(before.clone()), &deleted)
 }
 
-/// The preview warning about [`stopped_first`].
+/// The preview warning about the resources that a change stops before it deletes them.
 pub fn warning(before: &Doc, after: &Doc) -> Option<String> {
     let ids = Vec::from_iter(stopped_first(before, after)).join(", ");
     (!ids.is_empty()).then(|| {
@@ -212,7 +173,7 @@ fn ensure_stoppable(cib: &Doc, view: &Overview, deleted: &[Node<'_>]) -> anyhow:
         "nothing was deleted: {id} failed on {node} and is blocked, and deleting it could get that node \
          fenced; stop it manually and run 'systole resource cleanup {id}' first, or use --force"
     );
-    Err(refusal(exit::UNSAFE, reason))
+    Err(ErrorKind::Refused.error(reason))
 }
 
 /// Also returns if the cluster does not stop them, as under a DC of release 0.1.0.
@@ -230,7 +191,7 @@ fn wait_until_stopped(cluster: &mut Cluster, ids: &BTreeSet<String>) -> anyhow::
                  resource disable {id} --wait=SECONDS' first, or use --force",
                 STOP_TIMEOUT.as_secs()
             );
-            return Err(refusal(exit::TIMEOUT, reason));
+            return Err(ErrorKind::Timeout.error(reason));
         }
         // The daemon may immediately reply that it is busy.
         std::thread::sleep(POLL / 10);

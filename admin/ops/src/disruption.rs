@@ -1,26 +1,17 @@
-//! Delays or rejects planned changes that would violate a hold or disruption limit.
+//! Checks planned changes against holds and disruption limits.
 //!
 //! Violations are determined by [`crm_scheduler::disruption`].
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use admin_base::dates::Date;
-use admin_base::exit;
 use cib_model::Model;
-use cib_store::Operation;
 use cib_xml::Doc;
-use crm_api::Request;
 use crm_scheduler::disruption::{self, Objection};
 
-use crate::change::{after, is_outdated, only_after};
-use crate::edit::refusal;
-use crate::{Cluster, node};
-
-/// Retry interval.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum number of retries after a concurrent CIB change.
-const TRIES_MAX: u32 = 10;
+use crate::change::after;
+use crate::{Cluster, ErrorKind, node};
 
 /// The policy for a disruptive change.
 #[derive(Clone, Copy)]
@@ -32,14 +23,14 @@ pub enum DisruptionPolicy {
         /// Maximum time to wait.
         max_wait: Duration,
         /// Receives the reasons for waiting.
-        tell: fn(&str),
+        on_wait: fn(&str),
     },
 }
 
 impl DisruptionPolicy {
     /// Reject immediately.
     pub const NOW: DisruptionPolicy =
-        DisruptionPolicy::Wait { max_wait: Duration::ZERO, tell: |_| {} };
+        DisruptionPolicy::Wait { max_wait: Duration::ZERO, on_wait: |_| {} };
 }
 
 /// Objections to the change from `before` to `after`.
@@ -54,7 +45,7 @@ pub fn objections(before: &Doc, after: &Doc) -> Vec<Objection> {
 
 /// Whether changes must be checked. Not possible for a user who sees only part of the CIB, and thus no
 /// version.
-fn is_guarded(cib: &Doc) -> bool {
+pub(crate) fn is_guarded(cib: &Doc) -> bool {
     cib.root().attr("epoch").is_some() && disruption::is_guarded(cib)
 }
 
@@ -67,77 +58,13 @@ pub fn ensure_none(before: &Doc, after: &Doc) -> anyhow::Result<()> {
     if found.is_empty() { Ok(()) } else { Err(refused(&listed(&found))) }
 }
 
-fn listed(objections: &[Objection]) -> String {
+pub(crate) fn listed(objections: &[Objection]) -> String {
     objections.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
 }
 
-fn refused(reasons: &str) -> anyhow::Error {
+pub(crate) fn refused(reasons: &str) -> anyhow::Error {
     let remedy = "use --force on the command line to override";
-    refusal(exit::UNSAFE, format!("nothing was changed: {reasons}; {remedy}"))
-}
-
-/// Applies the operation that `plan` derives from the current CIB, unless there are objections. `cib` is the
-/// caller's latest read. Returns the CIB that the change was based on.
-///
-/// Concurrent changes could together be more disruptive than each alone, so the check is repeated if the CIB
-/// has changed in between. After too many conflicts, the change is applied on the basis of the last check.
-///
-/// # Errors
-/// If there are objections, or the change is invalid.
-pub fn change(
-    cluster: &mut Cluster,
-    mut cib: Doc,
-    consent: DisruptionPolicy,
-    plan: &mut dyn FnMut(&Doc) -> anyhow::Result<Operation>,
-) -> anyhow::Result<Doc> {
-    let (max_wait, tell) = match consent {
-        DisruptionPolicy::Wait { max_wait, tell } if cluster.is_live() => (max_wait, tell),
-        // Changing a CIB file disrupts nothing.
-        _ => {
-            let operation = plan(&cib)?;
-            return make(cluster, operation, None).map(|()| cib);
-        }
-    };
-    let (since, mut told, mut tries) = (Instant::now(), String::new(), 0);
-    loop {
-        let operation = plan(&cib)?;
-        let next = if is_guarded(&cib) { after(&cib, &operation).ok() } else { None };
-        let Some(next) = next else {
-            // If the change is invalid, the cluster reports the error.
-            return make(cluster, operation, None).map(|()| cib);
-        };
-        let found = objections(&cib, &next);
-        if found.is_empty() {
-            let is_tied = tries < TRIES_MAX;
-            match make(cluster, operation, Some(&cib).filter(|_| is_tied)) {
-                Err(error) if is_tied && is_outdated(&error) => tries += 1,
-                result => return result.map(|()| cib),
-            }
-        } else {
-            let reasons = listed(&found);
-            if since.elapsed() >= max_wait || !found.iter().all(Objection::may_pass) {
-                return Err(refused(&reasons));
-            }
-            if told != reasons {
-                tell(&reasons);
-                told = reasons;
-            }
-            std::thread::sleep(RETRY_INTERVAL);
-        }
-        cib = cluster.cib()?;
-    }
-}
-
-/// Applies the operation; if `before` is given, only if the CIB is unchanged since.
-fn make(cluster: &mut Cluster, operation: Operation, before: Option<&Doc>) -> anyhow::Result<()> {
-    if matches!(&operation, Operation::Transaction(steps) if steps.is_empty()) {
-        return Ok(()); // there is nothing to change
-    }
-    let operation = match before {
-        Some(before) => only_after(before, operation),
-        None => operation,
-    };
-    cluster.ask(Request::Cib { operation, force: false }).map(drop)
+    ErrorKind::Refused.error(format!("nothing was changed: {reasons}; {remedy}"))
 }
 
 /// Checks that a node (default: the connected one) may leave the cluster.
@@ -201,8 +128,7 @@ mod tests {
             refused.to_string().contains("0 instances of db would remain running"),
             "{refused}"
         );
-        let code = refused.downcast_ref::<crm_ipc::Error>().map(crm_ipc::Error::exit_code);
-        assert_eq!(code, Some(exit::UNSAFE));
+        assert_eq!(crate::error::exit_status(&refused), Some(admin_base::exit::UNSAFE));
         standby(&text, "b").unwrap();
         standby(&text.replace("value=\"1\"", "value=\"0\""), "a").unwrap();
     }

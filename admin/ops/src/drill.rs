@@ -16,8 +16,9 @@ use crm_scheduler::explain::explain_plan;
 use crm_scheduler::overview::{Overview, RscView, overview};
 use serde::Serialize;
 
-use crate::disruption::{self, DisruptionPolicy};
+use crate::disruption::DisruptionPolicy;
 use crate::node::{self, others_have_quorum, remaining_on};
+use crate::transaction::Transaction;
 use crate::{Cluster, edit, model_of};
 
 /// The attribute with the result of a node's last drill: date and time in UTC, `passed` or `failed`, and details.
@@ -184,7 +185,7 @@ impl Drill<'_> {
                 "Moving resources off {node}. If interrupted, run: systole node unstandby {node}"
             ));
             let (cib, info) = (self.cluster.cib()?, self.cluster.info()?);
-            disruption::change(self.cluster, cib, self.consent, &mut |cib| {
+            Transaction::new(self.consent).commit(self.cluster, cib, &mut |_, cib| {
                 node::set(cib, &info, node, "standby", "on")
             })?;
         }
@@ -291,8 +292,7 @@ impl Drill<'_> {
     /// Sets a permanent attribute of the node, or removes it if the value is empty.
     fn set(&mut self, name: &str, value: &str) -> anyhow::Result<()> {
         let (cib, info) = (self.cluster.cib()?, self.cluster.info()?);
-        let operation = node::set(&cib, &info, self.node, name, value)?;
-        self.cluster.ask(Request::Cib { operation, force: false }).map(drop)
+        self.cluster.write(node::set(&cib, &info, self.node, name, value)?)
     }
 
     fn end_standby(&mut self, was_standby: bool) -> anyhow::Result<()> {

@@ -6,18 +6,21 @@ use cib_model::{HIDDEN, is_secret_name};
 use cib_store::{Operation, StoreError, Target};
 use cib_xml::patch::{self, Positions};
 use cib_xml::{Doc, Node, NodeId, Style};
-use crm_api::exit;
 
+use crate::ErrorKind;
 use crate::change::after;
 
 pub use admin_base::checks::KINDS;
+
+/// The operation that changes nothing.
+pub const NOTHING: Operation = Operation::Transaction(Vec::new());
 
 /// Maximum number of existing names listed in an error.
 const NAMES_MAX: usize = 30;
 
 /// A not-found error, with the matching exit status.
 pub fn no_such(reason: impl Into<String>) -> anyhow::Error {
-    refusal(exit::NOSUCH, reason)
+    ErrorKind::NotFound.error(reason)
 }
 
 /// An error for an unknown name; `known` lists the existing names.
@@ -35,7 +38,7 @@ pub fn unknown(what: &str, name: &str, known: &[&str]) -> anyhow::Error {
     no_such(format!("{what} '{name}' does not exist{remedy}"))
 }
 
-/// An error with its exit status.
+/// An error with an exit status that has no [`ErrorKind`], or that another program has chosen.
 pub fn refusal(code: i32, reason: impl Into<String>) -> anyhow::Error {
     crm_ipc::Error::Failed { code, reason: reason.into() }.into()
 }
@@ -61,7 +64,7 @@ pub fn change(
 /// A version-independent operation that turns `before` into `after`.
 pub fn difference(before: &Doc, after: &Doc) -> Operation {
     let Some(mut patchset) = patch::make(before, after, Positions::Ignore) else {
-        return Operation::Transaction(Vec::new());
+        return NOTHING;
     };
     if let Some(version) = patchset.root().child("version").map(Node::id) {
         patchset.detach(version);
@@ -82,12 +85,18 @@ pub fn each<T>(
     for item in items {
         let operation = plan(&cib, item)?;
         cib = after(&cib, &operation).map_err(refused)?;
-        match operation {
-            Operation::Transaction(more) => steps.extend(more),
-            one => steps.push(one),
-        }
+        steps.push(operation);
     }
-    Ok(Operation::Transaction(steps))
+    Ok(all(steps))
+}
+
+/// Combines operations into one transaction. Transactions cannot be nested, so they are flattened.
+pub fn all(operations: impl IntoIterator<Item = Operation>) -> Operation {
+    let steps = operations.into_iter().flat_map(|operation| match operation {
+        Operation::Transaction(steps) => steps,
+        one => vec![one],
+    });
+    Operation::Transaction(steps.collect())
 }
 
 /// An operation that adds `element` to a section; it fails if the id is taken.

@@ -15,6 +15,7 @@ pub mod audit;
 pub mod change;
 pub mod changes;
 mod cluster;
+pub mod command;
 pub mod constraint;
 pub mod database;
 pub mod deletion;
@@ -22,12 +23,12 @@ pub mod disruption;
 pub mod drill;
 pub mod edit;
 pub mod entry;
+pub mod error;
 pub mod explain;
 pub mod faults;
 pub mod fencing;
 pub mod node;
 pub mod object;
-pub mod order;
 pub mod property;
 pub mod relations;
 pub mod resource;
@@ -35,6 +36,7 @@ pub mod settings;
 pub mod settle;
 pub mod status;
 pub mod text;
+pub mod transaction;
 pub mod undo;
 pub mod verify;
 
@@ -46,6 +48,7 @@ use cib_model::{Model, Time};
 use cib_xml::Doc;
 
 pub use cluster::Cluster;
+pub use error::ErrorKind;
 
 /// A time in milliseconds since the epoch.
 pub fn epoch_ms(at: SystemTime) -> u64 {

@@ -10,14 +10,16 @@ use std::time::{Duration, Instant};
 
 use admin_base::pause::{Pause, end_after};
 use anyhow::{Context, bail, ensure};
+use cib_model::Role;
 use cib_store::{Operation, Target};
 use cib_xml::{Doc, Node, NodeId, Style, path_of, quoted};
-use crm_api::{Info, Request};
+use crm_api::Request;
 use crm_scheduler::overview::{Overview, RscView};
 
-use crate::disruption::{self, DisruptionPolicy};
+use crate::disruption::DisruptionPolicy;
 pub use crate::edit::KINDS;
 use crate::edit::{self, add_pairs, free_id, merge, pair, unknown, xml_id};
+use crate::transaction::Transaction;
 use crate::{Cluster, entry, status};
 pub(crate) use arrange::forget;
 pub use arrange::{ungroup, unwrap};
@@ -91,6 +93,28 @@ pub enum Place<'a> {
     Clone,
     /// Into a promotable clone.
     Promotable,
+}
+
+impl Place<'_> {
+    /// Like [`primitive`], with the default operations for this place.
+    ///
+    /// # Errors
+    /// As [`primitive`].
+    pub fn primitive(
+        self,
+        id: &str,
+        agent: &str,
+        words: &[String],
+        disabled: bool,
+    ) -> anyhow::Result<Doc> {
+        // A monitor without a role does not run on the promoted instance.
+        const MONITORS: &str = "op monitor interval=10s op monitor interval=9s role=Promoted";
+        let mut words = words.to_vec();
+        if self == Place::Promotable && !words.iter().any(|word| word == "op") {
+            words.extend(MONITORS.split(' ').map(str::to_owned));
+        }
+        primitive(id, agent, &words, disabled)
+    }
 }
 
 /// Builds the operation that creates a resource from [`primitive`].
@@ -310,6 +334,19 @@ pub fn set(
     Ok((!operations.is_empty()).then_some(Operation::Transaction(operations)))
 }
 
+/// Builds the operation that sets one meta-attribute, or removes it if the value is empty.
+pub(crate) fn set_meta(cib: &Doc, id: &str, name: &str, value: &str) -> anyhow::Result<Operation> {
+    Ok(set(cib, id, "meta_attributes", &[format!("{name}={value}")])?.unwrap_or(edit::NOTHING))
+}
+
+/// Builds the operation that sets a resource's target role, or removes it.
+///
+/// # Errors
+/// If there is no such resource.
+pub fn set_target_role(cib: &Doc, id: &str, role: Option<Role>) -> anyhow::Result<Operation> {
+    set_meta(cib, id, "target-role", &role.map(|role| format!("{role:?}")).unwrap_or_default())
+}
+
 /// Adds an element with these attributes.
 fn append(doc: &mut Doc, parent: NodeId, name: &str, attributes: &[(&str, &str)]) -> NodeId {
     let element = doc.append_element(parent, name);
@@ -325,35 +362,6 @@ fn extend(element: &Doc) -> Operation {
         allow_create: false,
         score: false,
     }
-}
-
-/// The kind of a manual placement.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PlacementKind {
-    /// Prefer the node.
-    Prefer,
-    /// Ban the resource from the node.
-    Ban,
-}
-
-/// Builds the operation that creates a `move` or `ban` constraint. It uses the same id as `crm_resource`, so
-/// that any tool's `clear` finds it.
-///
-/// # Errors
-/// If there is no such resource or node.
-pub fn place(
-    cib: &Doc,
-    info: &Info,
-    id: &str,
-    node: &str,
-    placement_kind: PlacementKind,
-) -> anyhow::Result<Operation> {
-    placement::place(
-        cib,
-        info,
-        id,
-        &placement::PlacementRequest { placement_kind, node, promoted: false, end: None },
-    )
 }
 
 /// Builds the operation that removes the `move` and `ban` constraints.
@@ -384,21 +392,26 @@ pub fn clean_up(
         cluster.ask(Request::ForgetResource { node, resource: None })?;
         return Ok(());
     }
-    let cib = cluster.cib()?;
-    let view = status::view_of(cib.clone());
-    let mut names = BTreeSet::new();
-    // Validate all names before changing anything.
+    for name in tracked_names(&cluster.cib()?, ids)? {
+        cluster.ask(Request::ForgetResource { node: node.clone(), resource: Some(name) })?;
+    }
+    Ok(())
+}
+
+/// The [`executor_names`] of resources, all of which must be configured or still tracked.
+pub(crate) fn tracked_names(
+    cib: &Doc,
+    ids: impl IntoIterator<Item = impl AsRef<str>>,
+) -> anyhow::Result<BTreeSet<String>> {
+    let (view, mut names) = (status::view_of(cib.clone()), BTreeSet::new());
     for id in ids {
         let own = executor_names(&view, id.as_ref());
         if own.is_empty() {
-            find(&cib, id.as_ref())?;
+            find(cib, id.as_ref())?;
         }
         names.extend(own);
     }
-    names.into_iter().try_for_each(|name| {
-        let (node, resource) = (node.clone(), Some(name));
-        cluster.ask(Request::ForgetResource { node, resource }).map(|_| ())
-    })
+    Ok(names)
 }
 
 /// Poll interval while a restart waits for the stop.
@@ -421,8 +434,8 @@ pub fn restart(
     find(&cib, id)?;
     ensure_restartable(&cib, id)?;
     cluster.ensure_live()?;
-    let (mut end, mut resume) = (String::new(), Operation::Transaction(Vec::new()));
-    disruption::change(cluster, cib, consent, &mut |cib| {
+    let (mut end, mut resume) = (String::new(), edit::NOTHING);
+    Transaction::new(consent).commit(cluster, cib, &mut |_, cib| {
         // Another restart may have begun during the wait.
         ensure_restartable(cib, id)?;
         end = end_after(max_wait);
@@ -438,10 +451,6 @@ pub fn restart(
         max_wait.as_secs()
     );
     Ok(())
-}
-
-fn ask(cluster: &mut Cluster, operation: Operation) -> anyhow::Result<()> {
-    cluster.ask(Request::Cib { operation, force: false }).map(drop)
 }
 
 /// The resource, if any of it is active.
@@ -482,7 +491,7 @@ fn release(
         std::thread::sleep(POLL_INTERVAL);
     };
     let mut tries = 1;
-    while let Err(error) = ask(cluster, resume.clone()) {
+    while let Err(error) = cluster.write(resume.clone()) {
         if tries >= TRIES {
             return Err(error);
         }

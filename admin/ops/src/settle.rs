@@ -4,14 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cib_xml::Doc;
-use crm_api::exit;
 use crm_ipc::idle::{self, Waited};
 use crm_scheduler::explain::explain_plan;
 use crm_scheduler::overview::overview;
 
-use crate::edit::refusal;
 use crate::status::view_of;
-use crate::{Cluster, model_of};
+use crate::{Cluster, ErrorKind, model_of};
 
 /// In-flight and pending actions, one per line.
 pub fn outstanding(cib: &Doc) -> Vec<String> {
@@ -54,7 +52,7 @@ pub fn settle(
     let Waited::TimedOut(why) = waited else { return Ok(cib) };
     let left = why.filter(|_| left.is_empty()).unwrap_or_else(|| left.join(", "));
     let reason = format!("the cluster did not finish within {} s: {left}", max_wait.as_secs());
-    Err(refusal(exit::TIMEOUT, reason))
+    Err(ErrorKind::Timeout.error(reason))
 }
 
 /// Operations that failed between two CIB states, one per line.

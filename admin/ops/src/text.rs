@@ -17,6 +17,7 @@ use cib_xml::{Doc, Kind, Node, NodeId, Style};
 use serde::Serialize;
 use unmatched::Unmatched;
 
+use crate::ErrorKind;
 use crate::change::{CLUSTER_MAINTAINED_OPTIONS, with_file};
 use crate::edit::{KINDS, refusal};
 use crate::entry::{self, ids_in, with_ids, without_others};
@@ -273,7 +274,7 @@ fn assemble(
             } else {
                 format!("line {}: ", read.line)
             };
-            return Err(refusal(exit::EXISTS, format!("{place}'{id}' already exists")));
+            return Err(ErrorKind::Exists.error(format!("{place}'{id}' already exists")));
         }
         all.push(read);
     }

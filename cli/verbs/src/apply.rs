@@ -5,11 +5,11 @@ use std::path::PathBuf;
 
 use admin_base::exit;
 use admin_ops::change::with_file;
-use admin_ops::edit::{delete, difference, refusal};
+use admin_ops::edit::{delete, difference};
 use admin_ops::resource::placement::end_of;
-use admin_ops::{disruption, text};
+use admin_ops::{ErrorKind, disruption, text};
 use anyhow::{Context, Error, bail, ensure};
-use cib_store::{ErrorKind, Version, unconfirmed};
+use cib_store::{Version, unconfirmed};
 use cib_xml::Doc;
 
 use crate::agent_state::AgentState;
@@ -106,7 +106,7 @@ fn preview_and_change(
     }
     let wrong = admin_ops::change::schema_problems(after);
     if !wrong.is_empty() {
-        return Err(refusal(exit::CONFIG, format!("nothing was changed: {}", wrong.join("; "))));
+        return Err(ErrorKind::Invalid.error(format!("nothing was changed: {}", wrong.join("; "))));
     }
     session.check(before, Some(after))?;
     if asking.dry_run {
@@ -128,12 +128,12 @@ fn preview_and_change(
     }
     let until = asking.confirm_within.as_deref().map(end_of).transpose()?;
     let cib = session.cib()?;
-    session.change_with_consent(cib, &mut |cib| {
+    session.change_with_consent(cib, &mut |_, cib| {
         // Ignore the status section, which changes constantly.
         if Version::of(cib).config() != Version::of(before).config() {
             let reason =
                 "the configuration was changed concurrently; nothing was applied, so try again";
-            return Err(refusal(ErrorKind::OldData.exit_code(), reason));
+            return Err(ErrorKind::Outdated.error(reason));
         }
         match &until {
             Some(until) => unconfirmed::change(before, after, until).map_err(Error::msg),

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 
 use admin_ops::edit::{each, free_id};
 use admin_ops::resource::find;
-use admin_ops::{constraint, edit, object, relations, text};
+use admin_ops::{ErrorKind, constraint, edit, object, relations, text};
 use cib_xml::{Doc, Style};
 use clap::{Args, Subcommand, ValueEnum};
-use crm_api::exit;
 use serde::Serialize;
 
 use crate::print_list;
@@ -159,7 +158,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Location { nodes, naming: IdOption { id: Some(_) }, .. } if nodes.len() > 1 => {
             let reason =
                 "--id names one constraint, but each node gets its own: use one command per node";
-            Err(edit::refusal(exit::USAGE, reason))
+            Err(ErrorKind::Usage.error(reason))
         }
         Verb::Location { rsc, preference, nodes, naming, .. } => session.change_as(&|cib| {
             let preference = preference.unwrap_or(Preference::Prefers);

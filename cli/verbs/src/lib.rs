@@ -77,6 +77,7 @@ mod words;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use admin_ops::error::full_text as text_of;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 pub use crate::doctor::{Args as DoctorArgs, Probes, run as doctor};
@@ -457,21 +458,12 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<i32, BinaryComman
 /// The exit status attached to an error.
 fn status_of(error: &anyhow::Error) -> Option<i32> {
     let unreadable = || error.is::<text_files::Error>().then_some(crm_api::exit::DATAERR);
-    error.downcast_ref::<crm_ipc::Error>().map(crm_ipc::Error::exit_code).or_else(unreadable)
+    admin_ops::error::exit_status(error).or_else(unreadable)
 }
 
 /// Attaches an exit status to an error, unless it already has one.
 fn with_status(error: anyhow::Error, status: i32) -> anyhow::Error {
     admin_ops::edit::refusal(status_of(&error).unwrap_or(status), text_of(&error))
-}
-
-/// Formats an error chain. Some errors already include their cause.
-fn text_of(error: &anyhow::Error) -> String {
-    let causes = error.chain().skip(1).map(ToString::to_string);
-    causes.fold(error.to_string(), |text, cause| match text.contains(&cause) {
-        true => text,
-        false => format!("{text}: {cause}"),
-    })
 }
 
 /// Reports why a command failed; returns its exit status.

@@ -1,12 +1,13 @@
 //! `systole node`: nodes and their attributes.
 
-use admin_ops::edit::{each, pair, pairs_of, refusal};
+use admin_ops::command::{Command, NodeAction};
+use admin_ops::edit::{each, pair, pairs_of};
 use admin_ops::status::view_of;
-use admin_ops::{node, object};
+use admin_ops::{ErrorKind, node, object};
 use anyhow::{Context, bail};
 use cib_model::is_true;
 use clap::Subcommand;
-use crm_api::{Request, exit};
+use crm_api::Request;
 use serde::Serialize;
 
 use crate::session::Session;
@@ -79,9 +80,9 @@ pub(crate) fn run(session: &mut Session, mut verb: Verb) -> anyhow::Result<()> {
     match verb {
         Verb::List => list(session),
         Verb::Standby { node, or_undo } => standby(session, node, or_undo),
-        Verb::Unstandby { node } => set_or_local(session, node, "standby", ""),
-        Verb::Maintenance { node } => set_or_local(session, node, "maintenance", "true"),
-        Verb::Unmaintenance { node } => set_or_local(session, node, "maintenance", ""),
+        Verb::Unstandby { node } => act(session, node, NodeAction::Unstandby),
+        Verb::Maintenance { node } => act(session, node, NodeAction::Maintenance),
+        Verb::Unmaintenance { node } => act(session, node, NodeAction::Unmaintenance),
         Verb::Attribute { node, pairs } if pairs.is_empty() => {
             print_pairs(session.json, permanent(session, &node)?);
             Ok(())
@@ -137,14 +138,9 @@ fn list(session: &mut Session) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn set_or_local(
-    session: &mut Session,
-    node: Option<String>,
-    name: &str,
-    value: &str,
-) -> anyhow::Result<()> {
+fn act(session: &mut Session, node: Option<String>, action: NodeAction) -> anyhow::Result<()> {
     let node = named_or_local(session, node)?;
-    set_permanent(session, &node, name, value)
+    session.command(&Command::Node(node, action))
 }
 
 fn named_or_local(session: &mut Session, node: Option<String>) -> anyhow::Result<String> {
@@ -158,12 +154,12 @@ fn named_or_local(session: &mut Session, node: Option<String>) -> anyhow::Result
 fn standby(session: &mut Session, node: Option<String>, or_undo: bool) -> anyhow::Result<()> {
     if or_undo && !session.waits() {
         let reason = "--or-undo needs --wait, such as --wait=300, and cannot be previewed";
-        return Err(refusal(exit::USAGE, reason));
+        return Err(ErrorKind::Usage.error(reason));
     }
     let node = named_or_local(session, node)?;
     let former = permanent(session, &node)?.into_iter().find(|(name, _)| name == "standby");
     let former = former.map(|(_, value)| value).unwrap_or_default();
-    set_permanent(session, &node, "standby", "on")?;
+    session.command(&Command::Node(node.clone(), NodeAction::Standby))?;
     if !session.waits() {
         return Ok(());
     }
@@ -173,7 +169,10 @@ fn standby(session: &mut Session, node: Option<String>, or_undo: bool) -> anyhow
     }
     // Force the undo, so that it neither waits nor is refused.
     session.force = true;
-    set_permanent(session, &node, "standby", &former).with_context(|| {
+    let undone = session.info().and_then(|info| {
+        session.change_as(&|cib| node::set(cib, &info, &node, "standby", &former))
+    });
+    undone.with_context(|| {
         format!("{error:#}; {node} is still in standby: 'systole node unstandby {node}'")
     })?;
     Err(error.context(format!("{node} is no longer in standby")))
@@ -190,12 +189,6 @@ fn wait_until_empty(session: &mut Session, node: &str) -> anyhow::Result<()> {
         (Err(error), None) => Err(error),
         (Err(error), Some(left)) => Err(error.context(left)),
     }
-}
-
-/// Sets a permanent attribute, or removes it if the value is empty.
-fn set_permanent(session: &mut Session, node: &str, name: &str, value: &str) -> anyhow::Result<()> {
-    let info = session.info()?;
-    session.change_as(&|cib| node::set(cib, &info, node, name, value))
 }
 
 /// The permanent attributes of a node.

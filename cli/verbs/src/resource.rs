@@ -4,17 +4,18 @@ mod show;
 
 use std::time::Duration;
 
+use admin_ops::command::{Command, ResourceAction};
 use admin_ops::edit::{each, pairs_of};
 use admin_ops::object;
 use admin_ops::property::set_defaults;
 use admin_ops::relations::{self, fail_counts};
 use admin_ops::resource::{
-    self, Place, PlacementKind, executor_names, find, hold, is_stopped, placement, rolling,
+    self, Place, executor_names, find, hold, is_stopped, placement, rolling,
 };
 use admin_ops::status::view_of;
 use admin_ops::time;
 use anyhow::ensure;
-use cib_store::Operation;
+use cib_model::Role;
 use cib_xml::Style;
 use clap::{Args, Subcommand, ValueEnum};
 use crm_scheduler::overview::RscView;
@@ -282,6 +283,13 @@ pub(crate) struct Limits {
     promoted: bool,
 }
 
+impl Limits {
+    fn scope(&self) -> anyhow::Result<placement::Scope> {
+        let end = self.lifetime.as_deref().map(placement::end_of).transpose()?;
+        Ok(placement::Scope { promoted: self.promoted, end })
+    }
+}
+
 /// An agent action.
 #[derive(Clone, Copy, ValueEnum)]
 pub(crate) enum Action {
@@ -356,14 +364,17 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
             Ok(())
         }
         Verb::Update { id, words } => update(session, &id, &words),
-        Verb::Meta { id, pairs } => set(session, &id, "meta_attributes", &pairs),
+        Verb::Meta { id, pairs } => {
+            let operation = resource::set(&session.cib()?, &id, "meta_attributes", &pairs)?;
+            operation.map_or(Ok(()), |operation| session.change(operation))
+        }
         Verb::Enable { ids } => {
-            each_meta(session, &ids, "target-role=")?;
+            act_on_each(session, &ids, &ResourceAction::Enable)?;
             warn_of_disabled(session, &ids)
         }
-        Verb::Disable { ids } => each_meta(session, &ids, "target-role=Stopped"),
-        Verb::Manage { ids } => each_meta(session, &ids, "is-managed="),
-        Verb::Unmanage { ids } => each_meta(session, &ids, "is-managed=false"),
+        Verb::Disable { ids } => act_on_each(session, &ids, &ResourceAction::Disable),
+        Verb::Manage { ids } => act_on_each(session, &ids, &ResourceAction::Manage),
+        Verb::Unmanage { ids } => act_on_each(session, &ids, &ResourceAction::Unmanage),
         Verb::Restart { ids, timeout, rolling: true } => {
             let (max_wait, json) = (Duration::from_secs(timeout), session.json);
             let tell = |clone: &str, node: &str| tell!(json, "{clone} was restarted on {node}.");
@@ -390,18 +401,17 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
             Ok(())
         }
         Verb::Release { id } => hold::end(session, &id),
-        Verb::Promote { id } => set_role(session, &id, "target-role=Promoted"),
-        Verb::Demote { id } => set_role(session, &id, "target-role=Unpromoted"),
-        Verb::Move { id, node: Some(node), limits } => {
-            place(session, &id, Some(node), PlacementKind::Prefer, &limits)
-        }
+        Verb::Promote { id } => set_role(session, &id, Role::Promoted),
+        Verb::Demote { id } => set_role(session, &id, Role::Unpromoted),
+        Verb::Move { id, node: Some(node), limits } => session
+            .command(&Command::Resource(id, ResourceAction::Move { node, scope: limits.scope()? })),
         // Without a destination, ban the resource from its current node.
         Verb::Move { id, node: None, limits } => {
             placement::ensure_free(&session.cib()?, &id)?;
-            place(session, &id, None, PlacementKind::Ban, &limits)
+            ban(session, id, None, &limits)
         }
-        Verb::Ban { id, node, limits } => place(session, &id, node, PlacementKind::Ban, &limits),
-        Verb::Clear { id } => session.change_as(&|cib| resource::clear(cib, &id)),
+        Verb::Ban { id, node, limits } => ban(session, id, node, &limits),
+        Verb::Clear { id } => session.command(&Command::Resource(id, ResourceAction::Clear)),
         Verb::Cleanup { ids, node } => resource::clean_up(session, &ids, node),
         Verb::Group { group, ids } => session.change_as(&|cib| resource::group(cib, &group, &ids)),
         Verb::Clone { id, pairs } => {
@@ -480,7 +490,7 @@ fn defaults(session: &mut Session, kind: &str, pairs: &[String]) -> anyhow::Resu
 }
 
 /// Sets the role of a clone, given the clone or a resource in it.
-fn set_role(session: &mut Session, id: &str, role: &str) -> anyhow::Result<()> {
+fn set_role(session: &mut Session, id: &str, role: Role) -> anyhow::Result<()> {
     let cib = session.cib()?;
     let within = relations::of(&cib, id)?.within;
     let clone = within.last().map_or(id, String::as_str);
@@ -490,24 +500,18 @@ fn set_role(session: &mut Session, id: &str, role: &str) -> anyhow::Result<()> {
             .iter()
             .any(|(n, v)| n == "promotable" && v == "true");
     ensure!(is_promotable, "{clone} is not promotable; see 'systole resource promotable'");
-    set(session, clone, "meta_attributes", &[role.to_owned()])
+    session.change_as(&|cib| resource::set_target_role(cib, clone, Some(role)))
 }
 
-fn set(session: &mut Session, id: &str, block: &str, pairs: &[String]) -> anyhow::Result<()> {
-    match resource::set(&session.cib()?, id, block, pairs)? {
-        Some(operation) => session.change(operation),
-        None => Ok(()),
-    }
-}
-
-fn each_meta(session: &mut Session, ids: &[String], text: &str) -> anyhow::Result<()> {
-    let nothing = || Operation::Transaction(Vec::new());
-    session.change_as(&|cib| {
-        each(cib, ids, |cib, id| {
-            let change = resource::set(cib, id, "meta_attributes", &[text.to_owned()])?;
-            Ok(change.unwrap_or_else(nothing))
-        })
-    })
+/// Applies an action to several resources, in one change.
+fn act_on_each(
+    session: &mut Session,
+    ids: &[String],
+    action: &ResourceAction,
+) -> anyhow::Result<()> {
+    let info = session.info()?;
+    let command = |id: &String| Command::Resource(id.clone(), action.clone());
+    session.change_as(&|cib| each(cib, ids, |cib, id| command(id).operation(cib, &info)))
 }
 
 /// Warns about resources that stay stopped because their group or clone is disabled.
@@ -528,20 +532,14 @@ fn warn_of_disabled(session: &mut Session, ids: &[String]) -> anyhow::Result<()>
 }
 
 fn make(session: &mut Session, create: &Create) -> anyhow::Result<()> {
-    // A monitor without a role does not run on the promoted instance.
-    const MONITORS: &str = "op monitor interval=10s op monitor interval=9s role=Promoted";
-    let mut words = create.words.clone();
     let has = |wanted: &[&str]| create.words.iter().any(|word| wanted.contains(&word.as_str()));
-    if create.promotable && !has(&["op"]) {
-        words.extend(MONITORS.split(' ').map(str::to_owned));
-    } else if create.promotable && !has(&["role=Promoted", "role=Master"]) {
+    if create.promotable && has(&["op"]) && !has(&["role=Promoted", "role=Master"]) {
         session.warn(&format!(
             "the promoted instance of {} will not be monitored: add an operation such as 'op monitor \
              interval=9s role=Promoted'",
             create.id
         ));
     }
-    let new = resource::primitive(&create.id, &create.agent, &words, create.disabled)?;
     let place = match (&create.group, &create.bundle) {
         (Some(group), _) => Place::Group(group),
         (None, Some(bundle)) => Place::Bundle(bundle),
@@ -549,24 +547,19 @@ fn make(session: &mut Session, create: &Create) -> anyhow::Result<()> {
         _ if create.promotable => Place::Promotable,
         _ => Place::Alone,
     };
+    let new = place.primitive(&create.id, &create.agent, &create.words, create.disabled)?;
     session.change_as(&|cib| resource::create(cib, &new, place))
 }
 
-/// Creates the constraint of `move` or `ban`.
-fn place(
+fn ban(
     session: &mut Session,
-    id: &str,
+    id: String,
     node: Option<String>,
-    placement_kind: PlacementKind,
     limits: &Limits,
 ) -> anyhow::Result<()> {
-    let info = session.info()?;
     let node = match node {
         Some(node) => node,
-        None => placement::present(&view_of(session.cib()?), id, limits.promoted)?,
+        None => placement::present(&view_of(session.cib()?), &id, limits.promoted)?,
     };
-    let end = limits.lifetime.as_deref().map(placement::end_of).transpose()?;
-    let (promoted, end) = (limits.promoted, end.as_deref());
-    let wanted = placement::PlacementRequest { placement_kind, node: &node, promoted, end };
-    session.change_as(&|cib| placement::place(cib, &info, id, &wanted))
+    session.command(&Command::Resource(id, ResourceAction::Ban { node, scope: limits.scope()? }))
 }

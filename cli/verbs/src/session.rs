@@ -8,17 +8,18 @@ use std::time::{Duration, Instant};
 use admin_base::checks;
 use admin_base::cib::FileCib;
 use admin_base::exit;
+use admin_ops::command::Command;
 use admin_ops::disruption::DisruptionPolicy;
 use admin_ops::edit::{refusal, refused};
-use admin_ops::{Cluster, advice, change, deletion, settle};
+use admin_ops::transaction::{Plan, Transaction};
+use admin_ops::{Cluster, ErrorKind, advice, change, settle};
 use anyhow::{Context, bail};
-use cib_store::{ErrorKind, Operation, StoreError};
+use cib_store::{Operation, StoreError};
 use cib_xml::Doc;
-use crm_api::Request;
 use crm_ipc::Client;
 
 use crate::options::Options;
-use crate::outcome::{CHANGES_PENDING, UNSAFE};
+use crate::outcome::CHANGES_PENDING;
 use crate::preview::{Outcome, Preview};
 
 /// Interval between progress messages while waiting.
@@ -81,7 +82,7 @@ impl Session {
         };
         if options.wait.is_some() && !cluster.is_live() {
             let reason = "--wait needs a running cluster: changing a file triggers no actions";
-            return Err(refusal(exit::USAGE, reason));
+            return Err(ErrorKind::Usage.error(reason));
         }
         if options.dry_run {
             cluster
@@ -135,7 +136,10 @@ impl Session {
             return self.change_quietly(operation);
         }
         let after = change::after(&before, &operation);
-        if let Err(StoreError { kind: ErrorKind::Exists, output: Some(report), .. }) = &after {
+        if let Err(StoreError {
+            kind: cib_store::ErrorKind::Exists, output: Some(report), ..
+        }) = &after
+        {
             return Err(exists(report));
         }
         self.check(&before, after.as_ref().ok())?;
@@ -145,11 +149,18 @@ impl Session {
         }
         // The plan is recomputed if the CIB changes concurrently.
         let mut first = Some(operation);
-        let before = self
-            .change_with_consent(before, &mut |cib| first.take().map_or_else(|| plan(cib), Ok))?;
+        let before = self.change_with_consent(before, &mut |_, cib| {
+            first.take().map_or_else(|| plan(cib), Ok)
+        })?;
         let after = self.cib()?;
         advice::new(&before, &after).iter().for_each(|text| self.warn(text));
         Ok(())
+    }
+
+    /// Makes a command's change of the configuration.
+    pub(crate) fn command(&mut self, command: &Command) -> anyhow::Result<()> {
+        let info = self.info()?;
+        self.change_as(&|cib| command.operation(cib, &info))
     }
 
     pub(crate) fn warn(&self, text: &str) {
@@ -159,7 +170,7 @@ impl Session {
     /// Rejects a dry run of a command that cannot be previewed.
     pub(crate) fn must_not_preview(&self) -> anyhow::Result<()> {
         match self.dry_run {
-            true => Err(refusal(exit::USAGE, "this command cannot be previewed: omit --dry-run")),
+            true => Err(ErrorKind::Usage.error("this command cannot be previewed: omit --dry-run")),
             false => Ok(()),
         }
     }
@@ -168,7 +179,7 @@ impl Session {
     fn preview(&mut self, before: &Doc, after: &Doc) -> anyhow::Result<()> {
         let wrong = change::schema_problems(after);
         if !wrong.is_empty() {
-            return Err(refusal(exit::CONFIG, wrong.join("; ")));
+            return Err(ErrorKind::Invalid.error(wrong.join("; ")));
         }
         let preview = Preview::of(before, after);
         self.is_outstanding |= preview.outcome == Outcome::Outstanding;
@@ -186,7 +197,7 @@ impl Session {
         }
         let found = found.join("\n");
         let reason = format!("{found}\nnothing was changed; use --force to make the change anyway");
-        Err(refusal(UNSAFE, reason))
+        Err(ErrorKind::Refused.error(reason))
     }
 
     /// The policy for a disruptive change.
@@ -194,21 +205,17 @@ impl Session {
         if self.force {
             return DisruptionPolicy::Forced;
         }
-        let tell: fn(&str) = match self.json {
+        let on_wait: fn(&str) = match self.json {
             true => |reasons: &str| tell!(true, "waiting: {reasons}; use --force to override"),
             false => |reasons: &str| complain!("waiting: {reasons}; use --force to override"),
         };
-        DisruptionPolicy::Wait { max_wait, tell }
+        DisruptionPolicy::Wait { max_wait, on_wait }
     }
 
-    /// Changes the CIB as [`deletion::change`] does; with `--wait`, the change waits if that can help.
-    pub(crate) fn change_with_consent(
-        &mut self,
-        cib: Doc,
-        plan: &mut dyn FnMut(&Doc) -> anyhow::Result<Operation>,
-    ) -> anyhow::Result<Doc> {
+    /// Changes the CIB in a [`Transaction`]; with `--wait`, the change waits if that can help.
+    pub(crate) fn change_with_consent(&mut self, cib: Doc, plan: Plan<'_>) -> anyhow::Result<Doc> {
         let consent = self.consent(self.wait.unwrap_or_default());
-        let before = deletion::change(&mut self.cluster, cib, consent, plan)?;
+        let before = Transaction::new(consent).commit(&mut self.cluster, cib, plan)?;
         if self.before.is_some() {
             // Failures during the wait were not caused by this change.
             self.before = Some(before.clone());
@@ -218,11 +225,7 @@ impl Session {
 
     /// Changes the CIB without checks or warnings.
     pub(crate) fn change_quietly(&mut self, operation: Operation) -> anyhow::Result<()> {
-        if matches!(&operation, Operation::Transaction(steps) if steps.is_empty()) {
-            return Ok(()); // there is nothing to change
-        }
-        self.ask(Request::Cib { operation, force: false })?;
-        Ok(())
+        self.write(operation)
     }
 
     /// Whether the command waits for the effects of its changes.
@@ -267,5 +270,5 @@ fn exists(report: &str) -> anyhow::Error {
     let report = Doc::parse(report).ok();
     let found = report.as_ref().and_then(|report| report.root().child("failed_update"));
     let id = found.and_then(|found| found.attr("id")).unwrap_or("it");
-    refusal(exit::EXISTS, format!("'{id}' already exists"))
+    ErrorKind::Exists.error(format!("'{id}' already exists"))
 }

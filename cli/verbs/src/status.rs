@@ -11,8 +11,7 @@ mod tests;
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use admin_base::exit;
-use admin_ops::edit::refusal;
+use admin_ops::ErrorKind;
 use admin_ops::status::{self, Status};
 use crm_api::{EventKind, Request, Response};
 
@@ -35,7 +34,7 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<()> {
     }
     if !session.is_live() {
         let reason = "--watch needs a running cluster: a CIB file produces no events";
-        return Err(refusal(exit::USAGE, reason));
+        return Err(ErrorKind::Usage.error(reason));
     }
     let has_terminal = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
     let can_draw = admin_base::cib::env("TERM").is_some_and(|name| name != "dumb");

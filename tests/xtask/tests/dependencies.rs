@@ -196,6 +196,8 @@ fn agents_and_tools_do_not_link_the_daemon() {
 fn only_the_web_server_speaks_http() {
     check("rule 8", |name, used| {
         matches!(name, "web-server" | "tests-features")
+            // The shared types carry their OpenAPI schemas.
+            || (name, used) == ("admin-ops", "utoipa")
             || !["axum", "hyper", "utoipa", "askama", "web-server"].contains(&used)
     });
 }

@@ -5,7 +5,6 @@
 
 mod agents;
 mod attributes;
-pub(crate) mod change;
 pub(crate) mod configuration;
 mod constraints;
 mod databases;
@@ -13,9 +12,10 @@ mod entries;
 mod events;
 mod fencing;
 pub(crate) mod input;
-pub(crate) mod nodes;
+mod nodes;
+mod outcome;
 mod relations;
-pub(crate) mod resources;
+mod resources;
 mod secrets;
 mod session;
 mod settings;
@@ -26,16 +26,13 @@ mod verification;
 
 use axum::extract::DefaultBodyLimit;
 use axum::handler::Handler;
-use axum::http::StatusCode;
 use axum::routing::{MethodRouter, delete, get, patch, post, put};
 use axum::{Json, Router};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use utoipa::OpenApi;
 
-use crate::access::User;
 use crate::app::App;
-use crate::problem::Problem;
 use crate::{health, metrics};
 
 pub(crate) fn routes() -> Router<App> {
@@ -99,7 +96,7 @@ pub(crate) fn login<T: 'static>(handler: impl Handler<T, App>) -> MethodRouter<A
         description = "Shows and changes a high-availability cluster. Requests run as the authenticated \
             user and are subject to the cluster's ACLs.",
     ),
-    components(schemas(change::Changed)),
+    components(schemas(admin_ops::change::Changed)),
     paths(
         health::health,
         health::primary,
@@ -161,18 +158,6 @@ pub(crate) fn login<T: 'static>(handler: impl Handler<T, App>) -> MethodRouter<A
     )
 )]
 struct Document;
-
-/// Rejects users subject to ACLs, because conclusions from their partial view would be wrong.
-async fn ensure_full_access(app: &App, user: &User) -> Result<(), Problem> {
-    if app.daemon.has_full_access(&user.name).await? {
-        return Ok(());
-    }
-    let text = format!(
-        "user {} can read only part of the configuration, but this request requires all of it",
-        user.name
-    );
-    Err(Problem::new(StatusCode::FORBIDDEN, text))
-}
 
 /// Converts a value to another type by matching field names.
 fn shape<T: DeserializeOwned>(known: &impl Serialize) -> anyhow::Result<T> {

@@ -2,10 +2,11 @@
 
 use std::fmt;
 
+use admin_ops::ErrorKind;
+use admin_ops::error::full_text;
 use axum::Json;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use crm_api::exit;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -58,39 +59,28 @@ impl IntoResponse for Problem {
     }
 }
 
-impl From<crm_ipc::Error> for Problem {
-    fn from(error: crm_ipc::Error) -> Problem {
-        let status = match error.exit_code() {
-            exit::INSUFFICIENT_PRIVILEGES => StatusCode::FORBIDDEN,
-            exit::NOSUCH => StatusCode::NOT_FOUND,
-            // Already exists, changed concurrently, or must not be interrupted now.
-            103 | 107 | 108 => StatusCode::CONFLICT,
-            exit::DISCONNECT | exit::QUORUM | exit::BUSY => StatusCode::SERVICE_UNAVAILABLE,
-            exit::TIMEOUT => StatusCode::GATEWAY_TIMEOUT,
-            // The daemon is from another release.
-            76 => StatusCode::BAD_GATEWAY,
-            _ => StatusCode::UNPROCESSABLE_ENTITY,
-        };
-        Problem::new(status, error.to_string())
-    }
-}
-
-/// Errors from the verb code are request errors; daemon errors have their own status.
 impl From<anyhow::Error> for Problem {
     fn from(error: anyhow::Error) -> Problem {
-        // Some errors already include their cause.
-        let mut text = error.to_string();
-        for cause in error.chain().skip(1).map(ToString::to_string) {
-            if !text.contains(&cause) {
-                text = format!("{text}: {cause}");
-            }
+        if let Some(problem) = error.downcast_ref::<Problem>() {
+            return problem.clone();
         }
-        match error.downcast::<crm_ipc::Error>() {
-            Ok(error) => Problem { detail: text, ..error.into() },
-            Err(error) => match error.downcast::<Problem>() {
-                Ok(problem) => problem,
-                Err(_) => Problem::new(StatusCode::UNPROCESSABLE_ENTITY, text),
-            },
+        let problem = |status| Problem::new(status, full_text(&error));
+        match ErrorKind::of(&error) {
+            None | Some(ErrorKind::Usage | ErrorKind::Invalid) => {
+                problem(StatusCode::UNPROCESSABLE_ENTITY)
+            }
+            Some(ErrorKind::Denied) => problem(StatusCode::FORBIDDEN),
+            Some(ErrorKind::NotFound) => problem(StatusCode::NOT_FOUND),
+            Some(ErrorKind::Exists | ErrorKind::Refused | ErrorKind::Conflict) => {
+                problem(StatusCode::CONFLICT)
+            }
+            Some(ErrorKind::Outdated) => problem(StatusCode::PRECONDITION_FAILED)
+                .remedy("read the configuration again, and retry with the new version"),
+            Some(ErrorKind::Unavailable | ErrorKind::Contended) => {
+                problem(StatusCode::SERVICE_UNAVAILABLE)
+            }
+            Some(ErrorKind::Timeout) => problem(StatusCode::GATEWAY_TIMEOUT),
+            Some(ErrorKind::Incompatible) => problem(StatusCode::BAD_GATEWAY),
         }
     }
 }
@@ -99,6 +89,8 @@ impl std::error::Error for Problem {}
 
 #[cfg(test)]
 mod tests {
+    use crm_api::exit;
+
     use super::*;
 
     #[test]

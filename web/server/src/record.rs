@@ -2,7 +2,7 @@
 
 use admin_ops::Cluster;
 use crm_api::{NodeLog, Request, Response};
-use crm_history::{Entry, Transition};
+use crm_history::{Change, Entry, Transition};
 
 /// Number of entries read to estimate operation durations.
 pub(crate) const RECENT: u32 = 300;
@@ -56,6 +56,19 @@ fn read(answer: &Response) -> anyhow::Result<Vec<Entry>> {
         anyhow::bail!("unexpected response from the daemon")
     };
     Ok(lines.iter().filter_map(|line| serde_json::from_str(line).ok()).collect())
+}
+
+/// Like [`entries`], but only the configuration changes among them.
+pub(crate) fn changes(
+    cluster: &mut Cluster,
+    id: Option<String>,
+    limit: u32,
+) -> anyhow::Result<Vec<Change>> {
+    let change = |entry: Entry| match entry {
+        Entry::Change(change) => Some(change),
+        _ => None,
+    };
+    Ok(entries(cluster, id, limit)?.into_iter().filter_map(change).collect())
 }
 
 /// The transitions among these entries.

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use admin_base::dates::Date;
-use admin_base::exit;
 use cib_xml::Doc;
 use crm_api::{Request, Response};
 use crm_attributes::{Change, Update};
@@ -12,8 +11,7 @@ use crm_fencer::Ready;
 use database_replication::{Survey, names};
 
 use super::{POLL, attributes};
-use crate::edit::refusal;
-use crate::{Cluster, now_ms};
+use crate::{Cluster, ErrorKind, now_ms};
 
 /// Longer than the daemon's limit for the agent.
 const SURVEY_TIME: Duration = Duration::from_secs(25);
@@ -131,7 +129,7 @@ pub(super) fn problems(surveys: &Surveys, port: u16, source: Option<&Survey>) ->
 }
 
 pub(super) fn refuse(problems: &[String]) -> anyhow::Error {
-    refusal(exit::UNSAFE, format!("nothing was changed:\n  {}", problems.join("\n  ")))
+    ErrorKind::Refused.error(format!("nothing was changed:\n  {}", problems.join("\n  ")))
 }
 
 #[cfg(test)]

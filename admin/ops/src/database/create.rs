@@ -5,8 +5,8 @@ use std::io::Read;
 use std::time::Duration;
 
 use admin_base::checks::Agents;
-use admin_base::exit;
 use anyhow::{Context, bail};
+use cib_model::Role;
 use cib_xml::{Doc, Node};
 use crm_api::Request;
 use crm_api::secret::{Change, MARK, Place, Secret};
@@ -15,9 +15,10 @@ use database_replication::{Durability, State, list, names};
 use super::adopt::{self, AdoptedResource};
 use super::{AGENT, ProgressFn, check, find, parameter, primitives, wait};
 use crate::disruption::DisruptionPolicy;
-use crate::edit::{self, difference, refusal, unknown, xml_id};
+use crate::edit::{self, difference, unknown, xml_id};
 use crate::status::view_of;
-use crate::{Cluster, change, deletion, resource, settle, text};
+use crate::transaction::Transaction;
+use crate::{Cluster, ErrorKind, change, resource, settle, text};
 
 pub(super) const PORT: u16 = 5432;
 /// Clients in the nodes' own networks may log in with a password, unless other lines are given.
@@ -110,10 +111,10 @@ pub fn create(
     let (cib, id) = (cluster.cib()?, new.id.as_str());
     let place = Place::new(id, "password").ok().filter(|_| xml_id(id) == id && !id.contains(':'));
     let place = place.ok_or_else(|| {
-        refusal(exit::USAGE, format!("'{id}' is not a valid name: use letters, digits and '-'"))
+        ErrorKind::Usage.error(format!("'{id}' is not a valid name: use letters, digits and '-'"))
     })?;
     if cib.root().find_id(id).is_some() {
-        return Err(refusal(exit::EXISTS, format!("'{id}' already exists: choose another name")));
+        return Err(ErrorKind::Exists.error(format!("'{id}' already exists: choose another name")));
     }
     let former = new.adopt.as_deref().and_then(|data_dir| AdoptedResource::find(&cib, data_dir));
     let mut params = new.params.clone();
@@ -136,7 +137,7 @@ pub fn create(
         configured(cib, new, &params, former.as_ref())
     };
     change::preview(&cib, &plan(&cib, MARK)?, agents)
-        .map_err(|error| refusal(exit::CONFIG, error.to_string()))?;
+        .map_err(|error| ErrorKind::Invalid.error(error.to_string()))?;
 
     let (generated, mut password) = (random_password()?, MARK);
     if get(&params, "password").is_none() {
@@ -151,11 +152,7 @@ pub fn create(
     }
     if let Some(AdoptedResource { top, .. }) = &former {
         on_progress(&format!("Stopping {top}, which currently manages the server"));
-        let stop =
-            resource::set(&cib, top, "meta_attributes", &["target-role=Stopped".to_owned()])?;
-        stop.into_iter().try_for_each(|operation| {
-            cluster.ask(Request::Cib { operation, force: false }).map(drop)
-        })?;
+        cluster.write(resource::set_target_role(&cib, top, Some(Role::Stopped))?)?;
         let stopped = settle::settle(cluster, STOP_TIME, |_| {})?;
         if view_of(stopped).resources.iter().any(|rsc| *rsc.id == **top && rsc.partly_active) {
             bail!(
@@ -164,8 +161,7 @@ pub fn create(
         }
     }
     let cib = cluster.cib()?;
-    cluster
-        .ask(Request::Cib { operation: difference(&cib, &plan(&cib, password)?), force: false })?;
+    cluster.write(difference(&cib, &plan(&cib, password)?))?;
     Ok(created)
 }
 
@@ -179,7 +175,7 @@ fn hba(lines: &[String]) -> anyhow::Result<String> {
         });
         if !is_complete || list::split(&format!("{line};end")).len() != 2 {
             let reason = format!("--hba {line:?} is not one line of pg_hba.conf, such as '{HBA}'");
-            return Err(refusal(exit::USAGE, reason));
+            return Err(ErrorKind::Usage.error(reason));
         }
     }
     Ok(lines.join("; "))
@@ -413,7 +409,7 @@ pub fn delete(
     let data_dir =
         parameter(primitive, "data_dir").unwrap_or_else(|| format!("~{user}/systole/{id}/data"));
     let has_secret = parameter(primitive, "password").as_deref() == Some(MARK);
-    deletion::change(cluster, cib, consent, &mut |cib| {
+    Transaction::new(consent).commit(cluster, cib, &mut |_, cib| {
         let ids = [address_id(id), read_address_id(id), id.to_owned()];
         let mut after = cib.clone();
         for id in ids.iter().filter(|id| resource::find(cib, id).is_ok()) {
@@ -427,7 +423,7 @@ pub fn delete(
         forget_record(cib, id);
         Ok(())
     })?;
-    cluster.ask(Request::Cib { operation, force: false })?;
+    cluster.write(operation)?;
     if let Some(place) = Place::new(id, "password").ok().filter(|_| has_secret) {
         cluster.request_if_allowed(Request::KeepSecret(Change { place, value: None }))?;
     }

@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
-use admin_base::exit;
 use database_replication::{Request, State, election};
 
 use super::{ProgressFn, Snapshot, request_on_member, wait};
-use crate::edit::refusal;
-use crate::{Cluster, settle};
+use crate::{Cluster, ErrorKind, settle};
 
 /// Longer than a member's request stays valid, and than a shutdown may take.
 const PROMOTION_TIME: Duration = Duration::from_secs(150);
@@ -15,7 +13,7 @@ const PROMOTION_TIME: Duration = Duration::from_secs(150);
 const BEGIN_TIME: Duration = Duration::from_secs(90);
 
 fn unsafe_refusal(reason: String) -> anyhow::Error {
-    refusal(exit::UNSAFE, format!("nothing was changed: {reason}"))
+    ErrorKind::Refused.error(format!("nothing was changed: {reason}"))
 }
 
 /// The present primary, and the node that a switchover would promote: `to`, or the standby with the least lag.

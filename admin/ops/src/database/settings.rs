@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use admin_base::checks::Agents;
-use admin_base::exit;
 use anyhow::bail;
 use database_replication::{Report, Request, State, list};
 
 use super::operate::{switchover, switchover_target};
 use super::{ProgressFn, Snapshot, find, parameter, request_on_member, wait};
-use crate::edit::{refusal, refused};
-use crate::{Cluster, change, resource, settle};
+use crate::edit::refused;
+use crate::{Cluster, ErrorKind, change, resource, settle};
 
 /// Names that are parameters of the agent. All others are settings of the server.
 const PARAMETERS: [&str; 9] = [
@@ -42,7 +41,7 @@ pub fn set(
     let before = Snapshot::read(cluster, id)?;
     let primitive = find(&before.cib, id)?;
     let old = parameter(primitive, "settings").unwrap_or_default();
-    let usage = |reason: String| refusal(exit::USAGE, reason);
+    let usage = |reason: String| ErrorKind::Usage.error(reason);
     let (mut settings, mut pairs) = (list::settings(&old).map_err(usage)?, Vec::new());
     for item in items {
         let own = item.split_once('=').map(|(name, value)| (name.replace('-', "_"), value));
@@ -53,10 +52,8 @@ pub fn set(
         }
         let (name, value) = list::setting(item).map_err(usage)?;
         if list::MANAGED.contains(&name.as_str()) {
-            return Err(refusal(
-                exit::CONFIG,
-                format!("nothing was changed: {name} is managed by Systole"),
-            ));
+            return Err(ErrorKind::Invalid
+                .error(format!("nothing was changed: {name} is managed by Systole")));
         }
         settings.retain(|(known, _)| *known != name);
         settings.extend((!item.ends_with('=')).then_some((name, value)));
@@ -75,7 +72,9 @@ pub fn set(
     });
     if let Err(error) = applied {
         write(cluster, id, &restored, agents)?;
-        return Err(refusal(exit::CONFIG, format!("the previous settings were restored: {error}")));
+        return Err(
+            ErrorKind::Invalid.error(format!("the previous settings were restored: {error}"))
+        );
     }
     if restarts { restart_primary(cluster, id, on_progress) } else { Ok(()) }
 }
@@ -109,7 +108,7 @@ fn write(
         return Ok(());
     };
     change::preview(&cib, &change::after(&cib, &operation).map_err(refused)?, agents)?;
-    cluster.ask(crm_api::Request::Cib { operation, force: false })?;
+    cluster.write(operation)?;
     settle::settle(cluster, APPLY_TIME, |_| {}).map(drop)
 }
 

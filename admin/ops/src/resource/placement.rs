@@ -6,40 +6,37 @@ use anyhow::{Context, bail};
 use cib_model::{Role, parse_interval_ms};
 use cib_store::Operation;
 use cib_xml::{Doc, Node};
-use crm_api::{Info, exit};
+use crm_api::Info;
 use crm_scheduler::overview::Overview;
 
-use super::{PlacementKind, find};
-use crate::edit::{change, refusal};
+use super::find;
+use crate::ErrorKind;
+use crate::edit::change;
 use crate::node;
 
-/// A requested placement.
-#[derive(Clone, Copy, Debug)]
-pub struct PlacementRequest<'a> {
-    /// Whether to prefer or ban the node.
-    pub placement_kind: PlacementKind,
-    pub node: &'a str,
+/// Limits the effect of a move or ban.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Scope {
     /// Whether only the promoted instance is affected.
     pub promoted: bool,
     /// Expiry time, if any.
-    pub end: Option<&'a str>,
+    pub end: Option<String>,
 }
 
-/// Builds the operation that creates the constraint, replacing an earlier one.
-///
-/// # Errors
-/// If there is no such resource or node.
-pub fn place(
+/// Builds the operation that creates the constraint of a move or ban, replacing an earlier one. It has the same
+/// id as with `crm_resource`, so that any tool's `clear` finds it.
+pub(crate) fn place(
     cib: &Doc,
     info: &Info,
     id: &str,
-    wanted: &PlacementRequest<'_>,
+    node: &str,
+    ban: bool,
+    scope: &Scope,
 ) -> anyhow::Result<Operation> {
     find(cib, id)?;
-    let PlacementRequest { placement_kind, node, promoted, end } = *wanted;
+    let (promoted, end) = (scope.promoted, scope.end.as_deref());
     let node = &node::spelling(cib, info, node);
     node::id(cib, info, node)?;
-    let ban = placement_kind == PlacementKind::Ban;
     let preference = Preference { ban, rsc: id, node, role: role(cib, promoted), end };
     let new = Doc::parse(&preference.to_xml())?;
     let mut gone = vec![format!("cli-ban-{id}-on-{node}")];
@@ -101,10 +98,8 @@ pub fn present(view: &Overview, id: &str, promoted: bool) -> anyhow::Result<Stri
     match &nodes[..] {
         [node] => Ok(node.clone()),
         [] => bail!("{id} is not running: specify a node"),
-        _ => Err(refusal(
-            exit::USAGE,
-            format!("{id} is active on {}: specify one of these nodes", nodes.join(", ")),
-        )),
+        _ => Err(ErrorKind::Usage
+            .error(format!("{id} is active on {}: specify one of these nodes", nodes.join(", ")))),
     }
 }
 
@@ -126,12 +121,12 @@ pub fn after(period: &str) -> anyhow::Result<Date> {
         return Ok(now.plus(duration, 1));
     }
     if let Some(how) = cib_model::misread_duration(period) {
-        return Err(refusal(exit::USAGE, format!("'{period}' {how}")));
+        return Err(ErrorKind::Usage.error(format!("'{period}' {how}")));
     }
     let seconds = i64::from(parse_interval_ms(Some(period)) / 1000);
     if seconds == 0 {
         let reason = format!("'{period}' is not a valid duration; use 30m, 2h or PT30M");
-        return Err(refusal(exit::USAGE, reason));
+        return Err(ErrorKind::Usage.error(reason));
     }
     Ok(Date::local(now.epoch() + seconds))
 }

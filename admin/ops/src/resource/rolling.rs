@@ -10,7 +10,8 @@ use cib_xml::{Doc, Node};
 use crm_scheduler::overview::RscView;
 
 use super::{ensure_restartable, find, release};
-use crate::disruption::{self, DisruptionPolicy};
+use crate::disruption::DisruptionPolicy;
+use crate::transaction::Transaction;
 use crate::{Cluster, settle, status};
 
 /// Restarts a clone's instances node by node, waiting each time until as many run as before. Promoted
@@ -110,7 +111,7 @@ fn restart_on(
     let wanted = Running::of(before.clone(), clone);
     let (mut end, seconds) = (String::new(), max_wait.as_secs());
     let cib = cluster.cib()?;
-    disruption::change(cluster, cib, consent, &mut |cib| {
+    Transaction::new(consent).commit(cluster, cib, &mut |_, cib| {
         let view = status::view_of(cib.clone());
         let mut bans = view.bans.iter().map(|ban| (&ban.id, &view.nodes[ban.node].name));
         if let Some((_, node)) = bans.find(|(id, node)| id.starts_with(&ban_id(clone, node))) {

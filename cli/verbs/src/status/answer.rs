@@ -1,7 +1,8 @@
 //! Requests from the terminal UI to the cluster.
 
 use admin_ops::Cluster;
-use admin_ops::order::{ActionPreview, OperatorAction};
+use admin_ops::change::Changed;
+use admin_ops::command::Command;
 
 use crate::explain;
 
@@ -11,9 +12,9 @@ pub(super) enum UiRequest {
     /// Explain this resource's placement.
     Explain(String),
     /// Preview an action.
-    Predict(OperatorAction),
+    Predict(Command),
     /// Execute an action whose preview the user has confirmed.
-    Execute(OperatorAction, ActionPreview),
+    Execute(Command, Changed),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,7 +22,7 @@ pub(super) enum UiResponse {
     /// Text to display.
     Text(String),
     /// The preview of an action.
-    Effects(OperatorAction, ActionPreview),
+    Effects(Command, Changed),
     /// The action was executed.
     Done,
 }
@@ -30,7 +31,7 @@ impl UiRequest {
     pub(super) fn title(&self) -> String {
         match self {
             UiRequest::Explain(resource) => format!("Placement of {resource}"),
-            UiRequest::Predict(order) | UiRequest::Execute(order, _) => order.to_string(),
+            UiRequest::Predict(command) | UiRequest::Execute(command, _) => command.to_string(),
         }
     }
 }
@@ -38,9 +39,11 @@ impl UiRequest {
 pub(super) fn answer(question: &UiRequest, cluster: &mut Cluster) -> anyhow::Result<UiResponse> {
     match question {
         UiRequest::Explain(resource) => explain::text(cluster, resource).map(UiResponse::Text),
-        UiRequest::Predict(order) => {
-            order.predict(cluster).map(|prospect| UiResponse::Effects(order.clone(), prospect))
+        UiRequest::Predict(command) => {
+            command.preview(cluster).map(|preview| UiResponse::Effects(command.clone(), preview))
         }
-        UiRequest::Execute(order, seen) => order.execute(cluster, seen).map(|()| UiResponse::Done),
+        UiRequest::Execute(command, seen) => {
+            command.confirm(cluster, seen).map(|()| UiResponse::Done)
+        }
     }
 }

@@ -18,9 +18,9 @@ pub(super) fn draw(screen: &Screen, frame: &mut Frame<'_>) {
             let rows = rows.skip(*scroll).map(|row| Line::raw(format!(" {row}")));
             (bold(title.clone()), rows.collect())
         }
-        Overlay::Choice { title, orders, selected } => {
-            let rows = orders.iter().enumerate().map(|(at, order)| {
-                entry(screen, &order.to_string(), at == *selected, Style::new())
+        Overlay::Choice { title, commands, selected } => {
+            let rows = commands.iter().enumerate().map(|(at, command)| {
+                entry(screen, &command.to_string(), at == *selected, Style::new())
             });
             (bold(title.clone()), window(rows.collect(), screen.height(), *selected))
         }
@@ -94,7 +94,7 @@ fn last_row(screen: &Screen) -> String {
     match (&screen.over, &screen.in_flight) {
         (Overlay::Filter, _) => format!("/{}_", screen.filter),
         _ if !screen.message.is_empty() => screen.message.clone(),
-        (Overlay::Text { order: Some(_), .. }, _) => "y apply  Esc cancel".to_owned(),
+        (Overlay::Text { command: Some(_), .. }, _) => "y apply  Esc cancel".to_owned(),
         (Overlay::Text { .. }, _) => "Up, Down scroll  Esc back".to_owned(),
         (Overlay::Choice { .. }, _) => "Enter show the effects  Esc back".to_owned(),
         (Overlay::Nothing, Some(in_flight)) => format!("{}: wait", in_flight.title()),

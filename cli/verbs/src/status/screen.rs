@@ -1,6 +1,8 @@
 //! Screen state and key handling, independent of the terminal, the cluster and the clock.
 
-use admin_ops::order::{ActionPreview, OperatorAction};
+use admin_ops::change::Changed;
+use admin_ops::command::{Command, NodeAction, ResourceAction};
+use admin_ops::resource::placement::Scope;
 use admin_ops::status::{Node, Resource, Status};
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::layout::Size;
@@ -44,17 +46,17 @@ pub(super) enum Overlay {
     Nothing,
     /// The filter is being typed.
     Filter,
-    /// Text; `order` is set if it is the preview of an action that awaits confirmation.
+    /// Text; `command` is set if it is the preview of an action that awaits confirmation.
     Text {
         title: String,
         text: String,
         scroll: usize,
-        order: Option<(OperatorAction, ActionPreview)>,
+        command: Option<(Command, Changed)>,
     },
     /// A menu of actions.
     Choice {
         title: String,
-        orders: Vec<OperatorAction>,
+        commands: Vec<Command>,
         selected: usize,
     },
 }
@@ -142,22 +144,22 @@ impl Screen {
     pub(super) fn on_response(&mut self, question: &UiRequest, answer: Result<UiResponse, String>) {
         self.in_flight = None;
         let title = question.title();
-        let (text, order) = match answer {
+        let (text, command) = match answer {
             Ok(UiResponse::Done) => {
                 self.message = format!("Done: {title}");
                 return;
             }
             Ok(UiResponse::Text(text)) => (text, None),
-            Ok(UiResponse::Effects(order, prospect)) => {
-                let shown = &prospect.preview;
-                let text = paragraphs(&shown.changes, &shown.effects, &shown.warnings);
-                (format!("{text}{}", order.note()), Some((order, prospect)))
+            Ok(UiResponse::Effects(command, preview)) => {
+                let effects = preview.effects.as_deref().unwrap_or_default();
+                let text = paragraphs(&preview.changes, effects, &preview.warnings);
+                (format!("{text}{}", command.note()), Some((command, preview)))
             }
             Err(reason) => (reason, None),
         };
         // A user who is typing must not confirm an action by accident.
         match self.over {
-            Overlay::Nothing => self.over = Overlay::Text { title, text, scroll: 0, order },
+            Overlay::Nothing => self.over = Overlay::Text { title, text, scroll: 0, command },
             _ => {
                 self.message = format!("{title}: the result is ready; repeat the command to see it")
             }
@@ -211,9 +213,9 @@ impl Screen {
     }
 
     fn on_text_key(&mut self, key: KeyCode) -> Option<Effect> {
-        let Overlay::Text { text, scroll, order, .. } = &self.over else { return None };
-        if let (KeyCode::Char('y'), Some((order, prospect))) = (key, order) {
-            let question = UiRequest::Execute(order.clone(), prospect.clone());
+        let Overlay::Text { text, scroll, command, .. } = &self.over else { return None };
+        if let (KeyCode::Char('y'), Some((command, preview))) = (key, command) {
+            let question = UiRequest::Execute(command.clone(), preview.clone());
             self.over = Overlay::Nothing;
             return self.ask(question);
         }
@@ -231,13 +233,13 @@ impl Screen {
     }
 
     fn on_choice_key(&mut self, key: KeyCode) -> Option<Effect> {
-        let Overlay::Choice { orders, selected, .. } = &self.over else { return None };
-        let (last, chosen) = (orders.len().saturating_sub(1), orders.get(*selected).cloned());
+        let Overlay::Choice { commands, selected, .. } = &self.over else { return None };
+        let (last, chosen) = (commands.len().saturating_sub(1), commands.get(*selected).cloned());
         let to = self.moved(key, *selected).map(|to| to.min(last));
         match key {
             KeyCode::Enter => {
                 self.over = Overlay::Nothing;
-                return chosen.and_then(|order| self.ask(UiRequest::Predict(order)));
+                return chosen.and_then(|command| self.ask(UiRequest::Predict(command)));
             }
             KeyCode::Esc | KeyCode::Char('q' | 'n') => self.over = Overlay::Nothing,
             _ => {
@@ -287,39 +289,41 @@ impl Screen {
             let nodes = self.status.iter().flat_map(|status| &status.nodes);
             nodes.filter(|node| node.name == name).any(state)
         };
-        let order = match (key, subject) {
+        let command = match (key, subject) {
             ('e', Subject::Resource(resource) | Subject::Failure { resource, .. }) => {
                 return self.ask(UiRequest::Explain(resource));
             }
             ('e', Subject::Node(node)) => {
                 let text = self.status.as_ref().map(|status| node_text(status, &node));
                 let (title, text) = (format!("Node {node}"), text.unwrap_or_default());
-                self.over = Overlay::Text { title, text, scroll: 0, order: None };
+                self.over = Overlay::Text { title, text, scroll: 0, command: None };
                 return None;
             }
             ('m', Subject::Resource(resource)) => {
                 self.over = self.places(&resource);
                 return None;
             }
-            ('r', Subject::Resource(resource)) => OperatorAction::Restart { resource },
+            ('r', Subject::Resource(resource)) => {
+                Command::Resource(resource, ResourceAction::Restart)
+            }
             ('c', Subject::Resource(resource)) => {
-                OperatorAction::CleanUp { resource: Some(resource), node: None }
+                Command::Resource(resource, ResourceAction::CleanUp { node: None })
             }
             ('c', Subject::Failure { resource, node }) => {
-                OperatorAction::CleanUp { resource: Some(resource), node: Some(node) }
+                Command::Resource(resource, ResourceAction::CleanUp { node: Some(node) })
             }
-            ('c', Subject::Node(node)) => {
-                OperatorAction::CleanUp { resource: None, node: Some(node) }
+            ('c', Subject::Node(node)) => Command::CleanUpNode(node),
+            ('s', Subject::Node(node)) if node_is(&node, Node::is_standby) => {
+                Command::Node(node, NodeAction::Unstandby)
             }
-            ('s', Subject::Node(node)) => {
-                OperatorAction::Standby { on: !node_is(&node, Node::is_standby), node }
+            ('s', Subject::Node(node)) => Command::Node(node, NodeAction::Standby),
+            ('M', Subject::Node(node)) if node_is(&node, Node::is_in_maintenance) => {
+                Command::Node(node, NodeAction::Unmaintenance)
             }
-            ('M', Subject::Node(node)) => {
-                OperatorAction::Maintenance { on: !node_is(&node, Node::is_in_maintenance), node }
-            }
+            ('M', Subject::Node(node)) => Command::Node(node, NodeAction::Maintenance),
             _ => return None,
         };
-        self.ask(UiRequest::Predict(order))
+        self.ask(UiRequest::Predict(command))
     }
 
     fn ask(&mut self, question: UiRequest) -> Option<Effect> {
@@ -335,13 +339,12 @@ impl Screen {
     fn places(&self, resource: &str) -> Overlay {
         let nodes = self.status.iter().flat_map(|status| &status.nodes);
         let nodes = nodes.filter(|node| node.state.starts_with("online"));
-        let to = |node: &Node| OperatorAction::Move {
-            resource: resource.to_owned(),
-            node: node.name.clone(),
-        };
-        let anywhere = OperatorAction::Clear { resource: resource.to_owned() };
-        let orders = nodes.map(to).chain([anywhere]).collect();
-        Overlay::Choice { title: format!("Choose a node for {resource}"), orders, selected: 0 }
+        let to =
+            |node: &Node| ResourceAction::Move { node: node.name.clone(), scope: Scope::default() };
+        let actions = nodes.map(to).chain([ResourceAction::Clear]);
+        let commands =
+            actions.map(|action| Command::Resource(resource.to_owned(), action)).collect();
+        Overlay::Choice { title: format!("Choose a node for {resource}"), commands, selected: 0 }
     }
 
     /// The warning shown while disconnected.
@@ -385,7 +388,7 @@ fn help() -> Overlay {
     let text: String = actions.chain(others).map(line).collect();
     let text =
         format!("{text}\nNothing is changed until you have reviewed the effects and pressed 'y'.");
-    Overlay::Text { title: "Keys".to_owned(), text, scroll: 0, order: None }
+    Overlay::Text { title: "Keys".to_owned(), text, scroll: 0, command: None }
 }
 
 /// Details of a node.

@@ -83,7 +83,7 @@ pub(super) fn run() -> anyhow::Result<()> {
     let signals = termination_signals();
     // Block signals before spawning threads, which inherit the mask.
     signals.thread_block().context("cannot wait for signals")?;
-    let mut order = InFlightAction(None);
+    let mut command = InFlightAction(None);
     let (sender, events) = sync_channel(EVENTS_MAX);
     let ended = {
         let _restored = TerminalGuard;
@@ -92,12 +92,12 @@ pub(super) fn run() -> anyhow::Result<()> {
         start(&sender, read_keys);
         start(&sender, read_signals);
         start(&sender, follow);
-        show(&mut terminal, screen, &sender, &events, &mut order)
+        show(&mut terminal, screen, &sender, &events, &mut command)
     };
     // From here on, Ctrl-C ends the program as usual.
     signals.thread_unblock().context("cannot unblock signals")?;
     drop(events);
-    drop(order);
+    drop(command);
     match ended? {
         // Re-raise the signal to get its default action.
         Some(signal) => raise(signal).context("cannot re-raise the signal"),
@@ -111,7 +111,7 @@ fn show(
     mut screen: Screen,
     sender: &SyncSender<Event>,
     events: &Receiver<Event>,
-    order: &mut InFlightAction,
+    command: &mut InFlightAction,
 ) -> anyhow::Result<Option<Signal>> {
     loop {
         terminal.draw(|frame| draw(&screen, frame)).context("cannot write to the terminal")?;
@@ -120,10 +120,10 @@ fn show(
                 Some(Effect::Quit) => return Ok(None),
                 Some(Effect::Ask(question)) => {
                     let title = question.title();
-                    let is_order = matches!(question, UiRequest::Execute(..));
+                    let is_command = matches!(question, UiRequest::Execute(..));
                     let thread = ask(question, sender.clone());
-                    if is_order {
-                        order.0 = Some((title, thread));
+                    if is_command {
+                        command.0 = Some((title, thread));
                     }
                 }
                 None => {}

@@ -9,6 +9,7 @@ use std::path::Path;
 
 use admin_base::cib::FileCib;
 use admin_ops::Cluster;
+use admin_ops::command::{Command, NodeAction};
 use admin_ops::status;
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
@@ -174,9 +175,9 @@ fn response_does_not_steal_focus_while_typing() {
 fn action_is_rejected_if_configuration_changed_since_preview() {
     let mut user = User::new();
     "/ a l p h a Enter M".split(' ').for_each(|word| user.follow(word));
-    let other = admin_ops::order::OperatorAction::Standby { node: "beta".to_owned(), on: true };
-    let prospect = other.predict(&mut user.cluster).unwrap();
-    other.execute(&mut user.cluster, &prospect).unwrap();
+    let other = Command::Node("beta".to_owned(), NodeAction::Standby);
+    let preview = other.preview(&mut user.cluster).unwrap();
+    other.confirm(&mut user.cluster, &preview).unwrap();
     user.press(KeyCode::Char('y'));
     let shown = picture(&user.screen);
     assert!(shown.contains("the configuration has changed since the preview"), "{shown}");

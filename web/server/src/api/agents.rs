@@ -1,16 +1,14 @@
 //! The agents on this node.
 
 use admin_ops::agents;
-use axum::Json;
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::input::Params;
 use super::shape;
-use crate::access::User;
-use crate::app::App;
+use crate::caller::{Caller, Reply};
 use crate::problem::Problem;
 
 /// An agent's metadata.
@@ -80,13 +78,8 @@ pub(crate) struct Kind {
     (status = 200, description = "The full agent names", body = Vec<String>),
     (status = 422, description = "The class does not exist or has no agents", body = Problem),
 ))]
-pub(crate) async fn list(
-    State(app): State<App>,
-    user: User,
-    Params(kind): Params<Kind>,
-) -> Result<Json<Vec<String>>, Problem> {
-    let names = app.daemon.run(&user.name, move |_| agents::names(kind.class.as_deref()));
-    names.await.map(Json)
+pub(crate) async fn list(caller: Caller, Params(kind): Params<Kind>) -> Reply<Vec<String>> {
+    caller.reply(move |_| agents::names(kind.class.as_deref())).await
 }
 
 /// An agent of this node, with its parameters.
@@ -97,16 +90,12 @@ pub(crate) async fn list(
         (status = 404, description = "The agent is not installed on this node", body = Problem),
     )
 )]
-pub(crate) async fn show(
-    State(app): State<App>,
-    user: User,
-    Path(name): Path<String>,
-) -> Result<Json<Described>, Problem> {
-    let described = app.daemon.run(&user.name, move |_| {
+pub(crate) async fn show(caller: Caller, Path(name): Path<String>) -> Reply<Described> {
+    let described = caller.reply(move |_| {
         let missing = |error: anyhow::Error| Problem::new(StatusCode::NOT_FOUND, error.to_string());
         shape(&agents::describe(&agents::installed(&name).map_err(missing)?)?)
     });
-    described.await.map(Json)
+    described.await
 }
 
 #[cfg(test)]

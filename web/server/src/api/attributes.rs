@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use admin_ops::change::Changed;
 use admin_ops::node;
-use axum::Json;
-use axum::extract::{Path, State};
+use admin_ops::transaction::version;
+use axum::extract::Path;
 use crm_api::Request;
 
-use super::change::{self, ChangeResponse, Outcome};
 use super::input::{Body, IfMatch, WriteOptions};
+use super::outcome::Outcome;
 use super::resources::changes;
-use crate::access::User;
-use crate::app::App;
+use crate::caller::{Caller, ChangeResponse, Reply, Writer};
 use crate::problem::Problem;
 
 /// The transient attributes of a node.
@@ -23,15 +23,14 @@ use crate::problem::Problem;
     )
 )]
 pub(crate) async fn list(
-    State(app): State<App>,
-    user: User,
+    caller: Caller,
     Path(name): Path<String>,
-) -> Result<Json<BTreeMap<String, String>>, Problem> {
-    let all = app.daemon.run(&user.name, move |cluster| {
+) -> Reply<BTreeMap<String, String>> {
+    let all = caller.reply(move |cluster| {
         node::id(&cluster.cib()?, &cluster.info()?, &name)?;
         Ok(node::transient_attributes(cluster, &name)?.into_iter().collect())
     });
-    all.await.map(Json)
+    all.await
 }
 
 /// Set transient attributes of a node. `null` removes an attribute, and omitted ones are unchanged. A value
@@ -40,18 +39,21 @@ pub(crate) async fn list(
     request_body = BTreeMap<String, Option<String>>,
     params(("name" = String, Path, description = "The node name"), WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn set(
-    State(app): State<App>,
-    user: User,
+    writer: Writer,
     Path(name): Path<String>,
-    write_options: WriteOptions,
     Body(attributes): Body<BTreeMap<String, Option<String>>>,
 ) -> ChangeResponse {
-    change::request(&app, &user, write_options, move |cluster, cib| {
-        let info = cluster.info()?;
-        let pairs = changes(attributes.iter().map(|(name, value)| (name, value.as_ref())))?;
-        let updates = node::transient(&name, &pairs)?;
-        let recorded = node::recorded(cib, &info, &name, &updates)?;
-        Ok((recorded, Request::UpdateAttributes(updates)))
-    })
-    .await
+    writer
+        .run(move |cluster, transaction| {
+            let (cib, info) = (transaction.read(cluster)?, cluster.info()?);
+            let updates = node::transient(&name, &changes(&attributes)?)?;
+            // The effects are predicted from what the cluster will record.
+            let changed =
+                transaction.predict(&cib, &node::recorded(&cib, &info, &name, &updates)?)?;
+            if !transaction.dry_run {
+                cluster.ask(Request::UpdateAttributes(updates))?;
+            }
+            Ok(Changed { applied: !transaction.dry_run, version: version(&cib), ..changed })
+        })
+        .await
 }

@@ -3,21 +3,19 @@
 use std::collections::BTreeMap;
 
 use admin_ops::changes::details;
-use admin_ops::edit::no_such;
-use admin_ops::{Cluster, change as preview, property, undo};
-use axum::Json;
+use admin_ops::transaction::{read_with_version, version};
+use admin_ops::{change, property};
 use axum::body::Bytes;
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::http::{HeaderName, HeaderValue, header};
 use cib_xml::{Doc, Style};
-use crm_history::{Change, Entry};
+use crm_history::Change;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::change::{self, ChangeResponse, Outcome};
-use super::input::{Body, IfMatch, Params, RestoreOptions, RestoringQuery, WriteOptions};
-use crate::access::User;
-use crate::app::App;
+use super::input::{Body, IfMatch, Params, Restorer, RestoringQuery, WriteOptions};
+use super::outcome::Outcome;
+use crate::caller::{Caller, ChangeResponse, Reply, Writer, etag};
 use crate::problem::Problem;
 use crate::record;
 
@@ -28,10 +26,10 @@ type Xml = ([(HeaderName, HeaderValue); 1], [(HeaderName, HeaderValue); 1], Stri
     (status = 200, description = "The CIB; `ETag` is the version of its configuration",
      body = String, content_type = "application/xml"),
 ))]
-pub(crate) async fn show(State(app): State<App>, user: User) -> Result<Xml, Problem> {
-    let cib = app.daemon.run(&user.name, change::read).await?;
+pub(crate) async fn show(caller: Caller) -> Result<Xml, Problem> {
+    let cib = caller.reply(read_with_version).await?.0;
     let kind = [(header::CONTENT_TYPE, HeaderValue::from_static("application/xml"))];
-    Ok((kind, change::etag(&change::version(&cib)), cib.root().to_xml(Style::Pretty)))
+    Ok((kind, etag(&version(&cib)), cib.root().to_xml(Style::Pretty)))
 }
 
 /// Replace the configuration sections contained in the body, keeping all others. Resource agent state is
@@ -41,29 +39,22 @@ pub(crate) async fn show(State(app): State<App>, user: User) -> Result<Xml, Prob
                  description = "A CIB, or its `configuration` element"),
     params(RestoringQuery, IfMatch), responses(Outcome))]
 pub(crate) async fn replace(
-    State(app): State<App>,
-    user: User,
-    restoring: RestoreOptions,
+    Restorer(writer, resets_agent_state): Restorer,
     body: Bytes,
 ) -> ChangeResponse {
-    change::restore(&app, &user, restoring, move |_, cib| {
-        preview::with_file(cib, &Doc::parse(&text_base::decode(body.to_vec())?)?)
-    })
-    .await
+    writer
+        .restore(resets_agent_state, move |_, cib| {
+            change::with_file(cib, &Doc::parse(&text_base::decode(body.to_vec())?)?)
+        })
+        .await
 }
 
 /// The configured cluster options.
 #[utoipa::path(get, path = "/api/v1/properties", operation_id = "list_properties", tag = "configuration", responses(
     (status = 200, description = "Names and values", body = BTreeMap<String, String>),
 ))]
-pub(crate) async fn properties(
-    State(app): State<App>,
-    user: User,
-) -> Result<Json<BTreeMap<String, String>>, Problem> {
-    let all = app
-        .daemon
-        .run(&user.name, |cluster| Ok(property::list(&cluster.cib()?).into_iter().collect()));
-    all.await.map(Json)
+pub(crate) async fn properties(caller: Caller) -> Reply<BTreeMap<String, String>> {
+    caller.reply(|cluster| Ok(property::list(&cluster.cib()?).into_iter().collect())).await
 }
 
 /// Set cluster options. `null` resets an option to its default.
@@ -71,9 +62,7 @@ pub(crate) async fn properties(
     request_body = BTreeMap<String, Option<String>>,
     params(WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn set_properties(
-    State(app): State<App>,
-    user: User,
-    write_options: WriteOptions,
+    writer: Writer,
     Body(options): Body<BTreeMap<String, Option<String>>>,
 ) -> ChangeResponse {
     let pair =
@@ -83,7 +72,7 @@ pub(crate) async fn set_properties(
         property::check(&pairs)?;
         property::set(cib, &pairs)
     };
-    change::make(&app, &user, write_options, plan).await
+    writer.change(plan).await
 }
 
 /// A change of the configuration.
@@ -119,15 +108,6 @@ impl HistoryLimit {
     }
 }
 
-fn past(cluster: &mut Cluster, id: Option<String>, limit: u32) -> anyhow::Result<Vec<Change>> {
-    let changes =
-        record::entries(cluster, id, limit)?.into_iter().filter_map(|entry| match entry {
-            Entry::Change(change) => Some(change),
-            _ => None,
-        });
-    Ok(changes.collect())
-}
-
 /// Converts a change, describing its differences as text.
 pub(crate) fn from_record(change: Change) -> Past {
     let doc = |xml: &Option<String>| xml.as_deref().and_then(|xml| Doc::parse(xml).ok());
@@ -150,15 +130,14 @@ pub(crate) fn from_record(change: Change) -> Past {
     )
 )]
 pub(crate) async fn history(
-    State(app): State<App>,
-    user: User,
+    caller: Caller,
     Params(extent): Params<HistoryLimit>,
-) -> Result<Json<Vec<Past>>, Problem> {
-    let all = app.daemon.run(&user.name, move |cluster| {
-        let changes = past(cluster, None, extent.limit())?;
+) -> Reply<Vec<Past>> {
+    let all = caller.reply(move |cluster| {
+        let changes = record::changes(cluster, None, extent.limit())?;
         Ok(changes.into_iter().map(from_record).collect())
     });
-    all.await.map(Json)
+    all.await
 }
 
 /// Undo a change while keeping later ones. Resource agent state is preserved unless `reset_agent_state` is
@@ -166,16 +145,8 @@ pub(crate) async fn history(
 #[utoipa::path(post, path = "/api/v1/configuration/history/{id}/undo", operation_id = "undo_change", tag = "configuration",
     params(("id" = String, Path, description = "The change id"), RestoringQuery, IfMatch), responses(Outcome))]
 pub(crate) async fn undo_change(
-    State(app): State<App>,
-    user: User,
+    Restorer(writer, resets_agent_state): Restorer,
     Path(id): Path<String>,
-    restoring: RestoreOptions,
 ) -> ChangeResponse {
-    change::restore(&app, &user, restoring, move |cluster, cib| {
-        let Some(change) = past(cluster, Some(id.clone()), 1)?.pop() else {
-            return Err(no_such(format!("this node has no record of a change '{id}'")));
-        };
-        undo::undone(cib, &change)
-    })
-    .await
+    writer.undo(id, resets_agent_state).await
 }

@@ -3,18 +3,15 @@
 use std::collections::BTreeMap;
 
 use admin_ops::{constraint, edit};
-use axum::Json;
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use cib_store::Operation;
 use cib_xml::{Doc, Style};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::change::{self, ChangeResponse, Outcome};
 use super::input::{Body, IfMatch, WriteOptions};
-use crate::access::User;
-use crate::app::App;
-use crate::problem::Problem;
+use super::outcome::Outcome;
+use crate::caller::{Caller, ChangeResponse, Reply, Writer};
 
 /// A configured constraint.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -124,11 +121,8 @@ impl New {
 #[utoipa::path(get, path = "/api/v1/constraints", operation_id = "list_constraints", tag = "constraints", responses(
     (status = 200, description = "All constraints", body = Vec<Configured>),
 ))]
-pub(crate) async fn list(
-    State(app): State<App>,
-    user: User,
-) -> Result<Json<Vec<Configured>>, Problem> {
-    let all = app.daemon.run(&user.name, |cluster| {
+pub(crate) async fn list(caller: Caller) -> Reply<Vec<Configured>> {
+    let all = caller.reply(|cluster| {
         let cib = cluster.cib()?;
         let section = cib_model::section(cib.root(), "constraints");
         let all = section.into_iter().flat_map(|section| section.children());
@@ -141,30 +135,23 @@ pub(crate) async fn list(
         });
         Ok(all.collect())
     });
-    all.await.map(Json)
+    all.await
 }
 
 /// Create a constraint. Its id is derived from the resource names.
 #[utoipa::path(post, path = "/api/v1/constraints", operation_id = "create_constraint", tag = "constraints", request_body = New,
     params(WriteOptions, IfMatch), responses(Outcome))]
-pub(crate) async fn create(
-    State(app): State<App>,
-    user: User,
-    write_options: WriteOptions,
-    Body(new): Body<New>,
-) -> ChangeResponse {
+pub(crate) async fn create(writer: Writer, Body(new): Body<New>) -> ChangeResponse {
     let plan = move |_: &mut _, cib: &Doc| Ok(edit::create("constraints", &new.element(cib)?));
-    change::make(&app, &user, write_options, plan).await
+    writer.change(plan).await
 }
 
 /// Create or replace the constraint with this id.
 #[utoipa::path(put, path = "/api/v1/constraints/{id}", operation_id = "replace_constraint", tag = "constraints", request_body = New,
     params(("id" = String, Path, description = "The constraint id"), WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn replace(
-    State(app): State<App>,
-    user: User,
+    writer: Writer,
     Path(id): Path<String>,
-    write_options: WriteOptions,
     Body(new): Body<New>,
 ) -> ChangeResponse {
     let plan = move |_: &mut _, cib: &Doc| {
@@ -175,17 +162,12 @@ pub(crate) async fn replace(
         let steps = former.into_iter().chain([edit::create("constraints", &element)]);
         Ok(Operation::Transaction(steps.collect()))
     };
-    change::make(&app, &user, write_options, plan).await
+    writer.change(plan).await
 }
 
 /// Delete a constraint.
 #[utoipa::path(delete, path = "/api/v1/constraints/{id}", operation_id = "delete_constraint", tag = "constraints",
     params(("id" = String, Path, description = "The constraint id"), WriteOptions, IfMatch), responses(Outcome))]
-pub(crate) async fn delete(
-    State(app): State<App>,
-    user: User,
-    Path(id): Path<String>,
-    write_options: WriteOptions,
-) -> ChangeResponse {
-    change::make(&app, &user, write_options, move |_, cib| constraint::delete(cib, &id)).await
+pub(crate) async fn delete(writer: Writer, Path(id): Path<String>) -> ChangeResponse {
+    writer.change(move |_, cib| constraint::delete(cib, &id)).await
 }

@@ -6,20 +6,15 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use admin_base::exit;
 use admin_ops::disruption::DisruptionPolicy;
-use admin_ops::edit::refusal;
-use admin_ops::{Cluster, database};
-use axum::Json;
-use axum::extract::{Path, State};
+use admin_ops::{Cluster, ErrorKind, database};
+use axum::extract::Path;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::change::Unprivileged;
 use super::input::{Body, Params};
-use super::{ensure_full_access, shape};
-use crate::access::User;
-use crate::app::App;
+use super::shape;
+use crate::caller::{Caller, Reply, Unprivileged};
 use crate::problem::Problem;
 
 /// A database.
@@ -151,16 +146,13 @@ pub(crate) struct NoParams {}
 #[utoipa::path(get, path = "/api/v1/databases", operation_id = "list_databases", tag = "databases", responses(
     (status = 200, description = "The state of each database", body = Vec<Database>),
 ))]
-pub(crate) async fn list(
-    State(app): State<App>,
-    user: User,
-) -> Result<Json<Vec<Database>>, Problem> {
-    ensure_full_access(&app, &user).await?;
+pub(crate) async fn list(caller: Caller) -> Reply<Vec<Database>> {
+    caller.ensure_full_access().await?;
     let read = |cluster: &mut Cluster| {
         let cib = cluster.cib()?;
         database::all(&cib).into_iter().map(|id| shape(&database::status(cluster, id)?)).collect()
     };
-    app.daemon.run(&user.name, read).await.map(Json)
+    caller.reply(read).await
 }
 
 /// One database.
@@ -169,16 +161,9 @@ pub(crate) async fn list(
     (status = 200, description = "The database state", body = Database),
     (status = 404, description = "The database does not exist", body = Problem),
 ))]
-pub(crate) async fn show(
-    State(app): State<App>,
-    user: User,
-    Path(id): Path<String>,
-) -> Result<Json<Database>, Problem> {
-    ensure_full_access(&app, &user).await?;
-    app.daemon
-        .run(&user.name, move |cluster| shape(&database::status(cluster, &id)?))
-        .await
-        .map(Json)
+pub(crate) async fn show(caller: Caller, Path(id): Path<String>) -> Reply<Database> {
+    caller.ensure_full_access().await?;
+    caller.reply(move |cluster| shape(&database::status(cluster, &id)?)).await
 }
 
 /// Check all nodes, and create a database with its address.
@@ -188,11 +173,10 @@ pub(crate) async fn show(
     (status = 409, description = "A node is not ready, or the name is in use; nothing was changed", body = Problem),
 ))]
 pub(crate) async fn create(
-    State(app): State<App>,
-    user: User,
+    caller: Caller,
     _: Params<NoParams>,
     Body(new): Body<New>,
-) -> Result<Json<Changed>, Problem> {
+) -> Reply<Changed> {
     let New { id, address, read_address, nodes, hba, adopt, parameters } = new;
     let (address, read_address) = (address.to_string(), read_address.map(|ip| ip.to_string()));
     let params = parameters.into_iter().collect();
@@ -206,7 +190,7 @@ pub(crate) async fn create(
         params,
         force: false,
     };
-    change(&app, &user, id, move |cluster, _, tell| {
+    change(&caller, id, move |cluster, _, tell| {
         let created = database::create(cluster, &new, &Unprivileged, tell)?;
         created.warnings.iter().for_each(|text| tell(text));
         Ok(())
@@ -222,13 +206,12 @@ pub(crate) async fn create(
     (status = 409, description = "The action is currently unsafe; nothing was changed", body = Problem),
 ))]
 pub(crate) async fn act(
-    State(app): State<App>,
-    user: User,
+    caller: Caller,
     Path(id): Path<String>,
     _: Params<NoParams>,
     Body(order): Body<Order>,
-) -> Result<Json<Changed>, Problem> {
-    change(&app, &user, id, move |cluster, id, tell| match order {
+) -> Reply<Changed> {
+    change(&caller, id, move |cluster, id, tell| match order {
         Order::Switchover { to } => {
             match database::switchover_target(cluster, id, to.as_deref())? {
                 (old, new) if old == new => Ok(()),
@@ -243,7 +226,7 @@ pub(crate) async fn act(
         Order::Rebuild { node } => database::rebuild(cluster, id, &node, tell),
         Order::Promote { node, accept_data_loss } => {
             match database::loss(cluster, id, &node)? {
-                Some(loss) if !accept_data_loss => return Err(refusal(exit::UNSAFE, loss)),
+                Some(loss) if !accept_data_loss => return Err(ErrorKind::Refused.error(loss)),
                 loss => loss.iter().for_each(|text| tell(text)),
             }
             database::promote(cluster, id, &node)
@@ -259,26 +242,24 @@ pub(crate) async fn act(
     (status = 404, description = "The database does not exist", body = Problem),
 ))]
 pub(crate) async fn delete(
-    State(app): State<App>,
-    user: User,
+    caller: Caller,
     Path(id): Path<String>,
     _: Params<NoParams>,
-) -> Result<Json<Changed>, Problem> {
-    change(&app, &user, id, |cluster, id, tell| {
+) -> Reply<Changed> {
+    change(&caller, id, |cluster, id, tell| {
         database::delete(cluster, id, DisruptionPolicy::NOW).map(|text| tell(&text))
     })
     .await
 }
 
 async fn change(
-    app: &App,
-    user: &User,
+    caller: &Caller,
     id: String,
     work: impl FnOnce(&mut Cluster, &str, database::ProgressFn<'_>) -> anyhow::Result<()>
     + Send
     + 'static,
-) -> Result<Json<Changed>, Problem> {
-    ensure_full_access(app, user).await?;
+) -> Reply<Changed> {
+    caller.ensure_full_access().await?;
     let run = move |cluster: &mut Cluster| {
         let mut messages = Vec::new();
         work(cluster, &id, &mut |text| messages.push(text.to_owned()))?;
@@ -286,5 +267,5 @@ async fn change(
         let database = exists.then(|| shape(&database::status(cluster, &id)?)).transpose()?;
         Ok(Changed { messages, database })
     };
-    app.daemon.run(&user.name, run).await.map(Json)
+    caller.reply(run).await
 }

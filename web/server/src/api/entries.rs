@@ -3,20 +3,17 @@
 
 use admin_ops::{addition, edit, object, text};
 use anyhow::Context;
-use axum::Json;
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use cib_model::{HIDDEN, is_secret_name};
 use cib_store::Operation;
 use cib_xml::{Doc, Node, NodeId};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::change::{self, ChangeResponse, Outcome};
 use super::input::{Body, IfMatch, Params, WriteOptions, reject_masked_secrets};
+use super::outcome::Outcome;
 use super::shape;
-use crate::access::User;
-use crate::app::App;
-use crate::problem::Problem;
+use crate::caller::{Caller, ChangeResponse, Reply, Writer};
 
 /// A configuration entry.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -106,27 +103,21 @@ pub(crate) struct EntryFilter {
     (status = 200, description = "The entries, in the order of `systole config show`", body = Vec<Entry>),
 ))]
 pub(crate) async fn list(
-    State(app): State<App>,
-    user: User,
+    caller: Caller,
     Params(EntryFilter { kind }): Params<EntryFilter>,
-) -> Result<Json<Vec<Entry>>, Problem> {
-    let all = app.daemon.run(&user.name, move |cluster| {
+) -> Reply<Vec<Entry>> {
+    let all = caller.reply(move |cluster| {
         let kinds: Vec<&str> = kind.iter().map(String::as_str).collect();
         shape(&object::list(&without_secrets(cluster.cib()?), &kinds))
     });
-    all.await.map(Json)
+    all.await
 }
 
 /// Add a configuration entry. Cluster options, defaults and node attributes are set in place.
 #[utoipa::path(post, path = "/api/v1/entries", operation_id = "create_entry", tag = "configuration", request_body = New,
     params(WriteOptions, IfMatch), responses(Outcome))]
-pub(crate) async fn create(
-    State(app): State<App>,
-    user: User,
-    write_options: WriteOptions,
-    Body(new): Body<New>,
-) -> ChangeResponse {
-    change::make(&app, &user, write_options, move |_, cib| new.creation(cib)).await
+pub(crate) async fn create(writer: Writer, Body(new): Body<New>) -> ChangeResponse {
+    writer.change(move |_, cib| new.creation(cib)).await
 }
 
 /// Change a configuration entry.
@@ -135,13 +126,11 @@ pub(crate) async fn create(
         entry id"), WriteOptions, IfMatch),
     responses(Outcome))]
 pub(crate) async fn update(
-    State(app): State<App>,
-    user: User,
+    writer: Writer,
     Path((kind, id)): Path<(String, String)>,
-    write_options: WriteOptions,
     Body(update): Body<Update>,
 ) -> ChangeResponse {
-    change::make(&app, &user, write_options, move |_, cib| update.operation(cib, &kind, &id)).await
+    writer.change(move |_, cib| update.operation(cib, &kind, &id)).await
 }
 
 /// Delete a configuration entry and all references to it.
@@ -150,12 +139,10 @@ pub(crate) async fn update(
         entry id"), WriteOptions, IfMatch),
     responses(Outcome))]
 pub(crate) async fn delete(
-    State(app): State<App>,
-    user: User,
+    writer: Writer,
     Path((kind, id)): Path<(String, String)>,
-    write_options: WriteOptions,
 ) -> ChangeResponse {
-    change::make(&app, &user, write_options, move |_, cib| object::delete(cib, &kind, &id)).await
+    writer.change(move |_, cib| object::delete(cib, &kind, &id)).await
 }
 
 #[cfg(test)]

@@ -2,20 +2,21 @@
 
 use std::path::Path;
 
+use admin_ops::change::Changed;
+use admin_ops::command::{Command, NodeAction};
 use admin_ops::settings::CONF;
-use admin_ops::{Cluster, audit, drill, node};
-use axum::Json;
+use admin_ops::{Cluster, audit, drill};
 use axum::extract::State;
 use cib_store::Operation;
 use cib_xml::Doc;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::change::{self, ChangeResponse, Changed, Outcome};
 use super::input::{Body, IfMatch, Params, WriteOptions};
-use super::{ensure_full_access, shape};
-use crate::access::User;
+use super::outcome::Outcome;
+use super::shape;
 use crate::app::App;
+use crate::caller::{Caller, ChangeResponse, Reply, Writer, Written};
 use crate::drills::Progress;
 use crate::problem::Problem;
 
@@ -38,16 +39,13 @@ pub(crate) struct Finding {
     (status = 200, description = "The findings, most severe first", body = Vec<Finding>),
     (status = 403, description = "The user is restricted by ACLs", body = Problem),
 ))]
-pub(crate) async fn audit(
-    State(app): State<App>,
-    user: User,
-) -> Result<Json<Vec<Finding>>, Problem> {
-    ensure_full_access(&app, &user).await?;
-    let found = app.daemon.run(&user.name, |cluster| {
+pub(crate) async fn audit(caller: Caller) -> Reply<Vec<Finding>> {
+    caller.ensure_full_access().await?;
+    let found = caller.reply(|cluster| {
         let conf = audit::read_conf(Path::new(CONF))?;
         shape(&audit::audit(cluster, Some(&conf))?)
     });
-    found.await.map(Json)
+    found.await
 }
 
 /// Fencing drills, in which a node is fenced deliberately as a test.
@@ -88,15 +86,16 @@ pub(crate) struct Schedule {
 ))]
 pub(crate) async fn drills(
     State(app): State<App>,
-    user: User,
+    caller: Caller,
     Params(schedule): Params<Schedule>,
-) -> Result<Json<Drills>, Problem> {
+) -> Reply<Drills> {
     let latest =
-        app.daemon.has_full_access(&user.name).await?.then(|| app.drills.progress()).flatten();
+        app.daemon.has_full_access(&caller.name).await?.then(|| app.drills.progress()).flatten();
     let every = schedule.every.unwrap_or(drill::EVERY_DAYS);
-    let nodes =
-        app.daemon.run(&user.name, move |cluster| shape(&drill::last(&cluster.cib()?, every)));
-    Ok(Json(Drills { nodes: nodes.await?, latest }))
+    let nodes = move |cluster: &mut Cluster| {
+        Ok(Drills { nodes: shape(&drill::last(&cluster.cib()?, every))?, latest })
+    };
+    caller.reply(nodes).await
 }
 
 /// A drill to start.
@@ -116,25 +115,22 @@ pub(crate) struct New {
     params(WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn begin(
     State(app): State<App>,
-    user: User,
-    write_options: WriteOptions,
+    writer: Writer,
     Body(New { node: name }): Body<New>,
 ) -> ChangeResponse {
-    let trial = WriteOptions { dry_run: true, ..write_options.clone() };
-    let target = name.clone();
-    let (etag, Json(expected)) =
-        change::make(&app, &user, trial, move |cluster, cib| evacuation(cluster, cib, &target))
-            .await?;
-    if !write_options.dry_run {
-        app.drills.begin(&user.name, &name)?;
+    let (trial, target) = (Writer { dry_run: true, ..writer.clone() }, name.clone());
+    let Written(expected) =
+        trial.change(move |cluster, cib| evacuation(cluster, cib, &target)).await?;
+    if !writer.dry_run {
+        app.drills.begin(&writer.caller.name, &name)?;
     }
-    Ok((etag, Json(Changed { applied: !write_options.dry_run, ..expected })))
+    Ok(Written(Changed { applied: !writer.dry_run, ..expected }))
 }
 
 /// The first step of a drill, if the drill can succeed.
 fn evacuation(cluster: &mut Cluster, cib: &Doc, name: &str) -> anyhow::Result<Operation> {
     drill::check(cluster, name)?;
-    node::set(cib, &cluster.info()?, name, "standby", "on")
+    Command::Node(name.to_owned(), NodeAction::Standby).operation(cib, &cluster.info()?)
 }
 
 #[cfg(test)]

@@ -10,6 +10,8 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use utoipa::IntoParams;
 
+use crate::app::App;
+use crate::caller::{Caller, Writer};
 use crate::problem::Problem;
 
 /// A JSON body.
@@ -52,7 +54,7 @@ pub(super) fn reject_masked_secrets<'a>(
 }
 
 /// Write options.
-#[derive(Clone, Debug, Default, Deserialize, IntoParams)]
+#[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 // Reject unknown parameters, so that a misspelt `dry_run` does not apply the change.
 #[serde(deny_unknown_fields)]
@@ -60,19 +62,15 @@ pub(crate) struct WriteOptions {
     /// Report the effects without applying the change.
     #[serde(default)]
     pub(crate) dry_run: bool,
-    /// The expected configuration version.
-    #[serde(skip)]
-    #[param(ignore)]
-    pub(crate) version: Option<String>,
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for WriteOptions {
+impl FromRequestParts<App> for Writer {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<WriteOptions, Problem> {
-        let Params(write_options) =
-            Params::<WriteOptions>::from_request_parts(parts, state).await?;
-        Ok(WriteOptions { version: expected_version(parts), ..write_options })
+    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Writer, Problem> {
+        let caller = Caller::from_request_parts(parts, app).await?;
+        let Params(WriteOptions { dry_run }) = Params::from_request_parts(parts, app).await?;
+        Ok(Writer { caller, dry_run, version: expected_version(parts) })
     }
 }
 
@@ -82,11 +80,8 @@ fn expected_version(parts: &Parts) -> Option<String> {
     version.filter(|text| *text != "*").map(str::to_owned)
 }
 
-/// Options for applying a configuration or reverting a change.
-pub(crate) struct RestoreOptions {
-    pub(crate) write_options: WriteOptions,
-    pub(crate) resets_agent_state: bool,
-}
+/// A writer that applies a configuration or reverts a change, and whether it resets the agents' state.
+pub(crate) struct Restorer(pub(crate) Writer, pub(crate) bool);
 
 /// The query parameters of such a change.
 #[derive(Deserialize, IntoParams)]
@@ -102,21 +97,21 @@ pub(crate) struct RestoringQuery {
     reset_agent_state: bool,
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for RestoreOptions {
+impl FromRequestParts<App> for Restorer {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<RestoreOptions, Problem> {
-        let Params(query) = Params::<RestoringQuery>::from_request_parts(parts, state).await?;
-        let write_options =
-            WriteOptions { dry_run: query.dry_run, version: expected_version(parts) };
-        Ok(RestoreOptions { write_options, resets_agent_state: query.reset_agent_state })
+    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Restorer, Problem> {
+        let caller = Caller::from_request_parts(parts, app).await?;
+        let Params(query) = Params::<RestoringQuery>::from_request_parts(parts, app).await?;
+        let writer = Writer { caller, dry_run: query.dry_run, version: expected_version(parts) };
+        Ok(Restorer(writer, query.reset_agent_state))
     }
 }
 
 /// The `If-Match` header, for the API description.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
-#[expect(dead_code, reason = "it only describes what `Manner` reads")]
+#[expect(dead_code, reason = "it only describes what `Writer` reads")]
 pub(crate) struct IfMatch {
     /// The expected configuration version (`ETag`). If the configuration is newer, nothing is changed (412).
     #[param(rename = "If-Match", required = false)]

@@ -2,26 +2,21 @@
 
 use std::collections::BTreeMap;
 
+use admin_ops::command::{Command, NodeAction};
 use admin_ops::{Cluster, absence, fencing, node, status};
-use anyhow::{bail, ensure};
-use axum::Json;
-use axum::extract::{Path, State};
+use anyhow::bail;
+use axum::extract::Path;
 use cib_store::Operation;
-use cib_xml::Doc;
 use crm_api::{Request, Response};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::change::{self, ChangeResponse, Changed, Outcome};
 use super::input::{Body, IfMatch, WriteOptions};
+use super::outcome::Outcome;
 use super::shape;
 use super::status::Absence;
-use crate::access::User;
-use crate::app::App;
+use crate::caller::{Caller, ChangeResponse, Reply, Writer};
 use crate::problem::Problem;
-
-/// Timeout per fencing attempt, in milliseconds.
-const FENCE_MS: u64 = 50_000;
 
 /// A node.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -55,8 +50,8 @@ pub(crate) struct Node {
 #[utoipa::path(get, path = "/api/v1/nodes", operation_id = "list_nodes", tag = "nodes", responses(
     (status = 200, description = "The nodes", body = Vec<Node>),
 ))]
-pub(crate) async fn list(State(app): State<App>, user: User) -> Result<Json<Vec<Node>>, Problem> {
-    let all = app.daemon.run(&user.name, |cluster| {
+pub(crate) async fn list(caller: Caller) -> Reply<Vec<Node>> {
+    let all = caller.reply(|cluster| {
         let (info, view) = (cluster.info()?, status::view_of(cluster.cib()?));
         let nodes = view.nodes.iter().map(|node| {
             let id = |rsc: &usize| view.resources[*rsc].id.to_string();
@@ -77,7 +72,7 @@ pub(crate) async fn list(State(app): State<App>, user: User) -> Result<Json<Vec<
         });
         Ok(nodes.collect())
     });
-    all.await.map(Json)
+    all.await
 }
 
 /// Values to set. `null` removes a value, and omitted ones are unchanged.
@@ -93,130 +88,36 @@ pub(crate) struct Update {
 #[utoipa::path(patch, path = "/api/v1/nodes/{name}", operation_id = "update_node", tag = "nodes", request_body = Update,
     params(("name" = String, Path, description = "The node name"), WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn update(
-    State(app): State<App>,
-    user: User,
+    writer: Writer,
     Path(name): Path<String>,
-    write_options: WriteOptions,
     Body(update): Body<Update>,
 ) -> ChangeResponse {
-    change::make(&app, &user, write_options, move |cluster, cib| {
-        let info = cluster.info()?;
-        node::id(cib, &info, &name)?;
-        let steps = update.attributes.iter().filter_map(|(attribute, value)| {
-            let value = value.as_deref().unwrap_or_default();
-            match node::set(cib, &info, &name, attribute, value) {
-                // Removing an unset attribute is a no-op.
-                Err(_) if value.is_empty() => None,
-                step => Some(step),
-            }
-        });
-        Ok(Operation::Transaction(steps.collect::<anyhow::Result<_>>()?))
-    })
-    .await
-}
-
-/// An action on a node.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[serde(tag = "action", rename_all = "kebab-case")]
-#[schema(as = NodeAction)]
-pub(crate) enum Order {
-    /// Move all resources off the node, and keep them off.
-    Standby,
-    /// Allow resources to run on the node again.
-    Unstandby,
-    /// Stop managing all resources on the node.
-    Maintenance,
-    /// Resume managing the node's resources.
-    Unmaintenance,
-    /// Power-cycle the node with its fence devices. Its resources are recovered elsewhere.
-    Fence,
-    /// Confirm that the node is down, so that its resources are recovered. If it is still running,
-    /// they run twice and data is lost.
-    ConfirmFenced {
-        /// Confirms that an operator has verified that the node is down.
-        i_have_checked: bool,
-    },
+    writer
+        .change(move |cluster, cib| {
+            let info = cluster.info()?;
+            node::id(cib, &info, &name)?;
+            let steps = update.attributes.iter().filter_map(|(attribute, value)| {
+                let value = value.as_deref().unwrap_or_default();
+                match node::set(cib, &info, &name, attribute, value) {
+                    // Removing an unset attribute is a no-op.
+                    Err(_) if value.is_empty() => None,
+                    step => Some(step),
+                }
+            });
+            Ok(Operation::Transaction(steps.collect::<anyhow::Result<_>>()?))
+        })
+        .await
 }
 
 /// Put a node into standby or maintenance and back, fence it, or confirm that it is down.
-#[utoipa::path(post, path = "/api/v1/nodes/{name}/actions", operation_id = "act_on_node", tag = "nodes", request_body = Order,
+#[utoipa::path(post, path = "/api/v1/nodes/{name}/actions", operation_id = "act_on_node", tag = "nodes", request_body = NodeAction,
     params(("name" = String, Path, description = "The node name"), WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn act(
-    State(app): State<App>,
-    user: User,
+    writer: Writer,
     Path(name): Path<String>,
-    write_options: WriteOptions,
-    Body(order): Body<Order>,
+    Body(action): Body<NodeAction>,
 ) -> ChangeResponse {
-    let (attribute, value) = match order {
-        Order::Standby => ("standby", "on"),
-        Order::Unstandby => ("standby", ""),
-        Order::Maintenance => ("maintenance", "true"),
-        Order::Unmaintenance => ("maintenance", ""),
-        Order::Fence => {
-            let fence = |target: String| {
-                let (action, timeout_ms) = ("reboot".to_owned(), FENCE_MS);
-                Ok(Request::Fence { target, action, timeout_ms, delay_ms: Some(0), tag: None })
-            };
-            return fence_or_confirm(&app, &user, name, write_options, fence).await;
-        }
-        Order::ConfirmFenced { i_have_checked } => {
-            let confirm = move |target: String| {
-                ensure!(
-                    i_have_checked,
-                    "if {target} is still running, its resources will run twice and data will be lost; \
-                     make sure that it is powered off, then repeat with i_have_checked"
-                );
-                Ok(Request::ConfirmFenced { target })
-            };
-            return fence_or_confirm(&app, &user, name, write_options, confirm).await;
-        }
-    };
-    change::make(&app, &user, write_options, move |cluster, cib| {
-        let info = cluster.info()?;
-        node::id(cib, &info, &name)?;
-        match node::set(cib, &info, &name, attribute, value) {
-            Err(_) if attribute == "standby" && value.is_empty() && is_standby(cib, &name) => bail!(
-                "{name} is in standby because of a failure, or until it restarts: clear the failures of \
-                 its resources, or run 'crm_standby --node {name} --lifetime reboot --delete'"
-            ),
-            // Removing an unset attribute is a no-op.
-            Err(_) if value.is_empty() => Ok(Operation::Transaction(Vec::new())),
-            result => result,
-        }
-    })
-    .await
-}
-
-fn is_standby(cib: &Doc, name: &str) -> bool {
-    status::view_of(cib.clone()).nodes.iter().any(|node| *node.name == *name && node.standby)
-}
-
-/// Sends the request that fences a node or confirms it as down.
-async fn fence_or_confirm(
-    app: &App,
-    user: &User,
-    name: String,
-    write_options: WriteOptions,
-    request: impl FnOnce(String) -> anyhow::Result<Request> + Send + 'static,
-) -> ChangeResponse {
-    let has_full_access = app.daemon.has_full_access(&user.name).await?;
-    let done = app.daemon.run(&user.name, move |cluster| {
-        let cib: Doc = change::read(cluster)?;
-        node::id(&cib, &cluster.info()?, &name)?;
-        change::check_version(&write_options, &cib)?;
-        let effects = fencing::effects_of_loss(&cib, &name);
-        if !write_options.dry_run {
-            cluster.ask(request(name)?)?;
-        }
-        Ok(Changed {
-            applied: !write_options.dry_run,
-            effects: Some(effects).filter(|_| has_full_access),
-            version: change::version(&cib),
-            ..Changed::default()
-        })
-    });
-    change::answer(done.await?)
+    writer.command(Command::Node(name, action)).await
 }
 
 /// Fence devices and fencing history.
@@ -280,8 +181,8 @@ pub(crate) struct Trouble {
 #[utoipa::path(get, path = "/api/v1/fencing", operation_id = "show_fencing", tag = "nodes", responses(
     (status = 200, description = "The fencing status", body = Fencing),
 ))]
-pub(crate) async fn fencing(State(app): State<App>, user: User) -> Result<Json<Fencing>, Problem> {
-    let all = app.daemon.run(&user.name, |cluster| {
+pub(crate) async fn fencing(caller: Caller) -> Reply<Fencing> {
+    let all = caller.reply(|cluster| {
         let Response::Devices(devices) = cluster.ask(Request::FencingDevices { target: None })?
         else {
             bail!("unexpected response from the daemon");
@@ -289,7 +190,7 @@ pub(crate) async fn fencing(State(app): State<App>, user: User) -> Result<Json<F
         let history = shape(&fencing::history(cluster)?)?;
         Ok(Fencing { devices, history, readiness: shape(&cluster.readiness()?)? })
     });
-    all.await.map(Json)
+    all.await
 }
 
 /// Quorum, and this node's connectivity to the others.
@@ -371,11 +272,8 @@ pub(crate) struct Link {
     (status = 200, description = "Members, votes and links", body = Membership),
     (status = 403, description = "The user is restricted by ACLs", body = Problem),
 ))]
-pub(crate) async fn membership(
-    State(app): State<App>,
-    user: User,
-) -> Result<Json<Membership>, Problem> {
-    let seen = app.daemon.run(&user.name, |cluster: &mut Cluster| {
+pub(crate) async fn membership(caller: Caller) -> Reply<Membership> {
+    let seen = caller.reply(|cluster: &mut Cluster| {
         let ring = cluster.membership()?;
         let info = cluster.info()?;
         let absences = shape(&absence::latest(cluster, &info)?)?;
@@ -397,5 +295,5 @@ pub(crate) async fn membership(
             absences,
         })
     });
-    seen.await.map(Json)
+    seen.await
 }

@@ -2,14 +2,12 @@
 
 use admin_ops::relations;
 use admin_ops::status::view_of;
-use axum::Json;
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::shape;
-use crate::access::User;
-use crate::app::App;
+use crate::caller::{Caller, Reply};
 use crate::problem::Problem;
 
 /// A resource's relations to other resources.
@@ -46,28 +44,18 @@ pub(crate) struct FailCount {
         (status = 404, description = "The resource does not exist", body = Problem),
     )
 )]
-pub(crate) async fn show(
-    State(app): State<App>,
-    user: User,
-    Path(id): Path<String>,
-) -> Result<Json<Relations>, Problem> {
-    let found =
-        app.daemon.run(&user.name, move |cluster| shape(&relations::of(&cluster.cib()?, &id)?));
-    found.await.map(Json)
+pub(crate) async fn show(caller: Caller, Path(id): Path<String>) -> Reply<Relations> {
+    caller.reply(move |cluster| shape(&relations::of(&cluster.cib()?, &id)?)).await
 }
 
 /// Resource fail counts, which persist until a cleanup.
 #[utoipa::path(get, path = "/api/v1/fail-counts", operation_id = "list_fail_counts", tag = "resources", responses(
     (status = 200, description = "The non-zero fail counts", body = Vec<FailCount>),
 ))]
-pub(crate) async fn fail_counts(
-    State(app): State<App>,
-    user: User,
-) -> Result<Json<Vec<FailCount>>, Problem> {
-    let all = app.daemon.run(&user.name, |cluster| {
-        shape(&relations::fail_counts(&view_of(cluster.cib()?), None, None))
-    });
-    all.await.map(Json)
+pub(crate) async fn fail_counts(caller: Caller) -> Reply<Vec<FailCount>> {
+    let all = caller
+        .reply(|cluster| shape(&relations::fail_counts(&view_of(cluster.cib()?), None, None)));
+    all.await
 }
 
 #[cfg(test)]

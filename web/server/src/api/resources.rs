@@ -1,28 +1,21 @@
 //! Resources.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use admin_ops::disruption::DisruptionPolicy;
-use admin_ops::edit::{pairs_of, shown_pairs_of};
+use admin_ops::command::{Command, ResourceAction};
+use admin_ops::edit::{self, pairs_of, shown_pairs_of};
 use admin_ops::entry;
-use admin_ops::resource::{self, KINDS, Place, PlacementKind, find};
-use axum::Json;
-use axum::extract::{Path, State};
-use cib_store::Operation;
-use cib_xml::{Doc, Node};
+use admin_ops::resource::{self, KINDS, Place, find};
+use axum::extract::Path;
+use cib_xml::Node;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::change::{self, ChangeResponse, Changed, Outcome};
-use super::input::{Body, IfMatch, WriteOptions, reject_masked_secrets};
+use super::input::{Body, IfMatch, Params, WriteOptions, reject_masked_secrets};
+use super::outcome::Outcome;
 use super::shape;
-use crate::access::User;
-use crate::app::App;
+use crate::caller::{Caller, ChangeResponse, Reply, Writer};
 use crate::problem::Problem;
-
-/// Stop timeout during a restart.
-const STOP_TIME: Duration = Duration::from_secs(50);
 
 /// A configured resource.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -99,55 +92,19 @@ pub(crate) struct Update {
     meta: BTreeMap<String, Option<String>>,
 }
 
-/// An action on a resource.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[serde(tag = "action", rename_all = "kebab-case")]
-#[schema(as = ResourceAction)]
-pub(crate) enum Order {
-    /// Start the resource.
-    Enable,
-    /// Stop the resource and keep it stopped.
-    Disable,
-    /// Resume managing the resource.
-    Manage,
-    /// Stop managing the resource, even if it fails.
-    Unmanage,
-    /// Move the resource to a node and keep it there until `clear`.
-    Move {
-        /// The node.
-        node: String,
-    },
-    /// Ban the resource from a node until `clear`.
-    Ban {
-        /// The node.
-        node: String,
-    },
-    /// Undo `move` and `ban`.
-    Clear,
-    /// Stop and start the resource.
-    Restart,
-    /// Clear the resource's failures and probe it again.
-    CleanUp {
-        /// Only on this node.
-        node: Option<String>,
-    },
+/// Formats a pair as a `NAME=VALUE` argument.
+fn word(name: &str, value: &str) -> anyhow::Result<String> {
+    anyhow::ensure!(!name.is_empty() && !name.contains('='), "'{name}' is not a valid name");
+    Ok(format!("{name}={value}"))
 }
 
-/// Formats pairs as `NAME=VALUE` arguments for the verbs.
 fn words(pairs: &BTreeMap<String, String>) -> anyhow::Result<Vec<String>> {
-    let options = pairs.iter().map(|(name, value)| (name, Some(value)));
-    changes(options)
+    pairs.iter().map(|(name, value)| word(name, value)).collect()
 }
 
 /// Like `words`, with an empty value for each removal.
-pub(super) fn changes<'a>(
-    pairs: impl Iterator<Item = (&'a String, Option<&'a String>)>,
-) -> anyhow::Result<Vec<String>> {
-    let word = |(name, value): (&String, Option<&String>)| {
-        anyhow::ensure!(!name.is_empty() && !name.contains('='), "'{name}' is not a valid name");
-        Ok(format!("{name}={}", value.map_or("", String::as_str)))
-    };
-    pairs.map(word).collect()
+pub(super) fn changes(pairs: &BTreeMap<String, Option<String>>) -> anyhow::Result<Vec<String>> {
+    pairs.iter().map(|(name, value)| word(name, value.as_deref().unwrap_or_default())).collect()
 }
 
 fn configured(node: Node<'_>) -> Configured {
@@ -175,16 +132,13 @@ fn configured(node: Node<'_>) -> Configured {
 #[utoipa::path(get, path = "/api/v1/resources", operation_id = "list_resources", tag = "resources", responses(
     (status = 200, description = "All resources, groups before their members", body = Vec<Configured>),
 ))]
-pub(crate) async fn list(
-    State(app): State<App>,
-    user: User,
-) -> Result<Json<Vec<Configured>>, Problem> {
-    let all = app.daemon.run(&user.name, |cluster| {
+pub(crate) async fn list(caller: Caller) -> Reply<Vec<Configured>> {
+    let all = caller.reply(|cluster| {
         let cib = cluster.cib()?;
         let all = resource::resources(&cib).into_iter().flat_map(|section| section.descendants());
         Ok(all.filter(|node| KINDS.contains(&node.name())).map(configured).collect())
     });
-    all.await.map(Json)
+    all.await
 }
 
 /// A configured resource.
@@ -195,181 +149,77 @@ pub(crate) async fn list(
         (status = 404, description = "The resource does not exist", body = Problem),
     )
 )]
-pub(crate) async fn show(
-    State(app): State<App>,
-    user: User,
-    Path(id): Path<String>,
-) -> Result<Json<Configured>, Problem> {
-    let found = move |cluster: &mut admin_ops::Cluster| Ok(configured(find(&cluster.cib()?, &id)?));
-    app.daemon.run(&user.name, found).await.map(Json)
+pub(crate) async fn show(caller: Caller, Path(id): Path<String>) -> Reply<Configured> {
+    caller.reply(move |cluster| Ok(configured(find(&cluster.cib()?, &id)?))).await
 }
 
 /// Create a resource.
 #[utoipa::path(post, path = "/api/v1/resources", operation_id = "create_resource", tag = "resources", request_body = New,
     params(WriteOptions, IfMatch), responses(Outcome))]
-pub(crate) async fn create(
-    State(app): State<App>,
-    user: User,
-    write_options: WriteOptions,
-    Body(new): Body<New>,
-) -> ChangeResponse {
-    change::make(&app, &user, write_options, move |_, cib| {
-        let mut all = words(&new.parameters)?;
-        for action in &new.operations {
-            all.extend(["op".to_owned(), action.name.clone()]);
-            all.extend(words(&action.options)?);
-        }
-        all.push("meta".to_owned());
-        all.extend(words(&new.meta)?);
-        let doc = resource::primitive(&new.id, &new.agent, &all, new.disabled)?;
-        let place = match &new.group {
-            Some(_) if new.clone || new.promotable => {
-                anyhow::bail!("a member of a group cannot be a clone: clone the group")
+pub(crate) async fn create(writer: Writer, Body(new): Body<New>) -> ChangeResponse {
+    writer
+        .change(move |_, cib| {
+            let mut all = words(&new.parameters)?;
+            for action in &new.operations {
+                all.extend(["op".to_owned(), action.name.clone()]);
+                all.extend(words(&action.options)?);
             }
-            Some(group) => Place::Group(group),
-            None if new.promotable => Place::Promotable,
-            None if new.clone => Place::Clone,
-            None => Place::Alone,
-        };
-        resource::create(cib, &doc, place)
-    })
-    .await
+            all.push("meta".to_owned());
+            all.extend(words(&new.meta)?);
+            let place = match &new.group {
+                Some(_) if new.clone || new.promotable => {
+                    anyhow::bail!("a member of a group cannot be a clone: clone the group")
+                }
+                Some(group) => Place::Group(group),
+                None if new.promotable => Place::Promotable,
+                None if new.clone => Place::Clone,
+                None => Place::Alone,
+            };
+            resource::create(cib, &place.primitive(&new.id, &new.agent, &all, new.disabled)?, place)
+        })
+        .await
 }
 
 /// Change parameters and meta-attributes of a resource.
 #[utoipa::path(patch, path = "/api/v1/resources/{id}", operation_id = "update_resource", tag = "resources", request_body = Update,
     params(("id" = String, Path, description = "The resource id"), WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn update(
-    State(app): State<App>,
-    user: User,
+    writer: Writer,
     Path(id): Path<String>,
-    write_options: WriteOptions,
     Body(update): Body<Update>,
 ) -> ChangeResponse {
-    change::make(&app, &user, write_options, move |_, cib| {
-        let parameters = update.parameters.iter();
-        reject_masked_secrets(
-            parameters.filter_map(|(name, value)| Some((&**name, value.as_deref()?))),
-        )?;
-        let mut steps = Vec::new();
-        for (block, pairs) in
-            [("instance_attributes", &update.parameters), ("meta_attributes", &update.meta)]
-        {
-            let pairs = changes(pairs.iter().map(|(name, value)| (name, value.as_ref())))?;
-            if let Some(Operation::Transaction(more)) = resource::set(cib, &id, block, &pairs)? {
-                steps.extend(more);
-            }
-        }
-        Ok(Operation::Transaction(steps))
-    })
-    .await
+    writer
+        .change(move |_, cib| {
+            let parameters = update.parameters.iter();
+            reject_masked_secrets(
+                parameters.filter_map(|(name, value)| Some((&**name, value.as_deref()?))),
+            )?;
+            let set = |block, pairs| anyhow::Ok(resource::set(cib, &id, block, &changes(pairs)?)?);
+            let steps = [
+                set("instance_attributes", &update.parameters)?,
+                set("meta_attributes", &update.meta)?,
+            ];
+            Ok(edit::all(steps.into_iter().flatten()))
+        })
+        .await
 }
 
 /// Delete a resource and all constraints on it.
 #[utoipa::path(delete, path = "/api/v1/resources/{id}", operation_id = "delete_resource", tag = "resources",
     params(("id" = String, Path, description = "The resource id"), WriteOptions, IfMatch), responses(Outcome))]
-pub(crate) async fn delete(
-    State(app): State<App>,
-    user: User,
-    Path(id): Path<String>,
-    write_options: WriteOptions,
-) -> ChangeResponse {
-    change::make(&app, &user, write_options, move |_, cib| resource::delete(cib, &id)).await
+pub(crate) async fn delete(writer: Writer, Path(id): Path<String>) -> ChangeResponse {
+    writer.change(move |_, cib| resource::delete(cib, &id)).await
 }
 
 /// Start, stop, move or restart a resource, or clear its failures.
-#[utoipa::path(post, path = "/api/v1/resources/{id}/actions", operation_id = "act_on_resource", tag = "resources", request_body = Order,
+#[utoipa::path(post, path = "/api/v1/resources/{id}/actions", operation_id = "act_on_resource", tag = "resources", request_body = ResourceAction,
     params(("id" = String, Path, description = "The resource id"), WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn act(
-    State(app): State<App>,
-    user: User,
+    writer: Writer,
     Path(id): Path<String>,
-    write_options: WriteOptions,
-    Body(order): Body<Order>,
+    Body(action): Body<ResourceAction>,
 ) -> ChangeResponse {
-    let meta = match order {
-        Order::Enable => "target-role=",
-        Order::Disable => "target-role=Stopped",
-        Order::Manage => "is-managed=",
-        Order::Unmanage => "is-managed=false",
-        Order::Restart if write_options.dry_run => {
-            // A restart affects the same resources as disabling would.
-            "target-role=Stopped"
-        }
-        Order::Restart => return restart(&app, &user, id, write_options).await,
-        Order::CleanUp { node } => return clean_up(&app, &user, id, node, write_options).await,
-        Order::Move { node } => {
-            return place(&app, &user, id, node, PlacementKind::Prefer, write_options).await;
-        }
-        Order::Ban { node } => {
-            return place(&app, &user, id, node, PlacementKind::Ban, write_options).await;
-        }
-        Order::Clear => {
-            let plan = move |_: &mut _, cib: &Doc| {
-                find(cib, &id)?;
-                resource::clear(cib, &id)
-            };
-            return change::make(&app, &user, write_options, plan).await;
-        }
-    };
-    let plan = move |_: &mut _, cib: &Doc| {
-        let operation = resource::set(cib, &id, "meta_attributes", &[meta.to_owned()])?;
-        Ok(operation.unwrap_or(Operation::Transaction(Vec::new())))
-    };
-    change::make(&app, &user, write_options, plan).await
-}
-
-async fn place(
-    app: &App,
-    user: &User,
-    id: String,
-    node: String,
-    placement_kind: PlacementKind,
-    write_options: WriteOptions,
-) -> ChangeResponse {
-    change::make(app, user, write_options, move |cluster, cib| {
-        resource::place(cib, &cluster.info()?, &id, &node, placement_kind)
-    })
-    .await
-}
-
-async fn restart(
-    app: &App,
-    user: &User,
-    id: String,
-    write_options: WriteOptions,
-) -> ChangeResponse {
-    let done = app.daemon.run(&user.name, move |cluster| {
-        let cib = change::read(cluster)?;
-        find(&cib, &id)?;
-        change::check_version(&write_options, &cib)?;
-        resource::restart(cluster, &id, STOP_TIME, DisruptionPolicy::NOW)?;
-        let version = change::version(&change::read(cluster)?);
-        Ok(Changed { applied: true, version, ..Changed::default() })
-    });
-    change::answer(done.await?)
-}
-
-async fn clean_up(
-    app: &App,
-    user: &User,
-    id: String,
-    node: Option<String>,
-    write_options: WriteOptions,
-) -> ChangeResponse {
-    let done = app.daemon.run(&user.name, move |cluster| {
-        let cib = change::read(cluster)?;
-        find(&cib, &id)?;
-        change::check_version(&write_options, &cib)?;
-        let mut warnings = Vec::new();
-        match write_options.dry_run {
-            true => warnings.push("subsequent actions depend on the probe results".to_owned()),
-            false => resource::clean_up(cluster, Some(&id), node)?,
-        }
-        let version = change::version(&cib);
-        Ok(Changed { applied: !write_options.dry_run, warnings, version, ..Changed::default() })
-    });
-    change::answer(done.await?)
+    writer.command(Command::Resource(id, action)).await
 }
 
 /// Explains a resource's placement.
@@ -467,13 +317,12 @@ pub(crate) struct ExplainQuery {
     )
 )]
 pub(crate) async fn explain(
-    State(app): State<App>,
-    user: User,
+    caller: Caller,
     Path(id): Path<String>,
-    super::input::Params(question): super::input::Params<ExplainQuery>,
-) -> Result<Json<Explanation>, Problem> {
-    let explained = app.daemon.run(&user.name, move |cluster| {
+    Params(question): Params<ExplainQuery>,
+) -> Reply<Explanation> {
+    let explained = caller.reply(move |cluster| {
         shape(&admin_ops::explain::of(cluster.cib()?, &id, question.node.as_deref())?)
     });
-    explained.await.map(Json)
+    explained.await
 }

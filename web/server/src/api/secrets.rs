@@ -2,16 +2,12 @@
 
 use admin_ops::edit::pairs_of;
 use admin_ops::resource;
-use axum::Json;
-use axum::extract::State;
 use cib_xml::Doc;
 use crm_api::secret::MARK;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::access::User;
-use crate::app::App;
-use crate::problem::Problem;
+use crate::caller::{Caller, Reply};
 
 /// A parameter whose value is a secret.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -38,8 +34,8 @@ fn all(cib: &Doc) -> Vec<Named> {
 #[utoipa::path(get, path = "/api/v1/secrets", operation_id = "list_secrets", tag = "secrets", responses(
     (status = 200, description = "The parameter names, without the values", body = Vec<Named>),
 ))]
-pub(crate) async fn list(State(app): State<App>, user: User) -> Result<Json<Vec<Named>>, Problem> {
-    app.daemon.run(&user.name, |cluster| Ok(all(&cluster.cib()?))).await.map(Json)
+pub(crate) async fn list(caller: Caller) -> Reply<Vec<Named>> {
+    caller.reply(|cluster| Ok(all(&cluster.cib()?))).await
 }
 
 #[cfg(test)]

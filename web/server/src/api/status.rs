@@ -1,13 +1,10 @@
 //! The state of the cluster, as `systole status --json` prints it.
 
-use axum::Json;
-use axum::extract::State;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::shape;
-use crate::access::User;
-use crate::app::App;
+use crate::caller::{Caller, Reply};
 use crate::problem::Problem;
 
 /// The cluster status, as visible to the user.
@@ -144,12 +141,6 @@ pub(crate) struct Fencing {
         (status = 503, description = "The cluster is unavailable", body = Problem),
     )
 )]
-pub(crate) async fn status(State(app): State<App>, user: User) -> Result<Json<Status>, Problem> {
-    of(&app, &user).await.map(Json)
-}
-
-/// The cluster status for a user.
-pub(crate) async fn of(app: &App, user: &User) -> Result<Status, Problem> {
-    let work = |cluster: &mut _| shape(&admin_ops::status::of(cluster)?);
-    app.daemon.run(&user.name, work).await
+pub(crate) async fn status(caller: Caller) -> Reply<Status> {
+    caller.reply(|cluster| shape(&admin_ops::status::of(cluster)?)).await
 }

@@ -5,18 +5,15 @@ use std::collections::BTreeMap;
 use admin_base::tickets;
 use admin_ops::edit::no_such;
 use anyhow::ensure;
-use axum::Json;
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use cib_store::Operation;
 use cib_xml::Doc;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::change::{self, ChangeResponse, Outcome};
 use super::input::{Body, IfMatch, WriteOptions};
-use crate::access::User;
-use crate::app::App;
-use crate::problem::Problem;
+use super::outcome::Outcome;
+use crate::caller::{Caller, ChangeResponse, Reply, Writer};
 
 /// A ticket.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -83,39 +80,33 @@ fn plan(cib: &Doc, id: &str, order: &Order) -> anyhow::Result<Operation> {
 #[utoipa::path(get, path = "/api/v1/tickets", operation_id = "list_tickets", tag = "tickets", responses(
     (status = 200, description = "The tickets that have a state or are referenced by constraints", body = Vec<Ticket>),
 ))]
-pub(crate) async fn list(State(app): State<App>, user: User) -> Result<Json<Vec<Ticket>>, Problem> {
-    app.daemon.run(&user.name, |cluster| Ok(all(&cluster.cib()?))).await.map(Json)
+pub(crate) async fn list(caller: Caller) -> Reply<Vec<Ticket>> {
+    caller.reply(|cluster| Ok(all(&cluster.cib()?))).await
 }
 
 /// Grant a ticket to this cluster, revoke it, or put it into standby and back.
 #[utoipa::path(post, path = "/api/v1/tickets/{id}/actions", operation_id = "act_on_ticket", tag = "tickets", request_body = Order,
     params(("id" = String, Path, description = "The ticket id"), WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn act(
-    State(app): State<App>,
-    user: User,
+    writer: Writer,
     Path(id): Path<String>,
-    write_options: WriteOptions,
     Body(order): Body<Order>,
 ) -> ChangeResponse {
-    change::make(&app, &user, write_options, move |_, cib| plan(cib, &id, &order)).await
+    writer.change(move |_, cib| plan(cib, &id, &order)).await
 }
 
 /// Delete the state of a ticket that is not granted to this cluster.
 #[utoipa::path(delete, path = "/api/v1/tickets/{id}", operation_id = "delete_ticket", tag = "tickets",
     params(("id" = String, Path, description = "The ticket id"), WriteOptions, IfMatch), responses(Outcome))]
-pub(crate) async fn delete(
-    State(app): State<App>,
-    user: User,
-    Path(id): Path<String>,
-    write_options: WriteOptions,
-) -> ChangeResponse {
-    change::make(&app, &user, write_options, move |_, cib| {
-        let known = all(cib).into_iter().find(|ticket| ticket.id == id);
-        let known = known.ok_or_else(|| no_such(format!("ticket '{id}' does not exist")))?;
-        ensure!(!known.granted, "ticket {id} is granted to this cluster: revoke it first");
-        Ok(tickets::forget(&id))
-    })
-    .await
+pub(crate) async fn delete(writer: Writer, Path(id): Path<String>) -> ChangeResponse {
+    writer
+        .change(move |_, cib| {
+            let known = all(cib).into_iter().find(|ticket| ticket.id == id);
+            let known = known.ok_or_else(|| no_such(format!("ticket '{id}' does not exist")))?;
+            ensure!(!known.granted, "ticket {id} is granted to this cluster: revoke it first");
+            Ok(tickets::forget(&id))
+        })
+        .await
 }
 
 #[cfg(test)]

@@ -1,8 +1,7 @@
 //! Transitions: the cluster's reactions to changes and failures.
 
 use admin_ops::edit::no_such;
-use axum::Json;
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use crm_history::Entry;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -10,8 +9,7 @@ use utoipa::ToSchema;
 use super::configuration::HistoryLimit;
 use super::input::Params;
 use super::shape;
-use crate::access::User;
-use crate::app::App;
+use crate::caller::{Caller, Reply};
 use crate::problem::Problem;
 use crate::record;
 
@@ -83,15 +81,14 @@ pub(crate) struct Done {
     )
 )]
 pub(crate) async fn list(
-    State(app): State<App>,
-    user: User,
+    caller: Caller,
     Params(extent): Params<HistoryLimit>,
-) -> Result<Json<Vec<Transition>>, Problem> {
-    let all = app.daemon.run(&user.name, move |cluster| {
+) -> Reply<Vec<Transition>> {
+    let all = caller.reply(move |cluster| {
         let entries = record::entries(cluster, None, extent.limit())?;
         entries.iter().filter_map(from_record).collect()
     });
-    all.await.map(Json)
+    all.await
 }
 
 /// A transition.
@@ -103,18 +100,14 @@ pub(crate) async fn list(
         (status = 404, description = "This node has no record of the transition", body = Problem),
     )
 )]
-pub(crate) async fn show(
-    State(app): State<App>,
-    user: User,
-    Path(id): Path<String>,
-) -> Result<Json<Transition>, Problem> {
-    let found = app.daemon.run(&user.name, move |cluster| {
+pub(crate) async fn show(caller: Caller, Path(id): Path<String>) -> Reply<Transition> {
+    let found = caller.reply(move |cluster| {
         let entries = record::entries(cluster, Some(id.clone()), 1)?;
         entries.iter().find_map(from_record).unwrap_or_else(|| {
             Err(no_such(format!("this node has no record of a transition '{id}'")))
         })
     });
-    found.await.map(Json)
+    found.await
 }
 
 fn from_record(entry: &Entry) -> Option<anyhow::Result<Transition>> {

@@ -1,17 +1,14 @@
 //! Configuration checks and failure simulation.
 
 use admin_ops::{faults, settings, verify};
-use axum::Json;
-use axum::extract::State;
 use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use utoipa::{IntoParams, ToSchema};
 
 use super::input::Params;
-use super::{ensure_full_access, shape};
-use crate::access::User;
-use crate::app::App;
+use super::shape;
+use crate::caller::{Caller, Reply};
 use crate::problem::Problem;
 
 /// Only one request simulates failures at a time, because that takes up to several thousand plans.
@@ -83,17 +80,16 @@ pub(crate) struct SimulationOptions {
     )
 )]
 pub(crate) async fn verify(
-    State(app): State<App>,
-    user: User,
+    caller: Caller,
     Params(SimulationOptions { faults }): Params<SimulationOptions>,
-) -> Result<Json<Findings>, Problem> {
+) -> Reply<Findings> {
     let faults = faults.unwrap_or(0);
     if faults > 2 {
         let text =
             format!("faults={faults}: at most two simultaneous node failures can be simulated");
         return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, text));
     }
-    ensure_full_access(&app, &user).await?;
+    caller.ensure_full_access().await?;
     let turn = match faults {
         0 => None,
         _ => Some(SIMULATION_SLOT.try_acquire().map_err(|_| {
@@ -101,7 +97,7 @@ pub(crate) async fn verify(
             Problem::new(StatusCode::SERVICE_UNAVAILABLE, text).remedy("try again later")
         })?),
     };
-    let found = app.daemon.run(&user.name, move |cluster| {
+    let found = caller.reply(move |cluster| {
         // Hold the permit until the work ends, even if the request times out.
         let _turn = turn;
         let mut found = verify::Findings::of(cluster.cib()?, settings::without_effect_here());
@@ -110,7 +106,7 @@ pub(crate) async fn verify(
         }
         shape(&found)
     });
-    found.await.map(Json)
+    found.await
 }
 
 #[cfg(test)]

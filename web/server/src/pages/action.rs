@@ -3,18 +3,19 @@
 //! Both steps use the same URL: `GET` shows the effects, and its form submits the configuration version they
 //! were predicted for. If the version has changed, the preview is shown again.
 
+use admin_ops::change::Changed;
+use admin_ops::command::{Command, NodeAction, ResourceAction};
 use askama::Template;
-use axum::Json;
 use axum::extract::{Form, FromRequest, Path, Request, State as Shared};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use serde::Deserialize;
 
 use super::frame::{ConsoleUser, Frame, PageError, render};
-use crate::api::change::{ChangeResponse, Changed};
-use crate::api::input::{Body, Params, RestoreOptions, WriteOptions};
-use crate::api::{configuration, nodes, resources};
+use crate::access::User;
+use crate::api::input::Params;
 use crate::app::App;
+use crate::caller::{Caller, ChangeResponse, Writer, Written};
 use crate::problem::Problem;
 
 /// Query string added when the configuration changed during the preview.
@@ -34,8 +35,8 @@ struct Page {
     change: Changed,
 }
 
-/// A description of the action.
-struct Plan {
+/// The texts of a preview.
+struct Description {
     title: String,
     /// A note on effects that the prediction does not show.
     note: &'static str,
@@ -73,18 +74,36 @@ impl FromRequest<App> for ActionRequest {
 }
 
 impl ActionRequest {
-    fn write_options(&self) -> WriteOptions {
-        WriteOptions { dry_run: self.agreed.is_none(), version: self.agreed.clone() }
+    fn writer(&self, app: &App, user: User) -> Writer {
+        Writer {
+            caller: Caller::new(app, user),
+            dry_run: self.agreed.is_none(),
+            version: self.agreed.clone(),
+        }
+    }
+
+    /// Previews or executes a command.
+    async fn run(
+        self,
+        app: &App,
+        user: User,
+        command: Command,
+        back: String,
+    ) -> Result<Response, PageError> {
+        let (title, note, acts) = (command.to_string(), command.note(), command.is_cleanup());
+        let frame = Frame::new(app, &user, "overview");
+        let answer = self.writer(app, user).command(command).await;
+        self.respond(frame, Description { title, note, back, acts }, answer)
     }
 
     fn respond(
         self,
         frame: Frame,
-        plan: Plan,
+        description: Description,
         answer: ChangeResponse,
     ) -> Result<Response, PageError> {
         let change = match answer {
-            Ok((_, Json(change))) => change,
+            Ok(Written(change)) => change,
             Err(problem) if problem.code() == StatusCode::PRECONDITION_FAILED => {
                 let path = self.path.trim_end_matches(OUTDATED).trim_end_matches(['?', '&']);
                 let sign = if path.contains('?') { '&' } else { '?' };
@@ -92,7 +111,7 @@ impl ActionRequest {
             }
             Err(problem) => return Err(problem.into()),
         };
-        let Plan { title, note, back, acts } = plan;
+        let Description { title, note, back, acts } = description;
         if self.agreed.is_some() {
             // Only configuration changes can be undone.
             let id = if change.changes.is_empty() { "" } else { &change.version };
@@ -117,42 +136,11 @@ pub(super) async fn resource(
     Shared(app): Shared<App>,
     ConsoleUser(user): ConsoleUser,
     Path(id): Path<String>,
-    Params(order): Params<resources::Order>,
+    Params(action): Params<ResourceAction>,
     step: ActionRequest,
 ) -> Result<Response, PageError> {
-    use resources::Order;
-    let title = match &order {
-        Order::Enable => format!("Start {id}"),
-        Order::Disable => format!("Stop {id}, and keep it stopped"),
-        Order::Manage => format!("Resume managing {id}"),
-        Order::Unmanage => format!("Stop managing {id}"),
-        Order::Move { node } => format!("Move {id} to {node}"),
-        Order::Ban { node } => format!("Ban {id} from {node}"),
-        Order::Clear => format!("Let the cluster choose the node for {id} again"),
-        Order::Restart => format!("Restart {id}"),
-        Order::CleanUp { .. } => format!("Clear the failures of {id}"),
-    };
-    let note = match &order {
-        Order::Restart => "The resource is stopped completely, then started again.",
-        Order::Unmanage => {
-            "The resource stays in its current state, and the cluster does not stop or \
-            recover it."
-        }
-        Order::Move { .. } => {
-            "The resource stays on that node until you let the cluster choose the node \
-            again."
-        }
-        Order::CleanUp { .. } => {
-            "The cluster clears the failures, probes the current state, and retries the failed operations."
-        }
-        _ => "",
-    };
-    let acts = matches!(order, Order::CleanUp { .. });
-    let plan = Plan { title, note, back: format!("/resources/{id}"), acts };
-    let (frame, id, write_options) =
-        (Frame::new(&app, &user, "overview"), Path(id), step.write_options());
-    let answer = resources::act(Shared(app), user, id, write_options, Body(order)).await;
-    step.respond(frame, plan, answer)
+    let back = format!("/resources/{id}");
+    step.run(&app, user, Command::Resource(id, action), back).await
 }
 
 /// Handles an action on a node.
@@ -160,37 +148,24 @@ pub(super) async fn node(
     Shared(app): Shared<App>,
     ConsoleUser(user): ConsoleUser,
     Path(name): Path<String>,
-    Params(order): Params<nodes::Order>,
+    Params(action): Params<NodeAction>,
     step: ActionRequest,
 ) -> Result<Response, PageError> {
-    use nodes::Order;
-    let (title, note) = match &order {
-        Order::Standby => (
-            format!("Move all resources off {name}"),
-            "The node remains a cluster member, but runs no resources until you take it out of standby.",
+    let (text, remedy) = match action {
+        NodeAction::Fence => (
+            "nodes can only be fenced from the command line",
+            format!("systole stonith fence {name}"),
         ),
-        Order::Unstandby => (format!("Let resources run on {name} again"), ""),
-        Order::Maintenance => (
-            format!("Put {name} into maintenance"),
-            "The node's resources keep running, but the cluster does not monitor or recover them.",
+        NodeAction::ConfirmFenced { .. } => (
+            "a node can only be confirmed as down from the command line",
+            format!("systole stonith confirm {name} --i-have-checked"),
         ),
-        Order::Unmaintenance => (format!("Take {name} out of maintenance"), ""),
-        Order::Fence => {
-            let text = "nodes can only be fenced from the command line";
-            let remedy = format!("systole stonith fence {name}");
-            return Err(Problem::new(StatusCode::NOT_FOUND, text).remedy(remedy).into());
-        }
-        Order::ConfirmFenced { .. } => {
-            let text = "a node can only be confirmed as down from the command line";
-            let remedy = format!("systole stonith confirm {name} --i-have-checked");
-            return Err(Problem::new(StatusCode::NOT_FOUND, text).remedy(remedy).into());
+        _ => {
+            let back = format!("/nodes/{name}");
+            return step.run(&app, user, Command::Node(name, action), back).await;
         }
     };
-    let plan = Plan { title, note, back: format!("/nodes/{name}"), acts: false };
-    let (frame, name, write_options) =
-        (Frame::new(&app, &user, "overview"), Path(name), step.write_options());
-    let answer = nodes::act(Shared(app), user, name, write_options, Body(order)).await;
-    step.respond(frame, plan, answer)
+    Err(Problem::new(StatusCode::NOT_FOUND, text).remedy(remedy).into())
 }
 
 /// Handles undoing a configuration change.
@@ -201,12 +176,10 @@ pub(super) async fn undo(
     step: ActionRequest,
 ) -> Result<Response, PageError> {
     let title = format!("Undo the change {id}");
-    let plan = Plan { title, note: "", back: "/history".to_owned(), acts: false };
+    let description = Description { title, note: "", back: "/history".to_owned(), acts: false };
     let frame = Frame::new(&app, &user, "history");
-    let restoring =
-        RestoreOptions { write_options: step.write_options(), resets_agent_state: false };
-    let answer = configuration::undo_change(Shared(app), user, Path(id), restoring).await;
-    step.respond(frame, plan, answer)
+    let answer = step.writer(&app, user).undo(id, false).await;
+    step.respond(frame, description, answer)
 }
 
 /// Query parameters of the page shown after a change.

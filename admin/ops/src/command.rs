@@ -1,0 +1,317 @@
+//! The operator commands that several front ends offer: their arguments, texts and implementation.
+//!
+//! The API and the console deserialize [`ResourceAction`] and [`NodeAction`] from requests, so their names and
+//! doc comments are part of the API.
+
+use std::fmt;
+use std::time::Duration;
+
+use anyhow::{bail, ensure};
+use cib_model::Role;
+use cib_store::Operation;
+use cib_xml::Doc;
+use crm_api::{Info, Request};
+use serde::Deserialize;
+use utoipa::ToSchema;
+
+use crate::change::Changed;
+use crate::disruption::DisruptionPolicy;
+use crate::edit::NOTHING;
+use crate::resource::placement::{self, Scope};
+use crate::resource::{self, find, set_meta, set_target_role};
+use crate::transaction::{Transaction, version};
+use crate::{Cluster, ErrorKind, fencing, node, status};
+
+/// Timeout per fencing attempt, in milliseconds.
+const FENCE_MS: u64 = 50_000;
+/// Timeout for the stop of a restart in the terminal UI.
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// An action and the name of its object.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Command {
+    Resource(String, ResourceAction),
+    Node(String, NodeAction),
+    /// Clear the failures of all resources on a node.
+    CleanUpNode(String),
+}
+
+/// An action on a resource.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, ToSchema)]
+#[serde(tag = "action", rename_all = "kebab-case")]
+pub enum ResourceAction {
+    /// Start the resource.
+    Enable,
+    /// Stop the resource and keep it stopped.
+    Disable,
+    /// Resume managing the resource.
+    Manage,
+    /// Stop managing the resource, even if it fails.
+    Unmanage,
+    /// Move the resource to a node and keep it there until `clear`.
+    Move {
+        /// The node.
+        node: String,
+        #[serde(skip)]
+        scope: Scope,
+    },
+    /// Ban the resource from a node until `clear`.
+    Ban {
+        /// The node.
+        node: String,
+        #[serde(skip)]
+        scope: Scope,
+    },
+    /// Undo `move` and `ban`.
+    Clear,
+    /// Stop and start the resource.
+    Restart,
+    /// Clear the resource's failures and probe it again.
+    CleanUp {
+        /// Only on this node.
+        node: Option<String>,
+    },
+}
+
+/// An action on a node.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, ToSchema)]
+#[serde(tag = "action", rename_all = "kebab-case")]
+pub enum NodeAction {
+    /// Move all resources off the node, and keep them off.
+    Standby,
+    /// Allow resources to run on the node again.
+    Unstandby,
+    /// Stop managing all resources on the node.
+    Maintenance,
+    /// Resume managing the node's resources.
+    Unmaintenance,
+    /// Power-cycle the node with its fence devices. Its resources are recovered elsewhere.
+    Fence,
+    /// Confirm that the node is down, so that its resources are recovered. If it is still running,
+    /// they run twice and data is lost.
+    ConfirmFenced {
+        /// Confirms that an operator has verified that the node is down.
+        i_have_checked: bool,
+    },
+}
+
+/// The title of a preview.
+impl fmt::Display for Command {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        use {NodeAction as N, ResourceAction as R};
+        match self {
+            Command::Resource(id, action) => match action {
+                R::Enable => write!(f, "Start {id}"),
+                R::Disable => write!(f, "Stop {id}, and keep it stopped"),
+                R::Manage => write!(f, "Resume managing {id}"),
+                R::Unmanage => write!(f, "Stop managing {id}"),
+                R::Move { node, .. } => write!(f, "Move {id} to {node}"),
+                R::Ban { node, .. } => write!(f, "Ban {id} from {node}"),
+                R::Clear => write!(f, "Clear the move and ban constraints of {id}"),
+                R::Restart => write!(f, "Restart {id}"),
+                R::CleanUp { node: None } => write!(f, "Clear the failures of {id}"),
+                R::CleanUp { node: Some(node) } => {
+                    write!(f, "Clear the failures of {id} on {node}")
+                }
+            },
+            Command::Node(node, action) => match action {
+                N::Standby => write!(f, "Move all resources off {node}"),
+                N::Unstandby => write!(f, "Take {node} out of standby"),
+                N::Maintenance => write!(f, "Put {node} into maintenance"),
+                N::Unmaintenance => write!(f, "Take {node} out of maintenance"),
+                N::Fence => write!(f, "Fence {node}"),
+                N::ConfirmFenced { .. } => write!(f, "Confirm that {node} is down"),
+            },
+            Command::CleanUpNode(node) => write!(f, "Clear the failures on {node}"),
+        }
+    }
+}
+
+impl Command {
+    /// A note on effects that a preview does not show.
+    pub fn note(&self) -> &'static str {
+        match self {
+            Command::Resource(_, ResourceAction::Move { .. }) => {
+                "The resource stays on that node until you clear the move."
+            }
+            Command::Resource(_, ResourceAction::Restart) => {
+                "The resource starts again once everything has stopped."
+            }
+            Command::Resource(_, ResourceAction::Unmanage) => {
+                "The resource stays in its current state, and the cluster does not stop or recover it."
+            }
+            Command::Node(_, NodeAction::Standby) => {
+                "The node remains a member, but runs no resources until you take it out of standby."
+            }
+            Command::Node(_, NodeAction::Maintenance) => {
+                "Resources on the node keep running, but the cluster does not monitor or recover them."
+            }
+            _ if self.is_cleanup() => {
+                "The cluster clears the failures, probes the current state, and retries the failed \
+                 operations. Further actions depend on the probe results."
+            }
+            _ => "",
+        }
+    }
+
+    /// Whether this is a cleanup, which acts without changing the configuration.
+    pub fn is_cleanup(&self) -> bool {
+        matches!(
+            self,
+            Command::Resource(_, ResourceAction::CleanUp { .. }) | Command::CleanUpNode(_)
+        )
+    }
+
+    /// The command's change of the configuration. For a restart, this is a change with the effects of its stop.
+    ///
+    /// # Errors
+    /// If the object does not exist, or lacks the constraint or attribute that is to be removed.
+    pub fn operation(&self, cib: &Doc, info: &Info) -> anyhow::Result<Operation> {
+        use {NodeAction as N, ResourceAction as R};
+        match self {
+            Command::Resource(id, action) => match action {
+                R::Enable => set_target_role(cib, id, None),
+                R::Disable | R::Restart => set_target_role(cib, id, Some(Role::Stopped)),
+                R::Manage => set_meta(cib, id, "is-managed", ""),
+                R::Unmanage => set_meta(cib, id, "is-managed", "false"),
+                R::Move { node, scope } => placement::place(cib, info, id, node, false, scope),
+                R::Ban { node, scope } => placement::place(cib, info, id, node, true, scope),
+                R::Clear => resource::clear(cib, id),
+                R::CleanUp { .. } => Ok(NOTHING),
+            },
+            Command::Node(name, action) => match action {
+                N::Standby => node::set(cib, info, name, "standby", "on"),
+                N::Unstandby => node::set(cib, info, name, "standby", ""),
+                N::Maintenance => node::set(cib, info, name, "maintenance", "true"),
+                N::Unmaintenance => node::set(cib, info, name, "maintenance", ""),
+                N::Fence | N::ConfirmFenced { .. } => Ok(NOTHING),
+            },
+            Command::CleanUpNode(_) => Ok(NOTHING),
+        }
+    }
+
+    /// Executes or previews the command. A restart waits up to `stop_timeout` for the stop.
+    ///
+    /// # Errors
+    /// If the command is invalid, or as [`Transaction::apply`].
+    pub fn execute(
+        &self,
+        cluster: &mut Cluster,
+        transaction: &Transaction,
+        stop_timeout: Duration,
+    ) -> anyhow::Result<Changed> {
+        match self {
+            Command::Resource(id, ResourceAction::Restart) if !transaction.dry_run => {
+                transaction.read(cluster)?;
+                resource::restart(cluster, id, stop_timeout, transaction.policy)?;
+                let version = version(&transaction.read_any_version(cluster)?);
+                Ok(Changed { applied: true, version, ..Changed::default() })
+            }
+            Command::Resource(id, ResourceAction::CleanUp { node }) => {
+                clean_up(cluster, transaction, Some(id), node.as_ref())
+            }
+            Command::CleanUpNode(node) => clean_up(cluster, transaction, None, Some(node)),
+            Command::Node(name, NodeAction::Fence) => fence(cluster, transaction, name, None),
+            Command::Node(name, NodeAction::ConfirmFenced { i_have_checked }) => {
+                fence(cluster, transaction, name, Some(*i_have_checked))
+            }
+            _ => {
+                let info = cluster.info()?;
+                transaction.apply(cluster, &mut |_, cib| self.idempotent_operation(cib, &info))
+            }
+        }
+    }
+
+    /// Like [`Command::operation`], but ending a standby or maintenance that is not set changes nothing.
+    fn idempotent_operation(&self, cib: &Doc, info: &Info) -> anyhow::Result<Operation> {
+        match (self, self.operation(cib, info)) {
+            (Command::Node(name, action), Err(_)) if node::id(cib, info, name).is_ok() => {
+                let nodes = status::view_of(cib.clone()).nodes;
+                let is_standby = nodes.iter().any(|node| *node.name == **name && node.standby);
+                if *action == NodeAction::Unstandby && is_standby {
+                    bail!(
+                        "{name} is in standby because of a failure, or until it restarts: clear the failures \
+                         of its resources, or run 'crm_standby --node {name} --lifetime reboot --delete'"
+                    );
+                }
+                Ok(NOTHING)
+            }
+            (Command::Resource(id, _), Err(error)) => find(cib, id).and(Err(error)),
+            (_, result) => result,
+        }
+    }
+
+    /// Predicts the command's effects, for the user to [`confirm`](Command::confirm).
+    ///
+    /// # Errors
+    /// If the command is invalid, too disruptive, or has no effect.
+    pub fn preview(&self, cluster: &mut Cluster) -> anyhow::Result<Changed> {
+        let transaction = Transaction { dry_run: true, ..Transaction::new(DisruptionPolicy::NOW) };
+        let preview = self.execute(cluster, &transaction, STOP_TIMEOUT)?;
+        if self.is_cleanup() {
+            // The note already includes the warning.
+            return Ok(Changed { warnings: Vec::new(), ..preview });
+        }
+        ensure!(!preview.changes.is_empty(), "already in that state: nothing to do");
+        Ok(preview)
+    }
+
+    /// Executes the command, unless the configuration has changed since the preview.
+    ///
+    /// # Errors
+    /// As [`Command::execute`].
+    pub fn confirm(&self, cluster: &mut Cluster, preview: &Changed) -> anyhow::Result<()> {
+        let version = Some(preview.version.clone());
+        let transaction = Transaction { version, ..Transaction::new(DisruptionPolicy::NOW) };
+        match self.execute(cluster, &transaction, STOP_TIMEOUT) {
+            Err(error) if ErrorKind::of(&error) == Some(ErrorKind::Outdated) => {
+                Err(ErrorKind::Outdated.error(
+                    "nothing was done: the configuration has changed since the preview; review the effects \
+                     again",
+                ))
+            }
+            result => result.map(drop),
+        }
+    }
+}
+
+fn clean_up(
+    cluster: &mut Cluster,
+    transaction: &Transaction,
+    id: Option<&String>,
+    node: Option<&String>,
+) -> anyhow::Result<Changed> {
+    let (cib, applied) = (transaction.read(cluster)?, !transaction.dry_run);
+    let mut warnings = Vec::new();
+    if applied {
+        resource::clean_up(cluster, id, node.cloned())?;
+    } else {
+        resource::tracked_names(&cib, id)?;
+        warnings.push("subsequent actions depend on the probe results".to_owned());
+    }
+    Ok(Changed { applied, warnings, version: version(&cib), ..Changed::default() })
+}
+
+/// Fences a node or, with `i_have_checked`, confirms that it is down.
+fn fence(
+    cluster: &mut Cluster,
+    transaction: &Transaction,
+    name: &str,
+    i_have_checked: Option<bool>,
+) -> anyhow::Result<Changed> {
+    let (cib, applied) = (transaction.read(cluster)?, !transaction.dry_run);
+    node::id(&cib, &cluster.info()?, name)?;
+    let effects = (!transaction.is_restricted).then(|| fencing::effects_of_loss(&cib, name));
+    if applied {
+        let (target, action, timeout_ms) = (name.to_owned(), "reboot".to_owned(), FENCE_MS);
+        cluster.ask(match i_have_checked {
+            None => Request::Fence { target, action, timeout_ms, delay_ms: Some(0), tag: None },
+            Some(true) => Request::ConfirmFenced { target },
+            Some(false) => bail!(
+                "if {target} is still running, its resources will run twice and data will be lost; make sure \
+                 that it is powered off, then repeat with i_have_checked"
+            ),
+        })?;
+    }
+    Ok(Changed { applied, effects, version: version(&cib), ..Changed::default() })
+}

@@ -1,0 +1,178 @@
+//! Queries and changes on behalf of the logged-in user, for the API and the console.
+
+use std::time::Duration;
+
+use admin_base::agents::Agent;
+use admin_base::checks::{Agents, Installed};
+use admin_ops::change::Changed;
+use admin_ops::command::Command;
+use admin_ops::disruption::DisruptionPolicy;
+use admin_ops::edit::{difference, no_such};
+use admin_ops::transaction::Transaction;
+use admin_ops::{Cluster, agent_state, undo};
+use axum::Json;
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use axum::http::{HeaderName, HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use cib_store::Operation;
+use cib_xml::Doc;
+
+use crate::access::User;
+use crate::app::App;
+use crate::daemon::Daemon;
+use crate::problem::Problem;
+use crate::record;
+
+/// Timeout for the stop of a restart.
+const STOP_TIMEOUT: Duration = Duration::from_secs(50);
+
+/// The response to a query.
+pub(crate) type Reply<T> = Result<Json<T>, Problem>;
+/// The response to a change.
+pub(crate) type ChangeResponse = Result<Written, Problem>;
+
+/// The logged-in user's access to the cluster.
+#[derive(Clone)]
+pub(crate) struct Caller {
+    daemon: Daemon,
+    pub(crate) name: String,
+}
+
+impl FromRequestParts<App> for Caller {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Caller, Problem> {
+        Ok(Caller::new(app, User::from_request_parts(parts, app).await?))
+    }
+}
+
+impl Caller {
+    pub(crate) fn new(app: &App, user: User) -> Caller {
+        Caller { daemon: app.daemon.clone(), name: user.name }
+    }
+
+    /// Runs `work` with the user's permissions, and responds with its result.
+    pub(crate) async fn reply<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Cluster) -> anyhow::Result<T> + Send + 'static,
+    ) -> Reply<T> {
+        self.daemon.run(&self.name, work).await.map(Json)
+    }
+
+    /// Rejects users subject to ACLs, because conclusions from their partial view would be wrong.
+    pub(crate) async fn ensure_full_access(&self) -> Result<(), Problem> {
+        if self.daemon.has_full_access(&self.name).await? {
+            return Ok(());
+        }
+        let text = format!(
+            "user {} can read only part of the configuration, but this request requires all of it",
+            self.name
+        );
+        Err(Problem::new(StatusCode::FORBIDDEN, text))
+    }
+}
+
+/// Makes one change for the user.
+#[derive(Clone)]
+pub(crate) struct Writer {
+    pub(crate) caller: Caller,
+    pub(crate) dry_run: bool,
+    /// The expected configuration version.
+    pub(crate) version: Option<String>,
+}
+
+impl Writer {
+    /// Runs `work` in the transaction that the request asks for.
+    pub(crate) async fn run(
+        self,
+        work: impl FnOnce(&mut Cluster, &Transaction) -> anyhow::Result<Changed> + Send + 'static,
+    ) -> ChangeResponse {
+        let Writer { caller: Caller { daemon, name }, dry_run, version } = self;
+        let is_restricted = !daemon.has_full_access(&name).await?;
+        let changed = daemon.run(&name, move |cluster| {
+            let (policy, is_strict, agents) =
+                (DisruptionPolicy::NOW, version.is_some(), &Unprivileged);
+            work(
+                cluster,
+                &Transaction { policy, version, is_strict, dry_run, is_restricted, agents },
+            )
+        });
+        changed.await.map(Written)
+    }
+
+    /// Applies the change that `plan` derives from the current CIB.
+    pub(crate) async fn change(
+        self,
+        mut plan: impl FnMut(&mut Cluster, &Doc) -> anyhow::Result<Operation> + Send + 'static,
+    ) -> ChangeResponse {
+        self.run(move |cluster, transaction| transaction.apply(cluster, &mut plan)).await
+    }
+
+    pub(crate) async fn command(self, command: Command) -> ChangeResponse {
+        self.run(move |cluster, transaction| command.execute(cluster, transaction, STOP_TIMEOUT))
+            .await
+    }
+
+    /// Restores the configuration that `plan` returns, which may predate the agents' state.
+    pub(crate) async fn restore(
+        self,
+        resets_agent_state: bool,
+        plan: impl Fn(&mut Cluster, &Doc) -> anyhow::Result<Doc> + Send + 'static,
+    ) -> ChangeResponse {
+        self.run(move |cluster, transaction| {
+            let mut left_alone = Vec::new();
+            let changed = transaction.apply(cluster, &mut |cluster, cib| {
+                let mut after = plan(cluster, cib)?;
+                if !resets_agent_state {
+                    left_alone = agent_state::keep(cib, &mut after);
+                }
+                Ok(difference(cib, &after))
+            })?;
+            Ok(Changed { left_alone, ..changed })
+        })
+        .await
+    }
+
+    /// Reverts the recorded change with this id.
+    pub(crate) async fn undo(self, id: String, resets_agent_state: bool) -> ChangeResponse {
+        self.restore(resets_agent_state, move |cluster, cib| {
+            let change = record::changes(cluster, Some(id.clone()), 1)?.pop();
+            let missing = || no_such(format!("this node has no record of a change '{id}'"));
+            undo::undone(cib, &change.ok_or_else(missing)?)
+        })
+        .await
+    }
+}
+
+/// The result of a change, sent with its version as `ETag`.
+pub(crate) struct Written(pub(crate) Changed);
+
+impl IntoResponse for Written {
+    fn into_response(self) -> Response {
+        (etag(&self.0.version), Json(self.0)).into_response()
+    }
+}
+
+pub(crate) fn etag(version: &str) -> [(HeaderName, HeaderValue); 1] {
+    let value = HeaderValue::from_str(&format!("\"{version}\""));
+    [(header::ETAG, value.unwrap_or(HeaderValue::from_static("")))]
+}
+
+/// Agent lookups available to the unprivileged server. Agents validate parameters only as root, so that is
+/// left to the verbs.
+pub(crate) struct Unprivileged;
+
+impl Agents for Unprivileged {
+    fn metadata(&self, agent: &Agent) -> Option<String> {
+        Installed.metadata(agent)
+    }
+
+    fn validate(&self, _agent: &Agent, _params: &[(String, String)]) -> Result<(), String> {
+        Ok(())
+    }
+
+    fn similar(&self, agent: &Agent) -> Option<String> {
+        Installed.similar(agent)
+    }
+}
