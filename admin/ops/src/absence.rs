@@ -1,5 +1,7 @@
 //! Node outages: when they began, the remaining grace period, and why the cluster stopped waiting.
 
+pub mod schema;
+
 use anyhow::bail;
 use crm_api::{Info, Request, Response};
 use crm_history::Absence;
@@ -89,6 +91,8 @@ mod tests {
         let told = "n1 declared it lost after 3.6 s, because it did not return in time";
         assert_eq!(away.since(), format!("{since}; {told}"));
         let json = serde_json::to_value(&away).unwrap();
+        let described: schema::Absence = serde_json::from_value(json.clone()).unwrap();
+        assert_eq!(serde_json::to_value(described).unwrap(), json);
         assert_eq!(
             (&json["node"], &json["given_up"]["reason"]),
             (&"n3".into(), &"time-over".into())

@@ -15,6 +15,7 @@ use crm_fencer::{Ready, Record};
 use crm_scheduler::explain::explain_plan;
 use crm_scheduler::overview::{Overview, RscView, overview};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::disruption::DisruptionPolicy;
 use crate::node::{self, others_have_quorum, remaining_on};
@@ -34,13 +35,16 @@ const PAUSE: Duration = Duration::from_millis(500);
 const IDLE: u32 = 5;
 
 /// The last drill of a node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = LastDrill)]
 pub struct Last {
+    /// The node.
     pub node: String,
-    /// Time of the drill, in seconds since the epoch.
+    /// The time of the drill, in seconds since the epoch.
     pub at_s: Option<i64>,
-    /// `passed` or `failed`, with details; `None` if there was no drill.
+    /// `passed` or `failed`, with details; `null` if there was none.
     pub result: Option<String>,
+    /// Whether another drill is due.
     pub overdue: bool,
 }
 

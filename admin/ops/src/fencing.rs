@@ -6,14 +6,16 @@ use crm_api::{Request, Response};
 use crm_fencer::{Record, State};
 use crm_scheduler::overview::Overview;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::absence::Outage;
 use crate::{Cluster, change};
 
-/// A completed or pending fencing operation.
-#[derive(Clone, Debug, Serialize)]
+/// A fencing operation.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[schema(as = Fence)]
 pub struct Entry {
-    /// The fenced node.
+    /// The node.
     pub target: String,
     /// `reboot`, `off` or `on`.
     pub action: String,
@@ -27,7 +29,7 @@ pub struct Entry {
     pub executor: Option<String>,
     /// The requesting client.
     pub client: String,
-    /// Seconds since the epoch.
+    /// The time of the operation, in seconds since the epoch.
     pub at: u64,
 }
 

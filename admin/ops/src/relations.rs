@@ -3,20 +3,22 @@
 use cib_xml::{Doc, Node};
 use crm_scheduler::overview::Overview;
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::edit::KINDS;
 use crate::resource::{executor_names, find};
 use crate::text;
 
-/// A resource's parents, members and constraints.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+/// A resource's relations to other resources.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct Relations {
+    /// The resource id.
     pub id: String,
-    /// Parent resources, innermost first.
+    /// The resource's ancestors, innermost first.
     pub within: Vec<String>,
-    /// Child resources.
+    /// The resource's members.
     pub members: Vec<String>,
-    /// Constraints on the resource and its parents, as entries.
+    /// The constraints on the resource and its ancestors, in `systole config` syntax.
     pub constraints: Vec<String>,
 }
 
@@ -55,13 +57,15 @@ pub fn of(cib: &Doc, id: &str) -> anyhow::Result<Relations> {
 }
 
 /// A resource's fail count on a node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct FailCount {
+    /// The resource.
     pub resource: String,
+    /// The node.
     pub node: String,
     /// `INFINITY` if the resource may not run there until it is cleaned up.
     pub count: String,
-    /// Time of the last failure, in seconds since the epoch.
+    /// The time of the last failure, in seconds since the epoch.
     pub last_s: Option<u64>,
 }
 

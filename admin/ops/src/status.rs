@@ -11,8 +11,10 @@ use crm_fencer::{Ready, Record, State, Verdict, listens_for_dumps};
 use crm_scheduler::disruption::{Hold, holds, unreadable};
 use crm_scheduler::overview::{NodeView, Overview, RscView, overview};
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use self::attention::{attention, blocked, dumping, problems, waiting};
+use crate::absence::schema::Absence;
 use crate::absence::{self, Outage};
 use crate::fencing::left_off;
 use crate::{Cluster, model_of, settings, time};
@@ -24,41 +26,47 @@ pub const LOST: &str = "its node is lost";
 /// The state of a vote-only node.
 pub const VOTES_ONLY: &str = "votes only";
 
-/// The cluster status for display.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// The cluster status, as visible to the user.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Status {
-    /// Cluster name.
+    /// The cluster's name.
     pub cluster: String,
     /// The DC, if one is elected.
     pub dc: Option<String>,
     /// Whether this partition has quorum.
     pub quorate: bool,
+    /// All nodes.
     pub nodes: Vec<Node>,
-    /// Top-level resources.
+    /// The top-level resources.
     pub resources: Vec<Resource>,
     /// Failed operations.
     pub failures: Vec<Failure>,
     /// The latest fencing attempt per node.
     pub fencing: Vec<Fencing>,
-    /// Urgent problems, each with its remedy.
+    /// Urgent problems and their remedies.
     pub attention: Vec<String>,
-    /// Time of this snapshot, in seconds since the epoch.
+    /// The time of this snapshot, in seconds since the epoch.
     #[serde(default)]
+    #[schema(required = true)]
     pub at_s: i64,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// A node.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Node {
+    /// The node name.
     pub name: String,
-    /// Display state, such as `online, standby`.
+    /// The node state as text, such as `online, standby`.
     pub state: String,
-    /// Whether this node is the DC.
+    /// Whether the node is the DC.
     pub dc: bool,
-    /// Start of the node's outage, and the decisions about it.
+    /// The outage timeline, while the node is absent.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Absence>)]
     pub absence: Option<Outage>,
-    /// Whether the other members can fence this node, if verified.
+    /// Whether the other members can fence the node (`Yes`, `Reduced`, `No`, `Unknown`), if that is verified.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
     pub fence_ready: Option<Ready>,
 }
 
@@ -77,50 +85,55 @@ impl Node {
     }
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// A resource.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Resource {
+    /// The resource id.
     pub id: String,
     /// The agent, or the resource kind in brackets.
     pub agent: String,
     /// `Started`, `Stopped`, `Promoted`, `Starting` and so on; empty if it has members.
     pub state: String,
-    /// Nodes where the resource is active.
+    /// The nodes where the resource is active.
     pub nodes: Vec<String>,
-    /// Time when the resource entered this state on these nodes, in seconds since the epoch.
+    /// When the resource entered this state on these nodes, in seconds since the epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since_s: Option<i64>,
-    /// Notes about unusual conditions.
+    /// Notable conditions, such as `disabled` or `blocked`.
     pub notes: Vec<String>,
-    /// Members or instances.
+    /// The resource's members or instances.
+    #[schema(no_recursion)]
     pub members: Vec<Resource>,
 }
 
 /// A failed operation.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Failure {
     /// The operation, such as `vip_monitor_10000`.
     pub operation: String,
+    /// The node.
     pub node: String,
     /// The agent's exit code.
     pub code: i32,
-    /// The agent's reason; may be empty.
+    /// The agent's exit reason; may be empty.
     pub reason: String,
-    /// Time of the failure, in seconds since the epoch.
+    /// The time of the failure, in seconds since the epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub at_s: Option<i64>,
 }
 
-/// The latest fencing attempt for a node.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// The latest fencing attempt on a node.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Fencing {
+    /// The node.
     pub target: String,
     /// `reboot`, `off` or `on`.
     pub action: String,
     /// `pending`, `done` or `failed`.
     pub state: String,
-    /// The failure reason; for a pending attempt, the reason of the previous failure.
+    /// The failure reason; for a pending operation, why the previous attempt failed.
     pub reason: Option<String>,
-    /// Failed too often (`fencing-max-attempts`) for an immediate retry.
+    /// Whether fencing has failed too often to be retried immediately.
     pub given_up: bool,
 }
 

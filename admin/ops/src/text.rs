@@ -16,6 +16,7 @@ use cib_store::unconfirmed;
 use cib_xml::{Doc, Kind, Node, NodeId, Style};
 use serde::Serialize;
 use unmatched::Unmatched;
+use utoipa::ToSchema;
 
 use crate::ErrorKind;
 use crate::change::{CLUSTER_MAINTAINED_OPTIONS, with_file};
@@ -38,14 +39,15 @@ const SECTIONS: [&str; 10] = [
 ];
 const INDENT: &str = "    ";
 
-/// A configuration object, for listings.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+/// A configuration entry.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = ConfigurationEntry)]
 pub struct Object {
-    /// The kind, such as `alert`.
+    /// Such as `tag`, `alert`, `acl-role`, `bundle` or `order`.
     pub kind: String,
-    /// `None` for objects without a user-facing id.
+    /// The entry's id, or the name of a node.
     pub id: Option<String>,
-    /// The complete object as an [entry](crate::entry).
+    /// The complete entry. Passwords are shown as `****`.
     pub text: String,
 }
 

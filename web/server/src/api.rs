@@ -1,7 +1,8 @@
 //! `/api/v1`: the JSON API.
 //!
-//! This module's types are the public contract: their field names are stable, and `/api/v1/openapi.json` is
-//! generated from them. Results of the verb functions are converted to them by field name ([`shape`]).
+//! Every type that derives `ToSchema`, here or in `admin_ops`, is part of the public contract: its field names
+//! are stable, and `/api/v1/openapi.json` is generated from it. Values of other crates' types are served
+//! directly too. Each is described by a type in this module, and a test checks that both have the same JSON.
 
 mod agents;
 mod attributes;
@@ -10,6 +11,7 @@ mod constraints;
 mod databases;
 mod entries;
 mod events;
+mod explanation;
 mod fencing;
 pub(crate) mod input;
 mod nodes;
@@ -28,8 +30,6 @@ use axum::extract::DefaultBodyLimit;
 use axum::handler::Handler;
 use axum::routing::{MethodRouter, delete, get, patch, post, put};
 use axum::{Json, Router};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use utoipa::OpenApi;
 
 use crate::app::App;
@@ -57,7 +57,7 @@ pub(crate) fn routes() -> Router<App> {
             get(resources::show).patch(resources::update).delete(resources::delete),
         )
         .route("/resources/{id}/actions", post(resources::act))
-        .route("/resources/{id}/explanation", get(resources::explain))
+        .route("/resources/{id}/explanation", get(explanation::explain))
         .route("/resources/{id}/relations", get(relations::show))
         .route("/fail-counts", get(relations::fail_counts))
         .route("/constraints", get(constraints::list).post(constraints::create))
@@ -125,7 +125,7 @@ pub(crate) fn login<T: 'static>(handler: impl Handler<T, App>) -> MethodRouter<A
         resources::update,
         resources::delete,
         resources::act,
-        resources::explain,
+        explanation::explain,
         relations::show,
         relations::fail_counts,
         constraints::list,
@@ -159,7 +159,14 @@ pub(crate) fn login<T: 'static>(handler: impl Handler<T, App>) -> MethodRouter<A
 )]
 struct Document;
 
-/// Converts a value to another type by matching field names.
-fn shape<T: DeserializeOwned>(known: &impl Serialize) -> anyhow::Result<T> {
-    Ok(serde_json::from_value(serde_json::to_value(known)?)?)
+/// Reads a served value as the type `T` that describes it, and asserts that both have the same JSON.
+#[cfg(test)]
+fn described<T>(served: &impl serde::Serialize) -> T
+where
+    T: serde::Serialize + serde::de::DeserializeOwned,
+{
+    let json = serde_json::to_value(served).unwrap();
+    let described: T = serde_json::from_value(json.clone()).unwrap();
+    assert_eq!(serde_json::to_value(&described).unwrap(), json);
+    described
 }

@@ -3,24 +3,26 @@
 use cib_xml::Node;
 use database_replication::{Durability, Record, Report, State, election};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::{Snapshot, create, find, parameter, primitives};
 use crate::Cluster;
 
 /// A database.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = Database)]
 pub struct Status {
-    /// Its name.
+    /// The database name.
     pub id: String,
     /// The address of the primary.
     pub address: Option<String>,
     /// The address of a standby.
     pub read_address: Option<String>,
-    /// Its port.
+    /// The TCP port.
     pub port: u16,
     /// `strict`, `degrade` or `async`.
     pub durability: String,
-    /// The guarantee of that setting, in words.
+    /// A description of the durability guarantee.
     pub guarantee: String,
     /// The node that accepts writes.
     pub primary: Option<String>,
@@ -28,14 +30,15 @@ pub struct Status {
     pub timeline: Option<u32>,
     /// Whether another node would take over now.
     pub can_fail_over: bool,
-    /// What would happen if the primary failed now, or why there is none.
+    /// What would happen if the primary failed now, or why there is no primary.
     pub outlook: String,
-    /// One for each of its nodes.
+    /// One instance per node.
     pub instances: Vec<Instance>,
 }
 
-/// A database on one node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+/// A database instance on one node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = DatabaseInstance)]
 pub struct Instance {
     /// The node.
     pub node: String,
@@ -43,17 +46,17 @@ pub struct Instance {
     pub role: String,
     /// Such as `streaming` or `copying`.
     pub state: String,
-    /// The timeline of its data.
+    /// The instance's timeline.
     pub timeline: Option<u32>,
-    /// How much WAL it has yet to flush.
+    /// WAL not yet flushed, in bytes.
     pub lag_bytes: Option<u64>,
-    /// Whether it counts for commits.
+    /// Whether the instance's acknowledgements count towards commits.
     pub synchronous: bool,
     /// Settings that take effect with a restart.
     pub pending_restart: Vec<String>,
     /// The progress of a copy, in percent.
     pub copy_progress: Option<u8>,
-    /// A lasting problem with its remedy.
+    /// A persistent problem and its remedy.
     pub problem: Option<String>,
 }
 

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::input::Params;
-use super::shape;
 use crate::caller::{Caller, Reply};
 use crate::problem::Problem;
 
@@ -90,10 +89,10 @@ pub(crate) async fn list(caller: Caller, Params(kind): Params<Kind>) -> Reply<Ve
         (status = 404, description = "The agent is not installed on this node", body = Problem),
     )
 )]
-pub(crate) async fn show(caller: Caller, Path(name): Path<String>) -> Reply<Described> {
+pub(crate) async fn show(caller: Caller, Path(name): Path<String>) -> Reply<agents::AgentMetadata> {
     let described = caller.reply(move |_| {
         let missing = |error: anyhow::Error| Problem::new(StatusCode::NOT_FOUND, error.to_string());
-        shape(&agents::describe(&agents::installed(&name).map_err(missing)?)?)
+        agents::describe(&agents::installed(&name).map_err(missing)?)
     });
     described.await
 }
@@ -109,7 +108,7 @@ mod tests {
                     </parameters><actions><action name=\"monitor\" interval=\"10s\"/></actions>\
                     </resource-agent>";
         let agent = agents::named("ocf:t:x").unwrap();
-        let told: Described = shape(&agents::described(&agent, text).unwrap()).unwrap();
+        let told: Described = crate::api::described(&agents::described(&agent, text).unwrap());
         assert_eq!((&*told.agent, &*told.summary), ("ocf:t:x", "An example"));
         let parameter = &told.parameters[0];
         assert!(parameter.required && parameter.kind == "string");

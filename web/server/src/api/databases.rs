@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use admin_ops::database::Status;
 use admin_ops::disruption::DisruptionPolicy;
 use admin_ops::{Cluster, ErrorKind, database};
 use axum::extract::Path;
@@ -13,60 +14,8 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::input::{Body, Params};
-use super::shape;
 use crate::caller::{Caller, Reply, Unprivileged};
 use crate::problem::Problem;
-
-/// A database.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct Database {
-    /// The database name.
-    id: String,
-    /// The address of the primary.
-    address: Option<String>,
-    /// The address of a standby.
-    read_address: Option<String>,
-    /// The TCP port.
-    port: u16,
-    /// `strict`, `degrade` or `async`.
-    durability: String,
-    /// A description of the durability guarantee.
-    guarantee: String,
-    /// The node that accepts writes.
-    primary: Option<String>,
-    /// The latest timeline.
-    timeline: Option<u32>,
-    /// Whether another node would take over now.
-    can_fail_over: bool,
-    /// What would happen if the primary failed now, or why there is no primary.
-    outlook: String,
-    /// One instance per node.
-    instances: Vec<Instance>,
-}
-
-/// A database instance on one node.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[schema(as = DatabaseInstance)]
-pub(crate) struct Instance {
-    /// The node.
-    node: String,
-    /// `primary`, `standby` or `stopped`.
-    role: String,
-    /// Such as `streaming` or `copying`.
-    state: String,
-    /// The instance's timeline.
-    timeline: Option<u32>,
-    /// WAL not yet flushed, in bytes.
-    lag_bytes: Option<u64>,
-    /// Whether the instance's acknowledgements count towards commits.
-    synchronous: bool,
-    /// Settings that take effect with a restart.
-    pending_restart: Vec<String>,
-    /// The progress of a copy, in percent.
-    copy_progress: Option<u8>,
-    /// A persistent problem and its remedy.
-    problem: Option<String>,
-}
 
 /// A PostgreSQL database to create.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -128,13 +77,13 @@ pub(crate) enum Order {
 }
 
 /// The result of a change.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Serialize, ToSchema)]
 #[schema(as = DatabaseChanged)]
 pub(crate) struct Changed {
     /// The steps that were taken, and warnings.
     messages: Vec<String>,
     /// The database afterwards, unless it was deleted.
-    database: Option<Database>,
+    database: Option<Status>,
 }
 
 /// These changes have no preview, so `dry_run` must be rejected instead of ignored.
@@ -144,13 +93,13 @@ pub(crate) struct NoParams {}
 
 /// All databases.
 #[utoipa::path(get, path = "/api/v1/databases", operation_id = "list_databases", tag = "databases", responses(
-    (status = 200, description = "The state of each database", body = Vec<Database>),
+    (status = 200, description = "The state of each database", body = Vec<Status>),
 ))]
-pub(crate) async fn list(caller: Caller) -> Reply<Vec<Database>> {
+pub(crate) async fn list(caller: Caller) -> Reply<Vec<Status>> {
     caller.ensure_full_access().await?;
     let read = |cluster: &mut Cluster| {
         let cib = cluster.cib()?;
-        database::all(&cib).into_iter().map(|id| shape(&database::status(cluster, id)?)).collect()
+        database::all(&cib).into_iter().map(|id| database::status(cluster, id)).collect()
     };
     caller.reply(read).await
 }
@@ -158,12 +107,12 @@ pub(crate) async fn list(caller: Caller) -> Reply<Vec<Database>> {
 /// One database.
 #[utoipa::path(get, path = "/api/v1/databases/{id}", operation_id = "show_database", tag = "databases",
     params(("id" = String, Path, description = "The database name")), responses(
-    (status = 200, description = "The database state", body = Database),
+    (status = 200, description = "The database state", body = Status),
     (status = 404, description = "The database does not exist", body = Problem),
 ))]
-pub(crate) async fn show(caller: Caller, Path(id): Path<String>) -> Reply<Database> {
+pub(crate) async fn show(caller: Caller, Path(id): Path<String>) -> Reply<Status> {
     caller.ensure_full_access().await?;
-    caller.reply(move |cluster| shape(&database::status(cluster, &id)?)).await
+    caller.reply(move |cluster| database::status(cluster, &id)).await
 }
 
 /// Check all nodes, and create a database with its address.
@@ -264,7 +213,7 @@ async fn change(
         let mut messages = Vec::new();
         work(cluster, &id, &mut |text| messages.push(text.to_owned()))?;
         let exists = database::all(&cluster.cib()?).contains(&id.as_str());
-        let database = exists.then(|| shape(&database::status(cluster, &id)?)).transpose()?;
+        let database = exists.then(|| database::status(cluster, &id)).transpose()?;
         Ok(Changed { messages, database })
     };
     caller.reply(run).await

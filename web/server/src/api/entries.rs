@@ -1,6 +1,7 @@
 //! Configuration entries in `systole config` syntax. This covers objects without their own endpoint: tags,
 //! alerts, permissions, bundles, templates, defaults, fencing levels, sets and rules.
 
+use admin_ops::text::Object;
 use admin_ops::{addition, edit, object, text};
 use anyhow::Context;
 use axum::extract::Path;
@@ -12,20 +13,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::input::{Body, IfMatch, Params, WriteOptions, reject_masked_secrets};
 use super::outcome::Outcome;
-use super::shape;
 use crate::caller::{Caller, ChangeResponse, Reply, Writer};
-
-/// A configuration entry.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[schema(as = ConfigurationEntry)]
-pub(crate) struct Entry {
-    /// Such as `tag`, `alert`, `acl-role`, `bundle` or `order`.
-    pub(crate) kind: String,
-    /// The entry's id, or the name of a node.
-    pub(crate) id: Option<String>,
-    /// The complete entry. Passwords are shown as `****`.
-    pub(crate) text: String,
-}
 
 /// Masks passwords.
 fn without_secrets(mut cib: Doc) -> Doc {
@@ -100,15 +88,15 @@ pub(crate) struct EntryFilter {
 
 /// The configuration entries.
 #[utoipa::path(get, path = "/api/v1/entries", operation_id = "list_entries", tag = "configuration", params(EntryFilter), responses(
-    (status = 200, description = "The entries, in the order of `systole config show`", body = Vec<Entry>),
+    (status = 200, description = "The entries, in the order of `systole config show`", body = Vec<Object>),
 ))]
 pub(crate) async fn list(
     caller: Caller,
     Params(EntryFilter { kind }): Params<EntryFilter>,
-) -> Reply<Vec<Entry>> {
+) -> Reply<Vec<Object>> {
     let all = caller.reply(move |cluster| {
         let kinds: Vec<&str> = kind.iter().map(String::as_str).collect();
-        shape(&object::list(&without_secrets(cluster.cib()?), &kinds))
+        Ok(object::list(&without_secrets(cluster.cib()?), &kinds))
     });
     all.await
 }

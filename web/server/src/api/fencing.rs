@@ -14,7 +14,6 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::input::{Body, IfMatch, Params, WriteOptions};
 use super::outcome::Outcome;
-use super::shape;
 use crate::app::App;
 use crate::caller::{Caller, ChangeResponse, Reply, Writer, Written};
 use crate::drills::Progress;
@@ -39,37 +38,23 @@ pub(crate) struct Finding {
     (status = 200, description = "The findings, most severe first", body = Vec<Finding>),
     (status = 403, description = "The user is restricted by ACLs", body = Problem),
 ))]
-pub(crate) async fn audit(caller: Caller) -> Reply<Vec<Finding>> {
+pub(crate) async fn audit(caller: Caller) -> Reply<Vec<crm_fencer::Finding>> {
     caller.ensure_full_access().await?;
     let found = caller.reply(|cluster| {
         let conf = audit::read_conf(Path::new(CONF))?;
-        shape(&audit::audit(cluster, Some(&conf))?)
+        audit::audit(cluster, Some(&conf))
     });
     found.await
 }
 
 /// Fencing drills, in which a node is fenced deliberately as a test.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Drills {
     /// All nodes.
-    pub(crate) nodes: Vec<Last>,
+    pub(crate) nodes: Vec<drill::Last>,
     /// The latest drill started over HTTP on this node since the server started; `null` for users subject to
     /// ACLs.
     pub(crate) latest: Option<Progress>,
-}
-
-/// The last drill of a node.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[schema(as = LastDrill)]
-pub(crate) struct Last {
-    /// The node.
-    pub(crate) node: String,
-    /// The time of the drill, in seconds since the epoch.
-    pub(crate) at_s: Option<i64>,
-    /// `passed` or `failed`, with details; `null` if there was none.
-    pub(crate) result: Option<String>,
-    /// Whether another drill is due.
-    pub(crate) overdue: bool,
 }
 
 /// The drill schedule.
@@ -93,7 +78,7 @@ pub(crate) async fn drills(
         app.daemon.has_full_access(&caller.name).await?.then(|| app.drills.progress()).flatten();
     let every = schedule.every.unwrap_or(drill::EVERY_DAYS);
     let nodes = move |cluster: &mut Cluster| {
-        Ok(Drills { nodes: shape(&drill::last(&cluster.cib()?, every))?, latest })
+        Ok(Drills { nodes: drill::last(&cluster.cib()?, every), latest })
     };
     caller.reply(nodes).await
 }
@@ -138,19 +123,20 @@ mod tests {
     use crm_fencer::Severity;
 
     use super::*;
+    use crate::api::described;
     use crate::recorded;
 
     #[test]
-    fn what_the_verbs_find_has_the_form_that_is_described() {
+    fn findings_match_schema_and_drills_start_overdue() {
         let found = crm_fencer::Finding {
             severity: Severity::Warning,
             what: "what".to_owned(),
             why: "why".to_owned(),
             remedy: "remedy".to_owned(),
         };
-        let told: Vec<Finding> = shape(&[found]).unwrap();
+        let told: Vec<Finding> = described(&[found]);
         assert_eq!((&*told[0].severity, &*told[0].remedy), ("warning", "remedy"));
-        let last: Vec<Last> = shape(&drill::last(&recorded::cib(), drill::EVERY_DAYS)).unwrap();
+        let last = drill::last(&recorded::cib(), drill::EVERY_DAYS);
         assert!(last.len() == 3 && last.iter().all(|last| last.overdue && last.result.is_none()));
     }
 }

@@ -2,19 +2,19 @@
 
 use std::collections::BTreeMap;
 
+use admin_ops::absence::Outage;
+use admin_ops::absence::schema::Absence;
 use admin_ops::command::{Command, NodeAction};
 use admin_ops::{Cluster, absence, fencing, node, status};
 use anyhow::bail;
 use axum::extract::Path;
 use cib_store::Operation;
-use crm_api::{Request, Response};
+use crm_api::{LinkHealth, PeerHealth, Request, Response};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::input::{Body, IfMatch, WriteOptions};
 use super::outcome::Outcome;
-use super::shape;
-use super::status::Absence;
 use crate::caller::{Caller, ChangeResponse, Reply, Writer};
 use crate::problem::Problem;
 
@@ -121,36 +121,16 @@ pub(crate) async fn act(
 }
 
 /// Fence devices and fencing history.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Serialize, ToSchema)]
 #[schema(as = FencingDetails)]
 pub(crate) struct Fencing {
     /// The ids of all devices.
     pub(crate) devices: Vec<String>,
     /// Past and pending fencing operations, oldest first.
-    pub(crate) history: Vec<Fence>,
+    pub(crate) history: Vec<fencing::Entry>,
     /// Whether each node can be fenced by the others; empty if that is not verified.
-    pub(crate) readiness: Vec<Readiness>,
-}
-
-/// A fencing operation.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct Fence {
-    /// The node.
-    pub(crate) target: String,
-    /// `reboot`, `off` or `on`.
-    pub(crate) action: String,
-    /// `pending`, `done` or `failed`.
-    pub(crate) state: String,
-    /// The failure reason.
-    pub(crate) reason: Option<String>,
-    /// The device that confirmed the operation.
-    pub(crate) device: Option<String>,
-    /// The node that executed the operation.
-    pub(crate) executor: Option<String>,
-    /// The requesting client.
-    pub(crate) client: String,
-    /// The time of the operation, in seconds since the epoch.
-    pub(crate) at: u64,
+    #[schema(value_type = Vec<Readiness>)]
+    pub(crate) readiness: Vec<crm_fencer::Readiness>,
 }
 
 /// Whether a node can be fenced by the others.
@@ -187,8 +167,8 @@ pub(crate) async fn fencing(caller: Caller) -> Reply<Fencing> {
         else {
             bail!("unexpected response from the daemon");
         };
-        let history = shape(&fencing::history(cluster)?)?;
-        Ok(Fencing { devices, history, readiness: shape(&cluster.readiness()?)? })
+        let history = fencing::history(cluster)?;
+        Ok(Fencing { devices, history, readiness: cluster.readiness()? })
     });
     all.await
 }
@@ -219,7 +199,8 @@ pub(crate) struct Membership {
     /// All other nodes, as seen from this one.
     pub(crate) peers: Vec<Peer>,
     /// Recent node outages, oldest first.
-    pub(crate) absences: Vec<Absence>,
+    #[schema(value_type = Vec<Absence>)]
+    pub(crate) absences: Vec<Outage>,
 }
 
 /// A member of the ring.
@@ -245,7 +226,8 @@ pub(crate) struct Peer {
     /// Time in this state, in milliseconds.
     pub(crate) for_ms: u64,
     /// Links to the peer, in order of preference.
-    pub(crate) links: Vec<Link>,
+    #[schema(value_type = Vec<Link>)]
+    pub(crate) links: Vec<LinkHealth>,
 }
 
 /// A link to another node.
@@ -276,8 +258,10 @@ pub(crate) async fn membership(caller: Caller) -> Reply<Membership> {
     let seen = caller.reply(|cluster: &mut Cluster| {
         let ring = cluster.membership()?;
         let info = cluster.info()?;
-        let absences = shape(&absence::latest(cluster, &info)?)?;
+        let absences = absence::latest(cluster, &info)?;
         let members = ring.members.into_iter();
+        let peer =
+            |PeerHealth { name, state, for_ms, links, .. }| Peer { name, state, for_ms, links };
         Ok(Membership {
             ring: ring.ring,
             quorate: ring.quorate,
@@ -291,9 +275,36 @@ pub(crate) async fn membership(caller: Caller) -> Reply<Membership> {
             rotation_us: ring.health.rotation_us,
             resent_tokens: ring.health.resent_tokens,
             resent_messages: ring.health.resent_messages,
-            peers: shape(&ring.health.peers)?,
+            peers: ring.health.peers.into_iter().map(peer).collect(),
             absences,
         })
     });
     seen.await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::described;
+
+    #[test]
+    fn readiness_and_links_match_schema() {
+        let problem =
+            crm_fencer::Problem { device: None, members: vec!["b".into()], reason: "why".into() };
+        let (state, problems) = (crm_fencer::Ready::Reduced, vec![problem]);
+        let readiness =
+            crm_fencer::Readiness { node: "a".into(), state, problems, verified_s: Some(1) };
+        assert_eq!(described::<Readiness>(&readiness).state, "reduced");
+        let (address, latency_us, mtu) = ("10.0.0.1".to_owned(), Some(80), None);
+        let link = LinkHealth {
+            link: 1,
+            address,
+            up: true,
+            latency_us,
+            lost_per_mille: 0,
+            mtu,
+            used: true,
+        };
+        assert_eq!(described::<Link>(&link).latency_us, Some(80));
+    }
 }

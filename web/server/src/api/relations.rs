@@ -1,40 +1,11 @@
 //! Resource relations and fail counts.
 
-use admin_ops::relations;
+use admin_ops::relations::{self, FailCount, Relations};
 use admin_ops::status::view_of;
 use axum::extract::Path;
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
-use super::shape;
 use crate::caller::{Caller, Reply};
 use crate::problem::Problem;
-
-/// A resource's relations to other resources.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct Relations {
-    /// The resource id.
-    pub(crate) id: String,
-    /// The resource's ancestors, innermost first.
-    pub(crate) within: Vec<String>,
-    /// The resource's members.
-    pub(crate) members: Vec<String>,
-    /// The constraints on the resource and its ancestors, in `systole config` syntax.
-    pub(crate) constraints: Vec<String>,
-}
-
-/// A resource's fail count on a node.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct FailCount {
-    /// The resource.
-    pub(crate) resource: String,
-    /// The node.
-    pub(crate) node: String,
-    /// `INFINITY` if the resource may not run there until it is cleaned up.
-    pub(crate) count: String,
-    /// The time of the last failure, in seconds since the epoch.
-    pub(crate) last_s: Option<u64>,
-}
 
 /// A resource's relations to other resources.
 #[utoipa::path(get, path = "/api/v1/resources/{id}/relations", operation_id = "show_relations", tag = "resources",
@@ -45,7 +16,7 @@ pub(crate) struct FailCount {
     )
 )]
 pub(crate) async fn show(caller: Caller, Path(id): Path<String>) -> Reply<Relations> {
-    caller.reply(move |cluster| shape(&relations::of(&cluster.cib()?, &id)?)).await
+    caller.reply(move |cluster| relations::of(&cluster.cib()?, &id)).await
 }
 
 /// Resource fail counts, which persist until a cleanup.
@@ -53,8 +24,8 @@ pub(crate) async fn show(caller: Caller, Path(id): Path<String>) -> Reply<Relati
     (status = 200, description = "The non-zero fail counts", body = Vec<FailCount>),
 ))]
 pub(crate) async fn fail_counts(caller: Caller) -> Reply<Vec<FailCount>> {
-    let all = caller
-        .reply(|cluster| shape(&relations::fail_counts(&view_of(cluster.cib()?), None, None)));
+    let all =
+        caller.reply(|cluster| Ok(relations::fail_counts(&view_of(cluster.cib()?), None, None)));
     all.await
 }
 
@@ -64,12 +35,11 @@ mod tests {
     use crate::recorded;
 
     #[test]
-    fn relations_and_fail_counts_match_schema() {
+    fn reports_relations_and_fail_counts() {
         let cib = recorded::cib();
-        let told: Relations = shape(&relations::of(&cib, "db").unwrap()).unwrap();
+        let told = relations::of(&cib, "db").unwrap();
         assert_eq!(told.within, ["db-clone"]);
         let counts = relations::fail_counts(&view_of(cib), Some("vip"), Some("node1"));
-        let counts: Vec<FailCount> = shape(&counts).unwrap();
         assert_eq!((&*counts[0].resource, &*counts[0].count), ("vip", "2"));
         assert_eq!(counts[0].last_s, Some(1_571_399_000), "whatever the time zone");
     }

@@ -5,9 +5,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::input::Params;
-use super::shape;
 use crate::access::User;
-use crate::problem::Problem;
 
 /// A configurable setting.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -50,9 +48,8 @@ pub(crate) struct SettingFilter {
 pub(crate) async fn list(
     _user: User,
     Params(SettingFilter { name }): Params<SettingFilter>,
-) -> Result<Json<Vec<Setting>>, Problem> {
-    let settings = name.map_or_else(crm_settings::all, |name| crm_settings::find(&name));
-    Ok(Json(shape(&settings)?))
+) -> Json<Vec<crm_settings::Setting>> {
+    Json(name.map_or_else(crm_settings::all, |name| crm_settings::find(&name)))
 }
 
 #[cfg(test)]
@@ -61,7 +58,7 @@ mod tests {
 
     #[test]
     fn settings_match_schema() {
-        let all: Vec<Setting> = shape(&crm_settings::all()).unwrap();
+        let all: Vec<Setting> = crate::api::described(&crm_settings::all());
         let policy = all.iter().find(|setting| setting.name == "no-quorum-policy").unwrap();
         assert!(policy.choices.iter().any(|choice| choice == "freeze"), "{policy:?}");
     }

@@ -2,13 +2,12 @@
 
 use admin_ops::edit::no_such;
 use axum::extract::Path;
-use crm_history::Entry;
+use crm_history::{Action, Entry};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::configuration::HistoryLimit;
 use super::input::Params;
-use super::shape;
 use crate::caller::{Caller, Reply};
 use crate::problem::Problem;
 use crate::record;
@@ -86,7 +85,7 @@ pub(crate) async fn list(
 ) -> Reply<Vec<Transition>> {
     let all = caller.reply(move |cluster| {
         let entries = record::entries(cluster, None, extent.limit())?;
-        entries.iter().filter_map(from_record).collect()
+        Ok(entries.into_iter().filter_map(from_record).collect())
     });
     all.await
 }
@@ -103,18 +102,44 @@ pub(crate) async fn list(
 pub(crate) async fn show(caller: Caller, Path(id): Path<String>) -> Reply<Transition> {
     let found = caller.reply(move |cluster| {
         let entries = record::entries(cluster, Some(id.clone()), 1)?;
-        entries.iter().find_map(from_record).unwrap_or_else(|| {
-            Err(no_such(format!("this node has no record of a transition '{id}'")))
-        })
+        let missing = || no_such(format!("this node has no record of a transition '{id}'"));
+        entries.into_iter().find_map(from_record).ok_or_else(missing)
     });
     found.await
 }
 
-fn from_record(entry: &Entry) -> Option<anyhow::Result<Transition>> {
-    match entry {
-        Entry::Transition(transition) => Some(shape(transition)),
-        _ => None,
-    }
+/// Unlike the stored record, the API includes fields that have their default value.
+fn from_record(entry: Entry) -> Option<Transition> {
+    let Entry::Transition(known) = entry else { return None };
+    let done = |Action {
+                    at_ms,
+                    node,
+                    resource,
+                    action,
+                    interval_ms,
+                    ran_ms,
+                    code,
+                    good,
+                    earlier,
+                    text,
+                }| {
+        Done { at_ms, node, resource, action, interval_ms, ran_ms, code, good, earlier, text }
+    };
+    Some(Transition {
+        id: known.id,
+        at_ms: known.at_ms,
+        ended_ms: known.ended_ms,
+        dc: known.dc,
+        reason: known.reason,
+        configuration: known.configuration,
+        input: known.input,
+        outcome: known.outcome.to_string().to_lowercase(),
+        why: known.why,
+        planned: known.planned,
+        left: known.left,
+        actions: known.actions.into_iter().map(done).collect(),
+        further: known.further,
+    })
 }
 
 #[cfg(test)]
@@ -132,7 +157,7 @@ mod tests {
             }]
         });
         let entry: Entry = serde_json::from_value(entry).unwrap();
-        let transition = from_record(&entry).unwrap().unwrap();
+        let transition = from_record(entry).unwrap();
         assert_eq!((&*transition.outcome, transition.further), ("complete", 0));
         assert_eq!(
             (&*transition.actions[0].resource, transition.actions[0].earlier),

@@ -7,7 +7,6 @@ use tokio::sync::Semaphore;
 use utoipa::{IntoParams, ToSchema};
 
 use super::input::Params;
-use super::shape;
 use crate::caller::{Caller, Reply};
 use crate::problem::Problem;
 
@@ -82,7 +81,7 @@ pub(crate) struct SimulationOptions {
 pub(crate) async fn verify(
     caller: Caller,
     Params(SimulationOptions { faults }): Params<SimulationOptions>,
-) -> Reply<Findings> {
+) -> Reply<verify::Findings> {
     let faults = faults.unwrap_or(0);
     if faults > 2 {
         let text =
@@ -104,7 +103,7 @@ pub(crate) async fn verify(
         if faults > 0 && found.errors.is_empty() {
             found.faults = Some(faults::explore(cluster, faults > 1, |_| ())?);
         }
-        shape(&found)
+        Ok(found)
     });
     found.await
 }
@@ -116,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_verbs_find_has_the_form_that_is_described() {
+    fn findings_match_schema() {
         let consequence = faults::Consequence {
             outcome: Outcome::Unpromoted,
             names: vec!["db".to_owned()],
@@ -126,7 +125,7 @@ mod tests {
             Finding { fault: "node1 is lost".to_owned(), consequences: vec![consequence] };
         let report = Report { tried: 2, survived: 1, findings: vec![finding], ..Report::default() };
         let found = verify::Findings { faults: Some(report), ..verify::Findings::default() };
-        let told: Findings = shape(&found).unwrap();
+        let told: Findings = crate::api::described(&found);
         let faults = told.faults.unwrap();
         assert_eq!((faults.tried, faults.survived), (2, 1));
         assert_eq!(faults.findings[0].consequences[0].outcome, "unpromoted");
