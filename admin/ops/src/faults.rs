@@ -22,36 +22,44 @@ use crate::{Cluster, advice};
 /// Maximum number of simulated faults; each takes two or three scheduler runs.
 const FAULTS_MAX: usize = 1000;
 
-/// Results of all simulated faults.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+/// The results of the failure simulation.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, utoipa::ToSchema)]
+#[schema(as = Faults)]
 pub struct Report {
-    /// Number of faults simulated.
+    /// The number of simulated failures.
+    #[schema(value_type = u64)]
     pub tried: usize,
-    /// Number of faults that all currently running services survive.
+    /// The number of failures after which all currently running resources still run.
+    #[schema(value_type = u64)]
     pub survived: usize,
-    /// Number of faults skipped because of the limit.
+    /// The number of failures skipped because of the simulation limit.
+    #[schema(value_type = u64)]
     pub left_out: usize,
-    /// Whether all nodes were assumed online because none is.
+    /// Whether all nodes were assumed to be up, because none is.
     pub assumed_up: bool,
-    /// Faults with notable consequences.
+    /// The failures with notable consequences.
     pub findings: Vec<Finding>,
 }
 
-/// A fault with notable consequences.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+/// A failure with notable consequences.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, utoipa::ToSchema)]
+#[schema(as = Fault)]
 pub struct Finding {
-    /// Description, such as `node1 is lost`.
+    /// The failure, such as `node1 is lost`.
     pub fault: String,
+    /// The consequences.
     pub consequences: Vec<Consequence>,
 }
 
-/// One consequence of a fault.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+/// A consequence of a failure.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, utoipa::ToSchema)]
 pub struct Consequence {
+    /// `unfenced`, `down`, `blocked`, `unpromoted`, `unnoticed`, `fenced`, `moved` or `restarted`.
+    #[schema(value_type = String)]
     pub outcome: Outcome,
-    /// The affected resources, or nodes for fencing outcomes.
+    /// The resources, or the nodes for consequences that concern fencing.
     pub names: Vec<String>,
-    /// The reason, or the source and destination.
+    /// The reason, or the source and destination nodes.
     pub detail: String,
 }
 

@@ -6,14 +6,14 @@ use serde::Serialize;
 
 use crate::faults::Report;
 
-/// Validation results.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+/// Problems in the configuration.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, utoipa::ToSchema)]
 pub struct Findings {
-    /// Problems that make the configuration invalid.
+    /// Errors that make the configuration invalid.
     pub errors: Vec<String>,
-    /// Ineffective or surprising settings.
+    /// Settings that have no effect or may be surprising.
     pub warnings: Vec<String>,
-    /// Results of the fault simulation, if it was run.
+    /// Failures that the configuration does not survive, if they were simulated.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub faults: Option<Report>,
 }

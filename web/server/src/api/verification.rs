@@ -1,10 +1,11 @@
 //! Configuration checks and failure simulation.
 
-use admin_ops::{faults, settings, verify};
+use admin_ops::verify::Findings;
+use admin_ops::{faults, settings};
 use axum::http::StatusCode;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use tokio::sync::Semaphore;
-use utoipa::{IntoParams, ToSchema};
+use utoipa::IntoParams;
 
 use super::input::Params;
 use crate::caller::{Caller, Reply};
@@ -12,53 +13,6 @@ use crate::problem::Problem;
 
 /// Only one request simulates failures at a time, because that takes up to several thousand plans.
 static SIMULATION_SLOT: Semaphore = Semaphore::const_new(1);
-
-/// Problems in the configuration.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct Findings {
-    /// Errors that make the configuration invalid.
-    pub(crate) errors: Vec<String>,
-    /// Settings that have no effect or may be surprising.
-    pub(crate) warnings: Vec<String>,
-    /// Failures that the configuration does not survive, if they were simulated.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) faults: Option<Faults>,
-}
-
-/// The results of the failure simulation.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct Faults {
-    /// The number of simulated failures.
-    pub(crate) tried: u64,
-    /// The number of failures after which all currently running resources still run.
-    pub(crate) survived: u64,
-    /// The number of failures skipped because of the simulation limit.
-    pub(crate) left_out: u64,
-    /// Whether all nodes were assumed to be up, because none is.
-    pub(crate) assumed_up: bool,
-    /// The failures with notable consequences.
-    pub(crate) findings: Vec<Fault>,
-}
-
-/// A failure with notable consequences.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct Fault {
-    /// The failure, such as `node1 is lost`.
-    pub(crate) fault: String,
-    /// The consequences.
-    pub(crate) consequences: Vec<Consequence>,
-}
-
-/// A consequence of a failure.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct Consequence {
-    /// `unfenced`, `down`, `blocked`, `unpromoted`, `unnoticed`, `fenced`, `moved` or `restarted`.
-    pub(crate) outcome: String,
-    /// The resources, or the nodes for consequences that concern fencing.
-    pub(crate) names: Vec<String>,
-    /// The reason, or the source and destination nodes.
-    pub(crate) detail: String,
-}
 
 /// Simulation options.
 #[derive(Debug, Deserialize, IntoParams)]
@@ -81,7 +35,7 @@ pub(crate) struct SimulationOptions {
 pub(crate) async fn verify(
     caller: Caller,
     Params(SimulationOptions { faults }): Params<SimulationOptions>,
-) -> Reply<verify::Findings> {
+) -> Reply<Findings> {
     let faults = faults.unwrap_or(0);
     if faults > 2 {
         let text =
@@ -99,7 +53,7 @@ pub(crate) async fn verify(
     let found = caller.reply(move |cluster| {
         // Hold the permit until the work ends, even if the request times out.
         let _turn = turn;
-        let mut found = verify::Findings::of(cluster.cib()?, settings::without_effect_here());
+        let mut found = Findings::of(cluster.cib()?, settings::without_effect_here());
         if faults > 0 && found.errors.is_empty() {
             found.faults = Some(faults::explore(cluster, faults > 1, |_| ())?);
         }
@@ -115,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn findings_match_schema() {
+    fn findings_have_the_described_json() {
         let consequence = faults::Consequence {
             outcome: Outcome::Unpromoted,
             names: vec!["db".to_owned()],
@@ -124,10 +78,9 @@ mod tests {
         let finding =
             Finding { fault: "node1 is lost".to_owned(), consequences: vec![consequence] };
         let report = Report { tried: 2, survived: 1, findings: vec![finding], ..Report::default() };
-        let found = verify::Findings { faults: Some(report), ..verify::Findings::default() };
-        let told: Findings = crate::api::described(&found);
-        let faults = told.faults.unwrap();
-        assert_eq!((faults.tried, faults.survived), (2, 1));
-        assert_eq!(faults.findings[0].consequences[0].outcome, "unpromoted");
+        let found = Findings { faults: Some(report), ..Findings::default() };
+        let faults = &serde_json::to_value(found).unwrap()["faults"];
+        assert_eq!((&faults["tried"], &faults["survived"]), (&2.into(), &1.into()));
+        assert_eq!(faults["findings"][0]["consequences"][0]["outcome"], "unpromoted");
     }
 }
