@@ -10,8 +10,18 @@ use anyhow::{Context as _, bail};
 use cib_store::{Operation, Target};
 use cib_xml::Doc;
 use crm_api::{Idle, Info, Membership, Request, Response, exit};
-use crm_fencer::Readiness;
+use crm_fencer::{Readiness, Record};
 use crm_ipc::{Client, Error};
+
+/// The payload of a response that must be this variant.
+macro_rules! payload {
+    ($response:expr, $variant:ident) => {
+        match $response {
+            Response::$variant(payload) => payload,
+            other => bail!("unexpected response from the daemon: {other:?}"),
+        }
+    };
+}
 
 /// A connection to a node's daemon, or a CIB file in place of a cluster.
 pub struct Cluster {
@@ -120,10 +130,7 @@ impl Cluster {
     /// # Errors
     /// As [`Cluster::ask`].
     pub fn info(&mut self) -> anyhow::Result<Info> {
-        match self.ask(Request::Info)? {
-            Response::Info(info) => Ok(*info),
-            other => bail!("unexpected response from the daemon: {other:?}"),
-        }
+        Ok(*payload!(self.ask(Request::Info)?, Info))
     }
 
     /// See [`Client::await_idle`]. A file has no DC to wait for.
@@ -139,10 +146,7 @@ impl Cluster {
     /// # Errors
     /// As [`Cluster::ask`].
     pub fn membership(&mut self) -> anyhow::Result<Membership> {
-        match self.ask(Request::Membership)? {
-            Response::Membership(ring) => Ok(*ring),
-            other => bail!("unexpected response from the daemon: {other:?}"),
-        }
+        Ok(*payload!(self.ask(Request::Membership)?, Membership))
     }
 
     /// Whether each member can be fenced by the others; empty if this is not verified.
@@ -150,10 +154,41 @@ impl Cluster {
     /// # Errors
     /// As [`Cluster::ask`].
     pub fn readiness(&mut self) -> anyhow::Result<Vec<Readiness>> {
-        match self.ask(Request::Readiness)? {
-            Response::Readiness(all) => Ok(all),
-            other => bail!("unexpected response from the daemon: {other:?}"),
-        }
+        Ok(payload!(self.ask(Request::Readiness)?, Readiness))
+    }
+
+    /// Like [`Cluster::membership`]; `None` if the user lacks permission or the target is a file.
+    ///
+    /// # Errors
+    /// As [`Cluster::ask`].
+    pub fn membership_if_allowed(&mut self) -> anyhow::Result<Option<Membership>> {
+        let response = self.request_if_allowed(Request::Membership)?;
+        response.map(|response| Ok(*payload!(response, Membership))).transpose()
+    }
+
+    /// Fencing operations with their times, oldest first.
+    ///
+    /// # Errors
+    /// As [`Cluster::ask`].
+    pub fn fencing_history(&mut self) -> anyhow::Result<Vec<(Record, u64)>> {
+        Ok(payload!(self.ask(Request::FencingHistory)?, Fencing))
+    }
+
+    /// The ids of all fence devices, or of those that can fence `target`.
+    ///
+    /// # Errors
+    /// As [`Cluster::ask`].
+    pub fn fence_devices(&mut self, target: Option<String>) -> anyhow::Result<Vec<String>> {
+        Ok(payload!(self.ask(Request::FencingDevices { target })?, Devices))
+    }
+
+    /// Transient attributes as name, node and value, optionally only those of one name or node.
+    pub(crate) fn attributes(
+        &mut self,
+        name: Option<String>,
+        node: Option<String>,
+    ) -> anyhow::Result<Vec<(String, String, String)>> {
+        Ok(payload!(self.ask(Request::QueryAttributes { name, node })?, Attributes))
     }
 
     /// The whole CIB, filtered by the user's permissions.

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
 use cib_xml::{Doc, Node};
-use crm_api::{Request, Response};
+use crm_api::Request;
 use crm_attributes::Update;
 use database_replication::{Record, Report, Reports, election, names};
 
@@ -115,12 +115,8 @@ impl Snapshot {
 
 /// The values of a node attribute, by node.
 fn attributes(cluster: &mut Cluster, name: String) -> anyhow::Result<Vec<(String, String)>> {
-    match cluster.ask(Request::QueryAttributes { name: Some(name), node: None })? {
-        Response::Attributes(all) => {
-            Ok(all.into_iter().map(|(_, node, value)| (node, value)).collect())
-        }
-        other => Err(anyhow!("unexpected response from the daemon: {other:?}")),
-    }
+    let found = cluster.attributes(Some(name), None)?;
+    Ok(found.into_iter().map(|(_, node, value)| (node, value)).collect())
 }
 
 fn request_on_member(

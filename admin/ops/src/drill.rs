@@ -10,8 +10,8 @@ use admin_base::dates::Date;
 use anyhow::{Context, bail, ensure};
 use cib_model::Model;
 use cib_xml::Doc;
-use crm_api::{Request, Response};
-use crm_fencer::{Ready, Record};
+use crm_api::Request;
+use crm_fencer::Ready;
 use crm_scheduler::explain::explain_plan;
 use crm_scheduler::overview::{Overview, RscView, overview};
 use serde::Serialize;
@@ -273,15 +273,10 @@ impl Drill<'_> {
             if returned && is_online(&snapshot(self.cluster)?) {
                 return Ok(DrillTimings { fenced, back: since.elapsed() });
             }
-            if let Response::Fencing(history) = self.cluster.ask(Request::FencingHistory)? {
-                let last = history
-                    .iter()
-                    .rev()
-                    .map(|(record, _)| record)
-                    .find(|record| record.target == node);
-                if let Some(text) = last.and_then(Record::left_off) {
-                    bail!("{}", text.trim_end_matches('.'));
-                }
+            let history = self.cluster.fencing_history()?;
+            let last = history.iter().rev().find(|(record, _)| record.target == node);
+            if let Some(text) = last.and_then(|(record, _)| record.left_off()) {
+                bail!("{}", text.trim_end_matches('.'));
             }
             ensure!(
                 since.elapsed() < self.max_wait,

@@ -1,8 +1,6 @@
 //! Fencing history, and the predicted effects of fencing a node.
 
-use anyhow::bail;
 use cib_xml::Doc;
-use crm_api::{Request, Response};
 use crm_fencer::{Record, State};
 use crm_scheduler::overview::Overview;
 use serde::Serialize;
@@ -38,9 +36,7 @@ pub struct Entry {
 /// # Errors
 /// As [`Cluster::ask`].
 pub fn history(cluster: &mut Cluster) -> anyhow::Result<Vec<Entry>> {
-    let Response::Fencing(records) = cluster.ask(Request::FencingHistory)? else {
-        bail!("unexpected response from the daemon");
-    };
+    let records = cluster.fencing_history()?;
     let entries = records.into_iter().map(|(record, at)| {
         let (state, reason) = match record.state {
             State::Pending => ("pending", None),

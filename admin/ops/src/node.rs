@@ -1,12 +1,11 @@
 //! Nodes, their attributes and their votes.
 
 use admin_base::dates::Date;
-use anyhow::bail;
 use cib_model::RecordedNode;
 use cib_model::write::{self, NodeIdentity};
 use cib_store::Operation;
 use cib_xml::{Doc, quoted};
-use crm_api::{Info, Membership, Request, Response};
+use crm_api::{Info, Membership};
 use crm_attributes::{Change, Update};
 use crm_scheduler::overview::{Overview, RscView};
 
@@ -112,12 +111,8 @@ pub fn transient_attributes(
     cluster: &mut Cluster,
     node: &str,
 ) -> anyhow::Result<Vec<(String, String)>> {
-    match cluster.ask(Request::QueryAttributes { name: None, node: Some(node.to_owned()) })? {
-        Response::Attributes(found) => {
-            Ok(found.into_iter().map(|(name, _, value)| (name, value)).collect())
-        }
-        other => bail!("unexpected response from the daemon: {other:?}"),
-    }
+    let found = cluster.attributes(None, Some(node.to_owned()))?;
+    Ok(found.into_iter().map(|(name, _, value)| (name, value)).collect())
 }
 
 /// Builds transient attribute updates from `NAME=VALUE` pairs; an empty value removes one.

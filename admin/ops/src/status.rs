@@ -3,10 +3,9 @@
 mod attention;
 
 use admin_base::dates::Date;
-use anyhow::bail;
 use cib_model::{HistoryOp, Role};
 use cib_xml::Doc;
-use crm_api::{Info, Membership, Request, Response};
+use crm_api::{Info, Membership};
 use crm_fencer::{Ready, Record, State, Verdict, listens_for_dumps};
 use crm_scheduler::disruption::{Hold, holds, unreadable};
 use crm_scheduler::overview::{NodeView, Overview, RscView, overview};
@@ -160,9 +159,7 @@ impl Fencing {
 pub fn of(cluster: &mut Cluster) -> anyhow::Result<Status> {
     let info = cluster.info()?;
     let cib = cluster.cib()?;
-    let Response::Fencing(mut fencing) = cluster.ask(Request::FencingHistory)? else {
-        bail!("unexpected response from the daemon");
-    };
+    let mut fencing = cluster.fencing_history()?;
     let powerless = last_of_each(&fencing).into_iter();
     let powerless: Vec<Record> =
         powerless.filter(|record| record.is_failed_power_on()).cloned().collect();
@@ -179,11 +176,8 @@ pub fn of(cluster: &mut Cluster) -> anyhow::Result<Status> {
     let waiting = waiting(&cib, Date::now().epoch());
     let blocked = blocked(&cib, &info);
     let view = view_of(cib);
-    let ring = match cluster.request_if_allowed(Request::Membership)? {
-        Some(Response::Membership(ring)) => Some(ring),
-        _ => None,
-    };
-    let mut voters = ring.as_deref().map(voters).unwrap_or_default();
+    let ring = cluster.membership_if_allowed()?;
+    let mut voters = ring.as_ref().map(voters).unwrap_or_default();
     // A node converted to vote-only stays in the CIB view while it may still run resources.
     voters.retain(|voter| view.nodes.iter().all(|node| *node.name != *voter.name));
     // Corosync does not report which vote-only nodes are online.
@@ -200,7 +194,7 @@ pub fn of(cluster: &mut Cluster) -> anyhow::Result<Status> {
     shown.attention.extend(blocked);
     shown.attention.extend(waiting);
     shown.attention.extend(unreadable(&view, Date::now().time()));
-    shown.attention.extend(ring.as_deref().into_iter().flat_map(failed_links));
+    shown.attention.extend(ring.iter().flat_map(failed_links));
     shown.nodes.extend(voters);
     let is_listener = |device: &str| {
         let agents = view.resources.iter().filter(|rsc| *rsc.def.id == *device);

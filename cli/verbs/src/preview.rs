@@ -52,27 +52,15 @@ impl Preview {
     /// The change from `before` to `after`.
     pub(crate) fn of(before: &Doc, after: &Doc) -> Preview {
         let changes = differences(before, after);
-        let left_alone = Vec::new();
-        if changes.is_empty() {
-            let (effects, warnings) = (Vec::new(), Vec::new());
-            return Preview {
-                changes,
-                effects,
-                warnings,
-                left_alone,
-                outcome: Outcome::NothingToDo,
-            };
+        let (mut actions, mut warnings, mut outcome) =
+            (Vec::new(), Vec::new(), Outcome::NothingToDo);
+        if !changes.is_empty() {
+            (actions, warnings, outcome) =
+                (effects(after), advice::new(before, after), Outcome::Outstanding);
+            warnings.extend(deletion::warning(before, after));
+            warnings.extend(objections(before, after).iter().map(ToString::to_string));
         }
-        let mut warnings = advice::new(before, after);
-        warnings.extend(deletion::warning(before, after));
-        warnings.extend(objections(before, after).iter().map(ToString::to_string));
-        Preview {
-            changes,
-            effects: effects(after),
-            warnings,
-            left_alone,
-            outcome: Outcome::Outstanding,
-        }
+        Preview { changes, effects: actions, warnings, left_alone: Vec::new(), outcome }
     }
 
     pub(crate) fn print(&self) {

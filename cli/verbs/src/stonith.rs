@@ -7,7 +7,7 @@ use anyhow::{bail, ensure};
 use cib_model::FenceAgent;
 use cib_xml::{Doc, Node, quoted};
 use clap::Subcommand;
-use crm_api::{Request, Response};
+use crm_api::Request;
 
 use crate::session::Session;
 use crate::{agents, audit, drill, objects, print_done, print_list};
@@ -157,10 +157,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Describe { agent } => agents::describe(&named_device(&agent), session.json),
         Verb::Level(verb) => level(session, verb),
         Verb::List { node } => {
-            let Response::Devices(ids) = session.ask(Request::FencingDevices { target: node })?
-            else {
-                bail!("unexpected response from the daemon");
-            };
+            let ids = session.fence_devices(node)?;
             print_list(session.json, &ids, Clone::clone);
             Ok(())
         }

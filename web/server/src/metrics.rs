@@ -128,9 +128,7 @@ fn collect(cluster: &mut Cluster) -> anyhow::Result<Collected> {
         anyhow::bail!("unexpected response from the daemon");
     };
     let transitions = record::transitions(record::entries(cluster, None, HISTORY)?);
-    let Response::Fencing(fences) = cluster.ask(Request::FencingHistory)? else {
-        anyhow::bail!("unexpected response from the daemon");
-    };
+    let fences = cluster.fencing_history()?;
     let cib = Arc::new(cluster.cib()?);
     Ok(Collected {
         info: cluster.info()?,

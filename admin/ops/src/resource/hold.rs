@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use admin_base::dates::Date;
 use anyhow::{bail, ensure};
 use cib_xml::Doc;
-use crm_api::{Request, Response};
+use crm_api::Request;
 use crm_attributes::{Change, Update};
 use crm_scheduler::disruption::{HOLD, HOLD_MAX_S, Hold, holds, places, too_late};
 use crm_scheduler::overview::{NodeView, Overview, RscView};
@@ -65,13 +65,7 @@ pub fn begin(cluster: &mut Cluster, id: &str, end: Date, reason: &str) -> anyhow
 /// If the resource is not held.
 pub fn end(cluster: &mut Cluster, id: &str) -> anyhow::Result<()> {
     let name = format!("{HOLD}{id}");
-    let request = Request::QueryAttributes { name: Some(name.clone()), node: None };
-    let Response::Attributes(found) = cluster.ask(request)? else {
-        bail!(
-            "unexpected response from the \
-        daemon"
-        )
-    };
+    let found = cluster.attributes(Some(name.clone()), None)?;
     if found.is_empty() {
         let view = status::view_of(cluster.cib()?);
         let is_set = |node: &&NodeView| node.attrs.iter().any(|(known, _)| **known == *name);

@@ -6,10 +6,9 @@ use admin_ops::absence::Outage;
 use admin_ops::absence::schema::Absence;
 use admin_ops::command::{Command, NodeAction};
 use admin_ops::{Cluster, absence, fencing, node, status};
-use anyhow::bail;
 use axum::extract::Path;
 use cib_store::Operation;
-use crm_api::{LinkHealth, PeerHealth, Request, Response};
+use crm_api::{LinkHealth, PeerHealth};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -163,10 +162,7 @@ pub(crate) struct Trouble {
 ))]
 pub(crate) async fn fencing(caller: Caller) -> Reply<Fencing> {
     let all = caller.reply(|cluster| {
-        let Response::Devices(devices) = cluster.ask(Request::FencingDevices { target: None })?
-        else {
-            bail!("unexpected response from the daemon");
-        };
+        let devices = cluster.fence_devices(None)?;
         let history = fencing::history(cluster)?;
         Ok(Fencing { devices, history, readiness: cluster.readiness()? })
     });

@@ -4,7 +4,7 @@ use admin_ops::Cluster;
 use admin_ops::status::{self, Status};
 use cib_model::parse_op_key;
 use cib_xml::Doc;
-use crm_api::{Membership, Request, Response};
+use crm_api::Membership;
 use crm_scheduler::overview::Overview;
 
 use super::moment::Timestamp;
@@ -32,10 +32,7 @@ impl State {
     /// If the daemon is unreachable or rejects the request.
     pub(super) fn read(cluster: &mut Cluster) -> anyhow::Result<State> {
         let status = status::of(cluster)?;
-        let ring = match cluster.request_if_allowed(Request::Membership)? {
-            Some(Response::Membership(ring)) => Some(*ring),
-            _ => None,
-        };
+        let ring = cluster.membership_if_allowed()?;
         let cib = cluster.cib()?;
         Ok(State { status, view: status::view_of(cib.clone()), cib, ring })
     }
