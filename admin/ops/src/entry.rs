@@ -17,8 +17,8 @@ use admin_base::checks::hint;
 use anyhow::{Context, bail, ensure};
 use cib_xml::{Doc, Node, NodeId};
 
-use crate::change::CLUSTER_MAINTAINED_OPTIONS;
 use crate::edit::KINDS;
+use crate::replace::CLUSTER_MAINTAINED_OPTIONS;
 
 pub(crate) use ids::{ids_in, with_ids};
 pub(crate) use merge::{add, remove, update};

@@ -31,6 +31,7 @@ pub mod node;
 pub mod object;
 pub mod property;
 pub mod relations;
+pub mod replace;
 pub mod resource;
 pub mod settings;
 pub mod settle;

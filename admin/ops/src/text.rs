@@ -19,9 +19,9 @@ use unmatched::Unmatched;
 use utoipa::ToSchema;
 
 use crate::ErrorKind;
-use crate::change::{CLUSTER_MAINTAINED_OPTIONS, with_file};
 use crate::edit::{KINDS, refusal};
 use crate::entry::{self, ids_in, with_ids, without_others};
+use crate::replace::{CLUSTER_MAINTAINED_OPTIONS, with_file};
 pub use words::for_shell;
 
 /// The sections, in the order in which they are shown.

@@ -4,8 +4,8 @@ use std::io::IsTerminal;
 use std::path::PathBuf;
 
 use admin_base::exit;
-use admin_ops::change::with_file;
 use admin_ops::edit::{delete, difference};
+use admin_ops::replace::with_file;
 use admin_ops::resource::placement::end_of;
 use admin_ops::{ErrorKind, disruption, text};
 use anyhow::{Context, Error, bail, ensure};

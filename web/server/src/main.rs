@@ -50,6 +50,7 @@ mod recorded;
 mod requests;
 mod router;
 mod settings;
+mod subscription;
 mod tls;
 mod tokens;
 mod traces;

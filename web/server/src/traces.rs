@@ -22,8 +22,8 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 use tracing::{debug, info, warn};
 
-use crate::feed::connect;
 use crate::record;
+use crate::subscription::connect;
 
 pub(crate) use collector::Collector;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use admin_ops::changes::details;
 use admin_ops::transaction::{read_with_version, version};
-use admin_ops::{change, property};
+use admin_ops::{property, replace};
 use axum::body::Bytes;
 use axum::extract::Path;
 use axum::http::{HeaderName, HeaderValue, header};
@@ -44,7 +44,7 @@ pub(crate) async fn replace(
 ) -> ChangeResponse {
     writer
         .restore(resets_agent_state, move |_, cib| {
-            change::with_file(cib, &Doc::parse(&text_base::decode(body.to_vec())?)?)
+            replace::with_file(cib, &Doc::parse(&text_base::decode(body.to_vec())?)?)
         })
         .await
 }

@@ -5,7 +5,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 
 use crate::access::User;
 use crate::app::App;
-use crate::feed::Event;
+use crate::feed::event::Event;
 use crate::problem::Problem;
 
 type Streamed = ([(HeaderName, HeaderValue); 1], axum::body::Body);

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin_ops::change::{CLUSTER_MAINTAINED_OPTIONS, after};
+use admin_ops::change::after;
 use admin_ops::edit::{pair, pairs_of};
+use admin_ops::replace::CLUSTER_MAINTAINED_OPTIONS;
 use admin_ops::{node, property};
 use cib_xml::{Doc, Node, NodeId};
 

@@ -1,0 +1,142 @@
+//! Replaces sections of the configuration with those of a file, keeping what the cluster maintains.
+
+use admin_base::agent_state::marks;
+use anyhow::{Context as _, bail};
+use cib_store::unconfirmed;
+use cib_xml::{Doc, Node, NodeId};
+
+/// Options that the cluster maintains; a file need not contain them.
+pub const CLUSTER_MAINTAINED_OPTIONS: [&str; 4] =
+    ["have-watchdog", "dc-version", "cluster-infrastructure", "cluster-name"];
+
+/// The CIB that results from applying `file`.
+///
+/// # Errors
+/// If the file has no configuration.
+pub fn with_file(live: &Doc, file: &Doc) -> anyhow::Result<Doc> {
+    let root = file.root();
+    let wanted = match root.name() {
+        "cib" => root.child("configuration").context("the file has no <configuration>")?,
+        "configuration" => root,
+        other => bail!("the root element is <{other}>, not <cib> or <configuration>"),
+    };
+    let mut doc = live.clone();
+    let configuration =
+        doc.root().child("configuration").context("the CIB has no <configuration>")?.id();
+    for section in wanted.children() {
+        let old = doc.node(configuration).child(section.name()).map(Node::id);
+        let new = doc.copy_detached(section);
+        let before = old.and_then(|old| doc.node(old).next_sibling()).map(Node::id);
+        if let Some(old) = old {
+            doc.detach(old);
+        }
+        doc.attach(configuration, new, before);
+        if section.name() == "crm_config" {
+            keep_maintained_options(&mut doc, live, new);
+            keep_unconfirmed(&mut doc, live, new);
+        }
+    }
+    marks::copy_missing_marks(&mut doc, live);
+    Ok(doc)
+}
+
+/// Keeps the live state of a change that awaits confirmation; the file may be older.
+fn keep_unconfirmed(doc: &mut Doc, live: &Doc, new: NodeId) {
+    let old = doc.node(new).children().find(|element| unconfirmed::is_holder(*element));
+    let (old, next) = (old.map(Node::id), old.and_then(Node::next_sibling).map(Node::id));
+    if let Some(old) = old {
+        doc.detach(old);
+    }
+    if let Some(holder) = unconfirmed::holder(live) {
+        let copy = doc.copy_detached(holder);
+        doc.attach(new, copy, next);
+    }
+}
+
+/// Keeps options that the cluster maintains and that the file does not set.
+fn keep_maintained_options(doc: &mut Doc, live: &Doc, new: NodeId) {
+    let sets = cib_model::section(live.root(), "crm_config");
+    for set in sets.into_iter().flat_map(|c| c.children_named("cluster_property_set")) {
+        let said = |name| doc.node(new).descendants().any(|n| n.attr("name") == Some(name));
+        let pairs = set.children_named("nvpair").filter(|pair| {
+            pair.attr("name")
+                .is_some_and(|name| CLUSTER_MAINTAINED_OPTIONS.contains(&name) && !said(name))
+        });
+        let pairs: Vec<Node<'_>> = pairs.collect();
+        if pairs.is_empty() {
+            continue;
+        }
+        let found = doc.node(new).children().find(|s| s.attr("id") == set.attr("id"));
+        let into = match found.map(Node::id) {
+            Some(found) => found,
+            None => {
+                let copy = doc.copy_shallow(set);
+                doc.attach(new, copy, None);
+                copy
+            }
+        };
+        // Insert them first, as the cluster does.
+        let first = doc.node(into).children().next().map(Node::id);
+        for pair in pairs {
+            let copy = doc.copy_detached(pair);
+            doc.attach(into, copy, first);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cib_store::{Context, Requester};
+    use cib_xml::patch::{self, Positions};
+
+    use super::*;
+    use crate::change::differences;
+    use crate::changes::words;
+
+    const LIVE: &str = "<cib epoch=\"3\"><configuration><crm_config><cluster_property_set id=\"o\">\
+        <nvpair id=\"o-dc\" name=\"dc-version\" value=\"1\"/><nvpair id=\"o-s\" \
+        name=\"stonith-enabled\" value=\"false\"/></cluster_property_set></crm_config><nodes/>\
+        <resources><primitive id=\"a\" class=\"ocf\" provider=\"x\" type=\"y\"/></resources>\
+        <constraints/></configuration><status/></cib>";
+
+    fn changes(file: &str) -> Vec<String> {
+        let live = Doc::parse(LIVE).unwrap();
+        let after = with_file(&live, &Doc::parse(file).unwrap()).unwrap();
+        let patch = patch::make(&live, &after, Positions::Ignore);
+        patch.as_ref().map_or_else(Vec::new, words)
+    }
+
+    #[test]
+    fn an_existing_state_is_not_a_change() {
+        assert!(changes(LIVE).is_empty());
+        assert!(changes("<configuration/>").is_empty());
+        let same = "<configuration><crm_config><cluster_property_set id=\"o\"><nvpair id=\"o-s\" \
+                    name=\"stonith-enabled\" value=\"false\"/></cluster_property_set></crm_config>\
+                    </configuration>";
+        assert!(changes(same).is_empty(), "{:?}", changes(same));
+    }
+
+    #[test]
+    fn applying_a_file_preserves_confirmation_state() {
+        let text = LIVE.replace("epoch=\"3\"", "admin_epoch=\"0\" epoch=\"3\" num_updates=\"7\"");
+        let live = Doc::parse(&text).unwrap();
+        let after = Doc::parse(&text.replace("type=\"y\"", "type=\"z\"")).unwrap();
+        let waits = unconfirmed::change(&live, &after, "2030-01-01 00:00:00Z").unwrap();
+        let mut waiting = live.clone();
+        let who = Requester::default();
+        cib_store::apply(&mut waiting, &waits, &Context::of(&who)).unwrap();
+        assert!(unconfirmed::holder(&with_file(&waiting, &live).unwrap()).is_some());
+        assert!(unconfirmed::holder(&with_file(&live, &waiting).unwrap()).is_none());
+        assert_eq!(differences(&waiting, &with_file(&waiting, &waiting).unwrap()), [""; 0]);
+    }
+
+    #[test]
+    fn file_replaces_section() {
+        let told = changes(
+            "<configuration><resources><primitive id=\"b\" class=\"ocf\" provider=\"x\" \
+             type=\"y\"/></resources></configuration>",
+        );
+        assert_eq!(told, ["- resources/primitive[@id='a']", "+ primitive b in resources"]);
+        assert!(with_file(&Doc::parse(LIVE).unwrap(), &Doc::parse("<x/>").unwrap()).is_err());
+    }
+}
