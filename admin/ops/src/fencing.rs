@@ -6,7 +6,7 @@ use crm_scheduler::overview::Overview;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::absence::Outage;
+use crate::outage::Outage;
 use crate::{Cluster, change};
 
 /// A fencing operation.
@@ -63,7 +63,8 @@ pub(crate) fn left_off(failure: &Record, view: &Overview, away: &[Outage]) -> Op
     let at_ms = failure.at_s.saturating_mul(1000);
     // A node fenced while still a member is recorded as absent slightly later.
     let has_left_again = |away: &Outage| {
-        away.story.node == failure.target && away.story.since_ms > at_ms.saturating_add(10_000)
+        away.timeline.node == failure.target
+            && away.timeline.since_ms > at_ms.saturating_add(10_000)
     };
     failure.left_off().filter(|_| !is_online && !away.iter().any(has_left_again))
 }

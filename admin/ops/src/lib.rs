@@ -6,7 +6,6 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))]
 
-pub mod absence;
 pub mod addition;
 pub mod advice;
 pub mod agent_state;
@@ -29,6 +28,7 @@ pub mod faults;
 pub mod fencing;
 pub mod node;
 pub mod object;
+pub mod outage;
 pub mod property;
 pub mod relations;
 pub mod replace;

@@ -13,9 +13,9 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use self::attention::{attention, blocked, dumping, problems, waiting};
-use crate::absence::schema::Absence;
-use crate::absence::{self, Outage};
 use crate::fencing::left_off;
+use crate::outage::schema::Absence;
+use crate::outage::{self, Outage};
 use crate::{Cluster, model_of, settings, time};
 
 pub use attention::failed_links;
@@ -172,7 +172,7 @@ pub fn of(cluster: &mut Cluster) -> anyhow::Result<Status> {
         .map(str::to_owned);
     // INFINITY is not a number.
     let attempts_max = attempts_max.and_then(|max| max.trim().parse().ok()).unwrap_or(usize::MAX);
-    let away = absence::present(cluster, &info)?;
+    let away = outage::present(cluster, &info)?;
     let waiting = waiting(&cib, Date::now().epoch());
     let blocked = blocked(&cib, &info);
     let view = view_of(cib);
@@ -202,9 +202,9 @@ pub fn of(cluster: &mut Cluster) -> anyhow::Result<Status> {
     };
     for away in away {
         let mut fences = fencing.iter().rev().map(|(record, _)| record);
-        let last = fences.find(|record| record.target == away.story.node);
-        shown.attention.extend(last.and_then(|last| dumping(&away.story, last, is_listener)));
-        if let Some(node) = shown.nodes.iter_mut().find(|node| node.name == away.story.node) {
+        let last = fences.find(|record| record.target == away.timeline.node);
+        shown.attention.extend(last.and_then(|last| dumping(&away.timeline, last, is_listener)));
+        if let Some(node) = shown.nodes.iter_mut().find(|node| node.name == away.timeline.node) {
             node.absence = Some(away);
         }
     }

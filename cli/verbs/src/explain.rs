@@ -1,6 +1,6 @@
 //! `systole explain`: reasons for the placement of a resource, and for each planned action.
 
-use admin_ops::absence::{self, Outage};
+use admin_ops::outage::{self, Outage};
 use admin_ops::{Cluster, explain, model_of};
 use cib_xml::Doc;
 use crm_scheduler::explain::{action_lines, explain_plan};
@@ -36,12 +36,12 @@ pub(crate) fn text(cluster: &mut Cluster, resource: &str) -> anyhow::Result<Stri
 fn read_state(cluster: &mut Cluster) -> anyhow::Result<(Doc, Vec<Outage>)> {
     let doc = cluster.cib()?;
     let info = cluster.info()?;
-    Ok((doc, absence::present(cluster, &info)?))
+    Ok((doc, outage::present(cluster, &info)?))
 }
 
 fn missing(away: &[Outage]) -> String {
     let line =
-        |away: &Outage| format!("Node {} is not a member: {}\n", away.story.node, away.since());
+        |away: &Outage| format!("Node {} is not a member: {}\n", away.timeline.node, away.since());
     away.iter().map(line).collect()
 }
 

@@ -1,7 +1,7 @@
 //! `systole membership`: connectivity between the nodes.
 
 use admin_ops::status::VOTES_ONLY;
-use admin_ops::{absence, time};
+use admin_ops::{outage, time};
 use crm_api::{LinkHealth, Membership, PeerHealth};
 
 use crate::print_json;
@@ -14,7 +14,7 @@ const ABSENCES: usize = 10;
 pub(crate) fn run(session: &mut Session) -> anyhow::Result<()> {
     let ring = session.membership()?;
     let info = session.info()?;
-    let absences = absence::latest(session, &info)?;
+    let absences = outage::latest(session, &info)?;
     if session.json {
         let mut all = serde_json::to_value(&ring)?;
         all["absences"] = serde_json::to_value(&absences)?;
@@ -29,7 +29,7 @@ pub(crate) fn run(session: &mut Session) -> anyhow::Result<()> {
     for away in latest {
         let grace_period_note =
             away.grace_period_note().map_or_else(String::new, |text| format!("; {text}"));
-        outln!("  {} {}{grace_period_note}", time(away.story.since_ms), away.story);
+        outln!("  {} {}{grace_period_note}", time(away.timeline.since_ms), away.timeline);
     }
     Ok(())
 }

@@ -11,13 +11,13 @@ mod frame;
 mod graph;
 mod history;
 mod login;
-mod moment;
 mod node;
 mod overview;
 mod resource;
 mod rights;
+mod severity;
 mod state;
-mod tone;
+mod time;
 
 use axum::Router;
 use axum::http::{HeaderName, HeaderValue, header};

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use admin_ops::{Cluster, absence, now_ms};
+use admin_ops::{Cluster, now_ms, outage};
 use anyhow::Context;
 use collector::ExportError;
 use crm_api::EventKind;
@@ -147,7 +147,7 @@ impl Sender {
             return Ok(());
         }
         let info = cluster.info()?;
-        let absences = absence::latest(&mut cluster, &info)?.into_iter().map(|away| away.story);
+        let absences = outage::latest(&mut cluster, &info)?.into_iter().map(|away| away.timeline);
         let absences: Vec<Absence> = absences.collect();
         let (own, settled) = own(&all, known, &info.name);
         if known == 0 && more && !own.is_empty() {

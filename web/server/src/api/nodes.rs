@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use admin_ops::absence::Outage;
-use admin_ops::absence::schema::Absence;
 use admin_ops::command::{Command, NodeAction};
-use admin_ops::{Cluster, absence, fencing, node, status};
+use admin_ops::outage::Outage;
+use admin_ops::outage::schema::Absence;
+use admin_ops::{Cluster, fencing, node, outage, status};
 use axum::extract::Path;
 use cib_store::Operation;
 use crm_api::{LinkHealth, PeerHealth};
@@ -254,7 +254,7 @@ pub(crate) async fn membership(caller: Caller) -> Reply<Membership> {
     let seen = caller.reply(|cluster: &mut Cluster| {
         let ring = cluster.membership()?;
         let info = cluster.info()?;
-        let absences = absence::latest(cluster, &info)?;
+        let absences = outage::latest(cluster, &info)?;
         let members = ring.members.into_iter();
         let peer =
             |PeerHealth { name, state, for_ms, links, .. }| Peer { name, state, for_ms, links };

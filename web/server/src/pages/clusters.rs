@@ -6,9 +6,9 @@ use askama::Template;
 use axum::extract::State as Shared;
 
 use super::frame::{ConsoleUser, Frame, PageResult, render};
-use super::moment::Timestamp;
 use super::overview::{active, list, matters, verdict};
-use super::tone::Severity;
+use super::severity::Severity;
+use super::time::Timestamp;
 use crate::app::App;
 use crate::clusters::{LastKnownState, RemoteCluster};
 

@@ -8,8 +8,8 @@ use crm_api::{LogLine, NodeLog};
 use crm_history::{Action, Entry, Outcome, Transition};
 
 use super::frame::{ConsoleUser, Frame, PageResult, render};
-use super::moment::duration;
-use super::tone::Severity;
+use super::severity::Severity;
+use super::time::duration;
 use crate::app::App;
 use crate::problem::Problem;
 use crate::record;

@@ -10,10 +10,10 @@ use cib_xml::{Doc, Node};
 
 use super::constraint;
 use super::frame::{ConsoleUser, Frame, PageResult, render};
-use super::moment::Timestamp;
 use super::overview::tone;
+use super::severity::Severity;
 use super::state::State;
-use super::tone::Severity;
+use super::time::Timestamp;
 use crate::app::App;
 use layout::{Box, Diagram, HEIGHT, Kind, Line, WIDTH, place};
 

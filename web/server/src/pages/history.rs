@@ -8,8 +8,8 @@ use crm_history::{Action, Entry, Outcome, Transition};
 
 use super::action::After;
 use super::frame::{ConsoleUser, Frame, PageResult, render};
-use super::moment::{Timestamp, duration};
-use super::tone::Severity;
+use super::severity::Severity;
+use super::time::{Timestamp, duration};
 use crate::api::configuration;
 use crate::app::App;
 use crate::problem::Problem;

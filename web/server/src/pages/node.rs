@@ -9,10 +9,10 @@ use crm_api::LinkHealth;
 
 use super::action::After;
 use super::frame::{ConsoleUser, Frame, PageResult, render};
-use super::moment::Timestamp;
 use super::rights::Rights;
+use super::severity::Severity;
 use super::state::State;
-use super::tone::Severity;
+use super::time::Timestamp;
 use crate::app::App;
 use crate::problem::Problem;
 

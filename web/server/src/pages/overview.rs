@@ -6,9 +6,9 @@ use axum::extract::State as Shared;
 use crm_fencer::Ready;
 
 use super::frame::{ConsoleUser, Frame, PageResult, render};
-use super::moment::Timestamp;
+use super::severity::Severity;
 use super::state::State;
-use super::tone::Severity;
+use super::time::Timestamp;
 use crate::app::App;
 
 /// Maximum names listed in a sentence; the rest are counted.

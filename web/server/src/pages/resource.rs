@@ -16,10 +16,10 @@ use crm_scheduler::overview::{Overview, RscView};
 use super::action::After;
 use super::constraint;
 use super::frame::{ConsoleUser, Frame, PageResult, render};
-use super::moment::{Timestamp, duration};
 use super::rights::Rights;
+use super::severity::Severity;
 use super::state::State;
-use super::tone::Severity;
+use super::time::{Timestamp, duration};
 use crate::app::App;
 use crate::record::{self, RECENT, durations};
 

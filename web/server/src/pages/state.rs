@@ -7,7 +7,7 @@ use cib_xml::Doc;
 use crm_api::Membership;
 use crm_scheduler::overview::Overview;
 
-use super::moment::Timestamp;
+use super::time::Timestamp;
 
 pub(super) struct State {
     pub(super) status: Status,

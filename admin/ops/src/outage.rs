@@ -13,7 +13,7 @@ use crate::{Cluster, time};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Outage {
     #[serde(flatten)]
-    pub story: Absence,
+    pub timeline: Absence,
     /// Remaining grace period.
     #[serde(skip_serializing_if = "Option::is_none")]
     left_ms: Option<u64>,
@@ -25,8 +25,8 @@ pub struct Outage {
 /// As [`Cluster::ask`].
 pub fn latest(cluster: &mut Cluster, info: &Info) -> anyhow::Result<Vec<Outage>> {
     match cluster.request_if_allowed(Request::Absences)? {
-        Some(Response::Absences(stories)) => {
-            Ok(stories.into_iter().map(|story| Outage::new(story, info)).collect())
+        Some(Response::Absences(timelines)) => {
+            Ok(timelines.into_iter().map(|timeline| Outage::new(timeline, info)).collect())
         }
         None => Ok(Vec::new()),
         Some(_) => bail!("unexpected response from the daemon"),
@@ -39,15 +39,15 @@ pub fn latest(cluster: &mut Cluster, info: &Info) -> anyhow::Result<Vec<Outage>>
 /// As [`Cluster::ask`].
 pub fn present(cluster: &mut Cluster, info: &Info) -> anyhow::Result<Vec<Outage>> {
     let mut all = latest(cluster, info)?;
-    all.retain(|away| away.story.back_ms.is_none());
+    all.retain(|away| away.timeline.back_ms.is_none());
     Ok(all)
 }
 
 impl Outage {
-    fn new(story: Absence, info: &Info) -> Outage {
-        let awaited = info.awaited.iter().find(|(node, _)| *node == story.node);
-        let left_ms = awaited.filter(|_| story.back_ms.is_none()).map(|(_, left_ms)| *left_ms);
-        Outage { story, left_ms }
+    fn new(timeline: Absence, info: &Info) -> Outage {
+        let awaited = info.awaited.iter().find(|(node, _)| *node == timeline.node);
+        let left_ms = awaited.filter(|_| timeline.back_ms.is_none()).map(|(_, left_ms)| *left_ms);
+        Outage { timeline, left_ms }
     }
 
     /// The remaining grace period, as a clause.
@@ -58,9 +58,9 @@ impl Outage {
 
     /// Describes when the outage began and the events since.
     pub fn since(&self) -> String {
-        let mut parts = vec![format!("since {}", time(self.story.since_ms))];
-        parts.extend(self.story.announced.then(|| "it was shut down".to_owned()));
-        parts.extend(self.story.events());
+        let mut parts = vec![format!("since {}", time(self.timeline.since_ms))];
+        parts.extend(self.timeline.announced.then(|| "it was shut down".to_owned()));
+        parts.extend(self.timeline.events());
         parts.extend(self.grace_period_note());
         parts.join("; ")
     }
@@ -75,19 +75,19 @@ mod tests {
     #[test]
     fn outage_reports_remaining_time_and_deciding_event() {
         let info = Info { awaited: vec![("n2".to_owned(), 2150)], ..Info::default() };
-        let story = |node: &str| Absence {
+        let timeline = |node: &str| Absence {
             node: node.to_owned(),
             since_ms: 86_400_000,
             ..Absence::default()
         };
-        let away = Outage::new(story("n2"), &info);
+        let away = Outage::new(timeline("n2"), &info);
         let since = format!("since {}", time(86_400_000));
         assert_eq!(away.since(), format!("{since}; grace period ends in 2.1 s"));
         assert_eq!(serde_json::to_value(&away).unwrap()["left_ms"], 2150);
 
         let reason = Reason::TimeOver;
         let given_up = Some(DeclaredLost { at_ms: 86_403_650, by: "n1".to_owned(), reason });
-        let away = Outage::new(Absence { given_up, ..story("n3") }, &info);
+        let away = Outage::new(Absence { given_up, ..timeline("n3") }, &info);
         let told = "n1 declared it lost after 3.6 s, because it did not return in time";
         assert_eq!(away.since(), format!("{since}; {told}"));
         let json = serde_json::to_value(&away).unwrap();
