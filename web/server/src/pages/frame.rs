@@ -13,8 +13,8 @@ use crate::problem::Problem;
 /// The layout data around a page's content.
 #[derive(Default)]
 pub(super) struct Frame {
-    /// The logged-in user; empty if unknown.
-    pub(super) user: String,
+    /// `None` before login. The name is empty on error pages, which do not know it.
+    pub(super) user: Option<String>,
     /// The menu entry of this page or its parent.
     pub(super) entry: &'static str,
     /// The names of other clusters, and the addresses of their consoles.
@@ -25,7 +25,7 @@ impl Frame {
     pub(super) fn new(app: &App, user: &User, entry: &'static str) -> Frame {
         let others = app.clusters.iter();
         let clusters = others.map(|other| (other.name().to_owned(), other.console().to_owned()));
-        Frame { user: user.name.clone(), entry, clusters: clusters.collect() }
+        Frame { user: Some(user.name.clone()), entry, clusters: clusters.collect() }
     }
 }
 
@@ -104,10 +104,22 @@ impl IntoResponse for PageError {
             _ => ("The request failed", "The overview shows the current state."),
         };
         // Only logged-in users get here; others see the login form.
-        let frame = Frame { user: "you".to_owned(), ..Frame::default() };
+        let frame = Frame { user: Some(String::new()), ..Frame::default() };
         match render(&ProblemPage { frame, title, advice, problem }) {
             Ok(page) => (status, page).into_response(),
             Err(PageError(problem)) => problem.into_response(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn error_page_offers_logout_without_a_name() {
+        let page = PageError(Problem::new(StatusCode::NOT_FOUND, "gone")).into_response();
+        let page = axum::body::to_bytes(page.into_body(), usize::MAX).await.unwrap();
+        assert!(String::from_utf8_lossy(&page).contains(">Log out</button>"));
     }
 }
