@@ -2,7 +2,7 @@
 
 use admin_ops::Cluster;
 use crm_api::{NodeLog, Request, Response};
-use crm_history::{Change, Entry, Transition};
+use crm_history::{Action, Change, Entry, Transition};
 
 /// Number of entries read to estimate operation durations.
 pub(crate) const RECENT: u32 = 300;
@@ -80,6 +80,21 @@ pub(crate) fn transitions(entries: Vec<Entry>) -> Vec<Transition> {
     entries.into_iter().filter_map(transition).collect()
 }
 
+/// A resource's finished operations, oldest first.
+fn actions<'a>(record: &'a [Entry], resource: &'a str) -> impl Iterator<Item = &'a Action> {
+    let transitions = record.iter().filter_map(|entry| match entry {
+        Entry::Transition(transition) => Some(&transition.actions),
+        _ => None,
+    });
+    transitions.flatten().filter(move |known| known.resource == resource)
+}
+
+fn median_and_maximum(samples: impl Iterator<Item = u64>) -> Option<(u64, u64)> {
+    let mut all: Vec<u64> = samples.collect();
+    all.sort_unstable();
+    Some((*all.get(all.len() / 2)?, *all.last()?))
+}
+
 /// An operation's typical and worst-case duration, in milliseconds.
 pub(crate) fn durations(
     record: &[Entry],
@@ -87,14 +102,19 @@ pub(crate) fn durations(
     action: &str,
     interval_ms: u64,
 ) -> Option<(u64, u64)> {
-    let transitions = record.iter().filter_map(|entry| match entry {
-        Entry::Transition(transition) => Some(&transition.actions),
-        _ => None,
-    });
-    let own = transitions.flatten().filter(|known| {
-        known.resource == resource && known.action == action && known.interval_ms == interval_ms
-    });
-    let mut all: Vec<u64> = own.filter_map(|known| known.ran_ms).collect();
-    all.sort_unstable();
-    Some((*all.get(all.len() / 2)?, *all.last()?))
+    let is_own = |known: &&Action| known.action == action && known.interval_ms == interval_ms;
+    median_and_maximum(actions(record, resource).filter(is_own).filter_map(|known| known.ran_ms))
+}
+
+/// The typical and worst-case duration of a start together with the stop before it, if any, in milliseconds.
+pub(crate) fn recoveries(record: &[Entry], resource: &str) -> Option<(u64, u64)> {
+    let mut stop_ms = 0;
+    median_and_maximum(actions(record, resource).filter_map(|known| {
+        match &*known.action {
+            "stop" => stop_ms = known.ran_ms.unwrap_or(0),
+            "start" => return Some(std::mem::take(&mut stop_ms) + known.ran_ms?),
+            _ => {}
+        }
+        None
+    }))
 }

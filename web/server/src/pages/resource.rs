@@ -199,13 +199,12 @@ fn recovery(record: &[Entry], element: Node<'_>) -> Option<String> {
     let monitors = operations.filter(|op| op.attr("name") == Some("monitor"));
     let intervals = monitors.map(|op| cib_model::parse_interval_ms(op.attr("interval")));
     let noticed = duration(intervals.filter(|ms| *ms > 0).min()?.into());
-    let (start, longest_start) = durations(record, id, "start", 0)?;
-    let (stop, longest_stop) = durations(record, id, "stop", 0).unwrap_or_default();
+    let (typical, longest) = record::recoveries(record, id)?;
     Some(format!(
         "A failure is detected within {noticed}. Recovery typically takes another {}; the longest so far \
          was {}.",
-        duration(stop + start),
-        duration(longest_stop + longest_start)
+        duration(typical),
+        duration(longest)
     ))
 }
 
@@ -284,8 +283,11 @@ mod tests {
             "input": null, "outcome": "complete", "why": null, "planned": 2, "left": 0, "actions": []
         });
         let mut transition: Transition = serde_json::from_value(transition).unwrap();
-        let starts = [1000, 1000, 5000].map(|ms| action("start", ms));
-        transition.actions = [&starts[..], &[action("stop", 250)]].concat();
+        // The longest stop and the longest start belong to different recoveries.
+        let recoveries = [(3000, 1000), (250, 1000), (250, 5000), (250, 900), (250, 800)];
+        let actions =
+            recoveries.map(|(stop, start)| [action("stop", stop), action("start", start)]);
+        transition.actions = actions.concat();
         let record = [Entry::Transition(transition)];
 
         let told = |interval: &str| {
