@@ -4,8 +4,10 @@ mod layout;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use admin_ops::{model_of, resource};
 use askama::Template;
 use axum::extract::State as Shared;
+use cib_model::{Colocation, Constraint, ResourceSet, Str};
 use cib_xml::{Doc, Node};
 
 use super::constraint;
@@ -122,60 +124,47 @@ fn short(text: &str) -> String {
 
 /// The order and colocation edges between resources. Members of groups and clones are mapped to their parent.
 fn edges(cib: &Doc) -> Vec<(String, String, Kind)> {
-    let configuration = cib.root().child("configuration");
-    let resources = configuration.and_then(|c| c.child("resources"));
     let mut tops = BTreeMap::new();
-    for top in resources.into_iter().flat_map(|resources| resources.children()) {
+    for top in resource::resources(cib).into_iter().flat_map(Node::children) {
         let own = top.attr("id").unwrap_or_default();
         tops.extend(top.descendants().filter_map(|part| Some((part.attr("id")?, own))));
     }
     let (mut all, mut known) = (Vec::new(), BTreeSet::new());
-    let mut add = |from: Option<&str>, to: Option<&str>, kind| {
-        let top = |id: Option<&str>| tops.get(id?).copied();
-        let Some((from, to)) = top(from).zip(top(to)) else { return };
+    let mut add = |from: &str, to: &str, kind| {
+        let Some((from, to)) = tops.get(from).copied().zip(tops.get(to).copied()) else { return };
         if from != to && known.insert((from, to, kind)) {
             all.push((from.to_owned(), to.to_owned(), kind));
         }
     };
-    let constraints = configuration.and_then(|c| c.child("constraints"));
-    for constraint in constraints.into_iter().flat_map(|constraints| constraints.children()) {
-        let kind = match constraint.name() {
-            "rsc_order" => Kind::After,
-            "rsc_colocation" if constraint.attr("score").is_some_and(|s| s.starts_with('-')) => {
-                Kind::Apart
+    let of_score = |score: &str| if score.starts_with('-') { Kind::Apart } else { Kind::With };
+    let (model, _) = model_of(cib.clone());
+    for constraint in &model.constraints {
+        let (kind, from, to, sets) = match constraint {
+            Constraint::Order(order) => (Kind::After, &order.first, &order.then, &order.sets),
+            Constraint::Colocation(Colocation { score, primary, dependent, sets, .. }) => {
+                (score.as_deref().map_or(Kind::With, of_score), primary, dependent, sets)
             }
-            "rsc_colocation" => Kind::With,
             _ => continue,
         };
-        match kind {
-            Kind::After => add(constraint.attr("first"), constraint.attr("then"), kind),
-            _ => add(constraint.attr("with-rsc"), constraint.attr("rsc"), kind),
-        }
+        from.iter().zip(to).for_each(|(from, to)| add(from, to, kind));
         // Members depend on the previous one unless the set disables that. A set starts after the previous
         // set, but determines that set's placement.
-        let mut before: [Vec<Node<'_>>; 2] = Default::default();
-        for set in constraint.children_named("resource_set") {
-            let members: Vec<Node<'_>> = set.children_named("resource_ref").collect();
-            let own_kind = match set.attr("score") {
-                Some(score) if kind != Kind::After && score.starts_with('-') => Kind::Apart,
-                Some(_) if kind != Kind::After => Kind::With,
-                _ => kind,
-            };
-            let ends = match set.attr("sequential") != Some("false") {
+        let mut before: [Vec<Str>; 2] = Default::default();
+        for ResourceSet { members, score, sequential, .. } in sets {
+            let own_kind = score.as_deref().filter(|_| kind != Kind::After).map_or(kind, of_score);
+            let ends: [Vec<Str>; 2] = match *sequential != Some(false) {
                 true => {
-                    members
-                        .windows(2)
-                        .for_each(|pair| add(pair[0].attr("id"), pair[1].attr("id"), own_kind));
-                    [members.first(), members.last()].map(|end| end.into_iter().copied().collect())
+                    members.windows(2).for_each(|pair| add(&pair[0], &pair[1], own_kind));
+                    [members.first(), members.last()].map(|end| end.into_iter().cloned().collect())
                 }
-                false => [members.clone(), members],
+                false => [members.clone(), members.clone()],
             };
             let (upper, lower) = match kind {
                 Kind::After => (&before[1], &ends[0]),
                 _ => (&ends[1], &before[0]),
             };
             for from in upper {
-                lower.iter().for_each(|to| add(from.attr("id"), to.attr("id"), kind));
+                lower.iter().for_each(|to| add(from, to, kind));
             }
             before = ends;
         }

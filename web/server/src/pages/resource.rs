@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use admin_ops::edit::{KINDS, shown_pairs_of};
-use admin_ops::resource::find;
+use admin_ops::resource::{self, find};
 use admin_ops::{entry, explain};
 use askama::Template;
 use axum::extract::{Path, Query, State as Shared};
-use cib_model::exit_status_text;
+use cib_model::{ResourceDef, exit_status_text};
 use cib_xml::Node;
 use crm_history::Entry;
 use crm_scheduler::explain::Explanation;
@@ -102,9 +102,7 @@ pub(super) async fn show(
     let here: BTreeSet<usize> = here.flat_map(|rsc| rsc.nodes.iter().copied()).collect();
     let is_here = |name: &str| here.iter().any(|node| *state.view.nodes[*node].name == *name);
     let others = up.map(|node| node.name.to_string()).filter(|name| !is_here(name));
-    let by_hand = |node: Node<'_>| {
-        node.attr("id").is_some_and(|id| id.starts_with("cli-")) && node.attr("rsc") == Some(&id)
-    };
+    let definition = state.view.resources.iter().map(|rsc| &rsc.def).find(|def| *def.id == *id);
     let of = |block: &str| element.map_or_else(Vec::new, |element| shown_pairs_of(element, block));
     let options = of("meta_attributes");
     let says = |name: &str, value: &str| options.contains(&(name.to_owned(), value.to_owned()));
@@ -117,13 +115,13 @@ pub(super) async fn show(
         may,
         is_disabled: says("target-role", "Stopped"),
         is_unmanaged: says("is-managed", "false"),
-        is_bound: state.cib.root().descendants().any(by_hand),
+        is_bound: resource::clear(&state.cib, &id).is_ok(),
         others: others.collect(),
         parameters: of("instance_attributes"),
         options,
         constraints: constraint::on(&state.cib, &ids),
-        recovery: element.and_then(|element| recovery(&record, element)),
-        operations: operations(&state.view, &record, element, &id),
+        recovery: definition.and_then(|definition| recovery(&record, definition)),
+        operations: operations(&state.view, &record, &id),
         failures: failures(&state, &id),
         at: Timestamp::now(),
         id,
@@ -145,12 +143,7 @@ fn belongs(view: &Overview, rsc: &RscView, id: &str) -> bool {
         || rsc.parent.is_some_and(|above| belongs(view, &view.resources[above], id))
 }
 
-fn operations(
-    view: &Overview,
-    record: &[Entry],
-    element: Option<Node<'_>>,
-    id: &str,
-) -> Vec<Operation> {
+fn operations(view: &Overview, record: &[Entry], id: &str) -> Vec<Operation> {
     let mut all = Vec::new();
     for known in &view.history {
         let own =
@@ -185,7 +178,7 @@ fn operations(
                     .map_or_else(String::new, |(usual, worst)| {
                         format!("{}, at worst {}", duration(usual), duration(worst))
                     }),
-                limit: limit(element, action, op.interval_ms),
+                limit: limit(&view.resources[entry.rsc].def, action, op.interval_ms),
             });
         }
     }
@@ -193,13 +186,11 @@ fn operations(
 }
 
 /// Estimates a resource's recovery time from its history.
-fn recovery(record: &[Entry], element: Node<'_>) -> Option<String> {
-    let id = element.attr("id")?;
-    let operations = element.children_named("operations").flat_map(|all| all.children_named("op"));
-    let monitors = operations.filter(|op| op.attr("name") == Some("monitor"));
-    let intervals = monitors.map(|op| cib_model::parse_interval_ms(op.attr("interval")));
+fn recovery(record: &[Entry], resource: &ResourceDef) -> Option<String> {
+    let intervals =
+        resource.ops.iter().filter(|op| &*op.name == "monitor").map(|op| op.interval_ms);
     let noticed = duration(intervals.filter(|ms| *ms > 0).min()?.into());
-    let (typical, longest) = record::recoveries(record, id)?;
+    let (typical, longest) = record::recoveries(record, &resource.id)?;
     Some(format!(
         "A failure is detected within {noticed}. Recovery typically takes another {}; the longest so far \
          was {}.",
@@ -209,12 +200,9 @@ fn recovery(record: &[Entry], element: Node<'_>) -> Option<String> {
 }
 
 /// An operation's configured timeout, if any.
-fn limit(element: Option<Node<'_>>, action: &str, interval_ms: u32) -> String {
-    let all = element.into_iter().flat_map(|e| e.children_named("operations"));
-    let mut all = all.flat_map(|operations| operations.children_named("op"));
-    let interval = |op: &Node<'_>| cib_model::parse_interval_ms(op.attr("interval"));
-    let found = all.find(|op| op.attr("name") == Some(action) && interval(op) == interval_ms);
-    found.and_then(|op| op.attr("timeout")).unwrap_or("default").to_owned()
+fn limit(resource: &ResourceDef, action: &str, interval_ms: u32) -> String {
+    let found = resource.ops.iter().find(|op| &*op.name == action && op.interval_ms == interval_ms);
+    found.and_then(|op| op.timeout.as_deref()).unwrap_or("default").to_owned()
 }
 
 /// The failures not yet cleaned up, newest first.
@@ -292,8 +280,12 @@ mod tests {
 
         let told = |interval: &str| {
             let op = format!("<op id='m' name='monitor' interval='{interval}'/>");
-            let text = format!("<primitive id='web'><operations>{op}</operations></primitive>");
-            recovery(&record, Doc::parse(&text).unwrap().root())
+            let text = format!(
+                "<cib><configuration><resources><primitive id='web' class='ocf' provider='t' type='x'>\
+                 <operations>{op}</operations></primitive></resources></configuration></cib>"
+            );
+            let view = admin_ops::status::view_of(Doc::parse(&text).unwrap());
+            recovery(&record, &view.resources[0].def)
         };
         let text = told("30s").unwrap().replace('\u{a0}', " ");
         for part in
