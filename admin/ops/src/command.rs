@@ -256,12 +256,12 @@ impl Command {
         Ok(preview)
     }
 
-    /// Executes the command, unless the configuration has changed since the preview.
+    /// Executes the command, unless the configuration has changed since the preview of this version.
     ///
     /// # Errors
     /// As [`Command::execute`].
-    pub fn confirm(&self, cluster: &mut Cluster, preview: &Changed) -> anyhow::Result<()> {
-        let version = Some(preview.version.clone());
+    pub fn confirm(&self, cluster: &mut Cluster, version: &str) -> anyhow::Result<()> {
+        let version = Some(version.to_owned());
         let transaction = Transaction { version, ..Transaction::new(DisruptionPolicy::NOW) };
         match self.execute(cluster, &transaction, STOP_TIMEOUT) {
             Err(error) if ErrorKind::of(&error) == Some(ErrorKind::Outdated) => {

@@ -13,8 +13,8 @@ pub(super) enum UiRequest {
     Explain(String),
     /// Preview an action.
     Predict(Command),
-    /// Execute an action whose preview the user has confirmed.
-    Execute(Command, Changed),
+    /// Execute an action whose preview the user has confirmed, for this version of the configuration.
+    Execute(Command, String),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,6 +1,5 @@
 //! Screen state and key handling, independent of the terminal, the cluster and the clock.
 
-use admin_ops::change::Changed;
 use admin_ops::command::{Command, NodeAction, ResourceAction};
 use admin_ops::resource::placement::Scope;
 use admin_ops::status::{Node, Resource, Status};
@@ -51,7 +50,7 @@ pub(super) enum Overlay {
         title: String,
         text: String,
         scroll: usize,
-        command: Option<(Command, Changed)>,
+        command: Option<(Command, String)>,
     },
     /// A menu of actions.
     Choice {
@@ -153,7 +152,7 @@ impl Screen {
             Ok(UiResponse::Effects(command, preview)) => {
                 let effects = preview.effects.as_deref().unwrap_or_default();
                 let text = paragraphs(&preview.changes, effects, &preview.warnings);
-                (format!("{text}{}", command.note()), Some((command, preview)))
+                (format!("{text}{}", command.note()), Some((command, preview.version)))
             }
             Err(reason) => (reason, None),
         };
@@ -214,8 +213,8 @@ impl Screen {
 
     fn on_text_key(&mut self, key: KeyCode) -> Option<Effect> {
         let Overlay::Text { text, scroll, command, .. } = &self.over else { return None };
-        if let (KeyCode::Char('y'), Some((command, preview))) = (key, command) {
-            let question = UiRequest::Execute(command.clone(), preview.clone());
+        if let (KeyCode::Char('y'), Some((command, version))) = (key, command) {
+            let question = UiRequest::Execute(command.clone(), version.clone());
             self.over = Overlay::Nothing;
             return self.ask(question);
         }

@@ -177,7 +177,7 @@ fn action_is_rejected_if_configuration_changed_since_preview() {
     "/ a l p h a Enter M".split(' ').for_each(|word| user.follow(word));
     let other = Command::Node("beta".to_owned(), NodeAction::Standby);
     let preview = other.preview(&mut user.cluster).unwrap();
-    other.confirm(&mut user.cluster, &preview).unwrap();
+    other.confirm(&mut user.cluster, &preview.version).unwrap();
     user.press(KeyCode::Char('y'));
     let shown = picture(&user.screen);
     assert!(shown.contains("the configuration has changed since the preview"), "{shown}");
