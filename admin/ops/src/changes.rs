@@ -10,6 +10,13 @@ pub fn words(patch: &Doc) -> Vec<String> {
     patch.root().children_named("change").filter_map(line).collect()
 }
 
+/// The [`details`] of a recorded change; `None` if it was too large to be recorded.
+pub fn of_record(change: &crm_history::Change) -> Option<Vec<String>> {
+    let doc = |xml: &Option<String>| xml.as_deref().and_then(|xml| Doc::parse(xml).ok());
+    let reverse = doc(&change.reverse).unwrap_or_else(|| Doc::new("diff"));
+    doc(&change.patch).map(|patch| details(&patch, &reverse))
+}
+
 /// Like [`words`], with the content of added and removed elements, and old values. `reverse` is the inverse
 /// patchset.
 pub fn details(patch: &Doc, reverse: &Doc) -> Vec<String> {

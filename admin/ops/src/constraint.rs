@@ -3,50 +3,69 @@
 use anyhow::bail;
 use cib_store::Operation;
 use cib_xml::{Doc, Node, quoted};
+use serde::Deserialize;
+use utoipa::ToSchema;
 
 use crate::ErrorKind;
 use crate::edit::{self, free_id};
 use crate::resource::find;
 
-/// An order constraint between two resources.
-#[derive(Clone, Copy, Debug)]
-pub struct Order<'a> {
-    /// The resource to act on first.
-    pub first: &'a str,
-    /// `start`, `stop`, `promote` or `demote`.
-    pub first_action: &'a str,
-    /// The resource to act on afterwards.
-    pub then: &'a str,
-    /// The action of `then`.
-    pub then_action: &'a str,
-    /// `Mandatory`, `Optional` or `Serialize`.
-    pub kind: &'a str,
-    /// Whether the reverse order applies when stopping.
-    pub symmetrical: bool,
+/// A constraint to be created.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
+pub enum NewConstraint {
+    /// A resource prefers or avoids a node.
+    Location {
+        /// The resource.
+        resource: String,
+        /// The node.
+        node: String,
+        /// A number, `INFINITY` or `-INFINITY`.
+        score: String,
+    },
+    /// Orders the actions of two resources.
+    Order {
+        /// The resource to act on first.
+        first: String,
+        /// The resource to act on afterwards.
+        then: String,
+        /// `start`, `stop`, `promote` or `demote`.
+        #[serde(default = "start")]
+        first_action: String,
+        /// The action on the second resource; by default the same as the first.
+        then_action: Option<String>,
+        /// `Mandatory`, `Optional` or `Serialize`.
+        #[serde(default = "mandatory")]
+        strength: String,
+        /// Whether the reverse order applies when stopping.
+        #[serde(default = "yes")]
+        symmetrical: bool,
+    },
+    /// Resources run together, or apart.
+    Colocation {
+        /// The dependent resource.
+        resource: String,
+        /// The resource to place it with.
+        with: String,
+        /// A number, `INFINITY` or `-INFINITY`.
+        score: String,
+        /// The role of the dependent resource, if it matters.
+        role: Option<String>,
+        /// The role of the primary resource, if it matters.
+        with_role: Option<String>,
+    },
 }
 
-/// A colocation constraint.
-#[derive(Clone, Copy, Debug)]
-pub struct Colocation<'a> {
-    /// The dependent resource.
-    pub rsc: &'a str,
-    /// Role of `rsc`, if restricted.
-    pub role: Option<&'a str>,
-    /// The resource to place it with.
-    pub with_rsc: &'a str,
-    /// Role of `with_rsc`, if restricted.
-    pub with_role: Option<&'a str>,
-    /// A number, `INFINITY` or `-INFINITY`.
-    pub score: &'a str,
+fn start() -> String {
+    "start".to_owned()
 }
 
-fn element(name: &str, attributes: &[(&str, &str)]) -> Doc {
-    let mut doc = Doc::new(name);
-    let root = doc.root_id();
-    for (name, value) in attributes {
-        doc.set_attr(root, name, value);
-    }
-    doc
+fn mandatory() -> String {
+    "Mandatory".to_owned()
+}
+
+fn yes() -> bool {
+    true
 }
 
 /// The id for a new constraint: `stem`, with a numeric suffix if that id is taken.
@@ -68,7 +87,8 @@ pub fn default_id(cib: &Doc, stem: &str, key: &[(&str, Option<&str>)]) -> String
 ///
 /// # Errors
 /// If the id is taken.
-pub fn create(cib: &Doc, mut constraint: Doc, id: Option<&str>) -> anyhow::Result<Operation> {
+pub fn create(cib: &Doc, new: &NewConstraint, id: Option<&str>) -> anyhow::Result<Operation> {
+    let mut constraint = new.element(cib)?;
     if let Some(id) = id {
         constraint.set_attr(constraint.root_id(), "id", id);
     }
@@ -91,65 +111,69 @@ pub fn check_score(score: &str) -> anyhow::Result<()> {
     bail!("'{score}' is not a valid score; use an integer, INFINITY or -INFINITY")
 }
 
-/// Builds a location constraint.
-///
-/// # Errors
-/// If there is no such resource, or the score is invalid.
-pub fn location(cib: &Doc, rsc: &str, node: &str, score: &str) -> anyhow::Result<Doc> {
-    find(cib, rsc)?;
-    check_score(score)?;
-    let key = [("rsc", Some(rsc)), ("node", Some(node))];
-    let id = default_id(cib, &format!("location-{rsc}-{node}"), &key);
-    let attributes = [("id", id.as_str()), ("rsc", rsc), ("node", node), ("score", score)];
-    Ok(element("rsc_location", &attributes))
+/// The resources that a constraint names.
+pub fn resources<'a>(constraint: Node<'a>) -> Vec<&'a str> {
+    let named = ["rsc", "with-rsc", "first", "then"].map(|name| constraint.attr(name));
+    let in_sets = constraint.descendants().filter(|node| node.name() == "resource_ref");
+    named.into_iter().flatten().chain(in_sets.filter_map(|node| node.attr("id"))).collect()
 }
 
-/// Builds an order constraint.
-///
-/// # Errors
-/// If either resource does not exist.
-pub fn order(cib: &Doc, order: &Order<'_>) -> anyhow::Result<Doc> {
-    find(cib, order.first)?;
-    find(cib, order.then)?;
-    let key = [
-        ("first", Some(order.first)),
-        ("first-action", Some(order.first_action)),
-        ("then", Some(order.then)),
-        ("then-action", Some(order.then_action)),
-        ("kind", Some(order.kind)),
-        ("symmetrical", (!order.symmetrical).then_some("false")),
-    ];
-    let id = default_id(cib, &format!("order-{}-{}", order.first, order.then), &key);
-    let mut attributes = vec![("id", id.as_str())];
-    attributes.extend(key.into_iter().filter_map(|(name, value)| Some((name, value?))));
-    Ok(element("rsc_order", &attributes))
-}
-
-/// Builds a colocation constraint.
-///
-/// # Errors
-/// If either resource does not exist, or the score is invalid.
-pub fn colocation(cib: &Doc, colocation: &Colocation<'_>) -> anyhow::Result<Doc> {
-    find(cib, colocation.rsc)?;
-    find(cib, colocation.with_rsc)?;
-    check_score(colocation.score)?;
-    let key = [
-        ("rsc", Some(colocation.rsc)),
-        ("with-rsc", Some(colocation.with_rsc)),
-        ("rsc-role", colocation.role),
-        ("with-rsc-role", colocation.with_role),
-    ];
-    let stem = format!("colocation-{}-{}", colocation.rsc, colocation.with_rsc);
-    let id = default_id(cib, &stem, &key);
-    let mut attributes = vec![
-        ("id", id.as_str()),
-        ("rsc", colocation.rsc),
-        ("with-rsc", colocation.with_rsc),
-        ("score", colocation.score),
-    ];
-    attributes.extend(colocation.role.map(|role| ("rsc-role", role)));
-    attributes.extend(colocation.with_role.map(|role| ("with-rsc-role", role)));
-    Ok(element("rsc_colocation", &attributes))
+impl NewConstraint {
+    /// Builds the constraint's element, with its [`default_id`].
+    ///
+    /// # Errors
+    /// If a resource does not exist, or the score is invalid.
+    pub fn element(&self, cib: &Doc) -> anyhow::Result<Doc> {
+        let (kind, [one, other], mut attributes) = match self {
+            NewConstraint::Location { resource, node, score } => {
+                find(cib, resource)?;
+                let attributes =
+                    vec![("rsc", Some(&**resource)), ("node", Some(node)), ("score", Some(score))];
+                ("location", [resource, node], attributes)
+            }
+            NewConstraint::Order {
+                first,
+                then,
+                first_action,
+                then_action,
+                strength,
+                symmetrical,
+            } => {
+                find(cib, first)?;
+                find(cib, then)?;
+                let attributes = vec![
+                    ("first", Some(&**first)),
+                    ("first-action", Some(first_action)),
+                    ("then", Some(then)),
+                    ("then-action", Some(then_action.as_ref().unwrap_or(first_action))),
+                    ("kind", Some(strength)),
+                    ("symmetrical", (!symmetrical).then_some("false")),
+                ];
+                ("order", [first, then], attributes)
+            }
+            NewConstraint::Colocation { resource, with, score, role, with_role } => {
+                find(cib, resource)?;
+                find(cib, with)?;
+                let attributes = vec![
+                    ("rsc", Some(&**resource)),
+                    ("with-rsc", Some(with)),
+                    ("score", Some(score)),
+                    ("rsc-role", role.as_deref()),
+                    ("with-rsc-role", with_role.as_deref()),
+                ];
+                ("colocation", [resource, with], attributes)
+            }
+        };
+        // Constraints that differ only in their scores get the same id.
+        let (score, key): (Vec<_>, Vec<_>) =
+            attributes.iter().copied().partition(|(name, _)| *name == "score");
+        score.iter().filter_map(|(_, score)| *score).try_for_each(check_score)?;
+        let id = default_id(cib, &format!("{kind}-{one}-{other}"), &key);
+        attributes.insert(0, ("id", Some(&id)));
+        let set: Vec<_> =
+            attributes.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
+        Ok(edit::element(&format!("rsc_{kind}"), &set))
+    }
 }
 
 /// Builds the operation that deletes a constraint.

@@ -17,7 +17,7 @@ use crm_scheduler::overview::{Overview, RscView};
 
 use crate::change::after;
 use crate::edit::KINDS;
-use crate::status::view_of;
+use crate::status::{primitives, view_of};
 use crate::{Cluster, ErrorKind, disruption, node};
 
 /// Timeout for the stops. The stop requests expire after it, even if the command is killed.
@@ -117,12 +117,7 @@ fn deleted<'a>(before: &'a Doc, after: &Doc) -> Vec<Node<'a>> {
 /// The primitives and instances of a top-level resource.
 fn instances<'a>(view: &'a Overview, id: &str) -> Vec<&'a RscView> {
     let top = view.top.iter().map(|at| &view.resources[*at]).filter(|rsc| &*rsc.id == id);
-    let (mut left, mut found): (Vec<&RscView>, _) = (top.collect(), Vec::new());
-    while let Some(rsc) = left.pop() {
-        left.extend(rsc.children.iter().map(|at| &view.resources[*at]));
-        found.extend(rsc.children.is_empty().then_some(rsc));
-    }
-    found
+    primitives(view, top)
 }
 
 /// Whether any part of the resource is running and the cluster may stop it.

@@ -127,6 +127,25 @@ pub fn merge(section: &str, element: &Doc) -> Operation {
     }
 }
 
+/// A new element with these attributes.
+pub(crate) fn element(name: &str, attributes: &[(&str, &str)]) -> Doc {
+    let mut doc = Doc::new(name);
+    attributes.iter().for_each(|(name, value)| doc.set_attr(doc.root_id(), name, value));
+    doc
+}
+
+/// Adds an element with these attributes.
+pub(crate) fn append(
+    doc: &mut Doc,
+    parent: NodeId,
+    name: &str,
+    attributes: &[(&str, &str)],
+) -> NodeId {
+    let element = doc.append_element(parent, name);
+    attributes.iter().for_each(|(name, value)| doc.set_attr(element, name, value));
+    element
+}
+
 /// Parses `name=value`.
 ///
 /// # Errors
@@ -152,8 +171,7 @@ pub fn add_pairs(
     if pairs.is_empty() {
         return Ok(());
     }
-    let element = doc.append_element(parent, block);
-    doc.set_attr(element, "id", &format!("{prefix}-{block}"));
+    let element = append(doc, parent, block, &[("id", &format!("{prefix}-{block}"))]);
     fill(doc, element, pairs)
 }
 
@@ -165,10 +183,8 @@ pub fn fill(doc: &mut Doc, block: NodeId, pairs: &[String]) -> anyhow::Result<()
     let set = doc.node(block).attr("id").unwrap_or_default().to_owned();
     for text in pairs {
         let (name, value) = pair(text)?;
-        let nvpair = doc.append_element(block, "nvpair");
-        doc.set_attr(nvpair, "id", &xml_id(&format!("{set}-{name}")));
-        doc.set_attr(nvpair, "name", name);
-        doc.set_attr(nvpair, "value", value);
+        let id = xml_id(&format!("{set}-{name}"));
+        append(doc, block, "nvpair", &[("id", &id), ("name", name), ("value", value)]);
     }
     Ok(())
 }

@@ -38,23 +38,20 @@ pub struct Entry {
 pub fn history(cluster: &mut Cluster) -> anyhow::Result<Vec<Entry>> {
     let records = cluster.fencing_history()?;
     let entries = records.into_iter().map(|(record, at)| {
-        let (state, reason) = match record.state {
-            State::Pending => ("pending", None),
-            State::Done => ("done", None),
-            State::Failed(reason) => ("failed", Some(reason)),
-        };
-        Entry {
-            target: record.target,
-            action: record.action,
-            state: state.to_owned(),
-            reason,
-            device: record.device,
-            executor: record.executor,
-            client: record.client,
-            at,
-        }
+        let Record { target, action, state, device, executor, client, .. } = record;
+        let name = state_name(&state).to_owned();
+        let reason = if let State::Failed(reason) = state { Some(reason) } else { None };
+        Entry { target, action, state: name, reason, device, executor, client, at }
     });
     Ok(entries.collect())
+}
+
+pub(crate) fn state_name(state: &State) -> &'static str {
+    match state {
+        State::Pending => "pending",
+        State::Done => "done",
+        State::Failed(_) => "failed",
+    }
 }
 
 /// Warns about a node that could not be powered on after fencing, unless it has rejoined since.

@@ -9,7 +9,7 @@ use crm_api::{Info, Membership};
 use crm_attributes::{Change, Update};
 use crm_scheduler::overview::{Overview, RscView};
 
-use crate::edit::{self, merge, pair, unknown, xml_id};
+use crate::edit::{self, append, merge, pair, unknown, xml_id};
 use crate::{Cluster, status};
 
 /// A node's id, as text. A remote node's id is its name.
@@ -88,18 +88,13 @@ pub fn set(
     }
     let mut doc = Doc::new("nodes");
     let root = doc.root_id();
-    let element = doc.append_element(root, "node");
-    doc.set_attr(element, "id", &id);
-    doc.set_attr(element, "uname", node);
+    let element = append(&mut doc, root, "node", &[("id", &id), ("uname", node)]);
     if info.nodes.iter().all(|(_, name, _)| name != node) {
         doc.set_attr(element, "type", "remote");
     }
-    let block = doc.append_element(element, "instance_attributes");
-    doc.set_attr(block, "id", &set);
-    let nvpair = doc.append_element(block, "nvpair");
-    doc.set_attr(nvpair, "id", &xml_id(&format!("{set}-{name}")));
-    doc.set_attr(nvpair, "name", name);
-    doc.set_attr(nvpair, "value", value);
+    let block = append(&mut doc, element, "instance_attributes", &[("id", &set)]);
+    let id = xml_id(&format!("{set}-{name}"));
+    append(&mut doc, block, "nvpair", &[("id", &id), ("name", name), ("value", value)]);
     Ok(merge("nodes", &doc))
 }
 

@@ -6,7 +6,7 @@ use cib_model::{Attrs, OPTIONS, Options};
 use cib_store::{Operation, unconfirmed};
 use cib_xml::{Doc, Node, quoted};
 
-use crate::edit::{self, merge, pair, xml_id};
+use crate::edit::{self, append, merge, pair, xml_id};
 use crate::{entry, object};
 
 /// The block for newly set options; other tools use the same one.
@@ -121,16 +121,11 @@ fn assignments(cib: &Doc, pairs: &[String]) -> anyhow::Result<Doc> {
         }
         for (block, id, name) in places {
             let known = doc.root().children().find(|known| known.attr("id") == Some(&block));
-            let known = known.map(|known| known.id());
+            let (known, root) = (known.map(Node::id), doc.root_id());
             let holder = known.unwrap_or_else(|| {
-                let holder = doc.append_element(doc.root_id(), "cluster_property_set");
-                doc.set_attr(holder, "id", &block);
-                holder
+                append(&mut doc, root, "cluster_property_set", &[("id", &block)])
             });
-            let nvpair = doc.append_element(holder, "nvpair");
-            for (attribute, value) in [("id", id.as_str()), ("name", &name), ("value", value)] {
-                doc.set_attr(nvpair, attribute, value);
-            }
+            append(&mut doc, holder, "nvpair", &[("id", &id), ("name", &name), ("value", value)]);
         }
     }
     Ok(doc)

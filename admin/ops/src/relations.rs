@@ -5,6 +5,7 @@ use crm_scheduler::overview::Overview;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use crate::constraint::resources;
 use crate::edit::KINDS;
 use crate::resource::{executor_names, find};
 use crate::text;
@@ -34,12 +35,9 @@ pub fn of(cib: &Doc, id: &str) -> anyhow::Result<Relations> {
     let within: Vec<String> = above.filter_map(name).collect();
     let inside = own.descendants().skip(1).filter(is_resource);
     let is_about = |constraint: &Node<'_>| {
-        let mut values = constraint.descendants().flat_map(|node| {
-            let names = ["rsc", "with-rsc", "first", "then"].map(|name| node.attr(name));
-            let listed = node.attr("id").filter(|_| node.name() == "resource_ref");
-            names.into_iter().chain([listed]).flatten().collect::<Vec<_>>()
-        });
-        values.any(|value| value == id || within.iter().any(|other| other == value))
+        resources(*constraint)
+            .iter()
+            .any(|named| *named == id || within.iter().any(|other| other == named))
     };
     let constraints = cib_model::section(cib.root(), "constraints");
     let constraints = constraints.into_iter().flat_map(|section| section.children());

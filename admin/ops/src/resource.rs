@@ -12,13 +12,13 @@ use admin_base::pause::{Pause, end_after};
 use anyhow::{Context, bail, ensure};
 use cib_model::Role;
 use cib_store::{Operation, Target};
-use cib_xml::{Doc, Node, NodeId, Style, path_of, quoted};
+use cib_xml::{Doc, Node, Style, path_of, quoted};
 use crm_api::Request;
 use crm_scheduler::overview::{Overview, RscView};
 
 use crate::disruption::DisruptionPolicy;
 pub use crate::edit::KINDS;
-use crate::edit::{self, add_pairs, free_id, merge, pair, unknown, xml_id};
+use crate::edit::{self, add_pairs, append, free_id, merge, pair, unknown, xml_id};
 use crate::transaction::Transaction;
 use crate::{Cluster, entry, status};
 pub(crate) use arrange::forget;
@@ -48,17 +48,12 @@ pub fn find<'a>(cib: &'a Doc, id: &str) -> anyhow::Result<Node<'a>> {
 /// The names of a resource or its descendants in the executors and the operation history. Includes deleted
 /// resources that are still tracked.
 pub fn executor_names(view: &Overview, id: &str) -> BTreeSet<String> {
-    fn add(view: &Overview, rsc: &RscView, names: &mut BTreeSet<String>) {
-        if rsc.children.is_empty() {
-            let own = if rsc.unique { &rsc.id } else { &rsc.def.id };
-            names.insert(rsc.history_id.as_deref().unwrap_or(own).to_owned());
-        }
-        rsc.children.iter().for_each(|ix| add(view, &view.resources[*ix], names));
-    }
-    let mut names = BTreeSet::new();
     let named = |rsc: &&RscView| *rsc.id == *id || *rsc.shown_id == *id || *rsc.def.id == *id;
-    view.resources.iter().filter(named).for_each(|rsc| add(view, rsc, &mut names));
-    names
+    let name = |rsc: &RscView| {
+        let own = if rsc.unique { &rsc.id } else { &rsc.def.id };
+        rsc.history_id.as_deref().unwrap_or(own).to_owned()
+    };
+    status::primitives(view, view.resources.iter().filter(named)).into_iter().map(name).collect()
 }
 
 /// Builds a `<primitive>` from tokens: parameters `NAME=VALUE`, then any number of `op ACTION NAME=VALUE …`,
@@ -154,10 +149,8 @@ pub fn create(cib: &Doc, new: &Doc, place: Place<'_>) -> anyhow::Result<Operatio
 
 /// Wraps a resource in an element.
 fn inside(kind: &str, id: &str, inner: &Doc) -> Doc {
-    let mut element = Doc::new(kind);
-    let root = element.root_id();
-    element.set_attr(root, "id", id);
-    element.append_copy(root, inner.root());
+    let mut element = edit::element(kind, &[("id", id)]);
+    element.append_copy(element.root_id(), inner.root());
     element
 }
 
@@ -188,9 +181,8 @@ fn in_new_clone(new: &Doc, promotable: bool) -> anyhow::Result<Doc> {
 /// Wraps `inner` in a clone.
 fn wrapped(inner: Node<'_>, pairs: &[String], promotable: bool) -> anyhow::Result<Doc> {
     let id = format!("{}-clone", inner.attr("id").unwrap_or_default());
-    let mut doc = Doc::new("clone");
+    let mut doc = edit::element("clone", &[("id", &id)]);
     let root = doc.root_id();
-    doc.set_attr(root, "id", &id);
     doc.append_copy(root, inner);
     let mut pairs = pairs.to_vec();
     if promotable {
@@ -231,9 +223,8 @@ pub fn wrap(cib: &Doc, id: &str, pairs: &[String], promotable: bool) -> anyhow::
 /// # Errors
 /// If a resource does not exist or is not a primitive.
 pub fn group(cib: &Doc, group: &str, ids: &[String]) -> anyhow::Result<Operation> {
-    let mut doc = Doc::new("group");
+    let mut doc = edit::element("group", &[("id", group)]);
     let root = doc.root_id();
-    doc.set_attr(root, "id", group);
     for id in ids {
         let element = find(cib, id)?;
         if element.name() != "primitive" {
@@ -323,9 +314,8 @@ pub fn set(
             places.push([&first, &own]);
         }
         for [holder, own] in places {
-            let mut doc = Doc::new(element.name());
+            let mut doc = edit::element(element.name(), &[("id", id)]);
             let root = doc.root_id();
-            doc.set_attr(root, "id", id);
             let holder = append(&mut doc, root, block, &[("id", holder)]);
             append(&mut doc, holder, "nvpair", &[("id", own), ("name", name), ("value", value)]);
             operations.push(extend(&doc));
@@ -345,13 +335,6 @@ pub(crate) fn set_meta(cib: &Doc, id: &str, name: &str, value: &str) -> anyhow::
 /// If there is no such resource.
 pub fn set_target_role(cib: &Doc, id: &str, role: Option<Role>) -> anyhow::Result<Operation> {
     set_meta(cib, id, "target-role", &role.map(|role| format!("{role:?}")).unwrap_or_default())
-}
-
-/// Adds an element with these attributes.
-fn append(doc: &mut Doc, parent: NodeId, name: &str, attributes: &[(&str, &str)]) -> NodeId {
-    let element = doc.append_element(parent, name);
-    attributes.iter().for_each(|(name, value)| doc.set_attr(element, name, value));
-    element
 }
 
 /// An operation that merges `element` into the resource with its id.

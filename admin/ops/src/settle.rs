@@ -67,8 +67,7 @@ pub fn new_failures(before: &Doc, after: &Doc) -> Vec<String> {
         });
         failed.collect()
     };
-    let new = failures(after).into_iter().collect::<Vec<_>>();
     let old = failures(before);
-    let new = new.into_iter().filter(|failure| !old.contains(failure));
+    let new = failures(after).into_iter().filter(|failure| !old.contains(failure));
     new.map(|(what, _, why)| format!("{what} failed: {why}")).collect()
 }

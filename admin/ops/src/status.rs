@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use self::attention::{attention, blocked, dumping, problems, waiting};
-use crate::fencing::left_off;
+use crate::fencing::{left_off, state_name};
 use crate::outage::schema::Absence;
 use crate::outage::{self, Outage};
 use crate::{Cluster, model_of, settings, time};
@@ -272,12 +272,7 @@ fn collect(
             target: r.target.clone(),
             action: r.action.clone(),
             given_up: failed_in_a_row(newest_first(), &r.target) >= attempts_max,
-            state: match r.state {
-                State::Pending => "pending",
-                State::Done => "done",
-                State::Failed(_) => "failed",
-            }
-            .to_owned(),
+            state: state_name(&r.state).to_owned(),
             reason: match &r.state {
                 State::Failed(reason) => Some(reason.clone()),
                 State::Pending => failed_before(fencing, r),
@@ -397,6 +392,19 @@ fn moves_and_bans(view: &Overview, rsc: &RscView) -> Vec<String> {
         }
     };
     wishes.map(told).collect()
+}
+
+/// The primitives and instances of these resources.
+pub(crate) fn primitives<'a>(
+    view: &'a Overview,
+    resources: impl IntoIterator<Item = &'a RscView>,
+) -> Vec<&'a RscView> {
+    let (mut left, mut found) = (Vec::from_iter(resources), Vec::new());
+    while let Some(rsc) = left.pop() {
+        left.extend(rsc.children.iter().map(|at| &view.resources[*at]));
+        found.extend(rsc.children.is_empty().then_some(rsc));
+    }
+    found
 }
 
 /// Whether any part of a resource is active on a node; with `promoted`, in that role.

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use admin_ops::constraint::NewConstraint;
 use admin_ops::edit::{each, free_id};
 use admin_ops::resource::find;
 use admin_ops::{ErrorKind, constraint, edit, object, relations, text};
-use cib_xml::{Doc, Style};
+use cib_xml::Style;
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
 
@@ -163,11 +164,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Location { rsc, preference, nodes, naming, .. } => session.change_as(&|cib| {
             let preference = preference.unwrap_or(Preference::Prefers);
             each(cib, &nodes, |cib, text| {
-                constraint::create(
-                    cib,
-                    location(cib, &rsc, preference, text)?,
-                    naming.id.as_deref(),
-                )
+                constraint::create(cib, &location(&rsc, preference, text)?, naming.id.as_deref())
             })
         }),
         Verb::Order(Order {
@@ -175,51 +172,36 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
             then: Some(then),
             first_action,
             then_action,
-            kind,
+            kind: strength,
             symmetrical,
             naming,
             ..
         }) => {
-            let then_action = then_action.as_ref().unwrap_or(&first_action);
-            let order = constraint::Order {
-                first: &first,
-                first_action: &first_action,
-                then: &then,
+            let new = NewConstraint::Order {
+                first,
+                then,
+                first_action,
                 then_action,
-                kind: &kind,
+                strength,
                 symmetrical,
             };
-            session.change_as(&|cib| {
-                constraint::create(cib, constraint::order(cib, &order)?, naming.id.as_deref())
-            })
+            session.change_as(&|cib| constraint::create(cib, &new, naming.id.as_deref()))
         }
         Verb::Order(Order { set, kind, symmetrical, naming, .. }) => {
             let options = [format!("kind={kind}"), format!("symmetrical={symmetrical}")];
             of_sets(session, "order", &naming, &options, &set)
         }
         Verb::Colocation(Colocation {
-            rsc: Some(rsc),
-            with_rsc: Some(with_rsc),
+            rsc: Some(resource),
+            with_rsc: Some(with),
             score,
             role,
             with_role,
             naming,
             ..
         }) => {
-            let colocation = constraint::Colocation {
-                rsc: &rsc,
-                role: role.as_deref(),
-                with_rsc: &with_rsc,
-                with_role: with_role.as_deref(),
-                score: &score,
-            };
-            session.change_as(&|cib| {
-                constraint::create(
-                    cib,
-                    constraint::colocation(cib, &colocation)?,
-                    naming.id.as_deref(),
-                )
-            })
+            let new = NewConstraint::Colocation { resource, with, score, role, with_role };
+            session.change_as(&|cib| constraint::create(cib, &new, naming.id.as_deref()))
         }
         Verb::Colocation(Colocation { set, score, naming, .. }) => {
             of_sets(session, "colocation", &naming, &[format!("score={score}")], &set)
@@ -262,7 +244,7 @@ fn of_sets(
     })
 }
 
-fn location(cib: &Doc, rsc: &str, preference: Preference, text: &str) -> anyhow::Result<Doc> {
+fn location(rsc: &str, preference: Preference, text: &str) -> anyhow::Result<NewConstraint> {
     let (node, score) = text.split_once('=').unwrap_or((text, "INFINITY"));
     constraint::check_score(score)?;
     let score = match (preference, score.strip_prefix('-')) {
@@ -270,7 +252,7 @@ fn location(cib: &Doc, rsc: &str, preference: Preference, text: &str) -> anyhow:
         (Preference::Avoids, Some(positive)) => positive.to_owned(),
         (Preference::Avoids, None) => format!("-{score}"),
     };
-    constraint::location(cib, rsc, node, &score)
+    Ok(NewConstraint::Location { resource: rsc.to_owned(), node: node.to_owned(), score })
 }
 
 #[derive(Serialize)]

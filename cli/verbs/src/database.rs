@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use admin_base::checks::Installed;
+use admin_ops::ErrorKind;
 use admin_ops::database::{self, Instance, New, Status};
-use admin_ops::edit::{pair, refusal};
+use admin_ops::edit::pair;
 use text_base::single_line;
 
-use crate::outcome::{CHANGES_PENDING, UNSAFE};
+use crate::outcome::CHANGES_PENDING;
 use crate::session::Session;
 use crate::{note, print_done, print_json};
 
@@ -167,10 +168,9 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
         Verb::Promote { name, node, accept_data_loss } => {
             if let Some(loss) = database::loss(session, &name, &node)? {
                 if !accept_data_loss {
-                    return Err(refusal(
-                        UNSAFE,
-                        format!("nothing was changed. {loss} To proceed, add --accept-data-loss"),
-                    ));
+                    let reason =
+                        format!("nothing was changed. {loss} To proceed, add --accept-data-loss");
+                    return Err(ErrorKind::Refused.error(reason));
                 }
                 note(json, &loss);
             }

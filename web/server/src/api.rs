@@ -6,7 +6,7 @@
 
 mod agents;
 mod attributes;
-pub(crate) mod configuration;
+mod configuration;
 mod constraints;
 mod databases;
 mod entries;
@@ -22,6 +22,8 @@ mod secrets;
 mod session;
 mod settings;
 mod status;
+#[cfg(test)]
+mod testing;
 mod tickets;
 mod transitions;
 mod verification;
@@ -158,15 +160,3 @@ pub(crate) fn login<T: 'static>(handler: impl Handler<T, App>) -> MethodRouter<A
     )
 )]
 struct Document;
-
-/// Reads a served value as the type `T` that describes it, and asserts that both have the same JSON.
-#[cfg(test)]
-fn described<T>(served: &impl serde::Serialize) -> T
-where
-    T: serde::Serialize + serde::de::DeserializeOwned,
-{
-    let json = serde_json::to_value(served).unwrap();
-    let described: T = serde_json::from_value(json.clone()).unwrap();
-    assert_eq!(serde_json::to_value(&described).unwrap(), json);
-    described
-}

@@ -13,6 +13,7 @@ use super::find;
 use crate::ErrorKind;
 use crate::edit::change;
 use crate::node;
+use crate::status::primitives;
 
 /// Limits the effect of a move or ban.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -85,14 +86,10 @@ pub fn ensure_free(cib: &Doc, id: &str) -> anyhow::Result<()> {
 pub fn present(view: &Overview, id: &str, promoted: bool) -> anyhow::Result<String> {
     let own = view.resources.iter().find(|rsc| *rsc.shown_id == *id || *rsc.def.id == *id);
     let own = own.with_context(|| format!("no status is available for {id}"))?;
-    let mut parts = vec![own];
-    let mut nodes = Vec::new();
-    while let Some(rsc) = parts.pop() {
-        parts.extend(rsc.children.iter().map(|ix| &view.resources[*ix]));
-        if rsc.children.is_empty() && (!promoted || rsc.role == Role::Promoted) {
-            nodes.extend(rsc.nodes.iter().map(|ix| view.nodes[*ix].name.to_string()));
-        }
-    }
+    let parts =
+        primitives(view, [own]).into_iter().filter(|rsc| !promoted || rsc.role == Role::Promoted);
+    let mut nodes: Vec<String> =
+        parts.flat_map(|rsc| &rsc.nodes).map(|ix| view.nodes[*ix].name.to_string()).collect();
     nodes.sort();
     nodes.dedup();
     match &nodes[..] {

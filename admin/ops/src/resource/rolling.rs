@@ -7,7 +7,6 @@ use admin_base::pause::{Pause, ban_id, end_after};
 use anyhow::{Context, bail, ensure};
 use cib_model::Role;
 use cib_xml::{Doc, Node};
-use crm_scheduler::overview::RscView;
 
 use super::{ensure_restartable, find, release};
 use crate::disruption::DisruptionPolicy;
@@ -77,15 +76,13 @@ struct Running {
 impl Running {
     fn of(cib: Doc, clone: &str) -> Running {
         let view = status::view_of(cib);
-        let mut parts: Vec<&RscView> =
-            view.resources.iter().filter(|rsc| *rsc.id == *clone).collect();
         let mut running = Running::default();
-        while let Some(rsc) = parts.pop() {
-            parts.extend(rsc.children.iter().map(|ix| &view.resources[*ix]));
+        for rsc in status::primitives(&view, view.resources.iter().filter(|rsc| *rsc.id == *clone))
+        {
             let is_up = !rsc.failed && rsc.pending.is_none();
             let is_promoted = rsc.role == Role::Promoted;
             let nodes = rsc.nodes.iter().map(|ix| &view.nodes[*ix]);
-            for node in nodes.filter(|node| node.online && rsc.children.is_empty()) {
+            for node in nodes.filter(|node| node.online) {
                 let name = node.name.to_string();
                 if !rsc.managed {
                     running.kept = Some(name.clone());

@@ -1,8 +1,7 @@
 //! `systole history show`: one entry in detail.
 
-use admin_ops::changes::details;
+use admin_ops::changes::of_record;
 use admin_ops::time;
-use cib_xml::Doc;
 use crm_history::{Action, Change, Entry, Transition};
 use serde_json::{Value, json};
 
@@ -13,7 +12,7 @@ pub(super) fn run(entry: &Entry, json: bool) {
     if json {
         let mut value = serde_json::to_value(entry).unwrap_or(Value::Null);
         if let (Entry::Change(change), Value::Object(fields)) = (entry, &mut value) {
-            fields.insert("changes".to_owned(), json!(lines(change)));
+            fields.insert("changes".to_owned(), json!(of_record(change)));
         }
         return print_json(&value);
     }
@@ -24,13 +23,6 @@ pub(super) fn run(entry: &Entry, json: bool) {
     }
 }
 
-/// Describes a change; `None` if it was too large to be recorded.
-fn lines(change: &Change) -> Option<Vec<String>> {
-    let doc = |xml: &Option<String>| xml.as_deref().and_then(|xml| Doc::parse(xml).ok());
-    let reverse = doc(&change.reverse).unwrap_or_else(|| Doc::new("diff"));
-    doc(&change.patch).map(|patch| details(&patch, &reverse))
-}
-
 fn print_change(change: &Change) {
     outln!("Change {} at {}", change.id, time(change.at_ms));
     outln!("  by: {} ({})", who(change), change.operation);
@@ -38,7 +30,7 @@ fn print_change(change: &Change) {
     if let Some((old, new)) = &change.schema {
         outln!("  schema: {old} to {new}");
     }
-    match lines(change) {
+    match of_record(change) {
         Some(lines) => lines.iter().for_each(|line| outln!("  {line}")),
         None => outln!("  (too large to be recorded)"),
     }

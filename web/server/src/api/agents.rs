@@ -108,7 +108,8 @@ mod tests {
                     </parameters><actions><action name=\"monitor\" interval=\"10s\"/></actions>\
                     </resource-agent>";
         let agent = agents::named("ocf:t:x").unwrap();
-        let told: Described = crate::api::described(&agents::described(&agent, text).unwrap());
+        let told: Described =
+            crate::api::testing::described(&agents::described(&agent, text).unwrap());
         assert_eq!((&*told.agent, &*told.summary), ("ocf:t:x", "An example"));
         let parameter = &told.parameters[0];
         assert!(parameter.required && parameter.kind == "string");

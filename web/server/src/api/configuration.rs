@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use admin_ops::changes::details;
+use admin_ops::changes::of_record;
 use admin_ops::transaction::{read_with_version, version};
 use admin_ops::{property, replace};
 use axum::body::Bytes;
@@ -109,17 +109,10 @@ impl HistoryLimit {
 }
 
 /// Converts a change, describing its differences as text.
-pub(crate) fn from_record(change: Change) -> Past {
-    let doc = |xml: &Option<String>| xml.as_deref().and_then(|xml| Doc::parse(xml).ok());
-    let reverse = doc(&change.reverse).unwrap_or_else(|| Doc::new("diff"));
-    Past {
-        changes: doc(&change.patch).map(|patch| details(&patch, &reverse)),
-        id: change.id,
-        at_ms: change.at_ms,
-        user: change.user,
-        client: change.client,
-        node: change.node,
-    }
+fn from_record(change: Change) -> Past {
+    let changes = of_record(&change);
+    let Change { id, at_ms, user, client, node, .. } = change;
+    Past { id, at_ms, user, client, node, changes }
 }
 
 /// Recent configuration changes, oldest first.

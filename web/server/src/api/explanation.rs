@@ -116,7 +116,7 @@ pub(crate) async fn explain(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::described;
+    use crate::api::testing::described;
     use crate::recorded;
 
     #[test]

@@ -123,7 +123,7 @@ mod tests {
     use crm_fencer::Severity;
 
     use super::*;
-    use crate::api::described;
+    use crate::api::testing::described;
     use crate::recorded;
 
     #[test]

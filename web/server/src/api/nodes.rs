@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use admin_ops::command::{Command, NodeAction};
 use admin_ops::outage::Outage;
 use admin_ops::outage::schema::Absence;
-use admin_ops::{Cluster, fencing, node, outage, status};
+use admin_ops::{fencing, node, outage, status};
 use axum::extract::Path;
 use cib_store::Operation;
 use crm_api::{LinkHealth, PeerHealth};
@@ -251,7 +251,7 @@ pub(crate) struct Link {
     (status = 403, description = "The user is restricted by ACLs", body = Problem),
 ))]
 pub(crate) async fn membership(caller: Caller) -> Reply<Membership> {
-    let seen = caller.reply(|cluster: &mut Cluster| {
+    let seen = caller.reply(|cluster| {
         let ring = cluster.membership()?;
         let info = cluster.info()?;
         let absences = outage::latest(cluster, &info)?;
@@ -281,7 +281,7 @@ pub(crate) async fn membership(caller: Caller) -> Reply<Membership> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::described;
+    use crate::api::testing::described;
 
     #[test]
     fn readiness_and_links_match_schema() {

@@ -58,7 +58,7 @@ mod tests {
 
     #[test]
     fn settings_match_schema() {
-        let all: Vec<Setting> = crate::api::described(&crm_settings::all());
+        let all: Vec<Setting> = crate::api::testing::described(&crm_settings::all());
         let policy = all.iter().find(|setting| setting.name == "no-quorum-policy").unwrap();
         assert!(policy.choices.iter().any(|choice| choice == "freeze"), "{policy:?}");
     }

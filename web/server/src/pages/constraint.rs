@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use admin_ops::constraint::resources;
 use cib_xml::{Doc, Node};
 
 /// Describes the constraints on any of these resources, one sentence each.
@@ -16,13 +17,6 @@ pub(super) fn on(cib: &Doc, ids: &BTreeSet<&str>) -> Vec<String> {
 pub(super) fn all(cib: &Doc) -> Vec<String> {
     let section = cib_model::section(cib.root(), "constraints");
     section.into_iter().flat_map(|section| section.children()).map(words).collect()
-}
-
-/// The resources that a constraint names.
-fn resources<'a>(constraint: Node<'a>) -> Vec<&'a str> {
-    let named = ["rsc", "with-rsc", "first", "then"].map(|name| constraint.attr(name));
-    let in_sets = constraint.descendants().filter(|node| node.name() == "resource_ref");
-    named.into_iter().flatten().chain(in_sets.filter_map(|node| node.attr("id"))).collect()
 }
 
 fn words(constraint: Node<'_>) -> String {

@@ -1,6 +1,6 @@
 //! The history page: configuration changes, transitions and fencing.
 
-use admin_ops::{fencing, time};
+use admin_ops::{changes, fencing, time};
 use askama::Template;
 use axum::extract::{Query, State as Shared};
 use axum::http::StatusCode;
@@ -10,7 +10,6 @@ use super::action::After;
 use super::frame::{ConsoleUser, Frame, PageResult, render};
 use super::severity::Severity;
 use super::time::{Timestamp, duration};
-use crate::api::configuration;
 use crate::app::App;
 use crate::problem::Problem;
 use crate::record;
@@ -66,13 +65,13 @@ pub(super) async fn show(
 
 fn from_record(entry: Entry) -> Option<Event> {
     Some(match entry {
-        Entry::Change(change) => {
-            let past = configuration::from_record(change);
+        Entry::Change(past) => {
+            let lines = changes::of_record(&past);
             let who = if past.user.is_empty() { "The cluster" } else { &past.user };
             let title = format!("{who} changed the configuration ({}, {})", past.client, past.id);
             let too_large = || vec!["The change was too large to be recorded.".to_owned()];
-            let undo = past.changes.is_some().then_some(past.id);
-            let lines = past.changes.unwrap_or_else(too_large);
+            let undo = lines.is_some().then_some(past.id);
+            let lines = lines.unwrap_or_else(too_large);
             Event { undo, ..Event::new(past.at_ms, Severity::Off, title, lines) }
         }
         Entry::Transition(transition) if transition.actions.is_empty() => return None,

@@ -66,22 +66,11 @@ pub(super) async fn show(Shared(app): Shared<App>, ConsoleUser(user): ConsoleUse
     let (tone, verdict) = verdict(&state.status, matters.len());
     let mut resources = Vec::new();
     state.status.resources.iter().for_each(|top| add_rows(&state, top, 0, &mut resources));
-    let quorum = match (&state.ring, state.status.quorate) {
-        (Some(ring), true) => {
-            format!(
-                "This partition has quorum: {} of {} votes, {} required.",
-                ring.total_votes, ring.expected_votes, ring.quorum
-            )
-        }
-        (Some(ring), false) => {
-            format!(
-                "This partition has no quorum: {} of {} votes, {} required.",
-                ring.total_votes, ring.expected_votes, ring.quorum
-            )
-        }
-        (None, true) => "This partition has quorum.".to_owned(),
-        (None, false) => "This partition has no quorum.".to_owned(),
-    };
+    let votes = state.ring.as_ref().map(|ring| {
+        format!(": {} of {} votes, {} required", ring.total_votes, ring.expected_votes, ring.quorum)
+    });
+    let has = if state.status.quorate { "has" } else { "has no" };
+    let quorum = format!("This partition {has} quorum{}.", votes.unwrap_or_default());
     render(&Page {
         frame: Frame::new(&app, &user, "overview"),
         cluster: state.status.cluster.clone(),
