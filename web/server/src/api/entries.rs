@@ -1,7 +1,8 @@
 //! Configuration entries in `systole config` syntax. This covers objects without their own endpoint: tags,
 //! alerts, permissions, bundles, templates, defaults, fencing levels, sets and rules.
 
-use admin_ops::text::Object;
+// The schema macros reserve the name `Object`.
+use admin_ops::text::Object as Entry;
 use admin_ops::{addition, edit, object, text};
 use anyhow::Context;
 use axum::extract::Path;
@@ -88,12 +89,12 @@ pub(crate) struct EntryFilter {
 
 /// The configuration entries.
 #[utoipa::path(get, path = "/api/v1/entries", operation_id = "list_entries", tag = "configuration", params(EntryFilter), responses(
-    (status = 200, description = "The entries, in the order of `systole config show`", body = Vec<Object>),
+    (status = 200, description = "The entries, in the order of `systole config show`", body = Vec<Entry>),
 ))]
 pub(crate) async fn list(
     caller: Caller,
     Params(EntryFilter { kind }): Params<EntryFilter>,
-) -> Reply<Vec<Object>> {
+) -> Reply<Vec<Entry>> {
     let all = caller.reply(move |cluster| {
         let kinds: Vec<&str> = kind.iter().map(String::as_str).collect();
         Ok(object::list(&without_secrets(cluster.cib()?), &kinds))

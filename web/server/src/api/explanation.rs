@@ -121,8 +121,10 @@ mod tests {
 
     #[test]
     fn explanation_matches_schema() {
-        let found = explain::of(recorded::cib(), "vip", Some("node2")).unwrap();
-        let told: Explanation = described(&found);
-        assert!(!told.nodes[0].reasons.is_empty() && !told.remedies.is_empty(), "{told:?}");
+        let explain = |node| explain::of(recorded::cib(), "vip", Some(node)).unwrap();
+        let [preferred, other]: [Explanation; 2] =
+            ["node1", "node2"].map(|node| described(&explain(node)));
+        assert!(!preferred.nodes[0].reasons.is_empty(), "{preferred:?}");
+        assert!(!other.remedies.is_empty() && !other.actions.is_empty(), "{other:?}");
     }
 }
