@@ -11,13 +11,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
 use cib_xml::{Doc, Node};
-use crm_api::{Request, Response, exit};
+use crm_api::Request;
 use crm_attributes::Update;
 use database_replication::{Record, Report, Reports, election, names};
 
-use crate::edit::{pairs_of, refusal, unknown};
+use crate::edit::{pairs_of, unknown};
 use crate::status::view_of;
-use crate::{Cluster, resource};
+use crate::{Cluster, ErrorKind, resource};
 
 pub use create::{Created, New, create, delete, wait_until_ready};
 pub use operate::{loss, promote, rebuild, switchover, switchover_target};
@@ -91,10 +91,8 @@ impl Snapshot {
             let running = if running.is_empty() { "no node" } else { &running };
             let why =
                 self.absence(node).map(|state| format!(", which is {state}")).unwrap_or_default();
-            refusal(
-                exit::NOSUCH,
-                format!("{} has no instance on {node}{why}; it runs on {running}", self.id),
-            )
+            ErrorKind::NotFound
+                .error(format!("{} has no instance on {node}{why}; it runs on {running}", self.id))
         })
     }
 
@@ -117,12 +115,8 @@ impl Snapshot {
 
 /// The values of a node attribute, by node.
 fn attributes(cluster: &mut Cluster, name: String) -> anyhow::Result<Vec<(String, String)>> {
-    match cluster.ask(Request::QueryAttributes { name: Some(name), node: None })? {
-        Response::Attributes(all) => {
-            Ok(all.into_iter().map(|(_, node, value)| (node, value)).collect())
-        }
-        other => Err(anyhow!("unexpected response from the daemon: {other:?}")),
-    }
+    let found = cluster.attributes(Some(name), None)?;
+    Ok(found.into_iter().map(|(_, node, value)| (node, value)).collect())
 }
 
 fn request_on_member(
@@ -155,7 +149,7 @@ fn wait(
                 "{what} within {} s{problems}; see 'systole database status {id}'",
                 timeout.as_secs()
             );
-            return Err(refusal(exit::TIMEOUT, reason));
+            return Err(ErrorKind::Timeout.error(reason));
         }
         std::thread::sleep(POLL.max(began.elapsed() / 20).min(Duration::from_secs(1)));
     }

@@ -10,14 +10,16 @@ use admin_base::dates::Date;
 use anyhow::{Context, bail, ensure};
 use cib_model::Model;
 use cib_xml::Doc;
-use crm_api::{Request, Response};
-use crm_fencer::{Ready, Record};
+use crm_api::Request;
+use crm_fencer::Ready;
 use crm_scheduler::explain::explain_plan;
 use crm_scheduler::overview::{Overview, RscView, overview};
 use serde::Serialize;
+use utoipa::ToSchema;
 
-use crate::disruption::{self, DisruptionPolicy};
+use crate::disruption::DisruptionPolicy;
 use crate::node::{self, others_have_quorum, remaining_on};
+use crate::transaction::Transaction;
 use crate::{Cluster, edit, model_of};
 
 /// The attribute with the result of a node's last drill: date and time in UTC, `passed` or `failed`, and details.
@@ -33,13 +35,16 @@ const PAUSE: Duration = Duration::from_millis(500);
 const IDLE: u32 = 5;
 
 /// The last drill of a node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = LastDrill)]
 pub struct Last {
+    /// The node.
     pub node: String,
-    /// Time of the drill, in seconds since the epoch.
+    /// The time of the drill, in seconds since the epoch.
     pub at_s: Option<i64>,
-    /// `passed` or `failed`, with details; `None` if there was no drill.
+    /// `passed` or `failed`, with details; `null` if there was none.
     pub result: Option<String>,
+    /// Whether another drill is due.
     pub overdue: bool,
 }
 
@@ -184,7 +189,7 @@ impl Drill<'_> {
                 "Moving resources off {node}. If interrupted, run: systole node unstandby {node}"
             ));
             let (cib, info) = (self.cluster.cib()?, self.cluster.info()?);
-            disruption::change(self.cluster, cib, self.consent, &mut |cib| {
+            Transaction::new(self.consent).commit(self.cluster, cib, &mut |_, cib| {
                 node::set(cib, &info, node, "standby", "on")
             })?;
         }
@@ -268,15 +273,10 @@ impl Drill<'_> {
             if returned && is_online(&snapshot(self.cluster)?) {
                 return Ok(DrillTimings { fenced, back: since.elapsed() });
             }
-            if let Response::Fencing(history) = self.cluster.ask(Request::FencingHistory)? {
-                let last = history
-                    .iter()
-                    .rev()
-                    .map(|(record, _)| record)
-                    .find(|record| record.target == node);
-                if let Some(text) = last.and_then(Record::left_off) {
-                    bail!("{}", text.trim_end_matches('.'));
-                }
+            let history = self.cluster.fencing_history()?;
+            let last = history.iter().rev().find(|(record, _)| record.target == node);
+            if let Some(text) = last.and_then(|(record, _)| record.left_off()) {
+                bail!("{}", text.trim_end_matches('.'));
             }
             ensure!(
                 since.elapsed() < self.max_wait,
@@ -291,8 +291,7 @@ impl Drill<'_> {
     /// Sets a permanent attribute of the node, or removes it if the value is empty.
     fn set(&mut self, name: &str, value: &str) -> anyhow::Result<()> {
         let (cib, info) = (self.cluster.cib()?, self.cluster.info()?);
-        let operation = node::set(&cib, &info, self.node, name, value)?;
-        self.cluster.ask(Request::Cib { operation, force: false }).map(drop)
+        self.cluster.write(node::set(&cib, &info, self.node, name, value)?)
     }
 
     fn end_standby(&mut self, was_standby: bool) -> anyhow::Result<()> {

@@ -6,18 +6,21 @@ use cib_model::{HIDDEN, is_secret_name};
 use cib_store::{Operation, StoreError, Target};
 use cib_xml::patch::{self, Positions};
 use cib_xml::{Doc, Node, NodeId, Style};
-use crm_api::exit;
 
+use crate::ErrorKind;
 use crate::change::after;
 
 pub use admin_base::checks::KINDS;
+
+/// The operation that changes nothing.
+pub const NOTHING: Operation = Operation::Transaction(Vec::new());
 
 /// Maximum number of existing names listed in an error.
 const NAMES_MAX: usize = 30;
 
 /// A not-found error, with the matching exit status.
 pub fn no_such(reason: impl Into<String>) -> anyhow::Error {
-    refusal(exit::NOSUCH, reason)
+    ErrorKind::NotFound.error(reason)
 }
 
 /// An error for an unknown name; `known` lists the existing names.
@@ -35,7 +38,7 @@ pub fn unknown(what: &str, name: &str, known: &[&str]) -> anyhow::Error {
     no_such(format!("{what} '{name}' does not exist{remedy}"))
 }
 
-/// An error with its exit status.
+/// An error with an exit status that has no [`ErrorKind`], or that another program has chosen.
 pub fn refusal(code: i32, reason: impl Into<String>) -> anyhow::Error {
     crm_ipc::Error::Failed { code, reason: reason.into() }.into()
 }
@@ -61,7 +64,7 @@ pub fn change(
 /// A version-independent operation that turns `before` into `after`.
 pub fn difference(before: &Doc, after: &Doc) -> Operation {
     let Some(mut patchset) = patch::make(before, after, Positions::Ignore) else {
-        return Operation::Transaction(Vec::new());
+        return NOTHING;
     };
     if let Some(version) = patchset.root().child("version").map(Node::id) {
         patchset.detach(version);
@@ -82,12 +85,18 @@ pub fn each<T>(
     for item in items {
         let operation = plan(&cib, item)?;
         cib = after(&cib, &operation).map_err(refused)?;
-        match operation {
-            Operation::Transaction(more) => steps.extend(more),
-            one => steps.push(one),
-        }
+        steps.push(operation);
     }
-    Ok(Operation::Transaction(steps))
+    Ok(all(steps))
+}
+
+/// Combines operations into one transaction. Transactions cannot be nested, so they are flattened.
+pub fn all(operations: impl IntoIterator<Item = Operation>) -> Operation {
+    let steps = operations.into_iter().flat_map(|operation| match operation {
+        Operation::Transaction(steps) => steps,
+        one => vec![one],
+    });
+    Operation::Transaction(steps.collect())
 }
 
 /// An operation that adds `element` to a section; it fails if the id is taken.
@@ -118,6 +127,25 @@ pub fn merge(section: &str, element: &Doc) -> Operation {
     }
 }
 
+/// A new element with these attributes.
+pub(crate) fn element(name: &str, attributes: &[(&str, &str)]) -> Doc {
+    let mut doc = Doc::new(name);
+    attributes.iter().for_each(|(name, value)| doc.set_attr(doc.root_id(), name, value));
+    doc
+}
+
+/// Adds an element with these attributes.
+pub(crate) fn append(
+    doc: &mut Doc,
+    parent: NodeId,
+    name: &str,
+    attributes: &[(&str, &str)],
+) -> NodeId {
+    let element = doc.append_element(parent, name);
+    attributes.iter().for_each(|(name, value)| doc.set_attr(element, name, value));
+    element
+}
+
 /// Parses `name=value`.
 ///
 /// # Errors
@@ -143,8 +171,7 @@ pub fn add_pairs(
     if pairs.is_empty() {
         return Ok(());
     }
-    let element = doc.append_element(parent, block);
-    doc.set_attr(element, "id", &format!("{prefix}-{block}"));
+    let element = append(doc, parent, block, &[("id", &format!("{prefix}-{block}"))]);
     fill(doc, element, pairs)
 }
 
@@ -156,10 +183,8 @@ pub fn fill(doc: &mut Doc, block: NodeId, pairs: &[String]) -> anyhow::Result<()
     let set = doc.node(block).attr("id").unwrap_or_default().to_owned();
     for text in pairs {
         let (name, value) = pair(text)?;
-        let nvpair = doc.append_element(block, "nvpair");
-        doc.set_attr(nvpair, "id", &xml_id(&format!("{set}-{name}")));
-        doc.set_attr(nvpair, "name", name);
-        doc.set_attr(nvpair, "value", value);
+        let id = xml_id(&format!("{set}-{name}"));
+        append(doc, block, "nvpair", &[("id", &id), ("name", name), ("value", value)]);
     }
     Ok(())
 }

@@ -1,19 +1,19 @@
 //! Fencing history, and the predicted effects of fencing a node.
 
-use anyhow::bail;
 use cib_xml::Doc;
-use crm_api::{Request, Response};
 use crm_fencer::{Record, State};
 use crm_scheduler::overview::Overview;
 use serde::Serialize;
+use utoipa::ToSchema;
 
-use crate::absence::Outage;
+use crate::outage::Outage;
 use crate::{Cluster, change};
 
-/// A completed or pending fencing operation.
-#[derive(Clone, Debug, Serialize)]
+/// A fencing operation.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[schema(as = Fence)]
 pub struct Entry {
-    /// The fenced node.
+    /// The node.
     pub target: String,
     /// `reboot`, `off` or `on`.
     pub action: String,
@@ -27,7 +27,7 @@ pub struct Entry {
     pub executor: Option<String>,
     /// The requesting client.
     pub client: String,
-    /// Seconds since the epoch.
+    /// The time of the operation, in seconds since the epoch.
     pub at: u64,
 }
 
@@ -36,27 +36,22 @@ pub struct Entry {
 /// # Errors
 /// As [`Cluster::ask`].
 pub fn history(cluster: &mut Cluster) -> anyhow::Result<Vec<Entry>> {
-    let Response::Fencing(records) = cluster.ask(Request::FencingHistory)? else {
-        bail!("unexpected response from the daemon");
-    };
+    let records = cluster.fencing_history()?;
     let entries = records.into_iter().map(|(record, at)| {
-        let (state, reason) = match record.state {
-            State::Pending => ("pending", None),
-            State::Done => ("done", None),
-            State::Failed(reason) => ("failed", Some(reason)),
-        };
-        Entry {
-            target: record.target,
-            action: record.action,
-            state: state.to_owned(),
-            reason,
-            device: record.device,
-            executor: record.executor,
-            client: record.client,
-            at,
-        }
+        let Record { target, action, state, device, executor, client, .. } = record;
+        let name = state_name(&state).to_owned();
+        let reason = if let State::Failed(reason) = state { Some(reason) } else { None };
+        Entry { target, action, state: name, reason, device, executor, client, at }
     });
     Ok(entries.collect())
+}
+
+pub(crate) fn state_name(state: &State) -> &'static str {
+    match state {
+        State::Pending => "pending",
+        State::Done => "done",
+        State::Failed(_) => "failed",
+    }
 }
 
 /// Warns about a node that could not be powered on after fencing, unless it has rejoined since.
@@ -65,7 +60,8 @@ pub(crate) fn left_off(failure: &Record, view: &Overview, away: &[Outage]) -> Op
     let at_ms = failure.at_s.saturating_mul(1000);
     // A node fenced while still a member is recorded as absent slightly later.
     let has_left_again = |away: &Outage| {
-        away.story.node == failure.target && away.story.since_ms > at_ms.saturating_add(10_000)
+        away.timeline.node == failure.target
+            && away.timeline.since_ms > at_ms.saturating_add(10_000)
     };
     failure.left_off().filter(|_| !is_online && !away.iter().any(has_left_again))
 }

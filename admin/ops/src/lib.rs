@@ -6,7 +6,6 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))]
 
-pub mod absence;
 pub mod addition;
 pub mod advice;
 pub mod agent_state;
@@ -15,6 +14,7 @@ pub mod audit;
 pub mod change;
 pub mod changes;
 mod cluster;
+pub mod command;
 pub mod constraint;
 pub mod database;
 pub mod deletion;
@@ -22,19 +22,22 @@ pub mod disruption;
 pub mod drill;
 pub mod edit;
 pub mod entry;
+pub mod error;
 pub mod explain;
 pub mod faults;
 pub mod fencing;
 pub mod node;
 pub mod object;
-pub mod order;
+pub mod outage;
 pub mod property;
 pub mod relations;
+pub mod replace;
 pub mod resource;
 pub mod settings;
 pub mod settle;
 pub mod status;
 pub mod text;
+pub mod transaction;
 pub mod undo;
 pub mod verify;
 
@@ -46,6 +49,7 @@ use cib_model::{Model, Time};
 use cib_xml::Doc;
 
 pub use cluster::Cluster;
+pub use error::ErrorKind;
 
 /// A time in milliseconds since the epoch.
 pub fn epoch_ms(at: SystemTime) -> u64 {

@@ -10,14 +10,16 @@ use std::time::{Duration, Instant};
 
 use admin_base::pause::{Pause, end_after};
 use anyhow::{Context, bail, ensure};
+use cib_model::Role;
 use cib_store::{Operation, Target};
-use cib_xml::{Doc, Node, NodeId, Style, path_of, quoted};
-use crm_api::{Info, Request};
+use cib_xml::{Doc, Node, Style, path_of, quoted};
+use crm_api::Request;
 use crm_scheduler::overview::{Overview, RscView};
 
-use crate::disruption::{self, DisruptionPolicy};
+use crate::disruption::DisruptionPolicy;
 pub use crate::edit::KINDS;
-use crate::edit::{self, add_pairs, free_id, merge, pair, unknown, xml_id};
+use crate::edit::{self, add_pairs, append, free_id, merge, pair, unknown, xml_id};
+use crate::transaction::Transaction;
 use crate::{Cluster, entry, status};
 pub(crate) use arrange::forget;
 pub use arrange::{ungroup, unwrap};
@@ -46,17 +48,12 @@ pub fn find<'a>(cib: &'a Doc, id: &str) -> anyhow::Result<Node<'a>> {
 /// The names of a resource or its descendants in the executors and the operation history. Includes deleted
 /// resources that are still tracked.
 pub fn executor_names(view: &Overview, id: &str) -> BTreeSet<String> {
-    fn add(view: &Overview, rsc: &RscView, names: &mut BTreeSet<String>) {
-        if rsc.children.is_empty() {
-            let own = if rsc.unique { &rsc.id } else { &rsc.def.id };
-            names.insert(rsc.history_id.as_deref().unwrap_or(own).to_owned());
-        }
-        rsc.children.iter().for_each(|ix| add(view, &view.resources[*ix], names));
-    }
-    let mut names = BTreeSet::new();
     let named = |rsc: &&RscView| *rsc.id == *id || *rsc.shown_id == *id || *rsc.def.id == *id;
-    view.resources.iter().filter(named).for_each(|rsc| add(view, rsc, &mut names));
-    names
+    let name = |rsc: &RscView| {
+        let own = if rsc.unique { &rsc.id } else { &rsc.def.id };
+        rsc.history_id.as_deref().unwrap_or(own).to_owned()
+    };
+    status::primitives(view, view.resources.iter().filter(named)).into_iter().map(name).collect()
 }
 
 /// Builds a `<primitive>` from tokens: parameters `NAME=VALUE`, then any number of `op ACTION NAME=VALUE …`,
@@ -91,6 +88,28 @@ pub enum Place<'a> {
     Clone,
     /// Into a promotable clone.
     Promotable,
+}
+
+impl Place<'_> {
+    /// Like [`primitive`], with the default operations for this place.
+    ///
+    /// # Errors
+    /// As [`primitive`].
+    pub fn primitive(
+        self,
+        id: &str,
+        agent: &str,
+        words: &[String],
+        disabled: bool,
+    ) -> anyhow::Result<Doc> {
+        // A monitor without a role does not run on the promoted instance.
+        const MONITORS: &str = "op monitor interval=10s op monitor interval=9s role=Promoted";
+        let mut words = words.to_vec();
+        if self == Place::Promotable && !words.iter().any(|word| word == "op") {
+            words.extend(MONITORS.split(' ').map(str::to_owned));
+        }
+        primitive(id, agent, &words, disabled)
+    }
 }
 
 /// Builds the operation that creates a resource from [`primitive`].
@@ -130,10 +149,8 @@ pub fn create(cib: &Doc, new: &Doc, place: Place<'_>) -> anyhow::Result<Operatio
 
 /// Wraps a resource in an element.
 fn inside(kind: &str, id: &str, inner: &Doc) -> Doc {
-    let mut element = Doc::new(kind);
-    let root = element.root_id();
-    element.set_attr(root, "id", id);
-    element.append_copy(root, inner.root());
+    let mut element = edit::element(kind, &[("id", id)]);
+    element.append_copy(element.root_id(), inner.root());
     element
 }
 
@@ -164,9 +181,8 @@ fn in_new_clone(new: &Doc, promotable: bool) -> anyhow::Result<Doc> {
 /// Wraps `inner` in a clone.
 fn wrapped(inner: Node<'_>, pairs: &[String], promotable: bool) -> anyhow::Result<Doc> {
     let id = format!("{}-clone", inner.attr("id").unwrap_or_default());
-    let mut doc = Doc::new("clone");
+    let mut doc = edit::element("clone", &[("id", &id)]);
     let root = doc.root_id();
-    doc.set_attr(root, "id", &id);
     doc.append_copy(root, inner);
     let mut pairs = pairs.to_vec();
     if promotable {
@@ -207,9 +223,8 @@ pub fn wrap(cib: &Doc, id: &str, pairs: &[String], promotable: bool) -> anyhow::
 /// # Errors
 /// If a resource does not exist or is not a primitive.
 pub fn group(cib: &Doc, group: &str, ids: &[String]) -> anyhow::Result<Operation> {
-    let mut doc = Doc::new("group");
+    let mut doc = edit::element("group", &[("id", group)]);
     let root = doc.root_id();
-    doc.set_attr(root, "id", group);
     for id in ids {
         let element = find(cib, id)?;
         if element.name() != "primitive" {
@@ -299,9 +314,8 @@ pub fn set(
             places.push([&first, &own]);
         }
         for [holder, own] in places {
-            let mut doc = Doc::new(element.name());
+            let mut doc = edit::element(element.name(), &[("id", id)]);
             let root = doc.root_id();
-            doc.set_attr(root, "id", id);
             let holder = append(&mut doc, root, block, &[("id", holder)]);
             append(&mut doc, holder, "nvpair", &[("id", own), ("name", name), ("value", value)]);
             operations.push(extend(&doc));
@@ -310,11 +324,17 @@ pub fn set(
     Ok((!operations.is_empty()).then_some(Operation::Transaction(operations)))
 }
 
-/// Adds an element with these attributes.
-fn append(doc: &mut Doc, parent: NodeId, name: &str, attributes: &[(&str, &str)]) -> NodeId {
-    let element = doc.append_element(parent, name);
-    attributes.iter().for_each(|(name, value)| doc.set_attr(element, name, value));
-    element
+/// Builds the operation that sets one meta-attribute, or removes it if the value is empty.
+pub(crate) fn set_meta(cib: &Doc, id: &str, name: &str, value: &str) -> anyhow::Result<Operation> {
+    Ok(set(cib, id, "meta_attributes", &[format!("{name}={value}")])?.unwrap_or(edit::NOTHING))
+}
+
+/// Builds the operation that sets a resource's target role, or removes it.
+///
+/// # Errors
+/// If there is no such resource.
+pub fn set_target_role(cib: &Doc, id: &str, role: Option<Role>) -> anyhow::Result<Operation> {
+    set_meta(cib, id, "target-role", &role.map(|role| format!("{role:?}")).unwrap_or_default())
 }
 
 /// An operation that merges `element` into the resource with its id.
@@ -325,35 +345,6 @@ fn extend(element: &Doc) -> Operation {
         allow_create: false,
         score: false,
     }
-}
-
-/// The kind of a manual placement.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PlacementKind {
-    /// Prefer the node.
-    Prefer,
-    /// Ban the resource from the node.
-    Ban,
-}
-
-/// Builds the operation that creates a `move` or `ban` constraint. It uses the same id as `crm_resource`, so
-/// that any tool's `clear` finds it.
-///
-/// # Errors
-/// If there is no such resource or node.
-pub fn place(
-    cib: &Doc,
-    info: &Info,
-    id: &str,
-    node: &str,
-    placement_kind: PlacementKind,
-) -> anyhow::Result<Operation> {
-    placement::place(
-        cib,
-        info,
-        id,
-        &placement::PlacementRequest { placement_kind, node, promoted: false, end: None },
-    )
 }
 
 /// Builds the operation that removes the `move` and `ban` constraints.
@@ -384,21 +375,26 @@ pub fn clean_up(
         cluster.ask(Request::ForgetResource { node, resource: None })?;
         return Ok(());
     }
-    let cib = cluster.cib()?;
-    let view = status::view_of(cib.clone());
-    let mut names = BTreeSet::new();
-    // Validate all names before changing anything.
+    for name in tracked_names(&cluster.cib()?, ids)? {
+        cluster.ask(Request::ForgetResource { node: node.clone(), resource: Some(name) })?;
+    }
+    Ok(())
+}
+
+/// The [`executor_names`] of resources, all of which must be configured or still tracked.
+pub(crate) fn tracked_names(
+    cib: &Doc,
+    ids: impl IntoIterator<Item = impl AsRef<str>>,
+) -> anyhow::Result<BTreeSet<String>> {
+    let (view, mut names) = (status::view_of(cib.clone()), BTreeSet::new());
     for id in ids {
         let own = executor_names(&view, id.as_ref());
         if own.is_empty() {
-            find(&cib, id.as_ref())?;
+            find(cib, id.as_ref())?;
         }
         names.extend(own);
     }
-    names.into_iter().try_for_each(|name| {
-        let (node, resource) = (node.clone(), Some(name));
-        cluster.ask(Request::ForgetResource { node, resource }).map(|_| ())
-    })
+    Ok(names)
 }
 
 /// Poll interval while a restart waits for the stop.
@@ -421,8 +417,8 @@ pub fn restart(
     find(&cib, id)?;
     ensure_restartable(&cib, id)?;
     cluster.ensure_live()?;
-    let (mut end, mut resume) = (String::new(), Operation::Transaction(Vec::new()));
-    disruption::change(cluster, cib, consent, &mut |cib| {
+    let (mut end, mut resume) = (String::new(), edit::NOTHING);
+    Transaction::new(consent).commit(cluster, cib, &mut |_, cib| {
         // Another restart may have begun during the wait.
         ensure_restartable(cib, id)?;
         end = end_after(max_wait);
@@ -438,10 +434,6 @@ pub fn restart(
         max_wait.as_secs()
     );
     Ok(())
-}
-
-fn ask(cluster: &mut Cluster, operation: Operation) -> anyhow::Result<()> {
-    cluster.ask(Request::Cib { operation, force: false }).map(drop)
 }
 
 /// The resource, if any of it is active.
@@ -482,7 +474,7 @@ fn release(
         std::thread::sleep(POLL_INTERVAL);
     };
     let mut tries = 1;
-    while let Err(error) = ask(cluster, resume.clone()) {
+    while let Err(error) = cluster.write(resume.clone()) {
         if tries >= TRIES {
             return Err(error);
         }

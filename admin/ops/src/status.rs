@@ -3,18 +3,19 @@
 mod attention;
 
 use admin_base::dates::Date;
-use anyhow::bail;
 use cib_model::{HistoryOp, Role};
 use cib_xml::Doc;
-use crm_api::{Info, Membership, Request, Response};
+use crm_api::{Info, Membership};
 use crm_fencer::{Ready, Record, State, Verdict, listens_for_dumps};
 use crm_scheduler::disruption::{Hold, holds, unreadable};
 use crm_scheduler::overview::{NodeView, Overview, RscView, overview};
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use self::attention::{attention, blocked, dumping, problems, waiting};
-use crate::absence::{self, Outage};
-use crate::fencing::left_off;
+use crate::fencing::{left_off, state_name};
+use crate::outage::schema::Absence;
+use crate::outage::{self, Outage};
 use crate::{Cluster, model_of, settings, time};
 
 pub use attention::failed_links;
@@ -24,41 +25,47 @@ pub const LOST: &str = "its node is lost";
 /// The state of a vote-only node.
 pub const VOTES_ONLY: &str = "votes only";
 
-/// The cluster status for display.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// The cluster status, as visible to the user.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Status {
-    /// Cluster name.
+    /// The cluster's name.
     pub cluster: String,
     /// The DC, if one is elected.
     pub dc: Option<String>,
     /// Whether this partition has quorum.
     pub quorate: bool,
+    /// All nodes.
     pub nodes: Vec<Node>,
-    /// Top-level resources.
+    /// The top-level resources.
     pub resources: Vec<Resource>,
     /// Failed operations.
     pub failures: Vec<Failure>,
     /// The latest fencing attempt per node.
     pub fencing: Vec<Fencing>,
-    /// Urgent problems, each with its remedy.
+    /// Urgent problems and their remedies.
     pub attention: Vec<String>,
-    /// Time of this snapshot, in seconds since the epoch.
+    /// The time of this snapshot, in seconds since the epoch.
     #[serde(default)]
+    #[schema(required = true)]
     pub at_s: i64,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// A node.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Node {
+    /// The node name.
     pub name: String,
-    /// Display state, such as `online, standby`.
+    /// The node state as text, such as `online, standby`.
     pub state: String,
-    /// Whether this node is the DC.
+    /// Whether the node is the DC.
     pub dc: bool,
-    /// Start of the node's outage, and the decisions about it.
+    /// The outage timeline, while the node is absent.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Absence>)]
     pub absence: Option<Outage>,
-    /// Whether the other members can fence this node, if verified.
+    /// Whether the other members can fence the node (`Yes`, `Reduced`, `No`, `Unknown`), if that is verified.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
     pub fence_ready: Option<Ready>,
 }
 
@@ -77,50 +84,55 @@ impl Node {
     }
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// A resource.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Resource {
+    /// The resource id.
     pub id: String,
     /// The agent, or the resource kind in brackets.
     pub agent: String,
     /// `Started`, `Stopped`, `Promoted`, `Starting` and so on; empty if it has members.
     pub state: String,
-    /// Nodes where the resource is active.
+    /// The nodes where the resource is active.
     pub nodes: Vec<String>,
-    /// Time when the resource entered this state on these nodes, in seconds since the epoch.
+    /// When the resource entered this state on these nodes, in seconds since the epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since_s: Option<i64>,
-    /// Notes about unusual conditions.
+    /// Notable conditions, such as `disabled` or `blocked`.
     pub notes: Vec<String>,
-    /// Members or instances.
+    /// The resource's members or instances.
+    #[schema(no_recursion)]
     pub members: Vec<Resource>,
 }
 
 /// A failed operation.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Failure {
     /// The operation, such as `vip_monitor_10000`.
     pub operation: String,
+    /// The node.
     pub node: String,
     /// The agent's exit code.
     pub code: i32,
-    /// The agent's reason; may be empty.
+    /// The agent's exit reason; may be empty.
     pub reason: String,
-    /// Time of the failure, in seconds since the epoch.
+    /// The time of the failure, in seconds since the epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub at_s: Option<i64>,
 }
 
-/// The latest fencing attempt for a node.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// The latest fencing attempt on a node.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Fencing {
+    /// The node.
     pub target: String,
     /// `reboot`, `off` or `on`.
     pub action: String,
     /// `pending`, `done` or `failed`.
     pub state: String,
-    /// The failure reason; for a pending attempt, the reason of the previous failure.
+    /// The failure reason; for a pending operation, why the previous attempt failed.
     pub reason: Option<String>,
-    /// Failed too often (`fencing-max-attempts`) for an immediate retry.
+    /// Whether fencing has failed too often to be retried immediately.
     pub given_up: bool,
 }
 
@@ -147,9 +159,7 @@ impl Fencing {
 pub fn of(cluster: &mut Cluster) -> anyhow::Result<Status> {
     let info = cluster.info()?;
     let cib = cluster.cib()?;
-    let Response::Fencing(mut fencing) = cluster.ask(Request::FencingHistory)? else {
-        bail!("unexpected response from the daemon");
-    };
+    let mut fencing = cluster.fencing_history()?;
     let powerless = last_of_each(&fencing).into_iter();
     let powerless: Vec<Record> =
         powerless.filter(|record| record.is_failed_power_on()).cloned().collect();
@@ -162,15 +172,12 @@ pub fn of(cluster: &mut Cluster) -> anyhow::Result<Status> {
         .map(str::to_owned);
     // INFINITY is not a number.
     let attempts_max = attempts_max.and_then(|max| max.trim().parse().ok()).unwrap_or(usize::MAX);
-    let away = absence::present(cluster, &info)?;
+    let away = outage::present(cluster, &info)?;
     let waiting = waiting(&cib, Date::now().epoch());
     let blocked = blocked(&cib, &info);
     let view = view_of(cib);
-    let ring = match cluster.request_if_allowed(Request::Membership)? {
-        Some(Response::Membership(ring)) => Some(ring),
-        _ => None,
-    };
-    let mut voters = ring.as_deref().map(voters).unwrap_or_default();
+    let ring = cluster.membership_if_allowed()?;
+    let mut voters = ring.as_ref().map(voters).unwrap_or_default();
     // A node converted to vote-only stays in the CIB view while it may still run resources.
     voters.retain(|voter| view.nodes.iter().all(|node| *node.name != *voter.name));
     // Corosync does not report which vote-only nodes are online.
@@ -187,7 +194,7 @@ pub fn of(cluster: &mut Cluster) -> anyhow::Result<Status> {
     shown.attention.extend(blocked);
     shown.attention.extend(waiting);
     shown.attention.extend(unreadable(&view, Date::now().time()));
-    shown.attention.extend(ring.as_deref().into_iter().flat_map(failed_links));
+    shown.attention.extend(ring.iter().flat_map(failed_links));
     shown.nodes.extend(voters);
     let is_listener = |device: &str| {
         let agents = view.resources.iter().filter(|rsc| *rsc.def.id == *device);
@@ -195,9 +202,9 @@ pub fn of(cluster: &mut Cluster) -> anyhow::Result<Status> {
     };
     for away in away {
         let mut fences = fencing.iter().rev().map(|(record, _)| record);
-        let last = fences.find(|record| record.target == away.story.node);
-        shown.attention.extend(last.and_then(|last| dumping(&away.story, last, is_listener)));
-        if let Some(node) = shown.nodes.iter_mut().find(|node| node.name == away.story.node) {
+        let last = fences.find(|record| record.target == away.timeline.node);
+        shown.attention.extend(last.and_then(|last| dumping(&away.timeline, last, is_listener)));
+        if let Some(node) = shown.nodes.iter_mut().find(|node| node.name == away.timeline.node) {
             node.absence = Some(away);
         }
     }
@@ -265,12 +272,7 @@ fn collect(
             target: r.target.clone(),
             action: r.action.clone(),
             given_up: failed_in_a_row(newest_first(), &r.target) >= attempts_max,
-            state: match r.state {
-                State::Pending => "pending",
-                State::Done => "done",
-                State::Failed(_) => "failed",
-            }
-            .to_owned(),
+            state: state_name(&r.state).to_owned(),
             reason: match &r.state {
                 State::Failed(reason) => Some(reason.clone()),
                 State::Pending => failed_before(fencing, r),
@@ -390,6 +392,19 @@ fn moves_and_bans(view: &Overview, rsc: &RscView) -> Vec<String> {
         }
     };
     wishes.map(told).collect()
+}
+
+/// The primitives and instances of these resources.
+pub(crate) fn primitives<'a>(
+    view: &'a Overview,
+    resources: impl IntoIterator<Item = &'a RscView>,
+) -> Vec<&'a RscView> {
+    let (mut left, mut found) = (Vec::from_iter(resources), Vec::new());
+    while let Some(rsc) = left.pop() {
+        left.extend(rsc.children.iter().map(|at| &view.resources[*at]));
+        found.extend(rsc.children.is_empty().then_some(rsc));
+    }
+    found
 }
 
 /// Whether any part of a resource is active on a node; with `promoted`, in that role.

@@ -16,10 +16,12 @@ use cib_store::unconfirmed;
 use cib_xml::{Doc, Kind, Node, NodeId, Style};
 use serde::Serialize;
 use unmatched::Unmatched;
+use utoipa::ToSchema;
 
-use crate::change::{CLUSTER_MAINTAINED_OPTIONS, with_file};
+use crate::ErrorKind;
 use crate::edit::{KINDS, refusal};
 use crate::entry::{self, ids_in, with_ids, without_others};
+use crate::replace::{CLUSTER_MAINTAINED_OPTIONS, with_file};
 pub use words::for_shell;
 
 /// The sections, in the order in which they are shown.
@@ -37,14 +39,15 @@ const SECTIONS: [&str; 10] = [
 ];
 const INDENT: &str = "    ";
 
-/// A configuration object, for listings.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+/// A configuration entry.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = ConfigurationEntry)]
 pub struct Object {
-    /// The kind, such as `alert`.
+    /// Such as `tag`, `alert`, `acl-role`, `bundle` or `order`.
     pub kind: String,
-    /// `None` for objects without a user-facing id.
+    /// The entry's id, or the name of a node.
     pub id: Option<String>,
-    /// The complete object as an [entry](crate::entry).
+    /// The complete entry. Passwords are shown as `****`.
     pub text: String,
 }
 
@@ -273,7 +276,7 @@ fn assemble(
             } else {
                 format!("line {}: ", read.line)
             };
-            return Err(refusal(exit::EXISTS, format!("{place}'{id}' already exists")));
+            return Err(ErrorKind::Exists.error(format!("{place}'{id}' already exists")));
         }
         all.push(read);
     }

@@ -1,41 +1,40 @@
 //! `/api/v1`: the JSON API.
 //!
-//! This module's types are the public contract: their field names are stable, and `/api/v1/openapi.json` is
-//! generated from them. Results of the verb functions are converted to them by field name ([`shape`]).
+//! Every type that derives `ToSchema`, here or in `admin_ops`, is part of the public contract: its field names
+//! are stable, and `/api/v1/openapi.json` is generated from it. Values of other crates' types are served
+//! directly too. Each is described by a type in this module, and a test checks that both have the same JSON.
 
 mod agents;
 mod attributes;
-pub(crate) mod change;
-pub(crate) mod configuration;
+mod configuration;
 mod constraints;
 mod databases;
 mod entries;
 mod events;
+mod explanation;
 mod fencing;
 pub(crate) mod input;
-pub(crate) mod nodes;
+mod nodes;
+mod outcome;
 mod relations;
-pub(crate) mod resources;
+mod resources;
 mod secrets;
 mod session;
 mod settings;
 mod status;
+#[cfg(test)]
+mod testing;
 mod tickets;
 mod transitions;
 mod verification;
 
 use axum::extract::DefaultBodyLimit;
 use axum::handler::Handler;
-use axum::http::StatusCode;
 use axum::routing::{MethodRouter, delete, get, patch, post, put};
 use axum::{Json, Router};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use utoipa::OpenApi;
 
-use crate::access::User;
 use crate::app::App;
-use crate::problem::Problem;
 use crate::{health, metrics};
 
 pub(crate) fn routes() -> Router<App> {
@@ -60,7 +59,7 @@ pub(crate) fn routes() -> Router<App> {
             get(resources::show).patch(resources::update).delete(resources::delete),
         )
         .route("/resources/{id}/actions", post(resources::act))
-        .route("/resources/{id}/explanation", get(resources::explain))
+        .route("/resources/{id}/explanation", get(explanation::explain))
         .route("/resources/{id}/relations", get(relations::show))
         .route("/fail-counts", get(relations::fail_counts))
         .route("/constraints", get(constraints::list).post(constraints::create))
@@ -99,7 +98,7 @@ pub(crate) fn login<T: 'static>(handler: impl Handler<T, App>) -> MethodRouter<A
         description = "Shows and changes a high-availability cluster. Requests run as the authenticated \
             user and are subject to the cluster's ACLs.",
     ),
-    components(schemas(change::Changed)),
+    components(schemas(admin_ops::change::Changed)),
     paths(
         health::health,
         health::primary,
@@ -128,7 +127,7 @@ pub(crate) fn login<T: 'static>(handler: impl Handler<T, App>) -> MethodRouter<A
         resources::update,
         resources::delete,
         resources::act,
-        resources::explain,
+        explanation::explain,
         relations::show,
         relations::fail_counts,
         constraints::list,
@@ -161,20 +160,3 @@ pub(crate) fn login<T: 'static>(handler: impl Handler<T, App>) -> MethodRouter<A
     )
 )]
 struct Document;
-
-/// Rejects users subject to ACLs, because conclusions from their partial view would be wrong.
-async fn ensure_full_access(app: &App, user: &User) -> Result<(), Problem> {
-    if app.daemon.has_full_access(&user.name).await? {
-        return Ok(());
-    }
-    let text = format!(
-        "user {} can read only part of the configuration, but this request requires all of it",
-        user.name
-    );
-    Err(Problem::new(StatusCode::FORBIDDEN, text))
-}
-
-/// Converts a value to another type by matching field names.
-fn shape<T: DeserializeOwned>(known: &impl Serialize) -> anyhow::Result<T> {
-    Ok(serde_json::from_value(serde_json::to_value(known)?)?)
-}

@@ -7,10 +7,10 @@ use admin_base::pause::{Pause, ban_id, end_after};
 use anyhow::{Context, bail, ensure};
 use cib_model::Role;
 use cib_xml::{Doc, Node};
-use crm_scheduler::overview::RscView;
 
 use super::{ensure_restartable, find, release};
-use crate::disruption::{self, DisruptionPolicy};
+use crate::disruption::DisruptionPolicy;
+use crate::transaction::Transaction;
 use crate::{Cluster, settle, status};
 
 /// Restarts a clone's instances node by node, waiting each time until as many run as before. Promoted
@@ -76,15 +76,13 @@ struct Running {
 impl Running {
     fn of(cib: Doc, clone: &str) -> Running {
         let view = status::view_of(cib);
-        let mut parts: Vec<&RscView> =
-            view.resources.iter().filter(|rsc| *rsc.id == *clone).collect();
         let mut running = Running::default();
-        while let Some(rsc) = parts.pop() {
-            parts.extend(rsc.children.iter().map(|ix| &view.resources[*ix]));
+        for rsc in status::primitives(&view, view.resources.iter().filter(|rsc| *rsc.id == *clone))
+        {
             let is_up = !rsc.failed && rsc.pending.is_none();
             let is_promoted = rsc.role == Role::Promoted;
             let nodes = rsc.nodes.iter().map(|ix| &view.nodes[*ix]);
-            for node in nodes.filter(|node| node.online && rsc.children.is_empty()) {
+            for node in nodes.filter(|node| node.online) {
                 let name = node.name.to_string();
                 if !rsc.managed {
                     running.kept = Some(name.clone());
@@ -110,7 +108,7 @@ fn restart_on(
     let wanted = Running::of(before.clone(), clone);
     let (mut end, seconds) = (String::new(), max_wait.as_secs());
     let cib = cluster.cib()?;
-    disruption::change(cluster, cib, consent, &mut |cib| {
+    Transaction::new(consent).commit(cluster, cib, &mut |_, cib| {
         let view = status::view_of(cib.clone());
         let mut bans = view.bans.iter().map(|ban| (&ban.id, &view.nodes[ban.node].name));
         if let Some((_, node)) = bans.find(|(id, node)| id.starts_with(&ban_id(clone, node))) {

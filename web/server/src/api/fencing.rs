@@ -2,20 +2,20 @@
 
 use std::path::Path;
 
+use admin_ops::change::Changed;
+use admin_ops::command::{Command, NodeAction};
 use admin_ops::settings::CONF;
-use admin_ops::{Cluster, audit, drill, node};
-use axum::Json;
+use admin_ops::{Cluster, audit, drill};
 use axum::extract::State;
 use cib_store::Operation;
 use cib_xml::Doc;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::change::{self, ChangeResponse, Changed, Outcome};
 use super::input::{Body, IfMatch, Params, WriteOptions};
-use super::{ensure_full_access, shape};
-use crate::access::User;
+use super::outcome::Outcome;
 use crate::app::App;
+use crate::caller::{Caller, ChangeResponse, Reply, Writer, Written};
 use crate::drills::Progress;
 use crate::problem::Problem;
 
@@ -38,40 +38,23 @@ pub(crate) struct Finding {
     (status = 200, description = "The findings, most severe first", body = Vec<Finding>),
     (status = 403, description = "The user is restricted by ACLs", body = Problem),
 ))]
-pub(crate) async fn audit(
-    State(app): State<App>,
-    user: User,
-) -> Result<Json<Vec<Finding>>, Problem> {
-    ensure_full_access(&app, &user).await?;
-    let found = app.daemon.run(&user.name, |cluster| {
+pub(crate) async fn audit(caller: Caller) -> Reply<Vec<crm_fencer::Finding>> {
+    caller.ensure_full_access().await?;
+    let found = caller.reply(|cluster| {
         let conf = audit::read_conf(Path::new(CONF))?;
-        shape(&audit::audit(cluster, Some(&conf))?)
+        audit::audit(cluster, Some(&conf))
     });
-    found.await.map(Json)
+    found.await
 }
 
 /// Fencing drills, in which a node is fenced deliberately as a test.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Drills {
     /// All nodes.
-    pub(crate) nodes: Vec<Last>,
+    pub(crate) nodes: Vec<drill::Last>,
     /// The latest drill started over HTTP on this node since the server started; `null` for users subject to
     /// ACLs.
     pub(crate) latest: Option<Progress>,
-}
-
-/// The last drill of a node.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[schema(as = LastDrill)]
-pub(crate) struct Last {
-    /// The node.
-    pub(crate) node: String,
-    /// The time of the drill, in seconds since the epoch.
-    pub(crate) at_s: Option<i64>,
-    /// `passed` or `failed`, with details; `null` if there was none.
-    pub(crate) result: Option<String>,
-    /// Whether another drill is due.
-    pub(crate) overdue: bool,
 }
 
 /// The drill schedule.
@@ -88,15 +71,16 @@ pub(crate) struct Schedule {
 ))]
 pub(crate) async fn drills(
     State(app): State<App>,
-    user: User,
+    caller: Caller,
     Params(schedule): Params<Schedule>,
-) -> Result<Json<Drills>, Problem> {
+) -> Reply<Drills> {
     let latest =
-        app.daemon.has_full_access(&user.name).await?.then(|| app.drills.progress()).flatten();
+        app.daemon.has_full_access(&caller.name).await?.then(|| app.drills.progress()).flatten();
     let every = schedule.every.unwrap_or(drill::EVERY_DAYS);
-    let nodes =
-        app.daemon.run(&user.name, move |cluster| shape(&drill::last(&cluster.cib()?, every)));
-    Ok(Json(Drills { nodes: nodes.await?, latest }))
+    let nodes = move |cluster: &mut Cluster| {
+        Ok(Drills { nodes: drill::last(&cluster.cib()?, every), latest })
+    };
+    caller.reply(nodes).await
 }
 
 /// A drill to start.
@@ -116,25 +100,22 @@ pub(crate) struct New {
     params(WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn begin(
     State(app): State<App>,
-    user: User,
-    write_options: WriteOptions,
+    writer: Writer,
     Body(New { node: name }): Body<New>,
 ) -> ChangeResponse {
-    let trial = WriteOptions { dry_run: true, ..write_options.clone() };
-    let target = name.clone();
-    let (etag, Json(expected)) =
-        change::make(&app, &user, trial, move |cluster, cib| evacuation(cluster, cib, &target))
-            .await?;
-    if !write_options.dry_run {
-        app.drills.begin(&user.name, &name)?;
+    let (trial, target) = (Writer { dry_run: true, ..writer.clone() }, name.clone());
+    let Written(expected) =
+        trial.change(move |cluster, cib| evacuation(cluster, cib, &target)).await?;
+    if !writer.dry_run {
+        app.drills.begin(&writer.caller.name, &name)?;
     }
-    Ok((etag, Json(Changed { applied: !write_options.dry_run, ..expected })))
+    Ok(Written(Changed { applied: !writer.dry_run, ..expected }))
 }
 
 /// The first step of a drill, if the drill can succeed.
 fn evacuation(cluster: &mut Cluster, cib: &Doc, name: &str) -> anyhow::Result<Operation> {
     drill::check(cluster, name)?;
-    node::set(cib, &cluster.info()?, name, "standby", "on")
+    Command::Node(name.to_owned(), NodeAction::Standby).operation(cib, &cluster.info()?)
 }
 
 #[cfg(test)]
@@ -142,19 +123,20 @@ mod tests {
     use crm_fencer::Severity;
 
     use super::*;
+    use crate::api::testing::described;
     use crate::recorded;
 
     #[test]
-    fn what_the_verbs_find_has_the_form_that_is_described() {
+    fn findings_match_schema_and_drills_start_overdue() {
         let found = crm_fencer::Finding {
             severity: Severity::Warning,
             what: "what".to_owned(),
             why: "why".to_owned(),
             remedy: "remedy".to_owned(),
         };
-        let told: Vec<Finding> = shape(&[found]).unwrap();
+        let told: Vec<Finding> = described(&[found]);
         assert_eq!((&*told[0].severity, &*told[0].remedy), ("warning", "remedy"));
-        let last: Vec<Last> = shape(&drill::last(&recorded::cib(), drill::EVERY_DAYS)).unwrap();
+        let last = drill::last(&recorded::cib(), drill::EVERY_DAYS);
         assert!(last.len() == 3 && last.iter().all(|last| last.overdue && last.result.is_none()));
     }
 }

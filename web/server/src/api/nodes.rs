@@ -2,26 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use admin_ops::{Cluster, absence, fencing, node, status};
-use anyhow::{bail, ensure};
-use axum::Json;
-use axum::extract::{Path, State};
+use admin_ops::command::{Command, NodeAction};
+use admin_ops::outage::Outage;
+use admin_ops::outage::schema::Absence;
+use admin_ops::{fencing, node, outage, status};
+use axum::extract::Path;
 use cib_store::Operation;
-use cib_xml::Doc;
-use crm_api::{Request, Response};
+use crm_api::{LinkHealth, PeerHealth};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::change::{self, ChangeResponse, Changed, Outcome};
 use super::input::{Body, IfMatch, WriteOptions};
-use super::shape;
-use super::status::Absence;
-use crate::access::User;
-use crate::app::App;
+use super::outcome::Outcome;
+use crate::caller::{Caller, ChangeResponse, Reply, Writer};
 use crate::problem::Problem;
-
-/// Timeout per fencing attempt, in milliseconds.
-const FENCE_MS: u64 = 50_000;
 
 /// A node.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -55,8 +49,8 @@ pub(crate) struct Node {
 #[utoipa::path(get, path = "/api/v1/nodes", operation_id = "list_nodes", tag = "nodes", responses(
     (status = 200, description = "The nodes", body = Vec<Node>),
 ))]
-pub(crate) async fn list(State(app): State<App>, user: User) -> Result<Json<Vec<Node>>, Problem> {
-    let all = app.daemon.run(&user.name, |cluster| {
+pub(crate) async fn list(caller: Caller) -> Reply<Vec<Node>> {
+    let all = caller.reply(|cluster| {
         let (info, view) = (cluster.info()?, status::view_of(cluster.cib()?));
         let nodes = view.nodes.iter().map(|node| {
             let id = |rsc: &usize| view.resources[*rsc].id.to_string();
@@ -77,7 +71,7 @@ pub(crate) async fn list(State(app): State<App>, user: User) -> Result<Json<Vec<
         });
         Ok(nodes.collect())
     });
-    all.await.map(Json)
+    all.await
 }
 
 /// Values to set. `null` removes a value, and omitted ones are unchanged.
@@ -93,163 +87,49 @@ pub(crate) struct Update {
 #[utoipa::path(patch, path = "/api/v1/nodes/{name}", operation_id = "update_node", tag = "nodes", request_body = Update,
     params(("name" = String, Path, description = "The node name"), WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn update(
-    State(app): State<App>,
-    user: User,
+    writer: Writer,
     Path(name): Path<String>,
-    write_options: WriteOptions,
     Body(update): Body<Update>,
 ) -> ChangeResponse {
-    change::make(&app, &user, write_options, move |cluster, cib| {
-        let info = cluster.info()?;
-        node::id(cib, &info, &name)?;
-        let steps = update.attributes.iter().filter_map(|(attribute, value)| {
-            let value = value.as_deref().unwrap_or_default();
-            match node::set(cib, &info, &name, attribute, value) {
-                // Removing an unset attribute is a no-op.
-                Err(_) if value.is_empty() => None,
-                step => Some(step),
-            }
-        });
-        Ok(Operation::Transaction(steps.collect::<anyhow::Result<_>>()?))
-    })
-    .await
-}
-
-/// An action on a node.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[serde(tag = "action", rename_all = "kebab-case")]
-#[schema(as = NodeAction)]
-pub(crate) enum Order {
-    /// Move all resources off the node, and keep them off.
-    Standby,
-    /// Allow resources to run on the node again.
-    Unstandby,
-    /// Stop managing all resources on the node.
-    Maintenance,
-    /// Resume managing the node's resources.
-    Unmaintenance,
-    /// Power-cycle the node with its fence devices. Its resources are recovered elsewhere.
-    Fence,
-    /// Confirm that the node is down, so that its resources are recovered. If it is still running,
-    /// they run twice and data is lost.
-    ConfirmFenced {
-        /// Confirms that an operator has verified that the node is down.
-        i_have_checked: bool,
-    },
+    writer
+        .change(move |cluster, cib| {
+            let info = cluster.info()?;
+            node::id(cib, &info, &name)?;
+            let steps = update.attributes.iter().filter_map(|(attribute, value)| {
+                let value = value.as_deref().unwrap_or_default();
+                match node::set(cib, &info, &name, attribute, value) {
+                    // Removing an unset attribute is a no-op.
+                    Err(_) if value.is_empty() => None,
+                    step => Some(step),
+                }
+            });
+            Ok(Operation::Transaction(steps.collect::<anyhow::Result<_>>()?))
+        })
+        .await
 }
 
 /// Put a node into standby or maintenance and back, fence it, or confirm that it is down.
-#[utoipa::path(post, path = "/api/v1/nodes/{name}/actions", operation_id = "act_on_node", tag = "nodes", request_body = Order,
+#[utoipa::path(post, path = "/api/v1/nodes/{name}/actions", operation_id = "act_on_node", tag = "nodes", request_body = NodeAction,
     params(("name" = String, Path, description = "The node name"), WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn act(
-    State(app): State<App>,
-    user: User,
+    writer: Writer,
     Path(name): Path<String>,
-    write_options: WriteOptions,
-    Body(order): Body<Order>,
+    Body(action): Body<NodeAction>,
 ) -> ChangeResponse {
-    let (attribute, value) = match order {
-        Order::Standby => ("standby", "on"),
-        Order::Unstandby => ("standby", ""),
-        Order::Maintenance => ("maintenance", "true"),
-        Order::Unmaintenance => ("maintenance", ""),
-        Order::Fence => {
-            let fence = |target: String| {
-                let (action, timeout_ms) = ("reboot".to_owned(), FENCE_MS);
-                Ok(Request::Fence { target, action, timeout_ms, delay_ms: Some(0), tag: None })
-            };
-            return fence_or_confirm(&app, &user, name, write_options, fence).await;
-        }
-        Order::ConfirmFenced { i_have_checked } => {
-            let confirm = move |target: String| {
-                ensure!(
-                    i_have_checked,
-                    "if {target} is still running, its resources will run twice and data will be lost; \
-                     make sure that it is powered off, then repeat with i_have_checked"
-                );
-                Ok(Request::ConfirmFenced { target })
-            };
-            return fence_or_confirm(&app, &user, name, write_options, confirm).await;
-        }
-    };
-    change::make(&app, &user, write_options, move |cluster, cib| {
-        let info = cluster.info()?;
-        node::id(cib, &info, &name)?;
-        match node::set(cib, &info, &name, attribute, value) {
-            Err(_) if attribute == "standby" && value.is_empty() && is_standby(cib, &name) => bail!(
-                "{name} is in standby because of a failure, or until it restarts: clear the failures of \
-                 its resources, or run 'crm_standby --node {name} --lifetime reboot --delete'"
-            ),
-            // Removing an unset attribute is a no-op.
-            Err(_) if value.is_empty() => Ok(Operation::Transaction(Vec::new())),
-            result => result,
-        }
-    })
-    .await
-}
-
-fn is_standby(cib: &Doc, name: &str) -> bool {
-    status::view_of(cib.clone()).nodes.iter().any(|node| *node.name == *name && node.standby)
-}
-
-/// Sends the request that fences a node or confirms it as down.
-async fn fence_or_confirm(
-    app: &App,
-    user: &User,
-    name: String,
-    write_options: WriteOptions,
-    request: impl FnOnce(String) -> anyhow::Result<Request> + Send + 'static,
-) -> ChangeResponse {
-    let has_full_access = app.daemon.has_full_access(&user.name).await?;
-    let done = app.daemon.run(&user.name, move |cluster| {
-        let cib: Doc = change::read(cluster)?;
-        node::id(&cib, &cluster.info()?, &name)?;
-        change::check_version(&write_options, &cib)?;
-        let effects = fencing::effects_of_loss(&cib, &name);
-        if !write_options.dry_run {
-            cluster.ask(request(name)?)?;
-        }
-        Ok(Changed {
-            applied: !write_options.dry_run,
-            effects: Some(effects).filter(|_| has_full_access),
-            version: change::version(&cib),
-            ..Changed::default()
-        })
-    });
-    change::answer(done.await?)
+    writer.command(Command::Node(name, action)).await
 }
 
 /// Fence devices and fencing history.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Serialize, ToSchema)]
 #[schema(as = FencingDetails)]
 pub(crate) struct Fencing {
     /// The ids of all devices.
     pub(crate) devices: Vec<String>,
     /// Past and pending fencing operations, oldest first.
-    pub(crate) history: Vec<Fence>,
+    pub(crate) history: Vec<fencing::Entry>,
     /// Whether each node can be fenced by the others; empty if that is not verified.
-    pub(crate) readiness: Vec<Readiness>,
-}
-
-/// A fencing operation.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct Fence {
-    /// The node.
-    pub(crate) target: String,
-    /// `reboot`, `off` or `on`.
-    pub(crate) action: String,
-    /// `pending`, `done` or `failed`.
-    pub(crate) state: String,
-    /// The failure reason.
-    pub(crate) reason: Option<String>,
-    /// The device that confirmed the operation.
-    pub(crate) device: Option<String>,
-    /// The node that executed the operation.
-    pub(crate) executor: Option<String>,
-    /// The requesting client.
-    pub(crate) client: String,
-    /// The time of the operation, in seconds since the epoch.
-    pub(crate) at: u64,
+    #[schema(value_type = Vec<Readiness>)]
+    pub(crate) readiness: Vec<crm_fencer::Readiness>,
 }
 
 /// Whether a node can be fenced by the others.
@@ -280,16 +160,13 @@ pub(crate) struct Trouble {
 #[utoipa::path(get, path = "/api/v1/fencing", operation_id = "show_fencing", tag = "nodes", responses(
     (status = 200, description = "The fencing status", body = Fencing),
 ))]
-pub(crate) async fn fencing(State(app): State<App>, user: User) -> Result<Json<Fencing>, Problem> {
-    let all = app.daemon.run(&user.name, |cluster| {
-        let Response::Devices(devices) = cluster.ask(Request::FencingDevices { target: None })?
-        else {
-            bail!("unexpected response from the daemon");
-        };
-        let history = shape(&fencing::history(cluster)?)?;
-        Ok(Fencing { devices, history, readiness: shape(&cluster.readiness()?)? })
+pub(crate) async fn fencing(caller: Caller) -> Reply<Fencing> {
+    let all = caller.reply(|cluster| {
+        let devices = cluster.fence_devices(None)?;
+        let history = fencing::history(cluster)?;
+        Ok(Fencing { devices, history, readiness: cluster.readiness()? })
     });
-    all.await.map(Json)
+    all.await
 }
 
 /// Quorum, and this node's connectivity to the others.
@@ -318,7 +195,8 @@ pub(crate) struct Membership {
     /// All other nodes, as seen from this one.
     pub(crate) peers: Vec<Peer>,
     /// Recent node outages, oldest first.
-    pub(crate) absences: Vec<Absence>,
+    #[schema(value_type = Vec<Absence>)]
+    pub(crate) absences: Vec<Outage>,
 }
 
 /// A member of the ring.
@@ -344,7 +222,8 @@ pub(crate) struct Peer {
     /// Time in this state, in milliseconds.
     pub(crate) for_ms: u64,
     /// Links to the peer, in order of preference.
-    pub(crate) links: Vec<Link>,
+    #[schema(value_type = Vec<Link>)]
+    pub(crate) links: Vec<LinkHealth>,
 }
 
 /// A link to another node.
@@ -371,15 +250,14 @@ pub(crate) struct Link {
     (status = 200, description = "Members, votes and links", body = Membership),
     (status = 403, description = "The user is restricted by ACLs", body = Problem),
 ))]
-pub(crate) async fn membership(
-    State(app): State<App>,
-    user: User,
-) -> Result<Json<Membership>, Problem> {
-    let seen = app.daemon.run(&user.name, |cluster: &mut Cluster| {
+pub(crate) async fn membership(caller: Caller) -> Reply<Membership> {
+    let seen = caller.reply(|cluster| {
         let ring = cluster.membership()?;
         let info = cluster.info()?;
-        let absences = shape(&absence::latest(cluster, &info)?)?;
+        let absences = outage::latest(cluster, &info)?;
         let members = ring.members.into_iter();
+        let peer =
+            |PeerHealth { name, state, for_ms, links, .. }| Peer { name, state, for_ms, links };
         Ok(Membership {
             ring: ring.ring,
             quorate: ring.quorate,
@@ -393,9 +271,36 @@ pub(crate) async fn membership(
             rotation_us: ring.health.rotation_us,
             resent_tokens: ring.health.resent_tokens,
             resent_messages: ring.health.resent_messages,
-            peers: shape(&ring.health.peers)?,
+            peers: ring.health.peers.into_iter().map(peer).collect(),
             absences,
         })
     });
-    seen.await.map(Json)
+    seen.await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::testing::described;
+
+    #[test]
+    fn readiness_and_links_match_schema() {
+        let problem =
+            crm_fencer::Problem { device: None, members: vec!["b".into()], reason: "why".into() };
+        let (state, problems) = (crm_fencer::Ready::Reduced, vec![problem]);
+        let readiness =
+            crm_fencer::Readiness { node: "a".into(), state, problems, verified_s: Some(1) };
+        assert_eq!(described::<Readiness>(&readiness).state, "reduced");
+        let (address, latency_us, mtu) = ("10.0.0.1".to_owned(), Some(80), None);
+        let link = LinkHealth {
+            link: 1,
+            address,
+            up: true,
+            latency_us,
+            lost_per_mille: 0,
+            mtu,
+            used: true,
+        };
+        assert_eq!(described::<Link>(&link).latency_us, Some(80));
+    }
 }
