@@ -369,6 +369,11 @@ impl Node {
         self.store.is_synced() && !self.awaits_names()
     }
 
+    /// Whether the node has left the cluster in an emergency. It then ignores delivered messages.
+    pub fn is_in_emergency(&self) -> bool {
+        self.emergency
+    }
+
     /// Whether non-members may also have quorum until they are fenced.
     fn is_contested(&self, now: Instant) -> bool {
         self.store.is_contested(i64::try_from(self.wall_ms(now) / 1000).unwrap_or(0))

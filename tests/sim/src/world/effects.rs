@@ -133,8 +133,9 @@ impl World {
         }
         let Some(daemon) = &mut self.host(id).daemon else { return };
         daemon.node.handle(now, Input::Delivered(delivered));
-        let has_some = !daemon.node.awaits_names() && !daemon.node.only_votes();
-        let agreed = daemon.node.attributes().agreed().filter(|_| has_some);
+        let node = &daemon.node;
+        let is_replica = !node.awaits_names() && !node.only_votes() && !node.is_in_emergency();
+        let agreed = node.attributes().agreed().filter(|_| is_replica);
         if let Some(agreed) = agreed {
             self.checker.attributes(id, &view, agreed);
         }
