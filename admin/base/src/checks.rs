@@ -4,7 +4,7 @@
 //! Only what the change adds is checked, so existing problems can be fixed incrementally.
 
 mod orders;
-mod params;
+pub(crate) mod params;
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};

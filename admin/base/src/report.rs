@@ -1,56 +1,26 @@
-//! `crm_report`: collects diagnostic data in one archive.
+//! Collects diagnostic data in one archive.
 //!
 //! The archive has one directory per node. Secrets are redacted from all output: the values of options whose
 //! names suggest a secret, and similar text in logs.
 
 use std::fs;
-use std::io::{Read, Seek, SeekFrom, Write};
+use std::io::{BufRead, BufReader, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use admin_base::connect::connect;
-use admin_base::dates::Date;
-use admin_base::error::ToolError;
-use admin_base::exit;
 use cib_model::SECRET_NAMES;
 use cib_xml::{Doc, Style};
 use crm_settings::environment::{self, Environment};
 use regex::Regex;
 use text_files::SETTINGS_MAX;
 
-use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
-use crate::output::Out;
+use crate::connect::connect;
+use crate::dates::Date;
+use crate::error::ToolError;
+use crate::exit;
 
-pub(crate) const OPTIONS: &[Opt] = &[
-    value("from", 'f', "Start of the report period"),
-    value("to", 't', "End of the report period (default: now)"),
-    value("nodes", 'n', "Nodes to collect from over ssh (default: all cluster nodes)"),
-    flag("single-node", 'S', "Collect from this node only"),
-    value("dest", ' ', "Archive name without the extension; - for standard output"),
-    flag("as-directory", 'd', "Write a directory instead of an archive"),
-    value("logfile", 'l', "Additional log file to include"),
-    value("sanitize", 'p', "Regular expression for additional option names to redact"),
-    value("user", 'u', "User for ssh"),
-    value("rsh", 'e', "Command to use instead of ssh"),
-    flag("sos-mode", ' ', "For sosreport: collect from this node only"),
-    opt("version", 'v', Value::No, ""),
-    value("node", ' ', "").alias("nodes"),
-    flag("features", ' ', ""),
-    flag("trace", 'x', "").idle("this is not a shell script"),
-    flag("sanitize-defaults", 's', "").implied("secrets are always removed"),
-    flag("no-search", 'M', "").implied("log locations are read from the configuration"),
-    flag("corosync", 'C', "").implied("only one cluster type is supported"),
-    value("cluster", 'c', "").idle("only one cluster type is supported"),
-    value("max-depth", 'D', "").idle("no file search is performed"),
-    value("patterns", 'L', "").idle("logs are collected but not analysed"),
-    value("cts", 'T', "").idle("CTS logs are not supported"),
-    value("cts-log", ' ', "").idle("CTS logs are not supported"),
-];
-
-/// The message prefix before the path of the result.
-pub const COLLECTED: &str = "Collected results are available in ";
 /// Directory of scheduler inputs.
 const INPUTS: &str = "/var/lib/pacemaker/pengine";
 /// The daemon's log, unless overridden by `PCMK_logfile`.
@@ -61,16 +31,36 @@ const JOURNAL_LINES_MAX: u64 = LOG_MAX / 128;
 const CONFIG: &str = "/etc/corosync/corosync.conf";
 const SAVED_CIB: &str = "/var/lib/pacemaker/cib/cib.xml";
 
-pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
-    let done = perform(given, out).map(|()| exit::OK);
-    out.status(done)
+/// What to collect, and where to write it.
+#[derive(Default)]
+pub struct Options<'a> {
+    /// The period; by default, the last 12 hours.
+    pub from: Option<&'a str>,
+    pub to: Option<&'a str>,
+    /// The nodes to collect from besides this one; by default, all in the CIB.
+    pub nodes: Option<Vec<&'a str>>,
+    /// The archive's name without the extension; `-` for standard output.
+    pub destination: Option<&'a str>,
+    pub as_directory: bool,
+    /// Additional log files.
+    pub logs: Vec<&'a str>,
+    /// Regular expressions for additional option names to redact.
+    pub secret_names: Vec<&'a str>,
+    /// The command to use instead of ssh.
+    pub remote_shell: Option<&'a str>,
+    pub remote_user: Option<&'a str>,
 }
 
 struct Report<'a> {
-    given: &'a ParsedArgs,
+    options: &'a Options<'a>,
     secret: Regex,
     from: SystemTime,
     to: SystemTime,
+}
+
+/// The message about a finished report.
+pub fn summary(path: &Path) -> String {
+    format!("Collected results are available in {}", path.display())
 }
 
 fn io<T>(path: &Path, result: std::io::Result<T>) -> Result<T, ToolError> {
@@ -79,23 +69,26 @@ fn io<T>(path: &Path, result: std::io::Result<T>) -> Result<T, ToolError> {
     })
 }
 
-fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
-    if given.has("features") {
-        out.line(&crate::daemons::features_text());
-        return Ok(());
-    }
-    let more = given.all("sanitize").into_iter().flat_map(str::split_whitespace);
-    let more: String = more.map(|pattern| format!("|{pattern}")).collect();
+/// Creates a report. Returns its path, unless it was written to standard output. `warn` receives warnings, and
+/// the error output of ssh and tar.
+///
+/// # Errors
+/// If an option is invalid, or the report cannot be written.
+pub fn create(
+    options: &Options<'_>,
+    warn: &mut dyn FnMut(&str),
+) -> Result<Option<PathBuf>, ToolError> {
+    let more: String = options.secret_names.iter().map(|pattern| format!("|{pattern}")).collect();
     let secret = Regex::new(&format!("(?i){SECRET_NAMES}{more}")).map_err(|e| {
         ToolError::new(exit::USAGE, format!("--sanitize: invalid regular expression: {e}"))
     })?;
-    let (from, to) = (time(given.get("from"), 12 * 3600)?, time(given.get("to"), 0)?);
+    let (from, to) = (time(options.from, 12 * 3600)?, time(options.to, 0)?);
     if from >= to {
         return Err(ToolError::new(exit::USAGE, "--from must be earlier than --to"));
     }
-    let report = Report { given, secret, from, to };
-    let stream = given.get("dest") == Some("-");
-    let target = match given.get("dest").or(given.rest.first().map(String::as_str)) {
+    let report = Report { options, secret, from, to };
+    let stream = options.destination == Some("-");
+    let target = match options.destination {
         Some("-") | None => {
             let stamp = since_epoch(SystemTime::now());
             std::env::temp_dir().join(format!("crm_report-{stamp}-{}", std::process::id()))
@@ -109,16 +102,15 @@ fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     ))?;
     // Other users must neither read it nor replace its contents.
     io(&target, fs::DirBuilder::new().mode(0o700).create(&target))?;
-    let local = admin_base::nvattrs::local_node();
-    report.collect(&target.join(&local))?;
+    let local = crate::nvattrs::local_node();
+    report.collect(&target.join(&local), warn)?;
     for node in report.others(&local) {
-        if !report.fetch(&node, &target) {
-            out.error(&format!("WARNING: cannot collect from {node}: run crm_report -S there"));
+        if !report.fetch(&node, &target, warn) {
+            warn(&format!("WARNING: cannot collect from {node}: run crm_report -S there"));
         }
     }
-    if given.has("as-directory") && !stream {
-        out.line(&format!("{COLLECTED}{}", target.display()));
-        return Ok(());
+    if options.as_directory && !stream {
+        return Ok(Some(target));
     }
     let parent = target.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let (flag, ending) = match Command::new("bzip2").arg("--version").output() {
@@ -128,21 +120,23 @@ fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     let mut tar = Command::new("tar");
     tar.arg("-C").arg(parent).arg(flag).arg("-").arg(&top);
     let archive = PathBuf::from(format!("{}.{ending}", target.display()));
-    if !stream {
-        let mut options = fs::OpenOptions::new();
-        let file = options.write(true).create(true).truncate(true).mode(0o600).open(&archive);
+    if stream {
+        tar.stdout(Stdio::inherit());
+    } else {
+        let mut open = fs::OpenOptions::new();
+        let file = open.write(true).create(true).truncate(true).mode(0o600).open(&archive);
         tar.stdout(Stdio::from(io(&archive, file)?));
     }
-    let packed = tar.status();
+    let packed = tar.output().map(|done| {
+        String::from_utf8_lossy(&done.stderr).lines().for_each(warn);
+        done.status
+    });
     // Ignore errors: any leftover files are only copies.
     let _ = fs::remove_dir_all(&target);
     if !packed.is_ok_and(|status| status.success()) {
         return Err(ToolError::new(exit::CANTCREAT, "tar could not create the archive"));
     }
-    if !stream {
-        out.line(&format!("{COLLECTED}{}", archive.display()));
-    }
-    Ok(())
+    Ok((!stream).then_some(archive))
 }
 
 /// The user-specified time, or else `before_s` seconds ago.
@@ -161,12 +155,9 @@ fn since_epoch(at: SystemTime) -> u64 {
 impl Report<'_> {
     /// The other nodes to collect from.
     fn others(&self, local: &str) -> Vec<String> {
-        if self.given.has("single-node") || self.given.has("sos-mode") {
-            return Vec::new();
-        }
-        let mut nodes: Vec<String> = match self.given.has("nodes") {
-            true => self.given.all("nodes").join(" ").split([' ', ',']).map(String::from).collect(),
-            false => {
+        let mut nodes: Vec<String> = match &self.options.nodes {
+            Some(nodes) => nodes.iter().map(ToString::to_string).collect(),
+            None => {
                 let doc = connect().and_then(|mut cib| cib.read()).ok();
                 let doc = doc.unwrap_or_else(|| Doc::new("cib"));
                 let names = doc.root().descendants().filter(|n| n.name() == "node");
@@ -180,44 +171,37 @@ impl Report<'_> {
     }
 
     /// Fetches another node's data into `target`. Returns whether that succeeded.
-    fn fetch(&self, node: &str, target: &Path) -> bool {
+    fn fetch(&self, node: &str, target: &Path, warn: &mut dyn FnMut(&str)) -> bool {
         if node.starts_with('-') {
             return false;
         }
-        let shell = self.given.get("rsh").unwrap_or("ssh -o BatchMode=yes -o ConnectTimeout=10");
+        let shell =
+            self.options.remote_shell.unwrap_or("ssh -o BatchMode=yes -o ConnectTimeout=10");
         let mut words = shell.split_whitespace();
         let mut ssh = Command::new(words.next().unwrap_or("ssh"));
         ssh.args(words);
-        if let Some(user) = self.given.get("user") {
+        if let Some(user) = self.options.remote_user {
             ssh.args(["-l", user]);
         }
         let (from, to) = (since_epoch(self.from), since_epoch(self.to));
         let utc = |s: u64| Date::from_epoch(i64::try_from(s).unwrap_or(0)).text(true);
         let times = format!("--from '{}' --to '{}'", utc(from), utc(to));
         ssh.arg(node).arg(format!("crm_report --single-node {times} --dest -"));
-        let Ok(mut remote) = ssh.stdin(Stdio::null()).stdout(Stdio::piped()).spawn() else {
-            return false;
-        };
-        let Some(stream) = remote.stdout.take() else { return false };
         let mut tar = Command::new("tar");
-        tar.args(["-xz", "--strip-components=1", "--no-same-owner", "-C"]).arg(target);
-        let unpacked = tar.arg("-f").arg("-").stdin(Stdio::from(stream)).status();
-        remote.wait().is_ok_and(|s| s.success()) && unpacked.is_ok_and(|s| s.success())
+        tar.args(["-xz", "--strip-components=1", "--no-same-owner", "-f", "-", "-C"]).arg(target);
+        pipeline(ssh, tar, warn).unwrap_or(false)
     }
 
     /// Collects the local node's data.
-    fn collect(&self, directory: &Path) -> Result<(), ToolError> {
+    fn collect(&self, directory: &Path, warn: &mut dyn FnMut(&str)) -> Result<(), ToolError> {
         io(directory, fs::DirBuilder::new().mode(0o700).create(directory))?;
         let put = |name: &str, text: &str| {
             let path = directory.join(name);
             let mut file = io(&path, fs::File::create(&path))?;
             io(&path, file.write_all(self.clean(text).as_bytes()))
         };
-        let saved = || {
-            admin_base::input::read_file(Path::new(SAVED_CIB))
-                .ok()
-                .and_then(|t| Doc::parse(&t).ok())
-        };
+        let saved =
+            || crate::input::read_file(Path::new(SAVED_CIB)).ok().and_then(|t| Doc::parse(&t).ok());
         let live = connect().and_then(|mut cib| cib.read()).ok();
         let source = if live.is_some() { "the running cluster" } else { "the saved file" };
         if let Some(mut doc) = live.or_else(saved) {
@@ -242,8 +226,8 @@ impl Report<'_> {
             put(name, &own_tool_output(tool, args))?;
         }
         put("journal.log", &self.journal())?;
-        let mut logs = configured_logs();
-        for (ix, path) in self.given.all("logfile").iter().enumerate() {
+        let mut logs = configured_logs(warn);
+        for (ix, path) in self.options.logs.iter().enumerate() {
             let name = Path::new(path).file_name().unwrap_or_default().to_string_lossy();
             logs.push((format!("log-{ix}-{name}"), PathBuf::from(path)));
         }
@@ -265,7 +249,7 @@ impl Report<'_> {
             let wanted = changed.is_ok_and(|at| self.from <= at && at <= self.to);
             let text = match path.extension().and_then(|e| e.to_str()) {
                 _ if !wanted => None,
-                Some("bz2" | "xml") => admin_base::input::read_file(&path).ok(),
+                Some("bz2" | "xml") => crate::input::read_file(&path).ok(),
                 _ => None,
             };
             // A file that cannot be read cannot be checked for secrets, so it is left out.
@@ -320,11 +304,11 @@ impl Report<'_> {
 }
 
 /// The locally configured log files, each with its name in the report.
-fn configured_logs() -> Vec<(String, PathBuf)> {
+fn configured_logs(warn: &mut dyn FnMut(&str)) -> Vec<(String, PathBuf)> {
     // Fall back to the defaults: a report is needed most when something is broken.
-    let read = |file| match text_files::read_lossy(file, SETTINGS_MAX) {
+    let mut read = |file| match text_files::read_lossy(file, SETTINGS_MAX) {
         Err(error) if !error.is_missing() => {
-            complain!("warning: {error}; log files configured in it are not collected");
+            warn(&format!("warning: {error}; log files configured in it are not collected"));
             String::new()
         }
         text => text.unwrap_or_default(),
@@ -337,11 +321,9 @@ fn configured_logs() -> Vec<(String, PathBuf)> {
 }
 
 fn logs_of(environment: &Environment, ring: Option<&str>) -> Vec<(String, PathBuf)> {
-    let own_tool_output = environment.get("PCMK_logfile").unwrap_or(LOGFILE);
-    let all = [
-        ("pacemaker.log", Some(own_tool_output)),
-        ("corosync.log", ring.filter(|path| *path != own_tool_output)),
-    ];
+    let daemon = environment.get("PCMK_logfile").unwrap_or(LOGFILE);
+    let all =
+        [("pacemaker.log", Some(daemon)), ("corosync.log", ring.filter(|path| *path != daemon))];
     let files = all.into_iter().filter_map(|(name, path)| Some((name, path?)));
     let files = files.filter(|(_, path)| path.starts_with('/') && *path != "/dev/null");
     files.map(|(name, path)| (name.to_owned(), PathBuf::from(path))).collect()
@@ -366,6 +348,24 @@ fn end_of(path: &Path, max: u64) -> std::io::Result<String> {
             format!("[{left_out} earlier bytes omitted]\n{whole}")
         }
     })
+}
+
+/// Runs `source | sink`, and passes the error output of both to `warn`. Returns whether both succeeded.
+fn pipeline(
+    mut source: Command,
+    mut sink: Command,
+    warn: &mut dyn FnMut(&str),
+) -> std::io::Result<bool> {
+    let ((errors, error_writer), (data, data_writer)) = (std::io::pipe()?, std::io::pipe()?);
+    source.stdin(Stdio::null()).stdout(data_writer).stderr(error_writer.try_clone()?);
+    let children = [source.spawn(), sink.stdin(data).stderr(error_writer).spawn()];
+    // The commands hold the ends of the pipes open.
+    drop((source, sink));
+    for line in BufReader::new(errors).split(b'\n').map_while(Result::ok) {
+        warn(String::from_utf8_lossy(&line).trim_end());
+    }
+    let statuses = children.map(|child| child?.wait());
+    Ok(statuses.iter().all(|status| status.as_ref().is_ok_and(|status| status.success())))
 }
 
 /// The output of a program, if it can be run.
@@ -405,8 +405,7 @@ mod tests {
     use crm_settings::environment::Environment;
     use regex::Regex;
 
-    use super::{Report, SECRET_NAMES, end_of, logs_of};
-    use crate::args::ParsedArgs;
+    use super::{Options, Report, SECRET_NAMES, end_of, logs_of};
 
     #[test]
     fn collects_configured_logs() {
@@ -424,6 +423,23 @@ mod tests {
     }
 
     #[test]
+    fn a_pipeline_forwards_errors_and_fails_if_either_side_does() {
+        let run = |source: &str, sink: &str| {
+            let shell = |script| {
+                let mut command = std::process::Command::new("sh");
+                command.args(["-c", script]);
+                command
+            };
+            let mut lines = Vec::new();
+            let done =
+                super::pipeline(shell(source), shell(sink), &mut |l| lines.push(l.to_owned()));
+            (done.expect("pipes can be created"), lines.join(","))
+        };
+        assert_eq!(run("echo a >&2; echo b", "cat >&2"), (true, "a,b".to_owned()));
+        assert!(!run("false", "cat").0 && !run("true", "false").0);
+    }
+
+    #[test]
     fn large_log_is_truncated_with_notice() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("log");
@@ -436,10 +452,10 @@ mod tests {
 
     #[test]
     fn secrets_are_redacted() {
-        let given = ParsedArgs::default();
+        let options = Options::default();
         let secret = Regex::new(&format!("(?i){SECRET_NAMES}")).expect("it is one");
         let now = SystemTime::now();
-        let report = Report { given: &given, secret, from: now, to: now };
+        let report = Report { options: &options, secret, from: now, to: now };
         let text = report.clean("user=admin passwd=s3cret\nlogin: x password: \"a b\" end");
         assert_eq!(text, "user=admin passwd=****\nlogin: x password: **** end");
         let cib = r#"<cib><nvpair id="1" name="passwd" value="x"/>

@@ -1,5 +1,8 @@
 //! The secrets that are stored on this machine.
 
+mod configured;
+pub mod parameter;
+
 use std::path::{Path, PathBuf};
 
 use crm_api::secret::{MARK, Place, Secret};

@@ -1,18 +1,23 @@
-//! Simulation API for other programs: applies events and runs until the cluster is idle.
+//! Simulates a cluster on a copy of its CIB: injects events, and executes the scheduler's transitions.
+
+mod execute;
+mod inject;
+mod state;
+mod step;
 
 use std::sync::Arc;
 
-use admin_base::error::ToolError;
-use admin_base::exit;
+use cib_model::{Model, Time, scan_int};
 use cib_xml::Doc;
 use crm_graph::ActionKind;
-use crm_scheduler::overview::Overview;
+use crm_scheduler::overview::{Overview, Present};
 use crm_scheduler::{Change, PlanFlags, schedule_present};
 
-use super::state::State;
-use super::{OPTIONS, Session};
-use crate::args;
-use crate::output::Out;
+pub use self::inject::{Event, OpResult};
+pub use self::state::State;
+pub use self::step::Step;
+use crate::dates::Date;
+use crate::error::ToolError;
 
 /// Maximum number of transitions; a fence or failure causes a second one. Actions remaining after the last
 /// are not executed.
@@ -30,22 +35,36 @@ pub struct SimulationResult {
     pub fenced: Vec<String>,
 }
 
-/// Injects events, given as `crm_simulate` options, and executes all resulting transitions. Every operation
-/// and every fence succeeds.
+/// The time at which a saved scheduler input was used.
+pub fn recorded_time(doc: &Doc) -> Option<Time> {
+    let seconds = doc.root().attr("execution-date").and_then(scan_int)?;
+    Some(Date::local(seconds).time())
+}
+
+fn interpret(state: &State) -> (Arc<Model>, Overview, Present) {
+    let doc = cib_schema::latest(&state.doc);
+    let now = recorded_time(&doc).unwrap_or_else(|| Date::now().time());
+    let model = Arc::new(Model::from_doc(&doc, now));
+    let flags = PlanFlags { sanitized: true, ..PlanFlags::for_live_cluster() };
+    let mut present = Present::new(model.clone(), now, flags);
+    (model, present.overview(), present)
+}
+
+/// Injects events and executes all resulting transitions. Every operation and every fence succeeds.
 ///
 /// # Errors
 /// If an event is impossible in this cluster.
-pub fn simulate(cib: Arc<Doc>, events: &[String]) -> Result<SimulationResult, ToolError> {
-    let wrong = |text| ToolError::new(exit::USAGE, text);
-    let given = &args::parse(OPTIONS, events).map_err(wrong)?;
-    let out = &mut Out::new("crm_simulate", &[], given).map_err(wrong)?;
-    let flags = PlanFlags { sanitized: true, ..PlanFlags::for_live_cluster() };
-    let mut session = Session { given, out, quiet: true, flags };
+pub fn simulate(cib: Arc<Doc>, events: &[Event<'_>]) -> Result<SimulationResult, ToolError> {
     let mut state = State { doc: cib, add_nodes: false };
-    let (cluster, _) = session.load_state(&state)?;
-    session.inject(&mut state, &cluster)?;
+    if !events.is_empty() {
+        let (model, view, _) = interpret(&state);
+        for event in events {
+            event.check(&view, &[])?;
+            state.inject(*event, (&model, &view), &mut |_| ())?;
+        }
+    }
     let (mut changes, mut fenced) = (Vec::new(), Vec::new());
-    let (mut cluster, mut present) = session.load_state(&state)?;
+    let (_, mut view, mut present) = interpret(&state);
     for _ in 0..PLANS_MAX {
         let plan = schedule_present(present, 1);
         let possible = plan.summary().iter().filter(|change| !change.blocked);
@@ -57,8 +76,8 @@ pub fn simulate(cib: Arc<Doc>, events: &[String]) -> Result<SimulationResult, To
         let actions = plan.transition.synapses.iter().map(|synapse| &synapse.action);
         let fences = actions.filter(|a| a.kind == ActionKind::Cluster && !a.downed.is_empty());
         fenced.extend(fences.filter_map(|action| action.on_node.as_deref().map(str::to_owned)));
-        session.execute(&mut state, plan);
-        (cluster, present) = session.load_state(&state)?;
+        state.execute(plan, &[], &mut |_| ());
+        (_, view, present) = interpret(&state);
     }
-    Ok(SimulationResult { cib: state.doc, view: cluster.view, changes, fenced })
+    Ok(SimulationResult { cib: state.doc, view, changes, fenced })
 }

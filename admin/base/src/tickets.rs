@@ -1,6 +1,7 @@
 //! The tickets of a multi-site cluster in its CIB.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use cib_store::{Operation, Target};
 use cib_xml::{Doc, Style};
@@ -8,12 +9,78 @@ use cib_xml::{Doc, Style};
 use crate::cib::merging;
 use crate::dates::Date;
 
-/// Tickets with their attributes, such as `granted`.
-pub type Tickets = BTreeMap<String, BTreeMap<String, String>>;
+pub struct Ticket {
+    pub id: String,
+    /// The recorded state, such as `granted` and `last-granted`.
+    pub attributes: BTreeMap<String, String>,
+}
+
+impl Ticket {
+    pub fn is_granted(&self) -> bool {
+        self.is_set("granted")
+    }
+
+    pub fn is_standby(&self) -> bool {
+        self.is_set("standby")
+    }
+
+    fn is_set(&self, name: &str) -> bool {
+        cib_model::is_true(self.attributes.get(name).map(String::as_str))
+    }
+
+    fn status(&self) -> &str {
+        if self.is_granted() { "granted" } else { "revoked" }
+    }
+
+    /// The attributes of the ticket's element in a `pacemaker-result`.
+    pub fn result_attributes(&self) -> impl Iterator<Item = (&str, &str)> {
+        let standby = if self.is_standby() { "true" } else { "false" };
+        let recorded = self.attributes.iter().map(|(name, value)| (&**name, &**value));
+        let own = [("id", &*self.id), ("status", self.status()), ("standby", standby)];
+        own.into_iter().chain(recorded.filter(|(name, _)| *name != "standby"))
+    }
+}
+
+impl fmt::Display for Ticket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let standby = if self.is_standby() { " [standby]" } else { "" };
+        write!(f, "{}\t{}{standby}", self.id, self.status())?;
+        if let Some(at) = self.attributes.get("last-granted").and_then(|at| at.parse().ok()) {
+            write!(f, " last-granted=\"{}\"", cib_model::ctime_text(Date::local(at).time()))?;
+        }
+        Ok(())
+    }
+}
+
+/// A change of a ticket's state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    Grant,
+    Revoke,
+    Standby,
+    Activate,
+}
+
+impl Action {
+    /// The attribute that the action sets, and its value.
+    pub fn attribute(self) -> (&'static str, &'static str) {
+        match self {
+            Action::Grant => ("granted", "true"),
+            Action::Revoke => ("granted", "false"),
+            Action::Standby => ("standby", "true"),
+            Action::Activate => ("standby", "false"),
+        }
+    }
+
+    pub fn operation(self, doc: &Doc, ticket: &str) -> Operation {
+        let (name, value) = self.attribute();
+        change(doc, ticket, &[(name, Some(value))]).expect("setting an attribute is a change")
+    }
+}
 
 /// All tickets: those with a state, and those that constraints name.
-pub fn all(doc: &Doc) -> Tickets {
-    let mut out = Tickets::new();
+pub fn all(doc: &Doc) -> Vec<Ticket> {
+    let mut out = BTreeMap::new();
     let states = doc.root().child("status").and_then(|s| s.child("tickets"));
     for state in states.iter().flat_map(|s| s.children_named("ticket_state")) {
         let attrs = state.attrs().filter(|a| a.0 != "id");
@@ -26,7 +93,11 @@ pub fn all(doc: &Doc) -> Tickets {
             out.entry(name.to_string()).or_default();
         }
     }
-    out
+    out.into_iter().map(|(id, attributes)| Ticket { id, attributes }).collect()
+}
+
+pub fn find(doc: &Doc, id: &str) -> Option<Ticket> {
+    all(doc).into_iter().find(|ticket| ticket.id == id)
 }
 
 /// The operation that changes a ticket's attributes atomically; a `None` value deletes one. Returns `None` if
@@ -62,11 +133,24 @@ pub fn change(doc: &Doc, ticket: &str, changes: &[(&str, Option<&str>)]) -> Opti
     }
 }
 
-/// The operation that deletes a ticket.
-pub fn forget(ticket: &str) -> Operation {
+/// Why a ticket is deleted only by force.
+#[derive(Debug)]
+pub enum DeleteError {
+    Unknown,
+    Granted,
+}
+
+/// The operation that deletes a ticket's state.
+///
+/// # Errors
+/// Without `force`, if the ticket does not exist or is granted.
+pub fn delete(doc: &Doc, ticket: &str, force: bool) -> Result<Operation, DeleteError> {
+    if !force && find(doc, ticket).ok_or(DeleteError::Unknown)?.is_granted() {
+        return Err(DeleteError::Granted);
+    }
     let mut gone = Doc::new("ticket_state");
     let root = gone.root_id();
     gone.set_attr(root, "id", ticket);
     let xml = Some(gone.root().to_xml(Style::Compact));
-    Operation::Delete { target: Target::Section("status".to_owned()), xml }
+    Ok(Operation::Delete { target: Target::Section("status".to_owned()), xml })
 }

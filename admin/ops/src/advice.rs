@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use admin_base::messages::added;
+use admin_base::verify::Verification;
 use cib_model::{Block, Model, NodeType, ResourceDef, text::timeout_ms};
 use cib_xml::{Doc, Node};
 use text_base::Lookalike;
@@ -13,7 +14,7 @@ use crate::model_of;
 /// Warnings and errors about a CIB, one sentence each. The result is deterministic.
 pub fn of(cib: &Doc) -> Vec<String> {
     let mut found: Vec<String> =
-        cli_tools::verify(cib.clone()).into_iter().map(|(_, text)| text).collect();
+        Verification::of(cib.clone()).into_messages().map(|(_, text)| text).collect();
     let (model, _) = model_of(cib.clone());
     found.extend(unfenceable(cib, &model));
     found.extend(short_start_timeouts(&model));

@@ -9,9 +9,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use admin_base::dates::Date;
+use admin_base::simulation::{Event, SimulationResult, simulate};
 use cib_model::Model;
 use cib_xml::Doc;
-use cli_tools::{SimulationResult, simulate};
 use crm_scheduler::overview::NodeSort;
 use serde::Serialize;
 
@@ -173,8 +173,7 @@ fn new_consequences(mut all: Vec<Consequence>, known: &[&Consequence]) -> Vec<Co
     all
 }
 
-/// Simulates events, given as `crm_simulate` options.
-fn simulate_events(cib: &Arc<Doc>, events: &[String]) -> anyhow::Result<SimulationResult> {
+fn simulate_events(cib: &Arc<Doc>, events: &[Event<'_>]) -> anyhow::Result<SimulationResult> {
     simulate(Arc::clone(cib), events).map_err(|error| refusal(error.exit, error.text))
 }
 
@@ -195,8 +194,8 @@ pub fn explore(
     let assumed_up = !before.view.nodes.iter().any(|node| node.online);
     if assumed_up {
         let members = before.view.nodes.iter().filter(|node| node.sort == NodeSort::Cluster);
-        let up = members.map(|node| format!("--node-up={}", node.name));
-        let events: Vec<String> = up.chain(["--quorum=1".to_owned()]).collect();
+        let up = members.map(|node| Event::NodeUp(&node.name));
+        let events: Vec<_> = up.chain([Event::Quorum("1")]).collect();
         before = simulate_events(&cib, &events)?;
     }
     let ring = match cluster.is_live() {

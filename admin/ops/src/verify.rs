@@ -1,6 +1,7 @@
 //! Validates a configuration.
 
 use admin_base::addresses;
+use admin_base::verify::{Severity, Verification};
 use cib_xml::Doc;
 use serde::Serialize;
 
@@ -23,8 +24,8 @@ impl Findings {
     pub fn of(cib: Doc, of_files: Vec<String>) -> Findings {
         let addresses = addresses::problems(&cib, &addresses::node_address);
         let (errors, warnings): (Vec<_>, Vec<_>) =
-            cli_tools::verify(cib).into_iter().partition(|(is_error, _)| *is_error);
-        let texts = |found: Vec<(bool, String)>| found.into_iter().map(|(_, text)| text);
+            Verification::of(cib).into_messages().partition(|one| one.0 == Severity::Error);
+        let texts = |found: Vec<(Severity, String)>| found.into_iter().map(|(_, text)| text);
         let warnings = texts(warnings).chain(of_files).collect();
         Findings { errors: texts(errors).chain(addresses).collect(), warnings, faults: None }
     }

@@ -2,6 +2,7 @@
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
+mod tool_tables;
 mod watchdog;
 
 use std::ffi::OsString;
@@ -49,7 +50,7 @@ fn main() -> ExitCode {
             return exit(status);
         }
     }
-    match cli_verbs::run(args) {
+    match cli_verbs::run(args, &tool_tables::TABLES) {
         Ok(status) => exit(status),
         Err(BinaryCommand::Daemon(args)) => exit(daemon(args)),
         Err(BinaryCommand::Witness(args)) => exit(witness(args)),

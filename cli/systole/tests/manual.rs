@@ -1,4 +1,4 @@
-//! Every command has a valid manual page and completion script.
+//! Every command has a valid manual page and completion script, and every tool option has a description.
 
 #![allow(clippy::unwrap_used)]
 
@@ -26,6 +26,26 @@ fn tools() -> Vec<String> {
 fn checked(program: &str, words: &[&str], file: &Path) -> Output {
     let done = Command::new(program).args(words).arg(file).output();
     done.unwrap_or_else(|error| panic!("cannot run {program}: {error}"))
+}
+
+#[test]
+fn the_options_of_tools_are_described_and_counted() {
+    let details = systole(&["property", "describe", "cts-exec-helper"]);
+    let of = |name: &str| {
+        let title = format!("cts-exec-helper {name} (");
+        details.split("\n\n").find(|option| option.starts_with(&title)).unwrap()
+    };
+    assert!(of("--listen").contains("In effect: read by the tool"));
+    assert!(of("--tls").contains("Without effect: the executor is local"));
+    assert_eq!(details.matches("Without effect: ").count(), 2);
+    let everything = systole(&["property", "describe"]);
+    for line in ["\ncluster option: ", "\n  crm_mon --one-shot ", "\n  TOOL --help "] {
+        assert_eq!(everything.matches(line).count(), 1, "{line}");
+    }
+    let all = everything.lines().filter(|line| line.starts_with("  ")).count();
+    let idle = everything.matches(" (without effect)\n").count();
+    let total = format!("Total: {} in effect, {idle} without effect\n", all - idle);
+    assert!(everything.ends_with(&total), "{total}");
 }
 
 #[test]

@@ -1,10 +1,8 @@
 //! `crm_node`: the local node and the membership.
 
-use admin_base::connect::connect;
 use admin_base::error::ToolError;
 use admin_base::exit;
 use admin_base::live::ask;
-use cib_store::Operation;
 use crm_api::{Request, Response};
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
@@ -96,7 +94,6 @@ fn show(
     Ok(())
 }
 
-/// Removes a former node from the configuration and the status.
 fn remove(given: &ParsedArgs) -> Result<(), ToolError> {
     if !given.has("force") {
         let text = "The supplied command is considered dangerous. To prevent accidental \
@@ -104,16 +101,5 @@ fn remove(given: &ParsedArgs) -> Result<(), ToolError> {
         return Err(ToolError::new(exit::USAGE, text));
     }
     let name = given.get("remove").unwrap_or_default();
-    let mut cib = connect()?;
-    let quoted = cib_xml::quoted(name);
-    let steps = [("nodes", "node"), ("status", "node_state")].map(|(section, element)| {
-        let base = cib_store::section_path(section).unwrap_or_default();
-        Operation::delete_xpath(format!("{base}/{element}[@uname={quoted} or @id={quoted}]"))
-    });
-    cib.apply_all(steps.into(), true)?;
-    if cib.is_live() {
-        let request = Request::ClearAttributes { node: name.into(), prefix: String::new() };
-        ask(&request)?;
-    }
-    Ok(())
+    admin_base::nodes::purge(name)
 }

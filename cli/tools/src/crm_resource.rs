@@ -11,7 +11,6 @@ mod report;
 mod restart;
 
 pub(crate) use execute::agent_params;
-pub(crate) use report::hash;
 
 use admin_base::cib::{Cib, FileCib};
 use admin_base::connect::connect;
@@ -178,8 +177,6 @@ struct CommandContext<'a> {
     rsc: Option<usize>,
     node: Option<usize>,
     force: bool,
-    /// Whether parameters are checked against the agent's metadata.
-    checked: bool,
 }
 
 impl CommandContext<'_> {
@@ -239,12 +236,7 @@ fn refused(error: StoreError) -> ToolError {
 }
 
 pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
-    result_of(perform(given, true, out), out)
-}
-
-/// Like [`run`], for a tool with its own rules about which parameters it sets.
-pub(crate) fn run_unchecked(given: &ParsedArgs, out: &mut Out) -> i32 {
-    result_of(perform(given, false, out), out)
+    result_of(perform(given, out), out)
 }
 
 fn result_of(done: Result<(), ToolError>, out: &mut Out) -> i32 {
@@ -266,7 +258,7 @@ fn usage<T>(text: &str) -> Result<T, ToolError> {
     Err(ToolError::new(exit::USAGE, text))
 }
 
-fn perform(given: &ParsedArgs, checked: bool, out: &mut Out) -> Result<(), ToolError> {
+fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     let names: Vec<&'static str> = COMMANDS.iter().chain(&MORE).map(|c| c.option).collect();
     let chosen = given.last_of(&names).unwrap_or("list");
     let command = COMMANDS.iter().chain(&MORE).find(|c| c.option == chosen);
@@ -335,7 +327,7 @@ fn perform(given: &ParsedArgs, checked: bool, out: &mut Out) -> Result<(), ToolE
         rsc = Some(at);
     }
     let force = given.has("force");
-    let mut work = CommandContext { given, cib, cluster, name, rsc, node, force, checked };
+    let mut work = CommandContext { given, cib, cluster, name, rsc, node, force };
     dispatch(command.option, &mut work, out)
 }
 

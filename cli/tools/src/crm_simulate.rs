@@ -1,10 +1,7 @@
 //! `crm_simulate`: what the cluster would do in a given state, and the resulting state.
 
-mod course;
-mod execute;
-mod inject;
+mod events;
 mod profile;
-mod state;
 
 use std::sync::Arc;
 
@@ -14,19 +11,17 @@ use admin_base::error::ToolError;
 use admin_base::exit;
 use admin_base::input;
 use admin_base::log::{self, Level};
-use cib_model::{Time, scan_int};
+use admin_base::simulation::{Event, OpResult, State, recorded_time};
+use cib_model::Time;
 use cib_store::StoreError;
 use cib_xml::{Doc, Style};
 use crm_scheduler::overview::Present;
 use crm_scheduler::{Change, Note, Plan, PlanFlags, schedule_present};
-use state::State;
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::output::{Element, Out};
 use crate::schema;
 use crate::show::{Cluster, Filter, Report, Section, Show};
-
-pub use course::{SimulationResult, simulate};
 
 pub(crate) const OPTIONS: &[Opt] = &[
     flag("run", 'R', "Show the planned actions"),
@@ -96,7 +91,7 @@ fn write_file(path: &str, text: &str) -> Result<(), ToolError> {
 }
 
 /// Leaks values that are no longer needed: freeing a large structure is slower than exiting.
-fn left_over<T>(done: T) {
+fn leak<T>(done: T) {
     std::mem::forget(done);
 }
 
@@ -107,11 +102,14 @@ impl Session<'_> {
         let doc = Arc::new(self.input()?);
         let mut state = State { doc, add_nodes: given.has("node-up") };
         let (mut cluster, mut present) = self.load_state(&state)?;
+        let mut failures = Vec::new();
         for text in given.all("op-fail") {
-            inject::Spec::parse(text)?.check(given, &cluster)?;
+            let failure = OpResult::parse(text)?;
+            Event::Result(failure).check(&cluster.view, &given.all("node-up"))?;
+            failures.push(failure);
         }
         self.show_current(&cluster);
-        if inject::wanted(given) {
+        if events::EVENTS.iter().any(|option| given.has(option)) {
             self.inject(&mut state, &cluster)?;
             (cluster, present) = self.load_state(&state)?;
         }
@@ -128,21 +126,26 @@ impl Session<'_> {
             let plan = schedule_present(present, 1);
             self.show_plan(&plan)?;
             if !simulate {
-                left_over(plan);
-            } else if !self.simulate(&mut state, plan)? {
+                leak(plan);
+            } else if !self.simulate(&mut state, plan, &failures)? {
                 code = exit::ERROR;
             }
         }
         for path in given.get("save-output").into_iter().chain(place.as_deref()) {
             write_file(path, &text(&state.doc))?;
         }
-        left_over(state);
+        leak(state);
         Ok(code)
     }
 
     /// Simulates the execution of the plan. Returns whether it was completed.
-    fn simulate(&mut self, state: &mut State, plan: Plan) -> Result<bool, ToolError> {
-        let complete = self.execute(state, plan);
+    fn simulate(
+        &mut self,
+        state: &mut State,
+        plan: Plan,
+        failures: &[OpResult<'_>],
+    ) -> Result<bool, ToolError> {
+        let complete = self.execute(state, plan, failures);
         if !complete {
             self.out.error("Transition failed: terminated");
             self.out.error("An invalid transition was produced");
@@ -150,7 +153,7 @@ impl Session<'_> {
         if !self.quiet {
             let (after, present) = self.load_state(state)?;
             self.show_status(("Revised Cluster Status", "revised_cluster_status"), &after, false);
-            left_over((after, present));
+            leak((after, present));
         }
         Ok(complete)
     }
@@ -221,9 +224,7 @@ impl Session<'_> {
             self.info(say, &format!("Setting effective cluster time: {text}"));
             return Ok(time);
         }
-        let recorded = doc.root().attr("execution-date").and_then(scan_int);
-        let Some(seconds) = recorded else { return Ok(clock) };
-        let time = admin_base::dates::Date::local(seconds).time();
+        let Some(time) = recorded_time(doc) else { return Ok(clock) };
         self.info(say, &format!("Using the original execution date of: {}", time.text()));
         Ok(time)
     }
@@ -232,6 +233,20 @@ impl Session<'_> {
         if say && !self.quiet {
             self.out.line(text);
             self.out.no_spacer();
+        }
+    }
+
+    fn open(&mut self, title: &str) {
+        if !self.quiet {
+            self.out.spacer();
+            self.out.open(title);
+        }
+    }
+
+    fn close(&mut self, xml: Element) {
+        if !self.quiet {
+            self.out.close();
+            self.out.xml(xml);
         }
     }
 
@@ -316,27 +331,22 @@ impl Session<'_> {
         if let Some(path) = self.given.get("save-dotfile") {
             write_file(path, &plan.dot(self.given.has("all-actions"), self.out.verbose > 0))?;
         }
+        self.open("Transition Summary");
+        let mut xml = Element::new("actions");
         if !self.quiet {
-            self.out.spacer();
-            self.out.open("Transition Summary");
             for change in plan.summary() {
-                self.out.item(&change.text);
-            }
-            self.out.close();
-            if self.out.is_xml() {
-                let mut xml = Element::new("actions");
-                plan.summary().iter().for_each(|change| xml.push(change_xml(change)));
-                self.out.xml(xml);
+                match self.out.is_xml() {
+                    true => xml.push(change_xml(change)),
+                    false => self.out.item(&change.text),
+                }
             }
         }
+        self.close(xml);
         Ok(())
     }
 
     fn show_notes(&mut self, plan: &Plan, title: &str, tag: &str) {
-        if !self.quiet {
-            self.out.spacer();
-            self.out.open(title);
-        }
+        self.open(title);
         let mut xml = Element::new(tag);
         for note in plan.notes() {
             match note {

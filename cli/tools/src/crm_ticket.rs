@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use admin_base::cib::Cib;
 use admin_base::connect::connect;
 use admin_base::error::ToolError;
 use admin_base::exit;
-use admin_base::tickets;
+use admin_base::tickets::{self, Action, DeleteError};
 use cib_store::StoreError;
 use cib_xml::{Doc, Style};
 
@@ -62,8 +61,8 @@ fn failed(error: StoreError) -> ToolError {
     ToolError::new(error.exit_code(), format!("Could not modify ticket: {}", error.kind.text()))
 }
 
-fn is_true(attrs: &BTreeMap<String, String>, name: &str) -> bool {
-    cib_model::is_true(attrs.get(name).map(String::as_str))
+fn no_such_ticket(ticket: &str) -> ToolError {
+    ToolError::new(exit::NOSUCH, format!("No such ticket '{ticket}'"))
 }
 
 fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
@@ -92,7 +91,16 @@ fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     };
     match command {
         "get-attr" => return get(given, &doc, ticket, out),
-        "cleanup" => return cleanup(cib.as_mut(), &doc, ticket, given.has("force"), out),
+        "cleanup" => {
+            let deletion = tickets::delete(&doc, ticket, given.has("force"));
+            let deletion = deletion.map_err(|error| match error {
+                DeleteError::Unknown => no_such_ticket(ticket),
+                DeleteError::Granted => refuse(ticket, false, out),
+            })?;
+            cib.apply(&deletion, false).map_err(failed)?;
+            out.line(&format!("Cleaned up {ticket}"));
+            return Ok(());
+        }
         _ => {}
     }
     let changes = changes(given)?;
@@ -116,12 +124,13 @@ fn changes(given: &ParsedArgs) -> Result<Vec<(&str, Option<&str>)>, ToolError> {
     let counts = |name: &str| COMMANDS.contains(&name) || name == "attr-value";
     let mut options = given.iter().filter(|(name, _)| counts(name)).peekable();
     let mut early = None;
+    let of = |action: Action| (action.attribute().0, Some(action.attribute().1));
     while let Some((option, value)) = options.next() {
         changes.push(match option {
-            "grant" => ("granted", Some("true")),
-            "revoke" => ("granted", Some("false")),
-            "standby" => ("standby", Some("true")),
-            "activate" => ("standby", Some("false")),
+            "grant" => of(Action::Grant),
+            "revoke" => of(Action::Revoke),
+            "standby" => of(Action::Standby),
+            "activate" => of(Action::Activate),
             "delete-attr" => (value.unwrap_or_default(), None),
             "set-attr" => {
                 let name = value.unwrap_or_default();
@@ -156,38 +165,21 @@ fn refuse(ticket: &str, grants: bool, out: &mut Out) -> ToolError {
     ToolError::new(exit::UNSAFE, "Ticket modification not allowed without --force")
 }
 
-fn list(doc: &Doc, ticket: Option<&str>, command: &str, out: &mut Out) -> Result<(), ToolError> {
-    let all = tickets::all(doc);
-    if let Some(ticket) = ticket.filter(|t| !all.contains_key(*t)) {
-        return Err(ToolError::new(exit::NOSUCH, format!("No such ticket '{ticket}'")));
-    }
+fn list(doc: &Doc, id: Option<&str>, command: &str, out: &mut Out) -> Result<(), ToolError> {
+    let found = match id {
+        Some(id) => vec![tickets::find(doc, id).ok_or_else(|| no_such_ticket(id))?],
+        None => tickets::all(doc),
+    };
     let mut list = Element::new("tickets");
-    for (id, attrs) in all.iter().filter(|(id, _)| ticket.is_none_or(|t| t == *id)) {
-        let granted = is_true(attrs, "granted");
-        let standby = is_true(attrs, "standby");
-        let status = if granted { "granted" } else { "revoked" };
-        if command == "raw" {
-            out.line(id);
-        } else {
-            let mut text = format!("{id}\t{status}");
-            if standby {
-                text.push_str(" [standby]");
-            }
-            if let Some(at) = attrs.get("last-granted").and_then(|t| t.parse().ok()) {
-                text.push_str(&format!(" last-granted=\"{}\"", crate::show::time_text(at)));
-            }
-            if command == "details" && !attrs.is_empty() {
-                let each: Vec<String> = attrs.iter().map(|(n, v)| format!("{n}={v}")).collect();
-                text.push_str(&format!(" ({})", each.join(", ")));
-            }
-            out.line(&text);
-        }
-        let mut element = Element::new("ticket").attr("id", id).attr("status", status);
-        element = element.attr("standby", standby);
-        for (name, value) in attrs.iter().filter(|(n, _)| *n != "standby") {
-            element = element.attr(name, value);
-        }
-        list.push(element);
+    for ticket in found {
+        let each: Vec<String> = ticket.attributes.iter().map(|(n, v)| format!("{n}={v}")).collect();
+        out.line(&match command {
+            "raw" => ticket.id.clone(),
+            "details" if !each.is_empty() => format!("{ticket} ({})", each.join(", ")),
+            _ => ticket.to_string(),
+        });
+        let attributes = ticket.result_attributes();
+        list.push(attributes.fold(Element::new("ticket"), |e, (name, value)| e.attr(name, value)));
     }
     out.xml(list);
     Ok(())
@@ -257,36 +249,13 @@ fn constraints(doc: &Doc, ticket: Option<&str>, out: &mut Out) -> Result<(), Too
 
 fn get(given: &ParsedArgs, doc: &Doc, ticket: &str, out: &mut Out) -> Result<(), ToolError> {
     let name = given.get("get-attr").unwrap_or_default();
-    let all = tickets::all(doc);
-    let value = all.get(ticket).and_then(|attrs| attrs.get(name)).map(String::as_str);
-    let Some(value) = value.or(given.get("default")) else {
+    let value = tickets::find(doc, ticket).and_then(|mut found| found.attributes.remove(name));
+    let Some(value) = value.as_deref().or(given.get("default")) else {
         return Err(ToolError::silent(exit::NOSUCH));
     };
     out.value(value);
     let attribute = Element::new("attribute").attr("name", name).attr("value", value);
     let ticket = Element::new("ticket").attr("id", ticket).child(attribute);
     out.xml(Element::new("tickets").child(ticket));
-    Ok(())
-}
-
-fn cleanup(
-    cib: &mut dyn Cib,
-    doc: &Doc,
-    ticket: &str,
-    force: bool,
-    out: &mut Out,
-) -> Result<(), ToolError> {
-    let all = tickets::all(doc);
-    match all.get(ticket) {
-        None if !force => {
-            return Err(ToolError::new(exit::NOSUCH, format!("No such ticket '{ticket}'")));
-        }
-        Some(attrs) if !force && is_true(attrs, "granted") => {
-            return Err(refuse(ticket, false, out));
-        }
-        _ => {}
-    }
-    cib.apply(&tickets::forget(ticket), false).map_err(failed)?;
-    out.line(&format!("Cleaned up {ticket}"));
     Ok(())
 }

@@ -50,9 +50,6 @@ mod schema;
 mod show;
 mod stonith_admin;
 
-pub use crm_report::COLLECTED;
-pub use crm_simulate::{SimulationResult, simulate};
-pub use crm_verify::verify;
 pub use daemons::{Alone, Remote, alone, remote};
 
 use admin_base::exit;

@@ -165,8 +165,6 @@ pub struct Out {
     request: String,
     stack: Vec<Element>,
     errors: Vec<String>,
-    /// Whether errors are kept for the caller instead of being printed.
-    holds_errors: bool,
     /// Open lists; the title of a list is printed with its first entry.
     lists: usize,
     /// Whether an empty line is pending.
@@ -205,7 +203,6 @@ impl Out {
             request: quoted(tool, args),
             stack: Vec::new(),
             errors: Vec::new(),
-            holds_errors: false,
             lists: 0,
             spaced: false,
             path,
@@ -225,7 +222,6 @@ impl Out {
             request: tool.into(),
             stack: Vec::new(),
             errors: Vec::new(),
-            holds_errors: false,
             lists: 0,
             spaced: false,
             path: None,
@@ -332,7 +328,7 @@ impl Out {
 
     /// Reports an error verbatim.
     pub fn error(&mut self, text: &str) {
-        if self.format == Format::Xml || self.holds_errors {
+        if self.format == Format::Xml {
             self.errors.push(text.into());
         } else {
             self.flush();
@@ -356,17 +352,8 @@ impl Out {
         })
     }
 
-    /// Buffers errors for [`Out::held_errors`].
-    pub(crate) fn hold_errors(&mut self) {
-        self.holds_errors = true;
-    }
-
-    /// The buffered errors, on one line.
-    pub(crate) fn held_errors(&mut self) -> String {
-        std::mem::take(&mut self.errors).join("; ")
-    }
-
     /// The output that has not been written yet.
+    #[cfg(test)]
     pub(crate) fn take(&mut self) -> String {
         std::mem::take(&mut self.buffer)
     }

@@ -191,10 +191,7 @@ impl Cluster {
 
     /// Finds a resource by exact id, history id, or id without the instance number.
     pub(crate) fn find(&self, name: &str) -> Option<usize> {
-        let all = &self.view.resources;
-        let exact = all.iter().position(|r| r.id.as_ref() == name);
-        exact
-            .or_else(|| all.iter().position(|r| r.shown_id.as_ref() == name || base(&r.id) == name))
+        admin_base::overview::find_resource(&self.view, name)
     }
 
     /// The nodes that `--node` selects: the one of this name, or those with this tag.

@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 
 use crate::agent_state::AgentState;
 use crate::editor::Draft;
-use crate::print_json;
 use crate::session::Session;
+use crate::{ToolTables, print_json};
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
@@ -75,7 +75,6 @@ impl Verb {
     pub(crate) fn run_offline(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
         match self {
             Verb::Diff { old, new: Some(new) } => Ok(diff(&old, read_cib(&new), json)),
-            Verb::Schemas { directory } => Ok(schemas(&directory)),
             verb => Err(verb),
         }
     }
@@ -97,7 +96,8 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         }
         Verb::Edit => edit(session),
         Verb::Upgrade => session.change(Operation::Upgrade { max: None }),
-        Verb::Schemas { directory } => schemas(&directory),
+        // Needs no cluster, and is run before connecting.
+        Verb::Schemas { .. } => Ok(()),
     }
 }
 
@@ -169,7 +169,7 @@ fn show(
     Ok(())
 }
 
-fn schemas(directory: &Path) -> anyhow::Result<()> {
+pub(crate) fn schemas(directory: &Path, tools: &ToolTables) -> anyhow::Result<()> {
     let mut next = Some(cib_schema::Schema::FIRST);
     while let Some(schema) = next {
         let file = directory.join(format!("{schema}.rng"));
@@ -179,16 +179,22 @@ fn schemas(directory: &Path) -> anyhow::Result<()> {
     }
     let file = directory.join("api/api-result.rng");
     std::fs::create_dir_all(directory.join("api"))
-        .and_then(|()| std::fs::write(&file, cli_tools::results_schema()))
+        .and_then(|()| std::fs::write(&file, (tools.results_schema)()))
         .with_context(|| format!("cannot write {}", file.display()))
 }
 
 /// Converts an element with its attributes and children to JSON.
 pub(crate) fn as_json(node: Node<'_>) -> Value {
-    let attributes: serde_json::Map<String, Value> =
-        node.attrs().map(|(name, value)| (name.to_owned(), value.into())).collect();
-    let children: Vec<Value> = node.children().map(as_json).collect();
-    json!({ "element": node.name(), "attributes": attributes, "children": children })
+    json_element(node.name(), node.attrs(), node.children().map(as_json).collect())
+}
+
+pub(crate) fn json_element<'a>(
+    name: &str,
+    attributes: impl IntoIterator<Item = (&'a str, &'a str)>,
+    children: Vec<Value>,
+) -> Value {
+    let attributes: Value = attributes.into_iter().collect();
+    json!({ "element": name, "attributes": attributes, "children": children })
 }
 
 fn diff(old: &Path, new: anyhow::Result<Doc>, json: bool) -> anyhow::Result<()> {

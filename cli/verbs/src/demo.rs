@@ -54,7 +54,7 @@ pub(crate) struct Args {
     serve: Option<u16>,
 }
 
-pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
+pub(crate) fn run(args: &Args, tool_names: &[&str]) -> anyhow::Result<()> {
     if let Some(port) = args.serve {
         return serve(port);
     }
@@ -63,8 +63,8 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     cli_hosts::become_root()?;
     let stop = watch_for_interrupt()?;
     let work = WorkDir::new(args.work.as_deref())?;
-    let result =
-        Demo::new(&work, is_root, persistent, &stop).and_then(|demo| demo.run_scenario(args));
+    let result = Demo::new(&work, is_root, persistent, tool_names, &stop)
+        .and_then(|demo| demo.run_scenario(args));
     // Ctrl-C is a normal exit at any point.
     if stop.load(Ordering::Acquire) { Ok(()) } else { result }
 }
@@ -130,13 +130,14 @@ impl Demo {
         work: &WorkDir,
         is_root: bool,
         persistent: Option<PathBuf>,
+        tool_names: &[&str],
         stop: &Arc<AtomicBool>,
     ) -> anyhow::Result<Demo> {
         let work = work.path.as_path();
         let exe = std::env::current_exe().context("cannot find the current executable")?;
         work::clear(work)?;
         work::write_configuration(work)?;
-        work::link_tools(work, &exe)?;
+        work::link_tools(work, &exe, tool_names)?;
         let mut hosts: Vec<HostConfig> = NODES.iter().map(|n| work::node(n, work, &exe)).collect();
         hosts.iter_mut().for_each(|host| host.persistent.extend(persistent.clone()));
         hosts.push(HostConfig { has_bmc: false, ..HostConfig::new(CLIENT, &[]) });

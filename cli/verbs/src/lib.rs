@@ -45,6 +45,7 @@ mod compare;
 mod config;
 mod constraint;
 mod database;
+mod debug;
 mod demo;
 mod doctor;
 mod drill;
@@ -64,12 +65,13 @@ mod quorum;
 mod report;
 mod resource;
 mod sbd;
+mod secret;
 mod session;
 mod settings;
 mod status;
 mod stonith;
 mod ticket;
-mod tool;
+mod tool_tables;
 mod verify;
 mod web;
 mod words;
@@ -77,11 +79,13 @@ mod words;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use admin_base::error::ToolError;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 pub use crate::doctor::{Args as DoctorArgs, Probes, run as doctor};
 use crate::options::Options;
 use crate::session::Session;
+pub use crate::tool_tables::ToolTables;
 
 /// Options of the daemon. The binary passes them on, as this crate does not link the daemon.
 #[derive(Clone, Debug, clap::Args)]
@@ -276,7 +280,7 @@ enum Noun {
     Ticket(ticket::Verb),
     /// Store secret parameter values outside the CIB
     #[command(subcommand)]
-    Secret(ticket::Secret),
+    Secret(secret::Verb),
     /// Show and change votes
     #[command(subcommand)]
     Quorum(quorum::Verb),
@@ -337,7 +341,10 @@ fn command() -> clap::Command {
 
 /// Runs a command line (program name first). Returns the exit status, or the command that the
 /// binary has to run itself.
-pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<i32, BinaryCommand> {
+pub fn run(
+    args: impl IntoIterator<Item = OsString>,
+    tools: &ToolTables,
+) -> Result<i32, BinaryCommand> {
     let args: Vec<OsString> = args.into_iter().collect();
     let wants_json = args.iter().skip(1).take_while(|a| *a != "--").any(|a| a == "--json");
     let parsed = command().try_get_matches_from(args);
@@ -366,14 +373,14 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<i32, BinaryComman
         Noun::Remote(args) => return Err(BinaryCommand::Remote(args)),
         Noun::Keygen { out } => return Err(BinaryCommand::Keygen(out, cli.json)),
         Noun::Doctor(args) => return Err(BinaryCommand::Doctor(args, cli.json)),
-        Noun::Demo(args) => demo::run(&args).map(|()| 0),
+        Noun::Demo(args) => demo::run(&args, tools.names).map(|()| 0),
         Noun::Completion { shell, program } => {
-            manual::completion(command(), &program, shell).map(|()| 0)
+            manual::completion(command(), tools, &program, shell).map(|()| 0)
         }
         Noun::Man { all: Some(directory), .. } => {
-            manual::write_all(command(), &directory).map(|()| 0)
+            manual::write_all(command(), tools, &directory).map(|()| 0)
         }
-        Noun::Man { page, all: None } => manual::show(command(), &page).map(|()| 0),
+        Noun::Man { page, all: None } => manual::show(command(), tools, &page).map(|()| 0),
         Noun::Candidates { words } => {
             // Without a cluster, some names are still known.
             let cib = Session::open(&options).and_then(|mut session| session.cib()).ok();
@@ -381,7 +388,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<i32, BinaryComman
             found.iter().for_each(|name| outln!("{name}"));
             Ok(0)
         }
-        Noun::SupportBundle(args) => report::run(&options, &args).map(|()| 0),
+        Noun::SupportBundle(args) => report::run(&args, cli.json).map(|()| 0),
         Noun::Web(args) => web::run(args),
         Noun::Sbd(args) => match args.watches() {
             Some((disks, node)) => return Err(BinaryCommand::WatchDisks(disks, node)),
@@ -399,10 +406,10 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<i32, BinaryComman
             Ok(result) => result.map(|()| 0),
             Err(verb) => connected(Noun::Resource(verb), &options),
         },
-        Noun::Property(verb) => match verb.run_offline(cli.json) {
-            Ok(result) => result.map(|()| 0),
-            Err(verb) => connected(Noun::Property(verb), &options),
-        },
+        Noun::Property(property::Verb::Describe { name }) => {
+            settings::describe(name.as_deref(), tools, cli.json).map(|()| 0)
+        }
+        Noun::Cib(cib::Verb::Schemas { directory }) => cib::schemas(&directory, tools).map(|()| 0),
         Noun::Cib(verb) => match verb.run_offline(cli.json) {
             Ok(result) => result.map(|()| 0),
             Err(verb) => connected(Noun::Cib(verb), &options),
@@ -518,7 +525,7 @@ fn execute(noun: Noun, session: &mut Session) -> anyhow::Result<()> {
         Noun::Alert(verb) => objects::run(session, "alert", verb),
         Noun::Acl(verb) => acl::run(session, verb),
         Noun::Ticket(verb) => ticket::run(session, &verb),
-        Noun::Secret(verb) => ticket::secret(session, &verb),
+        Noun::Secret(verb) => secret::run(&verb, session.json),
         Noun::Quorum(verb) => quorum::run(session, &verb),
         Noun::Verify(args) => verify::run(session, &args).map(|_| ()),
         Noun::Daemon(_)
@@ -553,6 +560,24 @@ fn warn(json: bool, text: &str) {
         true => complain!("{}", serde_json::json!({ "warning": text })),
         false => complain!("warning: {text}"),
     }
+}
+
+/// Prints a line of standard error that has its own prefix; with `--json`, it becomes a warning.
+fn print_tool_warning(json: bool, line: &str) {
+    match json {
+        true => warn(json, line),
+        false => complain!("{line}"),
+    }
+}
+
+/// Reports an error as the equivalent tool does.
+fn tool_error(tool: &str, error: &ToolError, json: bool) -> anyhow::Error {
+    let mut reason = format!("{tool}: {}", error.text);
+    if !json {
+        complain!("{reason}");
+        reason = format!("{tool} failed");
+    }
+    admin_ops::edit::refusal(error.exit, reason)
 }
 
 /// Prints a notice that scripts also need: with `--json`, it becomes a warning.

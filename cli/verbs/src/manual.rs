@@ -3,20 +3,18 @@
 //! Both are generated from the tables that the program itself uses: the verb grammar, the options of the
 //! compatible tools, the metadata of the built-in agents and the settings catalogue.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
 use admin_base::agents::{Agent, built_in};
 use admin_ops::agents::{AgentMetadata, described};
 use anyhow::Context;
-use clap::{Arg, ArgAction, Command};
+use clap::Command;
 use clap_complete::Shell;
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, bold, roman};
-use cli_tools::args::{COMMON, Effect, Opt, Value};
-use cli_tools::{TABLE, Tool};
 use crm_settings::Setting;
 
+use crate::ToolTables;
 use crate::candidates::with_names;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -33,8 +31,8 @@ struct Page {
 }
 
 /// Prints the page with this name.
-pub(crate) fn show(cli: Command, name: &str) -> anyhow::Result<()> {
-    let pages = pages(cli)?;
+pub(crate) fn show(cli: Command, tools: &ToolTables, name: &str) -> anyhow::Result<()> {
+    let pages = pages(cli, tools)?;
     let page = pages.iter().find(|page| page.name == name).with_context(|| {
         let names: Vec<&str> = pages.iter().map(|page| &*page.name).collect();
         format!("there is no manual page '{name}'; available: {}", names.join(", "))
@@ -44,8 +42,8 @@ pub(crate) fn show(cli: Command, name: &str) -> anyhow::Result<()> {
 }
 
 /// Writes each page to a file in `directory`, such as `crm_mon.8`.
-pub(crate) fn write_all(cli: Command, directory: &Path) -> anyhow::Result<()> {
-    for page in pages(cli)? {
+pub(crate) fn write_all(cli: Command, tools: &ToolTables, directory: &Path) -> anyhow::Result<()> {
+    for page in pages(cli, tools)? {
         let file = directory.join(format!("{}.{}", page.name, page.section));
         let written = std::fs::write(&file, &page.text);
         written.with_context(|| format!("cannot write {}", file.display()))?;
@@ -54,13 +52,18 @@ pub(crate) fn write_all(cli: Command, directory: &Path) -> anyhow::Result<()> {
 }
 
 /// Prints the script that completes the options of `program`.
-pub(crate) fn completion(cli: Command, program: &str, shell: Shell) -> anyhow::Result<()> {
-    let tool = TABLE.iter().find(|tool| tool.name == program);
+pub(crate) fn completion(
+    cli: Command,
+    tools: &ToolTables,
+    program: &str,
+    shell: Shell,
+) -> anyhow::Result<()> {
+    let tool = || (tools.commands)().into_iter().find(|tool| tool.get_name() == program);
     let mut command = match program {
         PROGRAM => cli,
-        _ => command_of(tool.with_context(|| {
+        _ => tool().with_context(|| {
             format!("there is no tool '{program}'; 'systole --tool-names' lists all tools")
-        })?),
+        })?,
     };
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command, program, &mut script);
@@ -72,13 +75,13 @@ pub(crate) fn completion(cli: Command, program: &str, shell: Shell) -> anyhow::R
     Ok(())
 }
 
-fn pages(cli: Command) -> anyhow::Result<Vec<Page>> {
+fn pages(cli: Command, tools: &ToolTables) -> anyhow::Result<Vec<Page>> {
     let mut pages = Vec::new();
     let mut cli = cli.disable_help_subcommand(true);
     cli.build();
     of_verbs(&cli, &mut pages)?;
-    for tool in TABLE {
-        pages.push(of_command(command_of(tool))?);
+    for tool in (tools.commands)() {
+        pages.push(of_command(tool)?);
     }
     for (agent, metadata) in built_in().context("cannot run the current executable")? {
         pages.push(of_agent(&agent, &described(&agent, &metadata)?));
@@ -103,43 +106,6 @@ fn of_command(command: Command) -> anyhow::Result<Page> {
         text.extend(see_also(Roff::new()).to_roff().into_bytes());
     }
     Ok(Page { name, section: COMMANDS, text })
-}
-
-/// Converts a tool's options to a clap command, for generating pages and scripts.
-fn command_of(tool: &Tool) -> Command {
-    let command = Command::new(tool.name).about(tool.about).version(VERSION);
-    let mut command = command.disable_help_flag(true).disable_version_flag(true);
-    let (mut names, mut letters) = (BTreeSet::new(), BTreeSet::new());
-    for opt in tool.options.iter().chain(&COMMON) {
-        // A tool's own options take precedence, as in the parser. `-?` and `-$` are special to the shell.
-        let letter = opt.short.filter(|c| c.is_ascii_alphanumeric() && letters.insert(*c));
-        if names.insert(opt.long) {
-            command = command.arg(argument(opt, letter));
-        } else if let Some(letter) = letter {
-            command = command.mut_arg(opt.long, |arg| match arg.get_short() {
-                Some(_) => arg.visible_short_alias(letter),
-                None => arg.short(letter),
-            });
-        }
-    }
-    match tool.accepts_positional {
-        true => command.arg(Arg::new("WORD").num_args(0..)),
-        false => command,
-    }
-}
-
-fn argument(opt: &Opt, letter: Option<char>) -> Arg {
-    let arg = Arg::new(opt.long).long(opt.long).hide(opt.help.is_empty());
-    let arg = match opt.value {
-        Value::No => arg.action(ArgAction::SetTrue),
-        Value::Required => arg.value_name("VALUE"),
-        Value::Optional => arg.value_name("VALUE").num_args(0..=1),
-    };
-    let arg = match opt.effect {
-        Effect::Idle(why) => arg.help(format!("{} (without effect: {why})", opt.help)),
-        Effect::Read | Effect::Implied(_) => arg.help(opt.help),
-    };
-    letter.into_iter().fold(arg, Arg::short)
 }
 
 /// Starts a page that does not describe a command.

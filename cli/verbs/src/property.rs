@@ -3,8 +3,8 @@
 use admin_ops::property;
 use clap::Subcommand;
 
+use crate::print_pairs;
 use crate::session::Session;
-use crate::{print_pairs, settings};
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
@@ -32,16 +32,6 @@ pub(crate) enum Verb {
     },
 }
 
-impl Verb {
-    /// Runs the verb if it needs no cluster; otherwise returns it as `Err`.
-    pub(crate) fn run_offline(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
-        match self {
-            Verb::Describe { name } => Ok(settings::describe(name.as_deref(), json)),
-            verb => Err(verb),
-        }
-    }
-}
-
 pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
     match verb {
         Verb::Set { pairs } => {
@@ -59,6 +49,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
             print_pairs(session.json, property::list(&cib));
             Ok(())
         }
-        Verb::Describe { name } => settings::describe(name.as_deref(), session.json),
+        // Needs no cluster, and is run before connecting.
+        Verb::Describe { .. } => Ok(()),
     }
 }

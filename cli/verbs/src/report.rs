@@ -1,12 +1,8 @@
 //! `systole support-bundle`: collects diagnostic data.
 
-use anyhow::Context;
-use cli_tools::COLLECTED;
+use admin_base::report::{self, Options};
 
-use crate::options::Options;
-use crate::{print_done, tool};
-
-const TOOL: &str = "crm_report";
+use crate::{print_done, print_tool_warning, tool_error};
 
 /// Collects configuration, status and logs in one archive, without passwords. Other nodes are reached over
 /// ssh.
@@ -33,20 +29,17 @@ impl Args {
 }
 
 /// Must work while the daemon is down.
-pub(crate) fn run(options: &Options, args: &Args) -> anyhow::Result<()> {
-    let mut words = Vec::new();
-    for (option, value) in [("--from", &args.from), ("--to", &args.to), ("--dest", &args.file)] {
-        words.extend(value.iter().flat_map(|value| [option, value]));
+pub(crate) fn run(args: &Args, json: bool) -> anyhow::Result<()> {
+    let options = Options {
+        from: args.from.as_deref(),
+        to: args.to.as_deref(),
+        nodes: args.here.then(Vec::new),
+        destination: args.file.as_deref(),
+        ..Options::default()
+    };
+    let created = report::create(&options, &mut |text| print_tool_warning(json, text));
+    if let Some(path) = created.map_err(|error| tool_error("crm_report", &error, json))? {
+        print_done(json, "created", &[&path.to_string_lossy()], &report::summary(&path));
     }
-    words.extend(args.here.then_some("--single-node"));
-    if !options.json {
-        return tool::start(options, TOOL, &words);
-    }
-    let printed = tool::output(options, TOOL, &words)?;
-    let file = printed
-        .trim_end()
-        .strip_prefix(COLLECTED)
-        .context("unexpected response from the daemon")?;
-    print_done(options.json, "created", &[file], &printed);
     Ok(())
 }

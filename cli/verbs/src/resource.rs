@@ -20,7 +20,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use crm_scheduler::overview::RscView;
 
 use crate::session::Session;
-use crate::{agents, objects, print_json, print_list, print_pairs, tool};
+use crate::{agents, objects, print_json, print_list, print_pairs};
 
 #[derive(Args)]
 pub(crate) struct Create {
@@ -444,7 +444,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
                 Action::Monitor => "--force-check",
                 Action::Validate => "--validate",
             };
-            tool::run(session, "crm_resource", &[option, "--resource", &id])
+            crate::debug::run(session, option, &id)
         }
         Verb::Defaults { pairs } => defaults(session, "defaults", &pairs),
         Verb::Op(Op::Defaults { pairs }) => defaults(session, "op-defaults", &pairs),

@@ -1,17 +1,14 @@
 //! Describes the available settings.
 
 use anyhow::ensure;
-use cli_tools::args::{COMMON, Effect, Opt, Value};
 use crm_settings::{Setting, all, find};
 
-use crate::print_json;
-
-/// The settings area for options of the Pacemaker and Corosync tools.
-const TOOL_AREA: &str = "option of a tool";
+use crate::{ToolTables, print_json};
 
 /// Describes the settings with this name, or the options of this tool, or lists all.
-pub(crate) fn describe(name: Option<&str>, json: bool) -> anyhow::Result<()> {
-    let settings = named(name);
+pub(crate) fn describe(name: Option<&str>, tools: &ToolTables, json: bool) -> anyhow::Result<()> {
+    let mut settings = name.map_or_else(all, find);
+    settings.extend((tools.settings)(name));
     ensure!(
         !settings.is_empty(),
         "there is no setting '{}'; 'systole property describe' lists all settings",
@@ -25,43 +22,6 @@ pub(crate) fn describe(name: Option<&str>, json: bool) -> anyhow::Result<()> {
         out!("{}", list(&settings));
     }
     Ok(())
-}
-
-fn named(name: Option<&str>) -> Vec<Setting> {
-    let mut settings = name.map_or_else(all, find);
-    let tools = cli_tools::TABLE.iter().map(|tool| (tool.name, tool.options));
-    for (tool, options) in tools.chain([("TOOL", &COMMON[..])]) {
-        if name.is_none_or(|name| name == tool) {
-            settings.extend(options.iter().map(|option| of_tool(tool, option)));
-        }
-    }
-    // An option with several short forms has one table entry for each.
-    settings.dedup_by(|next, first| (next.area, &next.name) == (first.area, &first.name));
-    settings
-}
-
-fn of_tool(tool: &str, option: &Opt) -> Setting {
-    let (about, idle) = match option.effect {
-        Effect::Implied(why) if option.help.is_empty() => (why, None),
-        Effect::Read | Effect::Implied(_) => (option.help, None),
-        Effect::Idle(why) => (option.help, Some(why)),
-    };
-    Setting {
-        area: TOOL_AREA,
-        name: format!("{tool} --{}", option.long),
-        former: None,
-        kind: if option.value == Value::No { "boolean" } else { "string" },
-        choices: Vec::new(),
-        default: None,
-        unit: None,
-        about: if about.is_empty() {
-            "Accepted for older scripts; not shown in the tool's help"
-        } else {
-            about
-        },
-        read_by: idle.is_none().then_some("tool"),
-        idle,
-    }
 }
 
 /// One line per setting, grouped by area.
@@ -109,19 +69,5 @@ mod tests {
         assert!(text.contains("\n  Without effect: the message queue limits"), "{text}");
         assert!(of("no-quorum-policy").contains("\n  In effect: read by the scheduler\n"));
         assert!(of("totem.token").contains("Unit: milliseconds\n  Default: 3000"));
-    }
-
-    #[test]
-    fn the_options_of_tools_are_described_and_counted_as_well() {
-        let options = named(Some("cts-exec-helper"));
-        let of = |name: &str| details(options.iter().find(|s| s.name.ends_with(name)).unwrap());
-        assert!(of("--listen").contains("In effect: read by the tool"));
-        assert!(of("--tls").contains("Without effect: the executor is local"));
-        let count = format!("{} in effect, 2 without effect", options.len() - 2);
-        assert!(list(&options).ends_with(&format!("Total: {count}\n")));
-        let everything = list(&named(None));
-        for line in ["\ncluster option: ", "\n  crm_mon --one-shot ", "\n  TOOL --help "] {
-            assert_eq!(everything.matches(line).count(), 1, "{line}");
-        }
     }
 }

@@ -1,14 +1,18 @@
-//! `systole ticket` and `systole secret`: equivalents of `crm_ticket` and `cibsecret`.
+//! `systole ticket`: tickets of multi-site clusters.
 
-use std::io::IsTerminal;
+use admin_base::tickets::{self, Action, DeleteError};
+use admin_ops::edit::{no_such, refusal};
+use clap::Subcommand;
+use serde_json::Value;
 
-use admin_ops::edit::refusal;
-use clap::{Args, Subcommand};
-use serde_json::json;
-
+use crate::cib::json_element;
 use crate::outcome::UNSAFE;
+use crate::print_json;
 use crate::session::Session;
-use crate::{print_json, tool};
+
+const GRANT_DANGER: &str = "another site may hold the ticket, which this cluster cannot check";
+const REVOKE_DANGER: &str =
+    "this site will stop, demote or fence the resources that depend on the ticket";
 
 /// Verbs for tickets.
 #[derive(Subcommand)]
@@ -43,84 +47,53 @@ pub(crate) enum Verb {
 }
 
 pub(crate) fn run(session: &mut Session, verb: &Verb) -> anyhow::Result<()> {
-    let (option, ticket) = match verb {
-        Verb::List => return tool::run(session, "crm_ticket", &["--info"]),
-        Verb::Grant { ticket } => ("--grant", ticket),
-        Verb::Revoke { ticket } => ("--revoke", ticket),
-        Verb::Standby { ticket } => ("--standby", ticket),
-        Verb::Activate { ticket } => ("--activate", ticket),
-        Verb::Delete { ticket } => ("--cleanup", ticket),
+    let (option, ticket, action) = match verb {
+        Verb::List => return list(session),
+        Verb::Grant { ticket } => ("grant", ticket, Some(Action::Grant)),
+        Verb::Revoke { ticket } => ("revoke", ticket, Some(Action::Revoke)),
+        Verb::Standby { ticket } => ("standby", ticket, Some(Action::Standby)),
+        Verb::Activate { ticket } => ("activate", ticket, Some(Action::Activate)),
+        Verb::Delete { ticket } => ("cleanup", ticket, None),
     };
-    let danger = match verb {
-        Verb::Grant { .. } => "another site may hold the ticket, which this cluster cannot check",
-        Verb::Revoke { .. } => {
-            "this site will stop, demote or fence the resources that depend on the \
-            ticket"
-        }
-        _ => "",
+    let needs_force =
+        |danger| refusal(UNSAFE, format!("ticket {ticket}: {danger}; if it is safe, use --force"));
+    let cib = session.cib()?;
+    let operation = match action {
+        Some(Action::Grant) if !session.force => return Err(needs_force(GRANT_DANGER)),
+        Some(Action::Revoke) if !session.force => return Err(needs_force(REVOKE_DANGER)),
+        Some(action) => action.operation(&cib, ticket),
+        None => tickets::delete(&cib, ticket, session.force).map_err(|error| match error {
+            DeleteError::Unknown => no_such(format!("ticket '{ticket}' does not exist")),
+            DeleteError::Granted => needs_force(REVOKE_DANGER),
+        })?,
     };
-    if !danger.is_empty() && !session.force {
-        let reason = format!("ticket {ticket}: {danger}; if it is safe, use --force");
-        return Err(refusal(UNSAFE, reason));
-    }
-    tool::run(session, "crm_ticket", &[option, "--ticket", ticket])
-}
-
-/// The tool that manages secrets. It has no XML output.
-const TOOL: &str = "cibsecret";
-
-/// A parameter of a resource.
-#[derive(Args)]
-pub(crate) struct Parameter {
-    /// The resource
-    resource: String,
-    /// The parameter
-    parameter: String,
-}
-
-/// Verbs for secrets.
-#[derive(Subcommand)]
-pub(crate) enum Secret {
-    /// Store a value outside the CIB; it is read from standard input
-    Set(Parameter),
-    /// Print a secret
-    Get(Parameter),
-    /// Check that this node has a secret, and that it is unchanged
-    Check(Parameter),
-    /// Move a value from the CIB to the secret store
-    Stash(Parameter),
-    /// Move a secret back into the CIB
-    Unstash(Parameter),
-    /// Delete a secret
-    Delete(Parameter),
-    /// Copy this node's secrets to all others
-    Sync,
-}
-
-pub(crate) fn secret(session: &mut Session, verb: &Secret) -> anyhow::Result<()> {
-    let (command, of) = match verb {
-        Secret::Set(of) => ("set", Some(of)),
-        Secret::Get(of) => ("get", Some(of)),
-        Secret::Check(of) => ("check", Some(of)),
-        Secret::Stash(of) => ("stash", Some(of)),
-        Secret::Unstash(of) => ("unstash", Some(of)),
-        Secret::Delete(of) => ("delete", Some(of)),
-        Secret::Sync => ("sync", None),
-    };
-    let place = of.into_iter().flat_map(|of| [of.resource.as_str(), &of.parameter]);
-    let words: Vec<&str> = [command].into_iter().chain(place).collect();
-    if !session.json {
-        return tool::run(session, TOOL, &words);
-    }
-    if command == "set" && std::io::stdin().is_terminal() {
-        complain!("Value:");
-    }
-    let printed = tool::output(&tool::options(session)?, TOOL, &words)?;
-    let printed = printed.strip_suffix('\n').unwrap_or(&printed);
-    match verb {
-        Secret::Get(of) => print_json(&json!({ "name": of.parameter, "value": printed })),
-        _ if printed.is_empty() => {}
-        _ => tell!(session.json, "{printed}"),
+    session.change_quietly(operation)?;
+    if session.json {
+        print_result(session, &format!("--{option} --ticket {ticket}"), None);
+    } else if action.is_none() {
+        outln!("Cleaned up {ticket}");
     }
     Ok(())
+}
+
+fn list(session: &mut Session) -> anyhow::Result<()> {
+    let all = tickets::all(&session.cib()?);
+    if session.json {
+        let each =
+            all.iter().map(|one| json_element("ticket", one.result_attributes(), Vec::new()));
+        print_result(session, "--info", Some(json_element("tickets", [], each.collect())));
+    } else {
+        all.iter().for_each(|ticket| outln!("{ticket}"));
+    }
+    Ok(())
+}
+
+/// The published JSON format of these verbs is the XML result of the equivalent `crm_ticket` command.
+fn print_result(session: &Session, options: &str, content: Option<Value>) {
+    let force = if session.force { " --force" } else { "" };
+    let request = format!("crm_ticket {options}{force} --output-as=xml");
+    let status = json_element("status", [("code", "0"), ("message", "OK")], Vec::new());
+    let children = content.into_iter().chain([status]).collect();
+    let attributes = [("api-version", "2.38"), ("request", &request)];
+    print_json(&json_element("pacemaker-result", attributes, children));
 }

@@ -191,6 +191,27 @@ fn agents_and_tools_do_not_link_the_daemon() {
     });
 }
 
+/// Operations that a tool shares with another front end belong in `admin/`.
+#[test]
+fn only_the_binary_links_the_compatible_tools() {
+    check("rule 9", |name, used| name == "cli-systole" || used != "cli-tools");
+}
+
+#[test]
+fn the_administration_layer_does_not_depend_on_a_front_end() {
+    check("rule 10", |name, used| {
+        !name.starts_with("admin-") || !(used.starts_with("cli-") || used.starts_with("web-"))
+    });
+}
+
+#[test]
+fn agents_do_not_depend_on_the_settings_of_the_cluster() {
+    check("rule 11", |name, used| {
+        let is_agent = name.starts_with("fence-agents-") || name.starts_with("resource-agents-");
+        !is_agent || used != "crm-settings"
+    });
+}
+
 /// So that the privileged daemon has no HTTP stack, and the demo is built quickly.
 #[test]
 fn only_the_web_server_speaks_http() {

@@ -11,8 +11,8 @@ use super::{Agents, hint, pairs};
 /// Parameters that the cluster itself passes to fence agents.
 const CLUSTER_PARAMETERS: [&str; 4] = ["action", "port", "plug", "nodename"];
 
-/// Actions that every agent may be called with.
-const ACTIONS: [&str; 12] = [
+/// Actions that the operation history can contain.
+pub(crate) const RECORDED_ACTIONS: [&str; 10] = [
     "start",
     "stop",
     "monitor",
@@ -23,8 +23,6 @@ const ACTIONS: [&str; 12] = [
     "migrate_from",
     "reload",
     "reload-agent",
-    "validate-all",
-    "status",
 ];
 
 /// One parameter, as the agent describes it.
@@ -187,7 +185,8 @@ fn is_number(text: &str) -> bool {
 
 fn operations(sources: &[Node<'_>], description: &Doc) -> Vec<String> {
     let own = description.root().child("actions").into_iter().flat_map(|a| a.children());
-    let known: Vec<&str> = own.filter_map(|a| a.attr("name")).chain(ACTIONS).collect();
+    let standard = RECORDED_ACTIONS.into_iter().chain(["validate-all", "status"]);
+    let known: Vec<&str> = own.filter_map(|a| a.attr("name")).chain(standard).collect();
     let ops = sources.iter().flat_map(|s| s.children_named("operations"));
     let names = ops.flat_map(|o| o.children_named("op")).filter_map(|op| op.attr("name"));
     names

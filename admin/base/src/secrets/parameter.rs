@@ -1,80 +1,40 @@
-//! `cibsecret`: resource parameters whose values are stored outside of the CIB.
+//! Moves the values of resource parameters between the CIB and the secret store.
 //!
 //! Changes go through the local daemon to all members; values are read from this machine's files.
 
 use std::io::IsTerminal;
 
-use admin_base::error::ToolError;
-use admin_base::exit;
-use admin_base::live::ask;
-use admin_base::secrets;
 use crm_api::secret::{Change, MARK, Place, Secret};
 use crm_api::{Request, Response};
 
-use crate::args::{self, Opt, ParsedArgs, flag};
-use crate::output::Out;
+use super::configured::Configured;
+use crate::connect::connect;
+use crate::error::ToolError;
+use crate::live::ask;
+use crate::{exit, secrets};
 
-pub(crate) const OPTIONS: &[Opt] = &[flag("no-cib", 'C', "Do not read or write the CIB")];
+/// Receives warnings.
+pub type Warn<'a> = &'a mut dyn FnMut(&str);
 
-const USAGE: &str = "a command is required: set RESOURCE PARAMETER [VALUE] (if VALUE is omitted, it is \
-    read from standard input, which keeps it out of process lists), get, check, stash, unstash or delete \
-    RESOURCE PARAMETER, or sync";
-
-pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
-    let done = perform(given, out).map(|()| exit::OK);
-    out.status(done)
-}
-
-fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
-    let words: Vec<&str> = given.rest.iter().map(String::as_str).collect();
-    if words[..] == ["sync"] {
-        return sync(out);
-    }
-    let (command, resource, parameter, value) = match words[..] {
-        ["set", resource, parameter, value] => ("set", resource, parameter, Some(value)),
-        [command, resource, parameter] => (command, resource, parameter, None),
-        _ => return Err(ToolError::new(exit::USAGE, USAGE)),
-    };
-    let place = Place::new(resource, parameter).map_err(|e| ToolError::new(exit::USAGE, e))?;
-    let work = SecretContext { resource, parameter, place, cib: !given.has("no-cib") };
-    if matches!(command, "stash" | "unstash") && !work.cib {
-        return Err(ToolError::new(
-            exit::USAGE,
-            format!("'{command}' requires the CIB and cannot be used with -C"),
-        ));
-    }
-    match command {
-        "set" => work.set(value, out),
-        "get" => {
-            let secret = work.check()?;
-            out.line(secret.expose());
-            Ok(())
-        }
-        "check" => work.check().map(|_| ()),
-        "stash" => work.stash(out),
-        "unstash" => work.unstash(out),
-        "delete" => work.delete(out),
-        _ => Err(ToolError::new(exit::USAGE, USAGE)),
-    }
-}
-
-/// One parameter of one resource.
-struct SecretContext<'a> {
+/// A parameter of a resource.
+pub struct Parameter<'a> {
     resource: &'a str,
-    parameter: &'a str,
+    name: &'a str,
     place: Place,
-    /// Whether the CIB is read and written.
-    cib: bool,
+    /// If false, only the secret store is read and changed.
+    uses_cib: bool,
 }
 
-impl SecretContext<'_> {
-    fn set(&self, value: Option<&str>, out: &mut Out) -> Result<(), ToolError> {
-        let value = match value {
-            Some(value) => value.to_string(),
-            None => read_value()?,
-        };
-        let current = self.configured()?;
-        if let Some(current) = current.filter(|c| self.cib && c != MARK && *c != value) {
+impl<'a> Parameter<'a> {
+    /// Fails if the names cannot be used as file names.
+    pub fn new(resource: &'a str, name: &'a str, uses_cib: bool) -> Result<Self, ToolError> {
+        let place = Place::new(resource, name).map_err(|e| ToolError::new(exit::USAGE, e))?;
+        Ok(Parameter { resource, name, place, uses_cib })
+    }
+
+    /// Stores a secret, unless the CIB has a different value.
+    pub fn set(&self, value: String, warn: Warn<'_>) -> Result<(), ToolError> {
+        if let Some(current) = self.value()?.filter(|c| c != MARK && *c != value) {
             let text = format!(
                 "the CIB has a different value for {} ({} characters): delete it first, or use 'stash'",
                 self.place,
@@ -82,99 +42,89 @@ impl SecretContext<'_> {
             );
             return Err(ToolError::new(exit::CONFIG, text));
         }
-        self.store(value, out)
+        self.store(value, warn)
     }
 
-    fn stash(&self, out: &mut Out) -> Result<(), ToolError> {
-        match self.configured()? {
+    /// Moves the value from the CIB to the secret store.
+    pub fn stash(&self, warn: Warn<'_>) -> Result<(), ToolError> {
+        match self.value()? {
             None => Err(ToolError::new(exit::NOSUCH, format!("{} is not set", self.place))),
             Some(value) if value == MARK => {
                 Err(ToolError::new(exit::EXISTS, format!("{} is already a secret", self.place)))
             }
-            Some(value) => self.store(value, out),
+            Some(value) => self.store(value, warn),
         }
     }
 
-    fn store(&self, value: String, out: &mut Out) -> Result<(), ToolError> {
+    fn store(&self, value: String, warn: Warn<'_>) -> Result<(), ToolError> {
         let secret = Secret::new(value).map_err(|e| ToolError::new(exit::DATAERR, e))?;
-        change(&self.place, Some(secret))?;
-        self.configure(&["--set-parameter", self.parameter, "--parameter-value", MARK])?;
-        warn_offline_nodes(out);
+        distribute(&self.place, Some(secret))?;
+        self.write(Some(MARK))?;
+        warn_offline_nodes(warn);
         Ok(())
     }
 
-    fn unstash(&self, out: &mut Out) -> Result<(), ToolError> {
+    /// Moves the secret back into the CIB.
+    pub fn unstash(&self, warn: Warn<'_>) -> Result<(), ToolError> {
         if !secrets::exists(&self.place) {
             let text = format!("{} has no secret on this node", self.place);
             return Err(ToolError::new(exit::NOSUCH, text));
         }
         let secret = secrets::read(&self.place)?;
-        if self.configured()?.as_deref() != Some(MARK) {
-            out.error(&format!(
+        if self.value()?.as_deref() != Some(MARK) {
+            warn(&format!(
                 "WARNING: {} is not marked as secret in the CIB; using its local value anyway",
                 self.place
             ));
         }
-        let (name, value) = (self.parameter, secret.expose());
-        self.configure(&["--set-parameter", name, "--parameter-value", value])?;
-        change(&self.place, None)?;
-        warn_offline_nodes(out);
+        self.write(Some(secret.expose()))?;
+        distribute(&self.place, None)?;
+        warn_offline_nodes(warn);
         Ok(())
     }
 
-    fn delete(&self, out: &mut Out) -> Result<(), ToolError> {
-        self.configured()?;
+    pub fn delete(&self, warn: Warn<'_>) -> Result<(), ToolError> {
         // This order ensures that the CIB never refers to a deleted secret.
-        self.configure(&["--delete-parameter", self.parameter])?;
-        change(&self.place, None)?;
-        warn_offline_nodes(out);
+        self.write(None)?;
+        distribute(&self.place, None)?;
+        warn_offline_nodes(warn);
         Ok(())
     }
 
     /// The locally stored secret, if it is intact.
-    fn check(&self) -> Result<Secret, ToolError> {
-        if self.cib && self.configured()?.as_deref() != Some(MARK) {
+    pub fn get(&self) -> Result<Secret, ToolError> {
+        if self.uses_cib && self.value()?.as_deref() != Some(MARK) {
             return Err(ToolError::new(exit::CONFIG, format!("{} is not a secret", self.place)));
         }
         secrets::read(&self.place)
     }
 
     /// The value in the CIB.
-    fn configured(&self) -> Result<Option<String>, ToolError> {
-        if !self.cib {
+    fn value(&self) -> Result<Option<String>, ToolError> {
+        if !self.uses_cib {
             return Ok(None);
         }
-        let text = self.resource_tool(&["--get-parameter", self.parameter])?;
-        let value = text.strip_suffix('\n').unwrap_or(&text);
-        Ok((!value.is_empty()).then(|| value.to_string()))
+        Ok(Configured::find(connect()?.read()?, self.resource, self.name)?.value())
     }
 
-    fn configure(&self, words: &[&str]) -> Result<(), ToolError> {
-        if self.cib {
-            self.resource_tool(words)?;
+    /// Sets or deletes the value in the CIB.
+    fn write(&self, value: Option<&str>) -> Result<(), ToolError> {
+        if self.uses_cib {
+            let mut cib = connect()?;
+            let change = Configured::find(cib.read()?, self.resource, self.name)?.change(value)?;
+            cib.apply_all(change.into_iter().collect(), false)?;
         }
         Ok(())
-    }
-
-    /// Runs `crm_resource` and captures its output.
-    fn resource_tool(&self, words: &[&str]) -> Result<String, ToolError> {
-        let words = ["--resource", self.resource].into_iter().chain(words.iter().copied());
-        let words: Vec<String> = words.map(str::to_string).collect();
-        let given = args::parse(crate::crm_resource::OPTIONS, &words)
-            .map_err(|text| ToolError::new(exit::USAGE, text))?;
-        let mut inner = Out::plain("cibsecret");
-        inner.hold_errors();
-        match crate::crm_resource::run_unchecked(&given, &mut inner) {
-            exit::OK => Ok(inner.take()),
-            code => Err(ToolError::new(code, inner.held_errors())),
-        }
     }
 }
 
 /// The value from standard input, without the line break.
-fn read_value() -> Result<String, ToolError> {
+///
+/// # Errors
+/// If it cannot be read.
+pub fn read_value() -> Result<String, ToolError> {
     if std::io::stdin().is_terminal() && std::io::stderr().is_terminal() {
-        admin_base::print::complain(format_args!("Enter value: "));
+        crate::print::complain(format_args!("Enter value: "));
     }
     let mut line = String::new();
     let failed =
@@ -183,33 +133,29 @@ fn read_value() -> Result<String, ToolError> {
     Ok(line.trim_end_matches(['\n', '\r']).to_string())
 }
 
-fn change(place: &Place, value: Option<Secret>) -> Result<(), ToolError> {
-    let change = Change { place: place.clone(), value };
-    ask(&Request::KeepSecret(change)).map(|_| ())
+fn distribute(place: &Place, value: Option<Secret>) -> Result<(), ToolError> {
+    ask(&Request::KeepSecret(Change { place: place.clone(), value })).map(drop)
 }
 
 /// Warns about offline nodes, which do not receive the change.
-fn warn_offline_nodes(out: &mut Out) {
+fn warn_offline_nodes(warn: Warn<'_>) {
     let Ok(Response::Info(info)) = ask(&Request::Info) else { return };
     let absent: Vec<&str> =
         info.nodes.iter().filter(|(_, _, here)| !here).map(|(_, name, _)| name.as_str()).collect();
     if !absent.is_empty() {
-        out.error(&format!(
-            "WARNING: offline nodes will receive the change when they rejoin: {}",
-            absent.join(", ")
-        ));
+        let names = absent.join(", ");
+        warn(&format!("WARNING: offline nodes will receive the change when they rejoin: {names}"));
     }
 }
 
-/// Sends the local secrets to all members.
-fn sync(out: &mut Out) -> Result<(), ToolError> {
+/// Sends the local secrets to all members. Returns a summary for the user.
+pub fn sync(warn: Warn<'_>) -> Result<String, ToolError> {
     // Read all secrets before sending any, so that a corrupt one does not cause a partial sync.
     let all = secrets::all()?;
     for (place, secret) in &all {
-        change(place, Some(secret.clone()))?;
+        distribute(place, Some(secret.clone()))?;
     }
+    warn_offline_nodes(warn);
     let plural = if all.len() == 1 { "" } else { "s" };
-    out.line(&format!("{} secret{plural} synchronized to all cluster nodes", all.len()));
-    warn_offline_nodes(out);
-    Ok(())
+    Ok(format!("{} secret{plural} synchronized to all cluster nodes", all.len()))
 }

@@ -6,166 +6,123 @@ use cib_model::INFINITY;
 use crm_graph::{Action, ActionKind, Str, Transition};
 use crm_scheduler::Plan;
 
-use super::Session;
-use super::inject::Spec;
+use super::inject::OpResult;
 use super::state::{Record, State};
-use crate::output::Element;
+use super::step::Step;
 
-/// The state of the simulated transition.
+/// A transition that is being executed.
 struct Run<'a> {
+    state: &'a mut State,
     transition: &'a Transition,
     /// Resources with different ids in the transition and the configuration.
     renamed: &'a BTreeSet<Str>,
+    failures: &'a [OpResult<'a>],
     /// Actions with a lower priority are no longer started.
     abort_priority: i32,
-    /// The executed actions, for XML output.
-    xml: Option<Element>,
+    observer: &'a mut dyn FnMut(Step<'_>),
 }
 
-impl Run<'_> {
-    /// Records an action for XML output.
-    fn show(&mut self, what: impl FnOnce() -> Element) {
-        if let Some(xml) = &mut self.xml {
-            xml.push(what());
-        }
-    }
-}
-
-impl Session<'_> {
-    /// Executes the plan. Returns whether it was completed, as far as failures allowed.
-    pub(super) fn execute(&mut self, state: &mut State, plan: Plan) -> bool {
+impl State {
+    /// Executes the plan. Returns whether it was completed, as far as `failures` allowed.
+    pub fn execute(
+        &mut self,
+        plan: Plan,
+        failures: &[OpResult<'_>],
+        observer: &mut dyn FnMut(Step<'_>),
+    ) -> bool {
         let known = |id: &str| plan.has_resource(id);
         let resources = plan.transition.synapses.iter().filter_map(|s| s.action.resource.as_ref());
-        let renamed = resources
+        let renamed = &resources
             .filter(|r| !known(&r.id) && r.long_id.as_deref().is_some_and(known))
             .map(|r| r.id.clone())
             .collect();
         // Free the scheduler's memory first.
         let transition = &plan.into_transition();
-        if !self.quiet {
-            self.out.spacer();
-            self.out.open("Executing Cluster Transition");
-        }
-        let mut run = Run {
-            transition,
-            renamed: &renamed,
-            abort_priority: i32::MIN,
-            xml: self.out.is_xml().then(|| Element::new("transition")),
-        };
+        let abort_priority = i32::MIN;
+        let mut run = Run { state: self, transition, renamed, failures, abort_priority, observer };
         let mut confirmed: BTreeSet<u32> = BTreeSet::new();
-        let mut open: Vec<usize> = (0..transition.synapses.len()).collect();
+        let mut open: Vec<_> = transition.synapses.iter().collect();
         loop {
             let before = open.len();
-            open.retain(|at| {
-                let synapse = &transition.synapses[*at];
+            open.retain(|synapse| {
                 let ready = synapse.priority >= run.abort_priority
                     && synapse.inputs.iter().all(|input| confirmed.contains(input));
-                if ready && self.perform(state, &mut run, &synapse.action) {
+                if ready && run.perform(&synapse.action) {
                     confirmed.insert(synapse.action.id);
                 }
                 !ready
             });
             if open.is_empty() || open.len() == before {
-                break;
+                return open.is_empty() || run.abort_priority > i32::MIN;
             }
         }
-        if !self.quiet {
-            self.out.close();
-            run.xml.into_iter().for_each(|xml| self.out.xml(xml));
-        }
-        open.is_empty() || run.abort_priority > i32::MIN
     }
+}
 
+impl Run<'_> {
     /// Executes one action. Returns whether it succeeded.
-    fn perform(&mut self, state: &mut State, run: &mut Run<'_>, action: &Action) -> bool {
-        let node = action.on_node.as_deref();
-        let on = node.unwrap_or("");
+    fn perform(&mut self, action: &Action) -> bool {
+        let on_node = action.on_node.as_deref();
+        let node = on_node.unwrap_or("");
         match action.kind {
-            ActionKind::Pseudo => {
-                let text = node.map_or(String::new(), |n| format!(" on {n}"));
-                self.item(&format!("Pseudo action:   {}{text}", action.key));
-                run.show(|| {
-                    let element = Element::new("pseudo_action").attr("task", &action.key);
-                    element.maybe("node", node)
-                });
-            }
+            ActionKind::Pseudo => (self.observer)(Step::Pseudo { key: &action.key, node: on_node }),
             ActionKind::Cluster if &*action.operation == "stonith" => {
                 let op = action.attribute("CRM_meta_stonith_action").unwrap_or("");
-                self.item(&format!("Fencing {on} ({op})"));
-                run.show(|| Element::new("fencing_action").attr("target", on).attr("op", op));
+                (self.observer)(Step::Fence { node, action: op });
                 if !op.eq_ignore_ascii_case("on") {
-                    let entry = state.node(on, action.on_node_uuid.as_deref());
-                    state.set_member(entry, false);
-                    state.forget(entry);
+                    self.state.take_down(node, action.on_node_uuid.as_deref());
                 }
             }
             ActionKind::Cluster => {
-                let what = &action.operation;
-                let rsc = action.resource.as_ref().map(|r| &*r.id);
-                let about = rsc.map_or(String::new(), |id| format!(" for {id}"));
-                self.item(&format!("Cluster action:  {what}{about} on {on}"));
-                run.show(|| {
-                    let element = Element::new("cluster_action").attr("task", what);
-                    element.attr("node", on).maybe("id", rsc)
-                });
+                let resource = action.resource.as_ref().map(|r| &*r.id);
+                (self.observer)(Step::Cluster { operation: &action.operation, resource, node });
             }
-            ActionKind::Resource => return self.operate(state, run, action),
+            ActionKind::Resource => return self.operate(action),
         }
         true
     }
 
-    fn operate(&mut self, state: &mut State, run: &mut Run<'_>, action: &Action) -> bool {
+    fn operate(&mut self, action: &Action) -> bool {
         let (Some(rsc), Some(node)) = (&action.resource, action.on_node.as_deref()) else {
             return true;
         };
-        let long = rsc.long_id.as_ref().filter(|_| run.renamed.contains(&rsc.id));
-        let name = long.unwrap_or(&rsc.id);
+        let long = rsc.long_id.as_ref().filter(|_| self.renamed.contains(&rsc.id));
+        let names: [&str; 2] = [long.unwrap_or(&rsc.id), &rsc.id];
         let operation = &*action.operation;
         let recorded = !matches!(operation, "delete" | "meta-data");
-        let interval_ms: u32 = action
-            .attribute("CRM_meta_interval")
-            .filter(|_| recorded)
-            .and_then(|i| i.parse().ok())
-            .unwrap_or(0);
-        let each = if interval_ms > 0 { format!("={interval_ms}") } else { String::new() };
-        self.item(&format!("Resource action: {name:<15} {operation}{each} on {node}"));
-        run.show(|| {
-            let element = Element::new("rsc_action").attr("resource", name).attr("op", operation);
-            element.attr("node", node).maybe("interval", Some(interval_ms).filter(|ms| *ms > 0))
-        });
+        let meta = |name| action.attribute(name);
+        let interval = meta("CRM_meta_interval").filter(|_| recorded);
+        let interval_ms: u32 = interval.and_then(|ms| ms.parse().ok()).unwrap_or(0);
+        (self.observer)(Step::Operation { resource: names[0], operation, interval_ms, node });
         if !recorded {
             return true;
         }
-        let id = match &action.router_node {
-            Some(_) => node,
-            None => action.on_node_uuid.as_deref().unwrap_or(node),
-        };
-        let entry = state.node(node, Some(id));
-        let expected = action.attribute("CRM_meta_op_target_rc").and_then(cib_model::scan_int);
-        let target_rc = expected.unwrap_or(0);
-        let failure = self.failure_of(&[name, &rsc.id], operation, interval_ms, node);
-        if let Some((who, rc)) = &failure {
-            let id = action.id;
-            if !self.quiet {
-                self.out.line(&format!("Pretending action {id} failed with rc={rc}"));
-            }
-            run.abort_priority = INFINITY;
+        let id = action.on_node_uuid.as_deref().filter(|_| action.router_node.is_none());
+        let entry = self.state.node(node, Some(id.unwrap_or(node)));
+        let target_rc = meta("CRM_meta_op_target_rc").and_then(cib_model::scan_int).unwrap_or(0);
+        let failure = self.failures.iter().find(|failure| {
+            failure.node.eq_ignore_ascii_case(node)
+                && failure.operation.eq_ignore_ascii_case(operation)
+                && failure.interval_ms == interval_ms
+                && names.iter().any(|name| name.eq_ignore_ascii_case(failure.resource))
+        });
+        if let Some(failure) = failure {
+            (self.observer)(Step::Failure { action_id: action.id, rc: failure.rc });
+            self.abort_priority = INFINITY;
             let offset = match operation {
-                "start" => run.transition.failed_start_offset.as_str(),
-                "stop" => run.transition.failed_stop_offset.as_str(),
+                "start" => self.transition.failed_start_offset.as_str(),
+                "stop" => self.transition.failed_stop_offset.as_str(),
                 _ => "",
             };
-            let result = (*rc, offset == "INFINITY");
-            let mut unseen = Element::new("transition");
-            let xml = run.xml.as_mut().unwrap_or(&mut unseen);
-            self.failure(state, entry, (who, operation, interval_ms), result, xml);
+            self.state.count_failure(entry, *failure, offset == "INFINITY", self.observer);
         }
-        let meta = |name| action.attribute(name);
+        let params = action.attributes.iter().chain(&action.params);
+        let params: Vec<_> = params.map(|(n, v)| (n.to_string(), v.to_string())).collect();
         let record = Record {
             resource: &rsc.id,
             operation,
             interval_ms,
-            rc: failure.as_ref().map_or(target_rc, |(_, rc)| *rc),
+            rc: failure.map_or(target_rc, |failure| failure.rc),
             target_rc,
             reason: "User-injected result",
             node,
@@ -174,42 +131,13 @@ impl Session<'_> {
                 meta("CRM_meta_notify_operation").unwrap_or(""),
             ),
             migration: (meta("CRM_meta_migrate_source"), meta("CRM_meta_migrate_target")),
-            params: Some(digested(action, interval_ms)),
+            digest: Some(cib_model::operation_digest(&params, interval_ms.into())),
         };
-        state.step(|doc| {
+        self.state.step(|doc| {
             let agent = (&*rsc.class, rsc.provider.as_deref(), &*rsc.agent);
-            let history = State::history(doc, entry, &[name, &rsc.id], agent);
+            let history = State::history(doc, entry, &names, agent);
             State::record(doc, history, &record);
         });
         failure.is_none()
     }
-
-    /// The name and result of the failure injected for an operation, if any.
-    fn failure_of(
-        &self,
-        names: &[&str],
-        operation: &str,
-        interval_ms: u32,
-        node: &str,
-    ) -> Option<(String, i64)> {
-        // The specs were validated earlier.
-        let specs = self.given.all("op-fail").into_iter().filter_map(|text| Spec::parse(text).ok());
-        let mut specs = specs.filter(|spec| {
-            spec.node.eq_ignore_ascii_case(node)
-                && spec.operation.eq_ignore_ascii_case(operation)
-                && spec.interval_ms == interval_ms
-        });
-        let same = |spec: &Spec<'_>| names.iter().any(|n| n.eq_ignore_ascii_case(spec.resource));
-        specs.find(same).map(|spec| (spec.resource.to_string(), spec.rc))
-    }
-}
-
-/// The parameters in an action's digest: the resource's, plus the timeout for a recurring action.
-fn digested(action: &Action, interval_ms: u32) -> Vec<(Str, Str)> {
-    let own = |name: &str| {
-        !name.starts_with("CRM_meta_") && name != "crm_feature_set"
-            || (interval_ms > 0 && name == "CRM_meta_timeout")
-    };
-    let all = action.attributes.iter().chain(&action.params);
-    all.filter(|(name, _)| own(name)).cloned().collect()
 }

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use cib_store::Version;
 use cib_xml::{Doc, Node, NodeId, patch};
 
-use crate::crm_resource::hash;
+use crate::dates::Date;
 
-pub(super) struct State {
-    pub(super) doc: Arc<Doc>,
+pub struct State {
+    pub doc: Arc<Doc>,
     /// Whether nodes that come up are also added to the configuration.
-    pub(super) add_nodes: bool,
+    pub add_nodes: bool,
 }
 
 /// A result to record.
@@ -29,8 +29,8 @@ pub(super) struct Record<'a> {
     pub(super) notify: (&'a str, &'a str),
     /// Source and target of a migration.
     pub(super) migration: (Option<&'a str>, Option<&'a str>),
-    /// The parameters that the agent was run with, if they are known.
-    pub(super) params: Option<Vec<(crm_graph::Str, crm_graph::Str)>>,
+    /// The digest of the agent's parameters, if they are known.
+    pub(super) digest: Option<String>,
 }
 
 fn find(doc: &Doc, parent: NodeId, test: impl Fn(Node<'_>) -> bool) -> Option<NodeId> {
@@ -39,22 +39,29 @@ fn find(doc: &Doc, parent: NodeId, test: impl Fn(Node<'_>) -> bool) -> Option<No
 
 /// The child of this name, which is created if necessary.
 fn child(doc: &mut Doc, parent: NodeId, name: &str) -> NodeId {
-    match find(doc, parent, |c| c.name() == name) {
-        Some(found) => found,
-        None => doc.append_element(parent, name),
-    }
+    find(doc, parent, |c| c.name() == name).unwrap_or_else(|| doc.append_element(parent, name))
 }
 
 /// Like [`child`]; a new one gets this id.
 fn child_with_id(doc: &mut Doc, parent: NodeId, name: &str, id: &str) -> NodeId {
-    match find(doc, parent, |c| c.name() == name) {
-        Some(found) => found,
-        None => {
-            let made = doc.append_element(parent, name);
-            doc.set_attr(made, "id", id);
-            made
-        }
-    }
+    find(doc, parent, |c| c.name() == name).unwrap_or_else(|| append(doc, parent, name, id))
+}
+
+/// The child with this name and id, which is created if necessary.
+fn entry(doc: &mut Doc, parent: NodeId, name: &str, id: &str) -> NodeId {
+    let found = find(doc, parent, |c| c.name() == name && c.attr("id") == Some(id));
+    found.unwrap_or_else(|| append(doc, parent, name, id))
+}
+
+fn append(doc: &mut Doc, parent: NodeId, name: &str, id: &str) -> NodeId {
+    let made = doc.append_element(parent, name);
+    doc.set_attr(made, "id", id);
+    made
+}
+
+/// The element at this path from the root, which is created if necessary.
+fn section(doc: &mut Doc, path: &[&str]) -> NodeId {
+    path.iter().fold(doc.root_id(), |parent, name| child(doc, parent, name))
 }
 
 impl State {
@@ -86,37 +93,46 @@ impl State {
     pub(super) fn node(&mut self, name: &str, id: Option<&str>) -> NodeId {
         if self.add_nodes && self.node_id(name).is_none() {
             self.step(|doc| {
-                let root = doc.root_id();
-                let configuration = child(doc, root, "configuration");
-                let nodes = child(doc, configuration, "nodes");
-                let made = doc.append_element(nodes, "node");
-                doc.set_attr(made, "id", name);
+                let nodes = section(doc, &["configuration", "nodes"]);
+                let made = append(doc, nodes, "node", name);
                 doc.set_attr(made, "uname", name);
             });
         }
         let id = id.map(str::to_string).or_else(|| self.node_id(name));
         let id = id.unwrap_or_else(|| name.to_string());
         self.step(|doc| {
-            let root = doc.root_id();
-            let status = child(doc, root, "status");
-            let is = |attr: &'static str, value: &str| {
-                let value = value.to_string();
-                move |c: Node<'_>| c.name() == "node_state" && c.attr(attr) == Some(&value)
-            };
-            if let Some(found) = find(doc, status, is("uname", name)) {
-                return found;
-            }
-            let state = match find(doc, status, is("id", &id)) {
-                Some(found) => found,
-                None => {
-                    let made = doc.append_element(status, "node_state");
-                    doc.set_attr(made, "id", &id);
-                    made
-                }
-            };
-            doc.set_attr(state, "uname", name);
-            state
+            let status = section(doc, &["status"]);
+            let is_named = |c: Node<'_>| c.name() == "node_state" && c.attr("uname") == Some(name);
+            find(doc, status, is_named).unwrap_or_else(|| {
+                let state = entry(doc, status, "node_state", &id);
+                doc.set_attr(state, "uname", name);
+                state
+            })
         })
+    }
+
+    /// Sets a cluster option where it is already set, or else in the default block.
+    pub(super) fn set_option(&mut self, name: &str, value: &str) {
+        self.step(|doc| {
+            let options = section(doc, &["configuration", "crm_config"]);
+            let is = |n: &Node<'_>| n.name() == "nvpair" && n.attr("name") == Some(name);
+            let found = doc.node(options).descendants().find(is).map(Node::id);
+            let pair = found.unwrap_or_else(|| {
+                let block = entry(doc, options, "cluster_property_set", "cib-bootstrap-options");
+                let pair = append(doc, block, "nvpair", &format!("cib-bootstrap-options-{name}"));
+                doc.set_attr(pair, "name", name);
+                pair
+            });
+            doc.set_attr(pair, "value", value);
+        });
+    }
+
+    pub(super) fn set_ticket(&mut self, ticket: &str, (name, value): (&str, &str)) {
+        self.step(|doc| {
+            let tickets = section(doc, &["status", "tickets"]);
+            let state = entry(doc, tickets, "ticket_state", ticket);
+            doc.set_attr(state, name, value);
+        });
     }
 
     /// Writes whether a node is a member.
@@ -132,8 +148,10 @@ impl State {
         });
     }
 
-    /// Deletes everything that was recorded about a node.
-    pub(super) fn forget(&mut self, state: NodeId) {
+    /// Marks a node as offline, and deletes everything that was recorded about it.
+    pub(super) fn take_down(&mut self, node: &str, id: Option<&str>) {
+        let state = self.node(node, id);
+        self.set_member(state, false);
         for name in ["lrm", "transient_attributes"] {
             self.step(|doc| {
                 while let Some(found) = find(doc, state, |c| c.name() == name) {
@@ -155,8 +173,7 @@ impl State {
                 let made_of = format!("{parent}-{name}");
                 let allowed = |c: char| c.is_alphanumeric() || matches!(c, '-' | '_' | '.');
                 let pair_id = made_of.replace(|c| !allowed(c), ".");
-                let made = doc.append_element(block, "nvpair");
-                doc.set_attr(made, "id", &pair_id);
+                let made = append(doc, block, "nvpair", &pair_id);
                 doc.set_attr(made, "name", name);
                 made
             }
@@ -189,8 +206,7 @@ impl State {
                 return found;
             }
         }
-        let entry = doc.append_element(list, "lrm_resource");
-        doc.set_attr(entry, "id", names.last().unwrap_or(&""));
+        let entry = append(doc, list, "lrm_resource", names.last().unwrap_or(&""));
         doc.set_attr(entry, "class", agent.0);
         if let Some(provider) = agent.1 {
             doc.set_attr(entry, "provider", provider);
@@ -226,14 +242,10 @@ impl State {
             _ => vec![format!("{resource}_last_0")],
         };
         let tag = format!("{call}:-1:{target_rc}:xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx");
-        let seconds = admin_base::dates::Date::now().epoch().to_string();
+        let seconds = Date::now().epoch().to_string();
         for id in ids {
-            let op = match find(doc, history, |c| c.attr("id") == Some(&id)) {
-                Some(found) => found,
-                None => doc.append_element(history, "lrm_rsc_op"),
-            };
+            let op = entry(doc, history, "lrm_rsc_op", &id);
             let mut put = |name: &str, value: &str| doc.set_attr(op, name, value);
-            put("id", &id);
             put("operation_key", &key);
             put("operation", task);
             put("crm-debug-origin", "crm_simulate");
@@ -253,8 +265,8 @@ impl State {
                 put("migrate_source", source);
                 put("migrate_target", target);
             }
-            if let Some(params) = &record.params {
-                put("op-digest", &hash(params));
+            if let Some(digest) = &record.digest {
+                put("op-digest", digest);
             }
         }
     }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use admin_base::dates::Date;
+use admin_base::simulation::{Event, OpResult, SimulationResult};
 use cib_model::{Model, base_name};
-use cli_tools::SimulationResult;
 use crm_api::{Info, Membership};
 use crm_scheduler::Change;
 use crm_scheduler::explain::{Obstacles, obstacles};
@@ -33,17 +33,19 @@ pub(super) fn of(
     let after = match fault {
         Fault::Nothing => simulate_events(&before.cib, &[])?,
         Fault::Lost(nodes) => {
-            let lost = nodes.iter().map(|node| format!("--node-fail={node}"));
-            let quorum = (!node::others_have_quorum(ring, nodes)).then(|| "--quorum=0".to_owned());
-            simulate_events(&before.cib, &lost.chain(quorum).collect::<Vec<String>>())?
+            let lost = nodes.iter().map(|node| Event::NodeFail(node));
+            let quorum = (!node::others_have_quorum(ring, nodes)).then_some(Event::Quorum("0"));
+            simulate_events(&before.cib, &lost.chain(quorum).collect::<Vec<_>>())?
         }
         Fault::Standby(node) => {
             let operation = node::set(&before.cib, info, node, "standby", "on")?;
             let cib = change::after(&before.cib, &operation).map_err(refused)?;
             simulate_events(&Arc::new(cib), &[])?
         }
-        Fault::Failure { monitor: Some(monitor), node, .. } => {
-            simulate_events(&before.cib, &[format!("--op-inject={monitor}@{node}=1")])?
+        Fault::Failure { monitor: Some((resource, interval_ms)), node, .. } => {
+            let interval_ms = *interval_ms;
+            let result = OpResult { resource, operation: "monitor", interval_ms, node, rc: 1 };
+            simulate_events(&before.cib, &[Event::Result(result)])?
         }
         Fault::Failure { name, promoted, .. } => {
             let what = if *promoted { "monitor with role=Promoted" } else { "recurring monitor" };

@@ -23,8 +23,8 @@ pub(super) enum Fault {
         /// Whether the promoted instance fails.
         promoted: bool,
         node: String,
-        /// Key of the monitor that detects the failure, as in the operation history.
-        monitor: Option<String>,
+        /// The monitor that detects the failure: the resource's id and the interval in milliseconds.
+        monitor: Option<(String, u32)>,
     },
 }
 
@@ -87,7 +87,7 @@ fn failures(view: &Overview) -> Vec<Fault> {
             name: name.to_owned(),
             promoted,
             node: node.name.to_string(),
-            monitor: interval_ms(rsc, promoted).map(|ms| format!("{own}_monitor_{ms}")),
+            monitor: interval_ms(rsc, promoted).map(|ms| (own.to_string(), ms)),
         });
     }
     faults

@@ -388,7 +388,7 @@ fn update(
 /// Rejects a parameter that the agent would not accept, unless forced. Skipped for a CIB file, which may
 /// target other agents than the local ones.
 fn check(work: &CommandContext<'_>, xml: &str) -> Result<(), ToolError> {
-    if work.force || !work.checked || !work.cib.is_live() {
+    if work.force || !work.cib.is_live() {
         return Ok(());
     }
     let before = &work.cluster.doc;

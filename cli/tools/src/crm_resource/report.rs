@@ -276,7 +276,7 @@ fn operation(
 }
 
 /// Order-independent digest of parameters.
-pub(crate) fn hash<T: AsRef<str>>(params: &[(T, T)]) -> String {
+fn hash<T: AsRef<str>>(params: &[(T, T)]) -> String {
     let mut sorted: Vec<_> = params.iter().map(|(n, v)| (n.as_ref(), v.as_ref())).collect();
     sorted.sort_unstable();
     let mut doc = Doc::new("parameters");

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use admin_base::checks::hint;
+use admin_base::qdevice;
 use admin_ops::edit::{no_such, pair, refusal};
 use admin_ops::settings::CONF;
 use anyhow::ensure;
@@ -155,11 +156,11 @@ fn status(session: &mut Session) -> anyhow::Result<()> {
     if ring.device.is_none() {
         return Err(no_such("there is no witness; add one with 'systole quorum device add'"));
     }
-    // The tool has already printed its error.
-    match cli_tools::run("corosync-qdevice-tool", &["--status".to_owned()]) {
-        0 => Ok(()),
-        code => Err(refusal(code, "the connection state is unknown")),
-    }
+    let status = qdevice::NODE.request("status").map_err(|error| {
+        refusal(error.exit, format!("the connection state is unknown: {}", error.text))
+    })?;
+    status.lines().for_each(|line| outln!("{line}"));
+    Ok(())
 }
 
 #[cfg(test)]

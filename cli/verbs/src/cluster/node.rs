@@ -227,9 +227,7 @@ fn remove(session: &mut Session, name: &str) -> anyhow::Result<()> {
         }
     }
     reload(session, Some(text), false, "")?;
-    let words = ["--remove", name, "--force"].map(str::to_owned);
-    let status = cli_tools::run("crm_node", &words);
-    ensure!(status == 0, "{name} remains in the CIB; run 'crm_node --remove {name} --force'");
+    remote::purge(session, name)?;
     tell!(
         session.json,
         "{name} is no longer part of the cluster. Run 'systole cluster disable' on it to prevent its \

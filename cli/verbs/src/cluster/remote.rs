@@ -138,7 +138,7 @@ pub(super) fn remove(session: &mut Session, name: &str) -> anyhow::Result<()> {
         );
     }
     session.change_as(&|cib| resource::delete(cib, name))?;
-    forget(session, name)?;
+    purge(session, name)?;
     let text = format!("{name} is no longer a node. Run 'systemctl disable --now {UNIT}' on it.");
     print_done(session.json, "removed", &[name], &text);
     Ok(())
@@ -171,7 +171,7 @@ pub(super) fn remove_guest(session: &mut Session, name: &str) -> anyhow::Result<
              run 'crm_node --remove {name} --force'"
         );
     }
-    forget(session, name)?;
+    purge(session, name)?;
     print_done(session.json, "removed", &[name], &format!("{name} is no longer a node."));
     Ok(())
 }
@@ -193,10 +193,11 @@ fn ensure_free(session: &mut Session, name: &str) -> anyhow::Result<()> {
 }
 
 /// Purges a node's state from the cluster.
-fn forget(session: &Session, name: &str) -> anyhow::Result<()> {
-    if session.is_live() {
-        let status = cli_tools::run("crm_node", &["--remove", name, "--force"].map(str::to_owned));
-        ensure!(status == 0, "{name} remains in the CIB; run 'crm_node --remove {name} --force'");
+pub(super) fn purge(session: &Session, name: &str) -> anyhow::Result<()> {
+    if session.is_live()
+        && let Err(error) = admin_base::nodes::purge(name)
+    {
+        bail!("{name} remains in the CIB; run 'crm_node --remove {name} --force': {}", error.text);
     }
     Ok(())
 }

@@ -143,9 +143,9 @@ pub(super) fn write_configuration(work: &Path) -> anyhow::Result<()> {
 }
 
 /// Links the compatible tools under their usual names, for agents.
-pub(super) fn link_tools(work: &Path, exe: &Path) -> anyhow::Result<()> {
+pub(super) fn link_tools(work: &Path, exe: &Path, names: &[&str]) -> anyhow::Result<()> {
     fs::create_dir_all(work.join("bin")).context("cannot create the directory for the tools")?;
-    for name in cli_tools::TOOLS {
+    for name in names {
         match symlink(exe, work.join("bin").join(name)) {
             Err(error) if error.kind() != ErrorKind::AlreadyExists => {
                 return Err(error).with_context(|| format!("cannot link {name}"));

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use admin_base::tickets;
+use admin_base::tickets::{self, Action, DeleteError};
 use admin_ops::edit::no_such;
-use anyhow::ensure;
+use anyhow::{anyhow, ensure};
 use axum::Json;
 use axum::extract::{Path, State};
 use cib_store::Operation;
@@ -50,33 +50,29 @@ pub(crate) enum Order {
 }
 
 fn all(cib: &Doc) -> Vec<Ticket> {
-    let is_set = |attributes: &BTreeMap<String, String>, name: &str| {
-        cib_model::is_true(attributes.get(name).map(String::as_str))
-    };
-    let ticket = |(id, attributes): (String, BTreeMap<String, String>)| {
-        let (granted, standby) = (is_set(&attributes, "granted"), is_set(&attributes, "standby"));
-        Ticket { id, granted, standby, attributes }
+    let ticket = |ticket: tickets::Ticket| {
+        let (granted, standby) = (ticket.is_granted(), ticket.is_standby());
+        Ticket { id: ticket.id, granted, standby, attributes: ticket.attributes }
     };
     tickets::all(cib).into_iter().map(ticket).collect()
 }
 
 /// The CIB operation for an action.
 fn plan(cib: &Doc, id: &str, order: &Order) -> anyhow::Result<Operation> {
-    let change = match order {
+    let action = match order {
         Order::Grant { i_have_checked } => {
             ensure!(
                 *i_have_checked,
                 "cannot determine whether another site holds ticket {id}: make sure that no other site \
                  does, then repeat with i_have_checked"
             );
-            ("granted", Some("true"))
+            Action::Grant
         }
-        Order::Revoke => ("granted", Some("false")),
-        Order::Standby => ("standby", Some("true")),
-        Order::Activate => ("standby", Some("false")),
+        Order::Revoke => Action::Revoke,
+        Order::Standby => Action::Standby,
+        Order::Activate => Action::Activate,
     };
-    let operation = tickets::change(cib, id, &[change]);
-    Ok(operation.unwrap_or(Operation::Transaction(Vec::new())))
+    Ok(action.operation(cib, id))
 }
 
 /// All tickets.
@@ -110,10 +106,12 @@ pub(crate) async fn delete(
     write_options: WriteOptions,
 ) -> ChangeResponse {
     change::make(&app, &user, write_options, move |_, cib| {
-        let known = all(cib).into_iter().find(|ticket| ticket.id == id);
-        let known = known.ok_or_else(|| no_such(format!("ticket '{id}' does not exist")))?;
-        ensure!(!known.granted, "ticket {id} is granted to this cluster: revoke it first");
-        Ok(tickets::forget(&id))
+        tickets::delete(cib, &id, false).map_err(|error| match error {
+            DeleteError::Unknown => no_such(format!("ticket '{id}' does not exist")),
+            DeleteError::Granted => {
+                anyhow!("ticket {id} is granted to this cluster: revoke it first")
+            }
+        })
     })
     .await
 }
@@ -138,6 +136,8 @@ mod tests {
         let tickets = all(&after(&granted, &standby).unwrap());
         assert!(tickets[0].granted && tickets[0].standby, "{tickets:?}");
         assert!(tickets[0].attributes.contains_key("last-granted"));
-        assert!(all(&after(&granted, &tickets::forget("north")).unwrap()).is_empty());
+        assert!(matches!(tickets::delete(&granted, "north", false), Err(DeleteError::Granted)));
+        let deletion = tickets::delete(&granted, "north", true).unwrap();
+        assert!(all(&after(&granted, &deletion).unwrap()).is_empty());
     }
 }
