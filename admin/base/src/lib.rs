@@ -24,6 +24,7 @@ pub mod devices;
 pub mod error;
 pub mod exit;
 pub mod fence_targets;
+pub mod files;
 pub mod input;
 pub mod live;
 pub mod log;

@@ -8,15 +8,15 @@ use admin_ops::edit::refusal;
 use anyhow::{Context, bail, ensure};
 use membership_conf::{Config, Node, parse_named};
 
-use super::host;
+use crate::host;
 
 /// A new node, as `NAME=ADDRESS[,ADDRESS…]`; the address defaults to the name.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct NewNode {
-    pub(crate) name: String,
+pub struct NewNode {
+    pub name: String,
     addresses: Vec<String>,
     /// Whether this is a vote-only node.
-    pub(super) votes_only: bool,
+    pub votes_only: bool,
 }
 
 impl std::str::FromStr for NewNode {
@@ -40,7 +40,7 @@ impl std::str::FromStr for NewNode {
 
 impl NewNode {
     /// Whether `known` is the same node.
-    pub(super) fn is(&self, known: &Node) -> bool {
+    pub fn is(&self, known: &Node) -> bool {
         known.name.as_deref() == Some(&self.name)
             && known.addresses.values().eq(&self.addresses)
             && (known.votes_only || !self.votes_only)
@@ -63,7 +63,7 @@ fn block(node: &NewNode, id: u32) -> String {
 ///
 /// # Errors
 /// If the parser rejects the result.
-pub(super) fn new_file(cluster: &str, nodes: &[NewNode]) -> anyhow::Result<String> {
+pub fn new_file(cluster: &str, nodes: &[NewNode]) -> anyhow::Result<String> {
     check_value("the cluster name", cluster)?;
     let blocks: String = (1..).zip(nodes).map(|(id, node)| block(node, id)).collect();
     let two_node = if nodes.len() == 2 { TWO_NODE } else { "" };
@@ -101,7 +101,7 @@ fn check(text: &str) -> anyhow::Result<Config> {
 ///
 /// # Errors
 /// If the node already exists, or the result would be invalid.
-pub(super) fn with_node(text: &str, config: &Config, node: &NewNode) -> anyhow::Result<String> {
+pub fn with_node(text: &str, config: &Config, node: &NewNode) -> anyhow::Result<String> {
     if config.nodes.iter().any(|known| known.name.as_deref() == Some(&node.name)) {
         bail!("node {} already exists", node.name);
     }
@@ -125,7 +125,7 @@ pub(super) fn with_node(text: &str, config: &Config, node: &NewNode) -> anyhow::
 ///
 /// # Errors
 /// If there is no such node, or the result would be invalid.
-pub(super) fn without_node(text: &str, config: &Config, name: &str) -> anyhow::Result<String> {
+pub fn without_node(text: &str, config: &Config, name: &str) -> anyhow::Result<String> {
     let is_it = |node: &&Node| {
         node.name.as_deref() == Some(name) || node.addresses.values().any(|a| a == name)
     };
@@ -145,11 +145,7 @@ const LINKS: u8 = 8;
 ///
 /// # Errors
 /// If a node has no address, or the result would be invalid.
-pub(super) fn with_link(
-    text: &str,
-    config: &Config,
-    addresses: &[NewNode],
-) -> anyhow::Result<String> {
+pub fn with_link(text: &str, config: &Config, addresses: &[NewNode]) -> anyhow::Result<String> {
     let is_free = |link: &u8| config.nodes.iter().all(|node| !node.addresses.contains_key(link));
     let link = (0..LINKS).find(is_free);
     let link =
@@ -178,7 +174,7 @@ pub(super) fn with_link(
 ///
 /// # Errors
 /// If the link does not exist or is the only one.
-pub(super) fn without_link(text: &str, config: &Config, link: u8) -> anyhow::Result<String> {
+pub fn without_link(text: &str, config: &Config, link: u8) -> anyhow::Result<String> {
     let exists = config.nodes.iter().any(|node| node.addresses.contains_key(&link));
     ensure!(exists, "there is no link {link}");
     let says = |line: &str, key: &str, value: Option<&str>| {
@@ -207,20 +203,20 @@ fn checked(lines: String) -> anyhow::Result<String> {
 }
 
 /// Path of the quorum device section in the key table.
-pub(super) const DEVICE: &str = "quorum.device";
+pub const DEVICE: &str = "quorum.device";
 /// Path of the heuristics subsection.
-pub(super) const HEURISTICS: &str = "quorum.device.heuristics";
+pub const HEURISTICS: &str = "quorum.device.heuristics";
 
 /// A quorum device option; an empty value removes it.
 #[derive(Debug)]
-pub(super) struct DeviceOption {
-    pub(super) section: &'static str,
-    pub(super) name: String,
-    pub(super) value: String,
+pub struct DeviceOption {
+    pub section: &'static str,
+    pub name: String,
+    pub value: String,
 }
 
 impl DeviceOption {
-    pub(super) fn new(section: &'static str, name: &str, value: &str) -> DeviceOption {
+    pub fn new(section: &'static str, name: &str, value: &str) -> DeviceOption {
         DeviceOption { section, name: name.to_owned(), value: value.to_owned() }
     }
 }
@@ -229,7 +225,7 @@ impl DeviceOption {
 ///
 /// # Errors
 /// If the result would be invalid.
-pub(super) fn with_device(text: &str, options: &[DeviceOption]) -> anyhow::Result<String> {
+pub fn with_device(text: &str, options: &[DeviceOption]) -> anyhow::Result<String> {
     let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
     options.iter().try_for_each(|option| set(&mut lines, option))?;
     let text = settle(&lines.join("\n"), false)?;
@@ -244,7 +240,7 @@ pub(super) fn with_device(text: &str, options: &[DeviceOption]) -> anyhow::Resul
 ///
 /// # Errors
 /// If there is no device, or the result would be invalid.
-pub(super) fn without_device(text: &str, config: &Config) -> anyhow::Result<String> {
+pub fn without_device(text: &str, config: &Config) -> anyhow::Result<String> {
     let lines: Vec<&str> = text.lines().collect();
     let device = within(&lines, DEVICE).context("the file has no section 'device' in 'quorum'")?;
     let kept = [&lines[..device.start], &lines[device.end..]].concat();

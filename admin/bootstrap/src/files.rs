@@ -1,132 +1,108 @@
-//! Both sides of the transfer of the cluster configuration and key to a new node.
+//! This host's `corosync.conf` and key.
 
-use std::fs::{DirBuilder, File, OpenOptions};
-use std::io::{ErrorKind, IsTerminal, Write};
+use std::fs::{DirBuilder, File};
+use std::io::{ErrorKind, Write};
+use std::net::IpAddr;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 
+use admin_base::exit;
+use admin_base::files::write_atomically;
+use admin_ops::edit::refusal;
 use admin_ops::settings::CONF;
-use anyhow::{Context, bail, ensure};
-use clap::Args;
-use membership_conf::{Config, Node, parse_named};
+use anyhow::{Context, anyhow};
+use crm_settings::environment::Environment;
+use membership_conf::{Config, parse_named};
 
-use super::invitation::{Channel, Grant, Token};
-use super::{local, remote};
-use crate::{doctor, note, print_done};
+use crate::host::Host;
 
+/// Key size, the same as in `systole keygen`.
+const KEY_BYTES: usize = 256;
 /// The daemon's CIB directory.
 const CIB: &str = "/var/lib/pacemaker/cib";
 
-#[derive(Args)]
-pub(crate) struct Join {
-    /// The token; read from standard input if not given, so that other users cannot see it
-    token: Option<String>,
-    /// Check this machine, start the daemon and enable it at boot
-    #[arg(long, conflicts_with = "config")]
-    start: bool,
-    /// Replace the files of another cluster; its CIB is moved to a backup directory
-    #[arg(long)]
-    force: bool,
-    /// The file to write; the key is written next to it
-    #[arg(long, default_value = CONF)]
-    config: PathBuf,
+pub fn key_of(file: &Path, config: &Config) -> PathBuf {
+    config.totem.keyfile.as_ref().map_or_else(|| file.with_file_name("authkey"), PathBuf::from)
 }
 
-/// Fetches this node's files from a member.
-pub(super) fn join(verb: &Join, json: bool) -> anyhow::Result<()> {
-    let running = crm_ipc::Client::connect().is_ok();
-    ensure!(!running, "this node is already in a cluster: its daemon is running");
-    ensure_unused()?;
-    let shown = verb.config.display();
-    ensure!(
-        verb.force || !local::belongs_to_a_cluster(&verb.config),
-        "{shown} exists, so this node may belong to another cluster; use --force to replace it and \
-         the key"
-    );
-    let token = match &verb.token {
-        Some(token) => token.clone(),
-        None => {
-            // Do not prompt in non-interactive JSON mode.
-            if !json || std::io::stdin().is_terminal() {
-                complain!("Token:");
-            }
-            let mut line = String::new();
-            std::io::stdin().read_line(&mut line).context("cannot read the token")?;
-            line
-        }
+/// The local node name, determined without the daemon.
+pub fn local_node_name() -> String {
+    let config = read(Path::new(CONF)).ok().map(|(_, config)| config);
+    let host = Host::here();
+    host.node_name(config.as_ref()).to_owned()
+}
+
+/// Whether the file exists and is not just the example from Debian's Corosync package.
+pub fn belongs_to_a_cluster(file: &Path) -> bool {
+    let is_example = |config: &Config| {
+        let mut addresses = config.nodes.iter().flat_map(|node| node.addresses.values());
+        addresses.all(|address| address.parse().is_ok_and(|ip: IpAddr| ip.is_loopback()))
     };
-    let token: Token = token.parse()?;
-    let mut member = Channel::connect(&token)?;
-    let granted: Result<Grant, String> = member.receive().context("the member did not respond")?;
-    let grant = granted.map_err(|reason| anyhow::anyhow!("the cluster refused: {reason}"))?;
-    let Some(conf) = &grant.conf else {
-        return remote::join(&mut member, &grant, verb.start, json);
-    };
-    let written = write_files(&verb.config, conf, grant.key.as_deref(), json);
-    member.send(&written.as_ref().map(|_| ()).map_err(|error| format!("{error:#}")))?;
-    let config = written?;
-    let is_own = |node: &&Node| node.name.as_deref() == Some(&grant.name);
-    let only_votes = config.nodes.iter().find(is_own).is_some_and(|node| node.votes_only);
-    let cluster = config.totem.cluster_name;
-    let mut text = format!("This node is configured as {} of cluster {cluster}.", grant.name);
-    if !verb.start {
-        text += " To start it now and at boot:\n  systole cluster enable\n  systole cluster start";
-        if !only_votes {
-            text += "\nThen create a fence device for it: systole stonith create --help";
-        }
+    file.exists() && !read(file).is_ok_and(|(_, config)| is_example(&config))
+}
+
+pub fn read(file: &Path) -> anyhow::Result<(String, Config)> {
+    let shown = file.display().to_string();
+    let text = text_files::read(file).map_err(|error| {
+        refusal(exit::DATAERR, error.or_create("create it with 'systole cluster setup'"))
+    })?;
+    let config = parse_named(&shown, &text)?;
+    Ok((text, config))
+}
+
+/// Replaces the file atomically.
+pub fn write(file: &Path, content: impl AsRef<[u8]>) -> anyhow::Result<()> {
+    let what = || format!("cannot write {}", file.display());
+    // Preserve symbolic links.
+    let file = &file.canonicalize().unwrap_or_else(|_| file.to_owned());
+    let directory = file.parent().with_context(what)?;
+    std::fs::create_dir_all(directory).with_context(what)?;
+    let new = file.with_extension("conf.new");
+    let mut out = File::create(&new).with_context(what)?;
+    if let Ok(old) = file.metadata() {
+        // Only root can chown; ignore the error so that other users can still edit the file.
+        let _ = fchown(&out, Some(old.uid()), Some(old.gid()));
+        out.set_permissions(old.permissions()).with_context(what)?;
     }
-    print_done(json, "configured", &[&grant.name], &text);
-    if verb.start { local::check_and_start(json) } else { Ok(()) }
+    out.write_all(content.as_ref()).and_then(|()| out.sync_all()).with_context(what)?;
+    std::fs::rename(&new, file).with_context(what)
 }
 
-/// Bundles `conf` and its key for the node.
-pub(super) fn grant(node: &str, conf: String) -> anyhow::Result<Grant> {
-    let config = parse_named(CONF, &conf)?;
-    let key = config.totem.encrypted.then(|| local::key_of(Path::new(CONF), &config));
-    let read = |key: PathBuf| {
-        std::fs::read(&key).with_context(|| format!("cannot read {}", key.display()))
-    };
-    Ok(Grant { name: node.to_owned(), conf: Some(conf), key: key.map(read).transpose()? })
+pub(crate) fn random<const N: usize>() -> anyhow::Result<[u8; N]> {
+    let mut bytes = [0; N];
+    getrandom::fill(&mut bytes)
+        .map_err(|error| anyhow!("cannot generate random numbers: {error}"))?;
+    Ok(bytes)
 }
 
-/// Sends a new node its files, or the reason for refusal.
-pub(super) fn send_grant(
-    guest: &mut Channel,
-    granted: anyhow::Result<Grant>,
-) -> anyhow::Result<()> {
-    guest.send(&granted.as_ref().map_err(|error| format!("{error:#}")))?;
-    let name = granted?.name;
-    let again = "the node may not have received its files; run the command again";
-    let written: Result<(), String> = guest.receive().context(again)?;
-    if let Err(reason) = written {
-        bail!("{name} could not write its files: {reason}\n{again}");
-    }
-    Ok(())
+pub fn new_key() -> anyhow::Result<[u8; KEY_BYTES]> {
+    random()
 }
 
-/// Refuses to replace files that another cluster manager is using.
-pub(super) fn ensure_unused() -> anyhow::Result<()> {
-    let running = doctor::others();
-    ensure!(
-        running.is_empty(),
-        "this host is in another cluster: {} is running. Stop it first, and remove its package or \
-         disable its unit",
-        running.join(", ")
-    );
-    Ok(())
+/// Path of the key for remote nodes, from `PCMK_authkey_location`.
+pub fn remote_key_file() -> anyhow::Result<PathBuf> {
+    let environment = Environment::from_files(text_files::read_optional)?;
+    Ok(environment.get("PCMK_authkey_location").unwrap_or("/etc/pacemaker/authkey").into())
 }
 
-/// Makes this host part of a cluster.
-pub(super) fn write_files(
+/// Writes a key so that only the owner can ever read it.
+pub fn write_key(path: &Path, key: &[u8]) -> anyhow::Result<()> {
+    std::fs::create_dir_all(path.parent().unwrap_or(Path::new("/")))
+        .and_then(|()| write_atomically(path, key, 0o400))
+        .with_context(|| format!("cannot write {}", path.display()))
+}
+
+/// Makes this host part of a cluster. `note` receives a message if another cluster's CIB is moved away.
+pub fn install(
     file: &Path,
     conf: &str,
     key: Option<&[u8]>,
-    json: bool,
+    note: impl FnOnce(&str),
 ) -> anyhow::Result<Config> {
     // Files in any other location are not used by the local daemon.
     let cib = (file == Path::new(CONF)).then_some(Path::new(CIB));
-    replace_files(file, cib, conf, key, json)
+    replace_files(file, cib, conf, key, note)
 }
 
 /// Backs up the CIB if it may belong to another cluster. If that cluster had more views, the members would
@@ -137,26 +113,26 @@ fn replace_files(
     cib: Option<&Path>,
     conf: &str,
     key: Option<&[u8]>,
-    json: bool,
+    note: impl FnOnce(&str),
 ) -> anyhow::Result<Config> {
     let config = parse_named("the cluster's corosync.conf", conf)?;
     if let Some(state_dir) = cib.and_then(Path::parent) {
         crm_stored::STATE.check(state_dir)?;
     }
-    let path = local::key_of(file, &config);
+    let path = key_of(file, &config);
     let was_in_it = key.is_some() && std::fs::read(&path).ok().as_deref() == key;
     if let Some(cib) = cib.filter(|_| !was_in_it) {
         let kept = move_to_backup(cib);
         let kept = kept.with_context(|| format!("cannot move the CIB in {}", cib.display()))?;
         if let Some(kept) = kept {
             let kept = kept.display();
-            note(json, &format!("This host had the CIB of another cluster. It is now in {kept}."));
+            note(&format!("This host had the CIB of another cluster. It is now in {kept}."));
         }
     }
     if let Some(key) = key {
-        write_key(&path, key).with_context(|| format!("cannot write {}", path.display()))?;
+        write_key(&path, key)?;
     }
-    local::write(file, conf)?;
+    write(file, conf)?;
     Ok(config)
 }
 
@@ -188,29 +164,12 @@ fn move_to_backup(directory: &Path) -> std::io::Result<Option<PathBuf>> {
     Ok(Some(to))
 }
 
-/// Writes the key so that only the owner can ever read it.
-pub(super) fn write_key(path: &Path, key: &[u8]) -> std::io::Result<()> {
-    let directory = path.parent().unwrap_or(Path::new("/"));
-    std::fs::create_dir_all(directory)?;
-    let new = path.with_extension("new");
-    if let Err(error) = std::fs::remove_file(&new)
-        && error.kind() != ErrorKind::NotFound
-    {
-        return Err(error);
-    }
-    let mut out = OpenOptions::new().write(true).create_new(true).mode(0o400).open(&new)?;
-    out.write_all(key)?;
-    out.sync_all()?;
-    std::fs::rename(&new, path)?;
-    File::open(directory)?.sync_all()
-}
-
 #[cfg(test)]
 mod tests {
     use std::fs;
 
-    use super::super::conf::new_file;
     use super::*;
+    use crate::conf::new_file;
 
     #[test]
     fn join_does_not_reuse_cib_or_key_of_another_cluster() {
@@ -223,7 +182,7 @@ mod tests {
         fs::write(root.join("authkey"), "old").unwrap();
         let nodes = ["a=192.0.2.1", "b=192.0.2.2"].map(|node| node.parse().unwrap());
         let conf = new_file("new", &nodes).unwrap();
-        let join = || replace_files(&file, Some(&cib), &conf, Some(b"new"), false).unwrap();
+        let join = || replace_files(&file, Some(&cib), &conf, Some(b"new"), |_| ()).unwrap();
         let names = |directory: &Path| {
             let entries = fs::read_dir(directory).unwrap();
             let mut names: Vec<_> = entries.map(|entry| entry.unwrap().file_name()).collect();
@@ -233,7 +192,7 @@ mod tests {
         // Data in a newer format is not moved, and the key is unchanged.
         let marker = root.join(crm_stored::STATE.marker);
         fs::write(&marker, "99\n").unwrap();
-        let refused = replace_files(&file, Some(&cib), &conf, Some(b"new"), false);
+        let refused = replace_files(&file, Some(&cib), &conf, Some(b"new"), |_| ());
         assert!(refused.is_err_and(|error| error.to_string().contains("format version 99")));
         assert_eq!(names(&cib).len(), 4);
         assert_eq!(fs::read(root.join("authkey")).unwrap(), b"old");

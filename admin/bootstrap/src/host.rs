@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 
 /// A host's self-reported name and addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Host {
-    pub(super) name: String,
-    pub(super) addresses: Vec<IpAddr>,
+pub struct Host {
+    pub name: String,
+    pub addresses: Vec<IpAddr>,
 }
 
 impl Host {
     /// The local host.
-    pub(super) fn here() -> Host {
+    pub fn here() -> Host {
         let name = nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned();
         let interfaces = nix::ifaddrs::getifaddrs().into_iter().flatten();
         let addresses = interfaces.filter_map(|interface| {
@@ -27,7 +27,7 @@ impl Host {
     }
 
     /// Finds the node with this host's name, or else one of its addresses. The daemon uses the same rule.
-    pub(super) fn find_node<'a>(&self, config: &'a Config) -> Option<&'a Node> {
+    pub fn find_node<'a>(&self, config: &'a Config) -> Option<&'a Node> {
         let short = self.name.split('.').next().unwrap_or_default();
         let named = |name: &str| config.nodes.iter().find(|n| n.name.as_deref() == Some(name));
         let has = |address: &String| {
@@ -39,14 +39,14 @@ impl Host {
     }
 
     /// The name of the matching node, or else the host name.
-    pub(super) fn node_name<'a>(&'a self, config: Option<&'a Config>) -> &'a str {
+    pub fn node_name<'a>(&'a self, config: Option<&'a Config>) -> &'a str {
         let node = config.and_then(|config| self.find_node(config));
         node.map_or(self.name.as_str(), name)
     }
 }
 
-/// The name of a node written by [`super::conf::new_file`], which names every node.
-pub(super) fn name(node: &Node) -> &str {
+/// The name of a node written by [`crate::conf::new_file`], which names every node.
+pub fn name(node: &Node) -> &str {
     node.name.as_deref().or(node.addresses.values().next().map(String::as_str)).unwrap_or_default()
 }
 

@@ -14,12 +14,13 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use snow::{Builder, HandshakeState, TransportState};
 
-use super::host::Host;
+use crate::files::random;
+use crate::host::Host;
 
 const PATTERN: &str = "Noise_NNpsk0_25519_ChaChaPoly_SHA256";
 /// Both sides must use the same protocol version.
@@ -46,7 +47,7 @@ const QUEUED_NODES_MAX: usize = 16;
 
 /// The join token that the operator enters on the new node.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Token {
+pub struct Token {
     secret: [u8; 32],
     member: SocketAddr,
 }
@@ -76,13 +77,13 @@ impl FromStr for Token {
 
 /// The payload that the member sends to the new node.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Grant {
+pub struct Grant {
     /// The new node's name.
-    pub(super) name: String,
+    pub name: String,
     /// The text of `corosync.conf`; `None` for a remote node.
-    pub(super) conf: Option<String>,
+    pub conf: Option<String>,
     /// Contents of the key file, if any: the cluster key or the remote node key.
-    pub(super) key: Option<Vec<u8>>,
+    pub key: Option<Vec<u8>>,
 }
 
 /// A connection with one deadline for the whole handshake: a per-read timeout would let an unauthenticated
@@ -120,14 +121,14 @@ impl Read for DeadlineStream {
 }
 
 /// An encrypted connection, mutually authenticated by the token.
-pub(super) struct Channel {
+pub struct Channel {
     stream: DeadlineStream,
     noise: TransportState,
 }
 
 impl Channel {
     /// Connects to the member specified in the token.
-    pub(super) fn connect(token: &Token) -> anyhow::Result<Channel> {
+    pub fn connect(token: &Token) -> anyhow::Result<Channel> {
         let until = Instant::now() + CONNECT_TIMEOUT;
         let mut stream = loop {
             let stream =
@@ -171,7 +172,7 @@ impl Channel {
     }
 
     /// Sends a value, in as many frames as it needs.
-    pub(super) fn send(&mut self, value: &impl Serialize) -> anyhow::Result<()> {
+    pub fn send(&mut self, value: &impl Serialize) -> anyhow::Result<()> {
         let bytes = serde_json::to_vec(value)?;
         ensure!(
             bytes.len() <= MESSAGE_MAX,
@@ -187,7 +188,7 @@ impl Channel {
         Ok(())
     }
 
-    pub(super) fn receive<T: DeserializeOwned>(&mut self) -> anyhow::Result<T> {
+    pub fn receive<T: DeserializeOwned>(&mut self) -> anyhow::Result<T> {
         let mut bytes = Vec::new();
         loop {
             let frame = read_frame(&mut self.stream)?;
@@ -239,28 +240,25 @@ fn read_frame(stream: &mut DeadlineStream) -> anyhow::Result<Vec<u8>> {
 }
 
 /// An open invitation; closed on drop.
-pub(super) struct Invitation {
-    pub(super) token: Token,
+pub struct Invitation {
+    pub token: Token,
     guests: Receiver<(Channel, Host)>,
     over: Arc<AtomicBool>,
 }
 
 /// How many nodes may use a token.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum TokenUses {
+pub enum TokenUses {
     One,
     Many,
 }
 
 impl Invitation {
     /// Listens for new nodes at this address; port 0 lets the system choose.
-    pub(super) fn open(at: SocketAddr, expected: TokenUses) -> anyhow::Result<Invitation> {
+    pub fn open(at: SocketAddr, expected: TokenUses) -> anyhow::Result<Invitation> {
         let listener = TcpListener::bind(at)
             .with_context(|| format!("cannot listen at {at}; choose another port with --port"))?;
-        let mut secret = [0; 32];
-        if let Err(error) = getrandom::fill(&mut secret) {
-            bail!("cannot generate random numbers: {error}");
-        }
+        let secret = random()?;
         let token = Token { secret, member: listener.local_addr()? };
         let (sender, guests) = sync_channel(QUEUED_NODES_MAX);
         let over = Arc::new(AtomicBool::new(false));
@@ -271,14 +269,8 @@ impl Invitation {
         Ok(Invitation { token, guests, over })
     }
 
-    /// Prints the token and the names of the new nodes as one line of JSON.
-    pub(super) fn print(&self, nodes: &[&str], minutes: u64) {
-        let token = self.token.to_string();
-        outln!("{}", serde_json::json!({ "token": token, "nodes": nodes, "minutes": minutes }));
-    }
-
     /// Waits for a new node.
-    pub(super) fn wait(&self, until: Instant) -> Option<(Channel, Host)> {
+    pub fn wait(&self, until: Instant) -> Option<(Channel, Host)> {
         self.guests.recv_timeout(until.saturating_duration_since(Instant::now())).ok()
     }
 }

@@ -18,12 +18,11 @@ use std::path::{Path, PathBuf};
 use admin_ops::edit::xml_id;
 use anyhow::{Context, anyhow, ensure};
 use cib_xml::{Node, NodeId};
-use clap::ValueEnum;
 use service::Service;
 use variables::{Values, Variables};
 
 use super::file;
-use super::found::{ImportState, REPLICAS_MAX};
+use super::state::{ImportState, REPLICAS_MAX};
 use super::yaml::{self, YamlNode};
 
 /// Private directory for container environment and command files.
@@ -33,21 +32,17 @@ const NAME_MAX: usize = 128;
 /// Advice for a file that references other Compose files.
 const ONE_FILE: &str = "merge the files with 'docker compose config' and import the result";
 
-#[derive(clap::Args)]
-pub(crate) struct Options {
-    /// For a Compose file: the container engine
-    #[arg(long, value_enum, default_value_t = Engine::Podman)]
-    engine: Engine,
-    /// For a Compose file: the directory for named volumes, on storage that moves with the services
-    #[arg(long, value_name = "DIRECTORY", default_value = "/srv")]
-    volumes: PathBuf,
-    /// For a Compose file: the prefix of all names (default: as chosen by Compose)
-    #[arg(long, value_name = "NAME")]
-    project: Option<String>,
+/// Options for a Compose file.
+pub struct Options {
+    pub engine: Engine,
+    /// The directory for named volumes.
+    pub volumes: PathBuf,
+    /// The prefix of all names; by default, as chosen by Compose.
+    pub project: Option<String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Engine {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Engine {
     Podman,
     Docker,
 }

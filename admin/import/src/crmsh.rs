@@ -15,9 +15,9 @@ mod tests;
 use anyhow::{anyhow, bail, ensure};
 
 use super::agents::Agents;
-use super::found::ImportState;
 use super::shell::{self, COMMANDS_MAX, Call, Input};
-use super::words::{Hash, Words, one_of, split};
+use super::state::ImportState;
+use super::words::{Dialect, Words, one_of, split};
 
 /// Definition keywords, in the order in which definitions are applied.
 const DEFINITIONS: [&[&str]; 6] = [
@@ -56,7 +56,7 @@ struct Reader<'a> {
     waiting: Vec<Statement>,
 }
 
-/// `text` has been [repaired](super::pasted::repaired).
+/// `text` has been [repaired](super::repair::repaired).
 pub(super) fn read(found: &mut ImportState, text: &str, agents: &Agents) -> anyhow::Result<()> {
     let mut reader = Reader { agents, waiting: Vec::new() };
     let are_commands = text.lines().any(|line| {
@@ -115,7 +115,7 @@ fn statements<'a>(
         }
         count += 1;
         ensure!(count <= COMMANDS_MAX, "the file has more than {COMMANDS_MAX} statements");
-        match split(&text, Hash::Comment) {
+        match split(&text, Dialect::Crm) {
             Ok(words) => all.push(Statement { line, words }),
             Err(why) => {
                 let begin: Vec<String> =
@@ -167,7 +167,7 @@ impl Reader<'_> {
             _ if !call.input.is_empty() => anyhow!("this command does not read a here-document"),
             _ => match split(
                 &rest.iter().map(|word| requoted(word)).collect::<Vec<_>>().join(" "),
-                Hash::Word,
+                Dialect::Plain,
             ) {
                 Ok(words) => {
                     self.load(found);

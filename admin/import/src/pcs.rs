@@ -15,13 +15,13 @@ use anyhow::{Context, bail, ensure};
 use cib_xml::Node;
 
 use super::agents::Agents;
-use super::found::ImportState;
 use super::shell::{self, Input};
+use super::state::ImportState;
 use super::words::{Words, is_pair, name_of, shown};
 use flags::Flags;
 pub(super) use resources::bundle;
 
-/// `text` has been [repaired](super::pasted::repaired).
+/// `text` has been [repaired](super::repair::repaired).
 pub(super) fn read(found: &mut ImportState, text: &str, agents: &mut Agents) -> anyhow::Result<()> {
     found.replaces = false;
     shell::follow(

@@ -17,7 +17,7 @@ use anyhow::{Context, bail};
 use cib_xml::NodeId;
 use lines::{Line, pairs};
 
-use super::found::{ImportState, role};
+use super::state::{ImportState, role};
 
 /// Section headers that are always present, and resource lines from 'pcs resource config'.
 const MARKS: [&str; 8] = [

@@ -8,7 +8,7 @@ mod lexer;
 
 use anyhow::{anyhow, ensure};
 
-use super::found::ImportState;
+use super::state::ImportState;
 use expand::Variables;
 pub(super) use lexer::{COMMANDS_MAX, leading_name};
 use lexer::{ControlOperator, Piece, SimpleCommand, Word, bare};

@@ -30,7 +30,7 @@ const FOREIGN: [&str; 6] = ["acl_target", "acl_user", "node", "obj_ref", "resour
 pub(super) const REFERENCES: [&str; 4] = ["rsc", "with-rsc", "first", "then"];
 
 /// The cluster's CIB with the imported statements applied.
-pub(super) struct ImportState {
+pub struct ImportState {
     pub(super) doc: Doc,
     configuration: NodeId,
     /// Elements from this index on come from the file.
@@ -53,21 +53,21 @@ pub(super) struct ImportState {
     /// Nodes mentioned in the file.
     pub(super) nodes: Vec<String>,
     /// Warnings about skipped or altered input.
-    pub(super) notes: Vec<String>,
+    pub notes: Vec<String>,
     /// Files that the resources need, to be written locally with owner-only access.
-    pub(super) files: Vec<(PathBuf, String)>,
+    pub files: Vec<(PathBuf, String)>,
     /// Follow-up steps for the user.
-    pub(super) steps: Vec<String>,
+    pub steps: Vec<String>,
 }
 
 impl ImportState {
     /// Starts with an empty configuration. Undefined references are not checked.
-    pub(super) fn without_cluster() -> ImportState {
+    pub fn without_cluster() -> ImportState {
         ImportState::new(cib_store::empty_cib(), None)
     }
 
     /// Starts with the CIB of a cluster.
-    pub(super) fn in_cluster(cib: &Doc, info: Info) -> ImportState {
+    pub fn in_cluster(cib: &Doc, info: Info) -> ImportState {
         ImportState::new(cib.clone(), Some(info))
     }
 
@@ -417,7 +417,7 @@ impl ImportState {
     }
 
     /// Finalizes the CIB. `before` is the cluster's current CIB.
-    pub(super) fn finish(&mut self, before: Option<&Doc>) -> anyhow::Result<Doc> {
+    pub fn finish(&mut self, before: Option<&Doc>) -> anyhow::Result<Doc> {
         self.ensure_in_time()?;
         self.uncover(before);
         self.check_nodes();

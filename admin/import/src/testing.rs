@@ -3,7 +3,7 @@
 use cib_xml::{Doc, Style};
 use crm_api::Info;
 
-use super::found::ImportState;
+use super::state::ImportState;
 
 /// Two nodes, a group with two members, a standalone resource, a constraint, a fencing level and defaults.
 const CLUSTER: &str = r#"<cib validate-with="pacemaker-3.9" admin_epoch="0" epoch="1" num_updates="0"><configuration>
@@ -89,7 +89,7 @@ impl Imported {
     pub(super) fn members(&self, id: Option<&str>) -> Vec<&str> {
         let all = admin_ops::resource::resources(&self.doc).unwrap();
         let outer = id.map_or(all, |id| all.find_id(id).unwrap());
-        super::found::members(outer).iter().filter_map(|id| self.doc.node(*id).attr("id")).collect()
+        super::state::members(outer).iter().filter_map(|id| self.doc.node(*id).attr("id")).collect()
     }
 }
 

@@ -1,16 +1,21 @@
 //! The tokens of a statement.
 //!
-//! A parser can only consume tokens from the front, and [`Found::statement`](super::found::Found::statement)
+//! A parser can only consume tokens from the front, and [`ImportState::statement`](crate::ImportState::statement)
 //! rejects a statement with leftover tokens, so an unknown token cannot be dropped silently.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Context, bail, ensure};
+pub(super) use text_words::Dialect;
 
 /// Maximum number of words per statement.
 pub(super) const WORDS_MAX: usize = 10_000;
 /// Maximum characters of a word shown in a message.
 const SHOWN_MAX: usize = 60;
+
+/// The operators in the conditions of rules, and the types that they can compare.
+pub(super) const COMPARISONS: [&str; 6] = ["lt", "gt", "lte", "gte", "eq", "ne"];
+pub(super) const TYPES: [&str; 4] = ["string", "integer", "number", "version"];
 
 /// The words that have not been consumed yet.
 pub(super) struct Words<'a> {
@@ -115,46 +120,10 @@ pub(super) fn shown(word: &str) -> String {
     if begin.len() < word.len() { begin + "…" } else { begin }
 }
 
-/// The meaning of a standalone `#`.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Hash {
-    Comment,
-    Word,
-}
-
-/// Splits at white space and removes quotes and backslashes, as crmsh and Compose do. Unlike in a shell, no
-/// other character is special.
-pub(super) fn split(text: &str, hash: Hash) -> anyhow::Result<Vec<String>> {
-    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
-    let mut chars = text.chars().peekable();
-    while let Some(c) = chars.next() {
-        match (quote, c) {
-            (Some(end), _) if c == end => quote = None,
-            (Some('"'), '\\') => {
-                let escaped = chars.next_if(|next| matches!(next, '"' | '\\'));
-                word.get_or_insert_default().push(escaped.unwrap_or(c));
-            }
-            (None, '\\') => word.get_or_insert_default().push(chars.next().unwrap_or(c)),
-            (None, '"' | '\'') => {
-                quote = Some(c);
-                word.get_or_insert_default();
-            }
-            (None, '#')
-                if hash == Hash::Comment
-                    && word.is_none()
-                    && chars.peek().is_none_or(char::is_ascii_whitespace) =>
-            {
-                break;
-            }
-            (None, _) if c.is_ascii_whitespace() => {
-                words.extend(word.take());
-                ensure!(words.len() <= WORDS_MAX, "the statement has more than {WORDS_MAX} words");
-            }
-            _ => word.get_or_insert_default().push(c),
-        }
-    }
-    ensure!(quote.is_none(), "a quotation mark is not closed");
-    words.extend(word);
+/// Splits a statement into words.
+pub(super) fn split(text: &str, dialect: Dialect) -> anyhow::Result<Vec<String>> {
+    let words = text_words::split(text, dialect).context("a quotation mark is not closed")?;
+    ensure!(words.len() <= WORDS_MAX, "the statement has more than {WORDS_MAX} words");
     Ok(words)
 }
 
@@ -164,10 +133,10 @@ mod tests {
 
     #[test]
     fn quotes_and_backslashes_are_removed() {
-        let words = split(r#"a="say \"b c\" d:\e \\" 'x "y\' f\ g #uname '' # z"#, Hash::Comment);
+        let words = split(r#"a="say \"b c\" d:\e \\" 'x "y\' f\ g #uname '' # z"#, Dialect::Crm);
         assert_eq!(words.unwrap(), [r#"a=say "b c" d:\e \"#, "x \"y\\", "f g", "#uname", ""]);
-        assert_eq!(split("run #1 # x", Hash::Word).unwrap(), ["run", "#1", "#", "x"]);
-        assert!(split("a 'b", Hash::Word).is_err());
+        assert_eq!(split("run #1 # x", Dialect::Plain).unwrap(), ["run", "#1", "#", "x"]);
+        assert!(split("a 'b", Dialect::Plain).is_err());
     }
 
     #[test]

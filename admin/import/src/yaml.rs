@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context, bail, ensure};
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Tag};
 
-use super::pasted::{is_typographic_quote, is_unusual_space};
+use super::repair::{is_typographic_quote, is_unusual_space};
 
 /// Maximum number of nodes in a file, after alias expansion.
 const PARTS_MAX: usize = 100_000;

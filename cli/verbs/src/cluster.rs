@@ -3,13 +3,13 @@
 mod conf;
 pub(crate) mod device;
 mod fences;
-mod host;
 mod invitation;
 mod join;
 mod link;
 mod local;
 mod node;
 mod remote;
+mod service;
 mod setup;
 mod stop;
 mod watch;
@@ -17,11 +17,8 @@ mod watch;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use admin_ops::disruption;
 use admin_ops::verify::Findings;
-use anyhow::bail;
 use clap::Subcommand;
-use crm_api::{Request, Response};
 use serde::Serialize;
 
 use crate::cib::read_cib;
@@ -106,58 +103,18 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
     match verb {
         Verb::Status => status(session).map(|_| ()),
         Verb::Stop(args) => {
-            local::refuse_all(args.all)?;
-            ensure_may_leave(session, None)?;
+            service::refuse_all(args.all)?;
+            stop::ensure_may_leave(session, None)?;
             stop::run(session, &args, &crm_ipc::socket_path())
         }
-        Verb::Reload => reload(session, None, false, ""),
-        Verb::Rekey => reload(session, None, true, ""),
+        Verb::Reload => conf::reload(session, None, false, ""),
+        Verb::Rekey => conf::reload(session, None, true, ""),
         Verb::Watch => watch::run(session),
         Verb::Verify { .. } => verify::run(session, &verify::Args::default()).map(|_| ()),
         Verb::Node(verb) => node::run(session, verb),
         Verb::Link(verb) => link::run(session, &verb),
         Verb::Local(verb) => local::run(verb, session.json),
     }
-}
-
-/// Fails if stopping `node` (default: the local node) would violate a hold or disruption limit.
-fn ensure_may_leave(session: &Session, node: Option<&str>) -> anyhow::Result<()> {
-    if session.force || !session.is_live() {
-        return Ok(());
-    }
-    // Use a separate connection: a timeout breaks it, and the node must still be able to leave.
-    let Ok(mut other) = Session::connect(session.json) else { return Ok(()) };
-    disruption::ensure_may_leave(&mut other, node)
-}
-
-/// Reloads corosync.conf in the running cluster. With `text` or `new_key`, all members replace their file.
-/// Lists offline nodes other than `newcomer`, because they need the new files.
-fn reload(
-    session: &mut Session,
-    text: Option<String>,
-    new_key: bool,
-    newcomer: &str,
-) -> anyhow::Result<()> {
-    let Response::Reloaded(changes) = session.ask(Request::Reload { text, new_key })? else {
-        bail!("unexpected response from the daemon");
-    };
-    if session.json {
-        print_json(&serde_json::json!({ "changes": changes }));
-        return Ok(());
-    }
-    match changes.is_empty() {
-        true => outln!("All members have loaded corosync.conf; nothing has changed."),
-        false => outln!("All members have loaded corosync.conf:"),
-    }
-    changes.iter().for_each(|change| outln!("  {change}"));
-    let absent = session.info()?.nodes.into_iter().filter(|(_, _, member)| !member);
-    for (_, name, _) in absent.filter(|node| !changes.is_empty() && node.1 != newcomer) {
-        outln!(
-            "{name} is not a member. Update its files before starting it: copy them, or run 'systole \
-             cluster node add {name} ADDRESS'."
-        );
-    }
-    Ok(())
 }
 
 /// Shows members, votes and links. The exit status reflects quorum, like `corosync-quorumtool -s`.

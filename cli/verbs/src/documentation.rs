@@ -12,7 +12,6 @@ use clap::error::ErrorKind;
 use cli_tools::{TABLE, args};
 
 use crate::command;
-use crate::words::script;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
@@ -84,7 +83,7 @@ fn anchor(heading: &str) -> String {
 
 /// The commands of a shell script, each as its words.
 fn commands(text: &str) -> Vec<Vec<String>> {
-    script(text).commands.into_iter().map(|command| command.words).collect()
+    text_words::script(text, text_words::Dialect::Shell).commands
 }
 
 /// Agents of other packages, as far as they are installed. Those that are built in cannot be asked:

@@ -74,7 +74,6 @@ mod ticket;
 mod tool_tables;
 mod verify;
 mod web;
-mod words;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};

@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::Value;
 
 /// Crates without clock, socket, file, environment or randomness of their own.
-const PURE: [&str; 26] = [
+const PURE: [&str; 27] = [
     "cib-model",
     "cib-schema",
     "cib-store",
@@ -34,6 +34,7 @@ const PURE: [&str; 26] = [
     "membership-synchrony",
     "membership-totem",
     "text-base",
+    "text-words",
 ];
 
 /// External crates that pure crates may use: data and computation only.

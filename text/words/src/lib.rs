@@ -1,105 +1,104 @@
-//! Splits text into commands and words as a shell does, without expanding anything.
+//! Splits text into words and removes quotes and backslashes, without expanding anything.
 
-/// A command of a script.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Command {
-    /// Starting line, 1-based.
-    pub(crate) line: usize,
-    pub(crate) words: Vec<String>,
-    /// A shell would perform variable or command substitution.
-    pub(crate) expands: bool,
+#![forbid(unsafe_code)]
+
+/// The variants of shell-style quoting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dialect {
+    /// A POSIX shell: `#` begins a comment, and a newline or one of `|&;<>()` ends a command.
+    Shell,
+    /// Compose and pcs: only white space, quotes and backslashes are special.
+    Plain,
+    /// As `Plain`, but a standalone `#` begins a comment.
+    Crm,
+    /// Parameters of agents: as `Plain`, but a backslash escapes any character, even in double quotes.
+    Parameter,
 }
 
-/// A tokenized script.
-#[derive(Debug, Default)]
-pub(crate) struct Script {
-    pub(crate) commands: Vec<Command>,
-    /// 1-based line of an unterminated quote; the remaining text is in the last word.
-    pub(crate) open_quote: Option<usize>,
+/// The result of splitting.
+#[derive(Debug)]
+pub struct Script {
+    /// The words of each command. Only a shell has more than one; the file of a redirection counts as one.
+    pub commands: Vec<Vec<String>>,
+    /// False if the text ends within a quotation, or a parameter ends with a backslash.
+    pub is_complete: bool,
 }
 
-/// Splits a script. The file of a redirection counts as another command.
-pub(crate) fn script(text: &str) -> Script {
-    let mut commands = vec![Command::default()];
-    let mut word: Option<String> = None;
-    let (mut quote, mut line) = (None, 1);
-    let mut chars = text.chars();
+pub fn script(text: &str, dialect: Dialect) -> Script {
+    let (mut commands, mut words, mut word) = (Vec::new(), Vec::new(), None::<String>);
+    let (mut quote, mut has_open_escape) = (None, false);
+    let is_shell = dialect == Dialect::Shell;
+    let is_escaped_in_quotes = |c: &char| match dialect {
+        Dialect::Shell => "$`\"\\\n".contains(*c),
+        Dialect::Plain | Dialect::Crm => "\"\\".contains(*c),
+        Dialect::Parameter => true,
+    };
+    let is_space =
+        |c: char| c.is_ascii_whitespace() || dialect == Dialect::Parameter && c.is_whitespace();
+    let mut chars = text.chars().peekable();
     while let Some(c) = chars.next() {
-        let begun = line;
-        line += usize::from(c == '\n');
+        let is_alone = chars.peek().is_none_or(char::is_ascii_whitespace);
         match (quote, c) {
-            (Some((end, _)), _) if c == end => quote = None,
-            (None | Some(('"', _)), '\\') => {
-                let next = chars.next();
-                line += usize::from(next == Some('\n'));
-                // Within quotes, a backslash escapes only these characters.
-                let stays = quote.is_some() && !next.is_some_and(|next| "$`\"\\\n".contains(next));
-                let next = next.filter(|next| *next != '\n');
-                let kept = stays.then_some('\\').into_iter().chain(next);
-                kept.for_each(|c| word.get_or_insert_default().push(c));
+            (Some(end), _) if c == end => quote = None,
+            (None | Some('"'), '\\') => {
+                let escaped = chars.next_if(|next| quote.is_none() || is_escaped_in_quotes(next));
+                has_open_escape = dialect == Dialect::Parameter && escaped.is_none();
+                if !(is_shell && escaped == Some('\n')) {
+                    word.get_or_insert_default().push(escaped.unwrap_or(c));
+                }
             }
             (None, '\'' | '"') => {
-                quote = Some((c, begun));
+                quote = Some(c);
                 word.get_or_insert_default();
             }
-            (None, '#') if word.is_none() => {
-                while chars.next().is_some_and(|c| c != '\n') {}
-                line += 1;
-                commands.push(Command::default());
+            (None, '#') if word.is_none() && dialect == Dialect::Crm && is_alone => break,
+            (None, '#') if word.is_none() && is_shell => {
+                while chars.next_if(|next| *next != '\n').is_some() {}
             }
-            (None, _) if " \t\n|&;<>()".contains(c) => {
-                finish(&mut commands, word.take(), begun);
-                if !matches!(c, ' ' | '\t') {
-                    commands.push(Command::default());
-                }
+            (None, _) if is_shell && "\n|&;<>()".contains(c) => {
+                words.extend(word.take());
+                commands.push(std::mem::take(&mut words));
             }
-            _ => {
-                if let (Some(command), '$' | '`', None | Some(('"', _))) =
-                    (commands.last_mut(), c, quote)
-                {
-                    command.expands = true;
-                }
-                word.get_or_insert_default().push(c);
-            }
+            (None, _) if is_space(c) => words.extend(word.take()),
+            _ => word.get_or_insert_default().push(c),
         }
     }
-    finish(&mut commands, word, line);
-    commands.retain(|command| !command.words.is_empty());
-    Script { commands, open_quote: quote.map(|(_, line)| line) }
+    words.extend(word);
+    commands.push(words);
+    commands.retain(|words| !words.is_empty());
+    Script { commands, is_complete: quote.is_none() && !has_open_escape }
 }
 
-fn finish(commands: &mut [Command], word: Option<String>, line: usize) {
-    if let (Some(command), Some(word)) = (commands.last_mut(), word) {
-        if command.words.is_empty() {
-            command.line = line;
-        }
-        command.words.push(word);
-    }
-}
-
-/// Splits a single command into words.
-pub(crate) fn split(text: &str) -> anyhow::Result<Vec<String>> {
-    let Script { mut commands, open_quote } = script(text);
-    anyhow::ensure!(open_quote.is_none(), "a quotation mark is missing in: {text}");
-    anyhow::ensure!(commands.len() < 2, "quote the characters |&;<>() and # in: {text}");
-    Ok(commands.pop().unwrap_or_default().words)
+/// The words of a single command; `None` if the text is incomplete or has several commands.
+pub fn split(text: &str, dialect: Dialect) -> Option<Vec<String>> {
+    let Script { mut commands, is_complete } = script(text, dialect);
+    (is_complete && commands.len() < 2).then(|| commands.pop().unwrap_or_default())
 }
 
 #[cfg(test)]
 mod tests {
+    use super::Dialect::{Crm, Parameter, Plain, Shell};
     use super::*;
 
     #[test]
-    fn tracks_line_numbers_and_removes_quotes() {
-        let found = script("# first\npcs a 'b c' \\\n  d=\"e f\"\n\nx y; z 'open\n");
-        let plain: Vec<(usize, String)> =
-            found.commands.iter().map(|c| (c.line, c.words.join("|"))).collect();
-        assert_eq!(plain[..2], [(2, "pcs|a|b c|d=e f".to_owned()), (5, "x|y".to_owned())]);
-        assert_eq!(found.open_quote, Some(5));
-        assert_eq!(split("a 'b c'").unwrap(), ["a", "b c"]);
-        assert_eq!(split(r#""a\b\"c\\" d\e"#).unwrap(), [r#"a\b"c\"#, "de"]);
-        let expands = |text| script(text).commands.iter().any(|command| command.expands);
-        assert_eq!(["a $b", "a \"`b`\"", "a '$b' \\$c"].map(expands), [true, true, false]);
-        assert!(split("a 'b").is_err() && split("a;b").is_err() && split("").unwrap().is_empty());
+    fn a_shell_script_is_split_into_commands() {
+        let found = script("# first\npcs a 'b c' \\\n  d=\"e f\"\n\nx y; z 'open\n", Shell);
+        let commands: Vec<String> = found.commands.iter().map(|words| words.join("|")).collect();
+        assert_eq!(commands, ["pcs|a|b c|d=e f", "x|y", "z|open\n"]);
+        assert!(!found.is_complete);
+        assert_eq!(split("a 'b c'", Shell).unwrap(), ["a", "b c"]);
+        assert_eq!(split(r#""a\b\"c\\" d\e"#, Shell).unwrap(), [r#"a\b"c\"#, "de"]);
+        assert_eq!(["a 'b", "a;b", ""].map(|text| split(text, Shell)), [None, None, Some(vec![])]);
+    }
+
+    #[test]
+    fn dialects_differ_in_escapes_and_comments() {
+        let words = |dialect| split(r#""\$\a" #b # c"#, dialect).unwrap().join("|");
+        let expected = [r"$\a", r"\$\a|#b|#|c", r"\$\a|#b", "$a|#b|#|c"];
+        assert_eq!([Shell, Plain, Crm, Parameter].map(words), expected);
+        assert_eq!(
+            (split("a\\", Plain), split("a\\", Parameter)),
+            (Some(vec!["a\\".into()]), None)
+        );
     }
 }

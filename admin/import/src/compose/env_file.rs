@@ -40,7 +40,7 @@ pub(super) fn parse(
         };
         if let Some(value) = value {
             variables.charge_bytes(value.len())?;
-            if value.starts_with(crate::import::pasted::is_typographic_quote) {
+            if value.starts_with(crate::repair::is_typographic_quote) {
                 notes.push(format!("{place}: typographic quotes are kept as part of the value"));
             }
             own.insert(name.to_owned(), value.clone());

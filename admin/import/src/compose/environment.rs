@@ -7,8 +7,8 @@ use anyhow::ensure;
 use super::service::{Service, absolute, pairs};
 use super::variables::Values;
 use super::{Fatal, Project, env_file};
-use crate::import::file;
-use crate::import::yaml::YamlNode;
+use crate::file;
+use crate::yaml::YamlNode;
 
 impl Service {
     /// Writes all variables to a file, since secrets cannot be reliably identified by name.

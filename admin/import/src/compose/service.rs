@@ -5,8 +5,8 @@ use std::path::{Component, Path, PathBuf};
 use anyhow::{Context, ensure};
 
 use super::{ENVIRONMENT, Fatal, Project, id};
-use crate::import::words::{Hash, split};
-use crate::import::yaml::YamlNode;
+use crate::words::{Dialect, split};
+use crate::yaml::YamlNode;
 
 /// Single-valued settings that map to `podman run` and `docker run` options.
 const VALUES: [(&str, &str); 13] = [
@@ -116,7 +116,7 @@ fn texts(part: &YamlNode) -> impl Iterator<Item = String> {
 /// Parses a command: a list, or a string with quotes. No shell is involved, so `#` and `;` are not special.
 fn command(part: &YamlNode) -> anyhow::Result<Vec<String>> {
     match part.text() {
-        Some(text) => split(text, Hash::Word).with_context(|| format!("line {}", part.line)),
+        Some(text) => split(text, Dialect::Plain).with_context(|| format!("line {}", part.line)),
         None => Ok(texts(part).collect()),
     }
 }

@@ -1,7 +1,7 @@
 use cib_xml::Style;
 
 use super::*;
-use crate::import::testing::Imported;
+use crate::testing::Imported;
 
 fn with_variables(
     text: &str,
@@ -249,7 +249,7 @@ fn json_is_a_compose_file_too() {
 #[test]
 fn importing_again_keeps_what_the_file_cannot_express() {
     let pcs = |found: &mut ImportState, text: &str| {
-        crate::import::pcs::read(found, text, &mut crate::import::agents::Agents::default())
+        crate::pcs::read(found, text, &mut crate::agents::Agents::default())
     };
     let script = "pcs resource bundle create shop-a container podman image=x network control-port=3121 \
                       meta priority=5\npcs resource create inner ocf:x:y op monitor interval=9s bundle shop-a";

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, bail, ensure};
 
-use crate::import::shell::leading_name;
+use crate::shell::leading_name;
 
 /// Maximum nesting depth of `${…}`.
 const DEPTH_MAX: usize = 32;

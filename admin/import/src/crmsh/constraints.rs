@@ -8,8 +8,8 @@ use cib_xml::{Node, NodeId};
 
 use super::lists::label;
 use super::rules::{self, score};
-use crate::import::found::{ImportState, resources_of};
-use crate::import::words::{Words, is_pair, one_of, shown};
+use crate::state::{ImportState, resources_of};
+use crate::words::{Words, is_pair, one_of, shown};
 
 fn ensure_known(found: &ImportState, constraint: NodeId) -> anyhow::Result<()> {
     resources_of(found.doc.node(constraint)).try_for_each(|id| found.ensure_known(id))

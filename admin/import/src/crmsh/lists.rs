@@ -4,8 +4,8 @@ use anyhow::{Context, ensure};
 use cib_xml::{Node, NodeId};
 
 use super::rules;
-use crate::import::found::ImportState;
-use crate::import::words::{Words, is_pair, shown};
+use crate::state::ImportState;
+use crate::words::{Words, is_pair, shown};
 
 /// Consumes `WORD:`, which is an id or a score.
 pub(super) fn label<'a>(words: &mut Words<'a>) -> Option<&'a str> {

@@ -4,9 +4,9 @@ use anyhow::{Context, ensure};
 use cib_xml::{Node, NodeId};
 
 use super::lists;
-use crate::import::agents::Agents;
-use crate::import::found::{ImportState, REFERENCES, resources_of};
-use crate::import::words::{Words, is_pair, value_of};
+use crate::agents::Agents;
+use crate::state::{ImportState, REFERENCES, resources_of};
+use crate::words::{Words, is_pair, value_of};
 
 /// `primitive ID AGENT|@TEMPLATE ...` or `rsc_template ID AGENT ...`
 pub(super) fn primitive(

@@ -4,10 +4,8 @@ use anyhow::{Context, bail, ensure};
 use cib_xml::NodeId;
 
 use super::lists::{label, reference};
-use crate::import::found::ImportState;
-use crate::import::words::{Words, name_of, one_of, shown};
-
-const COMPARISONS: [&str; 6] = ["lt", "gt", "lte", "gte", "eq", "ne"];
+use crate::state::ImportState;
+use crate::words::{COMPARISONS, Words, name_of, one_of, shown};
 
 /// Converts a score such as `inf` to CIB syntax.
 pub(super) fn score(word: &str) -> anyhow::Result<String> {

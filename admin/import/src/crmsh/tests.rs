@@ -1,7 +1,7 @@
-use crate::import::agents::Agents;
-use crate::import::found::ImportState;
-use crate::import::pasted::repaired;
-use crate::import::testing::{Imported, no_word_is_dropped};
+use crate::agents::Agents;
+use crate::repair::repaired;
+use crate::state::ImportState;
+use crate::testing::{Imported, no_word_is_dropped};
 
 fn read(found: &mut ImportState, text: &str) -> anyhow::Result<()> {
     let text = repaired(text, super::is_statement, &mut found.notes);

@@ -5,8 +5,8 @@ use cib_xml::{Node, NodeId};
 
 use super::flags::Flags;
 use super::{rules, unsupported};
-use crate::import::found::{ImportState, resources_of, role};
-use crate::import::words::{Words, is_pair, name_of, shown, value_of};
+use crate::state::{ImportState, resources_of, role};
+use crate::words::{Words, is_pair, name_of, shown, value_of};
 
 const ROLES: [&str; 6] = ["Started", "Stopped", "Promoted", "Unpromoted", "Master", "Slave"];
 const ACTIONS: [&str; 4] = ["start", "stop", "promote", "demote"];

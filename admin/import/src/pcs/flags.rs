@@ -2,7 +2,7 @@
 
 use anyhow::{bail, ensure};
 
-use crate::import::words::shown;
+use crate::words::shown;
 
 /// Options that change how pcs works, but not the result.
 const NEUTRAL: [&str; 5] = ["-f", "--agent-validation", "--debug", "--skip-offline", "--wait"];

@@ -6,9 +6,9 @@ use cib_model::parse_interval_ms;
 use cib_xml::{Node, NodeId};
 
 use super::flags::Flags;
-use crate::import::agents::{Agents, Operations};
-use crate::import::found::{ImportState, Parts, REFERENCES, members, role};
-use crate::import::words::{Words, is_pair, name_of, shown, value_of};
+use crate::agents::{Agents, Operations};
+use crate::state::{ImportState, Parts, REFERENCES, members, role};
+use crate::words::{Words, is_pair, name_of, shown, value_of};
 
 /// Keywords that clone a new resource. `master` and the dashed forms are from pcs 0.9.
 const CLONES: [&str; 5] = ["clone", "promotable", "master", "--clone", "--master"];
@@ -461,7 +461,7 @@ fn clone(found: &mut ImportState, inner: NodeId, cloning: CloneSpec<'_>) -> anyh
 }
 
 /// Parses the arguments of `pcs resource bundle create ID`.
-pub(in crate::import) fn bundle(
+pub(crate) fn bundle(
     found: &mut ImportState,
     id: &str,
     words: &mut Words<'_>,

@@ -4,11 +4,8 @@ use admin_ops::entry;
 use anyhow::ensure;
 use cib_xml::{Node, NodeId};
 
-use crate::import::found::ImportState;
-use crate::import::words::{Hash, Words, split};
-
-const COMPARISONS: [&str; 6] = ["lt", "gt", "lte", "gte", "eq", "ne"];
-const TYPES: [&str; 4] = ["string", "integer", "number", "version"];
+use crate::state::ImportState;
+use crate::words::{COMPARISONS, Dialect, TYPES, Words, split};
 
 /// Adds the rule that all remaining words describe.
 pub(super) fn read(
@@ -19,7 +16,7 @@ pub(super) fn read(
 ) -> anyhow::Result<NodeId> {
     let words = match words.take_while(|_| true)[..] {
         // Since pcs 0.11.8, the rule may be one argument.
-        [whole] => split(whole, Hash::Word)?,
+        [whole] => split(whole, Dialect::Plain)?,
         ref all => all.iter().map(|word| (*word).to_owned()).collect(),
     };
     ensure!(!words.is_empty(), "the rule has no condition");

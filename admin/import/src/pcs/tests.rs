@@ -1,7 +1,7 @@
-use crate::import::agents::Agents;
-use crate::import::found::ImportState;
-use crate::import::pasted::repaired;
-use crate::import::testing::{Imported, no_word_is_dropped};
+use crate::agents::Agents;
+use crate::repair::repaired;
+use crate::state::ImportState;
+use crate::testing::{Imported, no_word_is_dropped};
 
 const METADATA: &str = r#"<resource-agent name="y"><actions><action name="start" timeout="90s"/>
 <action name="monitor" interval="10s" depth="0"/><action name="monitor" interval="10s" role="Master"/>

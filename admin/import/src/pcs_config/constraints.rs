@@ -19,7 +19,7 @@ use cib_xml::NodeId;
 
 use super::lines::{Line, id_at_end, words};
 use super::{attribute, attributes, each, rules, split};
-use crate::import::found::ImportState;
+use crate::state::ImportState;
 
 /// A resource set.
 #[derive(Default)]

@@ -5,9 +5,9 @@ use anyhow::{Context, bail};
 
 use super::lines::{Line, pairs, words};
 use super::{attributes, block};
-use crate::import::found::{ImportState, Parts};
-use crate::import::pcs;
-use crate::import::words::Words;
+use crate::pcs;
+use crate::state::{ImportState, Parts};
+use crate::words::Words;
 
 pub(super) fn read(found: &mut ImportState, line: &Line) -> anyhow::Result<()> {
     resource(found, line).map(drop)

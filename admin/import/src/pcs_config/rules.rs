@@ -6,10 +6,8 @@ use cib_xml::{Node, NodeId};
 
 use super::lines::{Line, id_at_end, value};
 use super::{attributes, split};
-use crate::import::found::ImportState;
-
-const COMPARISONS: [&str; 6] = ["lt", "gt", "lte", "gte", "eq", "ne"];
-const TYPES: [&str; 4] = ["string", "integer", "number", "version"];
+use crate::state::ImportState;
+use crate::words::{COMPARISONS, TYPES};
 
 /// Whether a line begins a rule: `Rule: …`, or `Rule (expired): …`.
 pub(super) fn is_rule(line: &Line) -> bool {

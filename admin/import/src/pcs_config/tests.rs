@@ -7,7 +7,7 @@ use std::path::Path;
 use admin_ops::change::schema_problems;
 use cib_xml::{Doc, Node, NodeId, Style};
 
-use crate::import::found::ImportState;
+use crate::state::ImportState;
 
 fn read(text: &str) -> anyhow::Result<ImportState> {
     let mut found = ImportState::without_cluster();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, bail, ensure};
 
 use super::lexer::{Piece, Word};
-use crate::import::words::WORDS_MAX;
+use crate::words::WORDS_MAX;
 
 /// Maximum total bytes produced by a script's expansions.
 const BYTES_MAX: usize = 16 << 20;

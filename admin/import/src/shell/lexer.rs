@@ -3,7 +3,7 @@
 use anyhow::{Context, bail, ensure};
 
 /// Maximum number of commands in a script, including unrolled loops.
-pub(in crate::import) const COMMANDS_MAX: usize = 100_000;
+pub(crate) const COMMANDS_MAX: usize = 100_000;
 /// Maximum number of words and variables in a script.
 const PIECES_MAX: usize = 1_000_000;
 
@@ -373,7 +373,7 @@ impl<'a> Lexer<'a> {
 }
 
 /// The name of a variable at the start of the text; empty if there is none. Compose has the same rule.
-pub(in crate::import) fn leading_name(text: &str) -> &str {
+pub(crate) fn leading_name(text: &str) -> &str {
     let end = text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(text.len());
     if text.starts_with(|c: char| c.is_ascii_digit()) { "" } else { &text[..end] }
 }

@@ -8,14 +8,14 @@ use admin_ops::{node, property};
 use cib_xml::{Doc, Node, NodeId};
 
 use super::ImportState;
-use crate::import::words::name_of;
+use crate::words::name_of;
 
 /// The placeholder that `crm` prints for a password.
 const HIDDEN: &str = "******";
 
 impl ImportState {
     /// Adds a block of name-value pairs, if there are any.
-    pub(in crate::import) fn pairs(
+    pub(crate) fn pairs(
         &mut self,
         parent: NodeId,
         block: &str,
@@ -29,11 +29,7 @@ impl ImportState {
     }
 
     /// Sets name-value pairs in a block, keeping its other pairs.
-    pub(in crate::import) fn fill(
-        &mut self,
-        block: NodeId,
-        pairs: &[String],
-    ) -> anyhow::Result<()> {
+    pub(crate) fn fill(&mut self, block: NodeId, pairs: &[String]) -> anyhow::Result<()> {
         let known = self.doc.node(block).children_named("nvpair");
         let mut known: BTreeMap<String, NodeId> =
             known.filter_map(|pair| Some((pair.attr("name")?.to_owned(), pair.id()))).collect();
@@ -49,11 +45,7 @@ impl ImportState {
     }
 
     /// As [`ImportState::fill`], but an empty value removes a pair.
-    pub(in crate::import) fn update_block(
-        &mut self,
-        block: NodeId,
-        pairs: &[String],
-    ) -> anyhow::Result<()> {
+    pub(crate) fn update_block(&mut self, block: NodeId, pairs: &[String]) -> anyhow::Result<()> {
         let (unset, set): (Vec<String>, Vec<String>) =
             pairs.iter().cloned().partition(|p| is_unset(p));
         let unset: BTreeSet<&str> = unset.iter().map(|pair| name_of(pair)).collect();
@@ -65,7 +57,7 @@ impl ImportState {
     }
 
     /// The first unconditional block of this kind.
-    pub(in crate::import) fn plain_block(&self, parent: NodeId, kind: &str) -> Option<NodeId> {
+    pub(crate) fn plain_block(&self, parent: NodeId, kind: &str) -> Option<NodeId> {
         let mut blocks = self.doc.node(parent).children_named(kind);
         blocks
             .find(|block| block.child("rule").is_none() && block.attr("id").is_some())
@@ -73,7 +65,7 @@ impl ImportState {
     }
 
     /// Sets and removes pairs in the [`ImportState::plain_block`] of `parent`, which is added if necessary.
-    pub(in crate::import) fn update(
+    pub(crate) fn update(
         &mut self,
         parent: NodeId,
         kind: &str,
@@ -98,11 +90,7 @@ impl ImportState {
     }
 
     /// Returns a node's element. Without a cluster, its id is taken from the file, or else from its name.
-    pub(in crate::import) fn node(
-        &mut self,
-        name: &str,
-        id: Option<&str>,
-    ) -> anyhow::Result<NodeId> {
+    pub(crate) fn node(&mut self, name: &str, id: Option<&str>) -> anyhow::Result<NodeId> {
         let section = self.section("nodes");
         let mut known = self.doc.node(section).children();
         if let Some(known) = known.find(|node| node.attr("uname") == Some(name)) {
@@ -119,7 +107,7 @@ impl ImportState {
     }
 
     /// The names of the cluster's nodes; without a cluster, those in the file.
-    pub(in crate::import) fn node_names(&self) -> BTreeSet<String> {
+    pub(crate) fn node_names(&self) -> BTreeSet<String> {
         let configured =
             self.doc.node(self.configuration).children_named("nodes").flat_map(Node::children);
         let names = configured.filter_map(|node| node.attr("uname")).map(str::to_owned);
@@ -142,7 +130,7 @@ impl ImportState {
 
     /// Sets cluster options, skipping those that the cluster maintains itself. Returns the skipped names
     /// whose values differ from the cluster's.
-    pub(in crate::import) fn set_properties(&mut self, pairs: Vec<String>) -> Vec<String> {
+    pub(crate) fn set_properties(&mut self, pairs: Vec<String>) -> Vec<String> {
         let (own, others): (Vec<String>, Vec<String>) =
             pairs.into_iter().partition(|text| CLUSTER_MAINTAINED_OPTIONS.contains(&name_of(text)));
         self.properties.extend(others);
@@ -155,7 +143,7 @@ impl ImportState {
     }
 
     /// The CIB with the cluster options applied. The last value of an option wins.
-    pub(in crate::import) fn with_properties(&self) -> anyhow::Result<Doc> {
+    pub(crate) fn with_properties(&self) -> anyhow::Result<Doc> {
         let mut seen = BTreeSet::new();
         let mut last: Vec<String> = self
             .properties

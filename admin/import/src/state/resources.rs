@@ -8,7 +8,7 @@ use anyhow::{Context, ensure};
 use cib_xml::{Node, NodeId};
 
 use super::{ImportState, members};
-use crate::import::words::{name_of, shown, value_of};
+use crate::words::{name_of, shown, value_of};
 
 /// Attributes of an operation; anything else is a parameter of the agent.
 const OPERATION: [&str; 11] = [
@@ -27,23 +27,23 @@ const OPERATION: [&str; 11] = [
 
 /// The parts of a resource, each as `NAME=VALUE`.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(in crate::import) struct Parts {
-    pub(in crate::import) params: Vec<String>,
-    pub(in crate::import) meta: Vec<String>,
-    pub(in crate::import) utilization: Vec<String>,
+pub(crate) struct Parts {
+    pub(crate) params: Vec<String>,
+    pub(crate) meta: Vec<String>,
+    pub(crate) utilization: Vec<String>,
     /// Actions with their pairs.
-    pub(in crate::import) operations: Vec<(String, Vec<String>)>,
+    pub(crate) operations: Vec<(String, Vec<String>)>,
 }
 
 impl ImportState {
     /// Finds an existing or previously imported resource.
-    pub(in crate::import) fn resource(&self, id: &str) -> anyhow::Result<Node<'_>> {
+    pub(crate) fn resource(&self, id: &str) -> anyhow::Result<Node<'_>> {
         let known = self.find(id).filter(|node| KINDS.contains(&node.name()));
         known.with_context(|| format!("the resource '{}' does not exist", shown(id)))
     }
 
     /// Adds a primitive or a template.
-    pub(in crate::import) fn with_agent(
+    pub(crate) fn with_agent(
         &mut self,
         kind: &str,
         id: &str,
@@ -58,11 +58,7 @@ impl ImportState {
         Ok(element)
     }
 
-    pub(in crate::import) fn parts(
-        &mut self,
-        element: NodeId,
-        parts: &Parts,
-    ) -> anyhow::Result<()> {
+    pub(crate) fn parts(&mut self, element: NodeId, parts: &Parts) -> anyhow::Result<()> {
         self.pairs(element, "instance_attributes", &parts.params)?;
         self.pairs(element, "meta_attributes", &parts.meta)?;
         self.pairs(element, "utilization", &parts.utilization)?;
@@ -71,13 +67,13 @@ impl ImportState {
     }
 
     /// The `operations` element of a resource.
-    pub(in crate::import) fn operations(&mut self, resource: NodeId) -> NodeId {
+    pub(crate) fn operations(&mut self, resource: NodeId) -> NodeId {
         let known = self.doc.node(resource).child("operations").map(Node::id);
         known.unwrap_or_else(|| self.doc.append_element(resource, "operations"))
     }
 
     /// Adds an operation to a resource. Without an interval, it is not recurring.
-    pub(in crate::import) fn operation(
+    pub(crate) fn operation(
         &mut self,
         resource: NodeId,
         action: &str,
@@ -103,7 +99,7 @@ impl ImportState {
 
     /// Makes these resources the members of a group, clone or bundle. Any other members become top-level
     /// resources.
-    pub(in crate::import) fn enclose(&mut self, outer: NodeId, ids: &[&str]) -> anyhow::Result<()> {
+    pub(crate) fn enclose(&mut self, outer: NodeId, ids: &[&str]) -> anyhow::Result<()> {
         let name = self.doc.node(outer).attr("id").unwrap_or_default().to_owned();
         ensure!(!ids.is_empty(), "{name} has no members");
         let mut named = BTreeSet::new();

@@ -1,17 +1,16 @@
 //! The quorum device: a witness that votes for one partition of a split cluster.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use admin_base::checks::hint;
 use admin_base::qdevice;
+use admin_bootstrap::conf::{self, DEVICE, DeviceOption, HEURISTICS};
 use admin_ops::edit::{no_such, pair, refusal};
-use admin_ops::settings::CONF;
 use anyhow::ensure;
 use clap::{Args, Subcommand};
 use membership_conf::{Config, KEYS};
 
-use super::conf::{self, DEVICE, DeviceOption, HEURISTICS};
-use super::{local, reload};
+use super::conf::{change_cluster, change_file};
 use crate::print_json;
 use crate::session::Session;
 
@@ -47,28 +46,26 @@ impl Verb {
     pub(crate) fn run_offline(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
         match self {
             Verb::Add(Options { words, config: Some(file) }) => {
-                Ok(local::change(&file, json, |text, config| added(text, config, &words)))
+                Ok(change_file(&file, json, |text, config| added(text, config, &words)))
             }
             Verb::Update(Options { words, config: Some(file) }) => {
-                Ok(local::change(&file, json, |text, config| updated(text, config, &words)))
+                Ok(change_file(&file, json, |text, config| updated(text, config, &words)))
             }
-            Verb::Remove { config: Some(file) } => Ok(local::change(&file, json, removed)),
+            Verb::Remove { config: Some(file) } => Ok(change_file(&file, json, removed)),
             verb => Err(verb),
         }
     }
 }
 
 pub(crate) fn run(session: &mut Session, verb: &Verb) -> anyhow::Result<()> {
-    let change = |session: &mut Session, edit: &dyn Fn(&str, &Config) -> anyhow::Result<String>| {
-        let (text, config) = local::read(Path::new(CONF))?;
-        reload(session, Some(edit(&text, &config)?), false, "")
-    };
     match verb {
-        Verb::Add(Options { words, .. }) => change(session, &|text, old| added(text, old, words)),
-        Verb::Update(Options { words, .. }) => {
-            change(session, &|text, old| updated(text, old, words))
+        Verb::Add(Options { words, .. }) => {
+            change_cluster(session, |text, old| added(text, old, words))
         }
-        Verb::Remove { .. } => change(session, &removed),
+        Verb::Update(Options { words, .. }) => {
+            change_cluster(session, |text, old| updated(text, old, words))
+        }
+        Verb::Remove { .. } => change_cluster(session, removed),
         Verb::Status => status(session),
     }
 }

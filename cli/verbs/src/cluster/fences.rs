@@ -21,7 +21,7 @@ use crm_fencer::Configuration;
 use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
 
 use crate::session::Session;
-use crate::{stonith, words};
+use crate::stonith;
 
 /// Timeout for a device test.
 const DEVICE_TEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -48,7 +48,7 @@ impl FromStr for Device {
     type Err = anyhow::Error;
 
     fn from_str(text: &str) -> anyhow::Result<Device> {
-        let mut words = words::split(text)?.into_iter();
+        let mut words = split(text)?.into_iter();
         let (Some(nodes), Some(agent)) = (words.next(), words.next()) else {
             anyhow::bail!("'{text}' is not of the form 'NODE AGENT NAME=VALUE …'");
         };
@@ -56,6 +56,13 @@ impl FromStr for Device {
         parameters.iter().try_for_each(|word| edit::pair(word).map(|_| ()))?;
         Ok(Device { nodes: nodes.split(',').map(str::to_owned).collect(), agent, parameters })
     }
+}
+
+fn split(text: &str) -> anyhow::Result<Vec<String>> {
+    let mut script = text_words::script(text, text_words::Dialect::Shell);
+    ensure!(script.is_complete, "a quotation mark is missing in: {text}");
+    ensure!(script.commands.len() < 2, "quote the characters |&;<>() and # in: {text}");
+    Ok(script.commands.pop().unwrap_or_default())
 }
 
 /// Source of fence device definitions on the command line.
@@ -178,7 +185,7 @@ pub(super) fn ask(
         let about = format!("Additional parameters, as NAME=VALUE …, or '{NONE}'");
         let more = question(&about, "more", answers)?;
         if more != NONE {
-            given.extend(words::split(&more)?);
+            given.extend(split(&more)?);
         }
         let device = Device { nodes: vec![node.to_owned()], agent, parameters: given };
         if let Err(error) = ensure_distinct(&session.cib()?, slice::from_ref(&device)) {

@@ -1,12 +1,12 @@
 //! Links: the networks that connect the nodes.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use admin_ops::settings::CONF;
+use admin_bootstrap::conf::{self, NewNode};
 use clap::Subcommand;
+use membership_conf::Config;
 
-use super::conf::{self, NewNode};
-use super::{local, reload};
+use super::conf::{change_cluster, change_file};
 use crate::session::Session;
 
 #[derive(Subcommand)]
@@ -33,25 +33,22 @@ pub(crate) enum Verb {
 impl Verb {
     /// Runs the verb offline if it specifies a file.
     pub(super) fn run_offline(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
+        match &self {
+            Verb::Add { config: Some(file), .. } | Verb::Remove { config: Some(file), .. } => {
+                Ok(change_file(file, json, |text, config| self.edit(text, config)))
+            }
+            _ => Err(self),
+        }
+    }
+
+    fn edit(&self, text: &str, config: &Config) -> anyhow::Result<String> {
         match self {
-            Verb::Add { nodes, config: Some(file) } => {
-                Ok(local::change(&file, json, |text, config| conf::with_link(text, config, &nodes)))
-            }
-            Verb::Remove { number, config: Some(file) } => {
-                Ok(local::change(&file, json, |text, config| {
-                    conf::without_link(text, config, number)
-                }))
-            }
-            verb => Err(verb),
+            Verb::Add { nodes, .. } => conf::with_link(text, config, nodes),
+            Verb::Remove { number, .. } => conf::without_link(text, config, *number),
         }
     }
 }
 
 pub(super) fn run(session: &mut Session, verb: &Verb) -> anyhow::Result<()> {
-    let (text, config) = local::read(Path::new(CONF))?;
-    let text = match verb {
-        Verb::Add { nodes, .. } => conf::with_link(&text, &config, nodes),
-        Verb::Remove { number, .. } => conf::without_link(&text, &config, *number),
-    };
-    reload(session, Some(text?), false, "")
+    change_cluster(session, |text, config| verb.edit(text, config))
 }

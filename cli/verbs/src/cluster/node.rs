@@ -1,25 +1,24 @@
 //! Adding nodes to the cluster and removing them, without a restart and without copying files.
 
-use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use admin_bootstrap::conf::{self, NewNode};
+use admin_bootstrap::{files, join};
 use admin_ops::node::shutdown;
 use admin_ops::settings::CONF;
 use admin_ops::status::view_of;
-use anyhow::{Context, bail, ensure};
+use anyhow::ensure;
 use clap::{Args, Subcommand};
 use crm_api::Request;
 
-use super::conf::{self, NewNode};
-use super::invitation::{Channel, Invitation, TokenUses};
-use super::remote::{AddGuest, AddRemote};
-use super::{ensure_may_leave, join, local, reload, remote};
+use super::conf::{change_file, reload};
+use super::invitation::InvitationOptions;
+use super::remote::{self, AddGuest, AddRemote};
+use super::stop::ensure_may_leave;
 use crate::session::Session;
 use crate::{note, print_done};
 
-/// TCP port on which new nodes fetch their files. The ring uses the same UDP port.
-pub(super) const PORT: u16 = 5405;
 /// Timeout for a node to stop its resources before removal.
 const STOP_TIME: Duration = Duration::from_secs(20 * 60);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -79,38 +78,6 @@ pub(crate) struct Add {
     config: Option<PathBuf>,
 }
 
-/// Options for serving the files to a new node.
-#[derive(Args)]
-pub(super) struct InvitationOptions {
-    /// Token lifetime in minutes
-    #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u64).range(1..=1440))]
-    expires: u64,
-    /// Local TCP port that the new node connects to
-    #[arg(long = "port", default_value_t = PORT)]
-    port: u16,
-}
-
-impl InvitationOptions {
-    /// Prints a token, and waits until the new node has connected with it.
-    pub(super) fn wait(&self, session: &mut Session, name: &str) -> anyhow::Result<Channel> {
-        let at = SocketAddr::new(local_address(session)?, self.port);
-        let invitation = Invitation::open(at, TokenUses::One)?;
-        let minutes = self.expires;
-        match session.json {
-            true => invitation.print(&[name], minutes),
-            false => outln!(
-                "On {name}, run 'systole cluster join' and enter this token within {minutes} minutes:\n  {}",
-                invitation.token
-            ),
-        }
-        let until = Instant::now() + Duration::from_secs(60 * minutes);
-        let Some((host, _)) = invitation.wait(until) else {
-            bail!("the token has expired, and nothing was changed; run the command again");
-        };
-        Ok(host)
-    }
-}
-
 impl Add {
     fn node(&self) -> anyhow::Result<NewNode> {
         let mut node: NewNode = match self.addresses.is_empty() {
@@ -128,10 +95,10 @@ impl Verb {
         match self {
             Verb::Add(add) if add.config.is_some() => Ok(add.node().and_then(|node| {
                 let file = add.config.unwrap_or_default();
-                local::change(&file, json, |text, config| conf::with_node(text, config, &node))
+                change_file(&file, json, |text, config| conf::with_node(text, config, &node))
             })),
             Verb::Remove { name, config: Some(file) } => {
-                let done = local::change(&file, json, |text, config| {
+                let done = change_file(&file, json, |text, config| {
                     conf::without_node(text, config, &name)
                 });
                 let next = "Afterwards, remove it from the CIB as well: crm_node --remove";
@@ -151,16 +118,6 @@ pub(super) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         Verb::AddGuest(verb) => remote::add_guest(session, &verb),
         Verb::RemoveGuest { name } => remote::remove_guest(session, &name),
     }
-}
-
-/// This node's address on the first link, where the new one can reach it.
-pub(super) fn local_address(session: &mut Session) -> anyhow::Result<IpAddr> {
-    let ring = session.membership()?;
-    let link = ring.links.first().context(
-        "Corosync manages this node's links, so there is no known address for a token: copy the key to the \
-         new node manually, with scp",
-    )?;
-    link.1.parse().with_context(|| format!("'{}' is not an address", link.1))
 }
 
 fn add(session: &mut Session, verb: &Add) -> anyhow::Result<()> {
@@ -193,7 +150,7 @@ fn add(session: &mut Session, verb: &Add) -> anyhow::Result<()> {
 /// Returns the configuration including the node, and whether the node is new. An existing node receives its
 /// files again.
 fn text_with(file: &Path, node: &NewNode) -> anyhow::Result<(String, bool)> {
-    let (text, config) = local::read(file)?;
+    let (text, config) = files::read(file)?;
     let known = config.nodes.iter().find(|known| known.name.as_deref() == Some(&node.name));
     match known {
         Some(known) if node.is(known) => Ok((text, false)),
@@ -202,7 +159,7 @@ fn text_with(file: &Path, node: &NewNode) -> anyhow::Result<(String, bool)> {
 }
 
 fn remove(session: &mut Session, name: &str) -> anyhow::Result<()> {
-    let (text, config) = local::read(Path::new(CONF))?;
+    let (text, config) = files::read(Path::new(CONF))?;
     let text = conf::without_node(&text, &config, name)?;
     let info = session.info()?;
     ensure!(
@@ -245,6 +202,7 @@ mod tests {
     use cib_xml::Doc;
     use crm_settings::environment::VARIABLES;
 
+    use super::super::invitation::PORT;
     use super::*;
 
     /// The ports that a firewalld service opens.

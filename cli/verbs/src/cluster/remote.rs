@@ -1,10 +1,11 @@
 //! Nodes that run resources without being members: remote nodes, reached through a connection resource, and
 //! guest nodes, which run inside a virtual machine or container resource.
 
-use std::path::PathBuf;
-use std::process::Command;
 use std::time::Duration;
 
+use admin_bootstrap::invitation::Grant;
+use admin_bootstrap::service::REMOTE_UNIT;
+use admin_bootstrap::{files, join};
 use admin_ops::edit::{KINDS, pairs_of, unknown};
 use admin_ops::resource::{self, Place, find, resources};
 use admin_ops::status::view_of;
@@ -12,18 +13,13 @@ use admin_ops::{change, settle};
 use anyhow::{Context, bail, ensure};
 use cib_xml::{Doc, Node};
 use clap::Args;
-use crm_settings::environment::Environment;
 
-use super::invitation::{Channel, Grant};
-use super::join;
-use super::node::InvitationOptions;
+use super::invitation::InvitationOptions;
 use crate::print_done;
 use crate::session::Session;
 
 /// Agent of the connection resource.
 const AGENT: &str = "ocf:pacemaker:remote";
-/// The unit of a remote node's daemon.
-const UNIT: &str = "systole-remote";
 /// The meta-attribute that defines a guest node, and its connection meta-attributes.
 const GUEST: &str = "remote-node";
 const CONNECTION_OPTIONS: [&str; 3] = ["remote-addr", "remote-port", "remote-connect-timeout"];
@@ -139,7 +135,8 @@ pub(super) fn remove(session: &mut Session, name: &str) -> anyhow::Result<()> {
     }
     session.change_as(&|cib| resource::delete(cib, name))?;
     purge(session, name)?;
-    let text = format!("{name} is no longer a node. Run 'systemctl disable --now {UNIT}' on it.");
+    let text =
+        format!("{name} is no longer a node. Run 'systemctl disable --now {REMOTE_UNIT}' on it.");
     print_done(session.json, "removed", &[name], &text);
     Ok(())
 }
@@ -202,19 +199,13 @@ pub(super) fn purge(session: &Session, name: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Path of the key file, from `PCMK_authkey_location`.
-fn key_file() -> anyhow::Result<PathBuf> {
-    let environment = Environment::from_files(text_files::read_optional)?;
-    Ok(environment.get("PCMK_authkey_location").unwrap_or("/etc/pacemaker/authkey").into())
-}
-
 /// Waits until the new node has fetched the key. Skipped when editing a CIB file.
 fn serve_key(session: &mut Session, offer: &InvitationOptions, name: &str) -> anyhow::Result<()> {
     if !session.is_live() {
         return Ok(());
     }
     session.must_not_preview()?;
-    let file = key_file()?;
+    let file = files::remote_key_file()?;
     let key = std::fs::read(&file).with_context(|| {
         format!(
             "cannot read the key for remote nodes, {0}. If it does not exist, create it with 'systole \
@@ -224,35 +215,4 @@ fn serve_key(session: &mut Session, offer: &InvitationOptions, name: &str) -> an
     })?;
     let mut host = offer.wait(session, name)?;
     join::send_grant(&mut host, Ok(Grant { name: name.to_owned(), conf: None, key: Some(key) }))
-}
-
-/// Sets up this host as the remote node that the member named.
-pub(super) fn join(
-    member: &mut Channel,
-    grant: &Grant,
-    starts: bool,
-    json: bool,
-) -> anyhow::Result<()> {
-    let file = key_file()?;
-    let key = grant.key.as_deref().context("the member did not send a key")?;
-    let written =
-        join::write_key(&file, key).with_context(|| format!("cannot write {}", file.display()));
-    member.send(&written.as_ref().map_err(|error| format!("{error:#}")))?;
-    written?;
-    let (name, enable) = (&grant.name, ["enable", "--now", UNIT]);
-    let text = if starts {
-        let mut command = Command::new("systemctl");
-        let status = command.args(enable).args(json.then_some("--quiet")).status();
-        let status = status.context("cannot run systemctl")?;
-        ensure!(status.success(), "{UNIT} failed to start; see 'journalctl -u {UNIT}'");
-        format!("This host is the node {name}, and its daemon is running.")
-    } else {
-        format!(
-            "This host is configured as the node {name}. To start its daemon now and at boot:\n  systemctl \
-             {}",
-            enable.join(" ")
-        )
-    };
-    print_done(json, "configured", &[name], &text);
-    Ok(())
 }

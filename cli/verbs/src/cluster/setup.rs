@@ -4,11 +4,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Write};
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::ToSocketAddrs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use admin_bootstrap::conf::{self, NewNode};
+use admin_bootstrap::host::{self, Host};
+use admin_bootstrap::invitation::TokenUses;
+use admin_bootstrap::service::has_systemd;
+use admin_bootstrap::{files, join};
 use admin_ops::property::set_defaults;
 use admin_ops::settings::CONF;
 use admin_ops::status;
@@ -20,11 +25,11 @@ use crm_api::{Request, Response};
 use crm_fencer::{Readiness, Ready};
 use membership_conf::{Config, parse_named};
 
-use super::conf::{self, NewNode};
+use super::conf::print_copy_advice;
 use super::fences::{self, Device, Source};
-use super::host::{self, Host};
-use super::invitation::{Invitation, TokenUses};
-use super::{join, local, node};
+use super::invitation;
+use super::join::ensure_unused;
+use super::service::check_and_start;
 use crate::apply::prompt_yes_no;
 use crate::session::Session;
 use crate::{drill, note, print_done};
@@ -34,8 +39,6 @@ const START_TIME: Duration = Duration::from_secs(120);
 /// Timeout for the fence device tests.
 const TEST_TIME: Duration = Duration::from_secs(180);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Key size, the same as in `systole keygen`.
-const KEY_BYTES: usize = 256;
 
 #[derive(Args)]
 pub(crate) struct Setup {
@@ -55,7 +58,7 @@ pub(crate) struct Setup {
     #[arg(long, value_name = "MINUTES", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=1440))]
     wait: u64,
     /// Local TCP port that the other nodes connect to
-    #[arg(long, default_value_t = node::PORT)]
+    #[arg(long, default_value_t = invitation::PORT)]
     port: u16,
     /// Replace the files of another cluster (with --ssh, also on the other nodes); its CIB is moved to a
     /// backup directory
@@ -81,8 +84,8 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
     check_devices(&devices, &config)?;
     write_files(verb, &text, &config, json)?;
     if crm_ipc::Client::connect().is_err() {
-        match local::has_systemd() {
-            true => local::check_and_start(json)?,
+        match has_systemd() {
+            true => check_and_start(json)?,
             false => note(
                 json,
                 "This host does not run systemd: start 'systole daemon' with its service manager.",
@@ -91,7 +94,7 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
     }
     let mut session = connect(json)?;
     gather(&mut session, verb, &config)?;
-    wait_for_work(&mut session)?;
+    wait_for_dc(&mut session)?;
     if let Some(defaults) = defaults(&session.cib()?)? {
         session.change_quietly(defaults)?;
     }
@@ -129,21 +132,21 @@ fn check_devices(devices: &[Device], config: &Config) -> anyhow::Result<()> {
 fn write_only(verb: &Setup, file: &Path, text: &str, json: bool) -> anyhow::Result<()> {
     let shown = file.display();
     ensure!(
-        verb.force || !local::belongs_to_a_cluster(file),
+        verb.force || !files::belongs_to_a_cluster(file),
         "{shown} already exists; use --force to replace it"
     );
-    local::write(file, text)?;
+    files::write(file, text)?;
     let done = format!("Wrote {shown} for {} nodes.", verb.nodes.len());
     print_done(json, "written", &[&shown.to_string()], &done);
     if json {
         return Ok(());
     }
     let config = parse_named(&shown.to_string(), text)?;
-    let key = local::key_of(file, &config);
+    let key = files::key_of(file, &config);
     if !key.exists() {
         outln!("Generate the key once, on this node:\n  systole keygen --out {}", key.display());
     }
-    local::print_copy_advice(file, &config);
+    print_copy_advice(file, &config);
     outln!("On every node:\n  systole cluster enable\n  systole cluster start");
     Ok(())
 }
@@ -157,12 +160,11 @@ fn write_files(verb: &Setup, text: &str, config: &Config, json: bool) -> anyhow:
             && known.nodes.len() == verb.nodes.len()
             && pairs.all(|(known, node)| node.is(known))
     };
-    if local::read(file).is_ok_and(|(_, known)| is_same(&known)) {
+    if files::read(file).is_ok_and(|(_, known)| is_same(&known)) {
         tell!(json, "{CONF} already exists: continuing with cluster {}.", verb.name);
-        let key = local::key_of(file, config);
+        let key = files::key_of(file, config);
         if !key.exists() {
-            let written = join::write_key(&key, &new_key()?);
-            written.with_context(|| format!("cannot write {}", key.display()))?;
+            files::write_key(&key, &files::new_key()?)?;
             tell!(json, "Generated the key {}.", key.display());
         }
         return Ok(());
@@ -172,22 +174,14 @@ fn write_files(verb: &Setup, text: &str, config: &Config, json: bool) -> anyhow:
         "this node is in another cluster, and its daemon is running; to change that cluster, use \
          'systole cluster node add' and 'systole cluster node remove'"
     );
-    join::ensure_unused()?;
+    ensure_unused()?;
     ensure!(
-        verb.force || !local::belongs_to_a_cluster(file),
+        verb.force || !files::belongs_to_a_cluster(file),
         "{CONF} exists, so this node may belong to another cluster; use --force to replace it"
     );
-    join::write_files(file, text, Some(&new_key()?), json)?;
+    files::install(file, text, Some(&files::new_key()?), |text| note(json, text))?;
     tell!(json, "Wrote {CONF} for {} nodes, and a new key.", verb.nodes.len());
     Ok(())
-}
-
-fn new_key() -> anyhow::Result<[u8; KEY_BYTES]> {
-    let mut secret = [0; KEY_BYTES];
-    if let Err(error) = getrandom::fill(&mut secret) {
-        bail!("cannot generate random numbers: {error}");
-    }
-    Ok(secret)
 }
 
 /// Connects to the daemon of this node, which may be starting.
@@ -221,8 +215,7 @@ fn gather(session: &mut Session, verb: &Setup, config: &Config) -> anyhow::Resul
     let names = |missing: &BTreeSet<String>| {
         missing.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
     };
-    let at = SocketAddr::new(node::local_address(session)?, verb.port);
-    let invitation = Invitation::open(at, TokenUses::Many)?;
+    let invitation = invitation::open(session, verb.port, TokenUses::Many)?;
     let token = invitation.token.to_string();
     if verb.ssh {
         let hosts = config.nodes.iter().filter(|node| missing.contains(host::name(node)));
@@ -231,7 +224,7 @@ fn gather(session: &mut Session, verb: &Setup, config: &Config) -> anyhow::Resul
         std::thread::spawn(move || log_in(hosts, &token, force, json));
     } else if json {
         let missing: Vec<&str> = missing.iter().map(String::as_str).collect();
-        invitation.print(&missing, verb.wait);
+        invitation::print_token(&invitation, &missing, verb.wait);
     } else {
         outln!(
             "\nInstall Systole on {}, and run there as root:\n  systole cluster join --start\nToken (valid \
@@ -243,7 +236,7 @@ fn gather(session: &mut Session, verb: &Setup, config: &Config) -> anyhow::Resul
     let until = Instant::now() + Duration::from_secs(60 * verb.wait);
     while !missing.is_empty() {
         if let Some((mut guest, host)) = invitation.wait(Instant::now() + POLL_INTERVAL) {
-            let granted = admit(&host, config, &missing);
+            let granted = join::admit(&host, config, &missing);
             match join::send_grant(&mut guest, granted) {
                 Ok(()) => tell!(json, "{} received its files.", host.name),
                 Err(error) => {
@@ -267,20 +260,6 @@ fn gather(session: &mut Session, verb: &Setup, config: &Config) -> anyhow::Resul
         );
     }
     Ok(())
-}
-
-/// Returns the files for a host, if it is one of the missing nodes.
-fn admit(
-    host: &Host,
-    config: &Config,
-    missing: &BTreeSet<String>,
-) -> anyhow::Result<super::invitation::Grant> {
-    let node = host.find_node(config).map(host::name).with_context(|| {
-        format!("the name and addresses of host {} match none of the nodes", host.name)
-    })?;
-    ensure!(missing.contains(node), "node {node} is already a member; is this a different host?");
-    let (text, _) = local::read(Path::new(CONF))?;
-    join::grant(node, text)
 }
 
 /// The node's name if it has an address, or else its first address.
@@ -322,7 +301,7 @@ fn log_in(hosts: Vec<String>, token: &str, force: bool, json: bool) {
 }
 
 /// Waits until the cluster has quorum and a DC.
-fn wait_for_work(session: &mut Session) -> anyhow::Result<()> {
+fn wait_for_dc(session: &mut Session) -> anyhow::Result<()> {
     let until = Instant::now() + START_TIME;
     loop {
         let info = session.info()?;

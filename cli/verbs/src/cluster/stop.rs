@@ -4,13 +4,15 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use admin_bootstrap::files::local_node_name;
+use admin_bootstrap::service::is_unit_stopping;
+use admin_ops::disruption;
 use admin_ops::edit::refusal;
 use crm_api::{Request, exit};
 use nix::sys::signal::kill;
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use nix::unistd::Pid;
 
-use super::local;
 use crate::session::Session;
 use crate::{note, print_done};
 
@@ -38,7 +40,7 @@ pub(super) fn run(session: &mut Session, args: &Args, socket: &Path) -> anyhow::
     let daemon = Daemon::at(socket);
     // Send this first: a disconnected remote node can answer no other request.
     session.ask(Request::Shutdown)?;
-    let (name, began) = (local::local_node_name(), Instant::now());
+    let (name, began) = (local_node_name(), Instant::now());
     let text = "Stopping: this node will leave once its resources have moved or stopped.";
     if args.no_wait {
         print_done(session.json, "leaving", &[&name], text);
@@ -69,7 +71,7 @@ pub(super) fn run(session: &mut Session, args: &Args, socket: &Path) -> anyhow::
     }
     if !args.no_wait {
         // systemd notices the exit a moment later.
-        while local::is_unit_stopping() && began.elapsed() < timeout {
+        while is_unit_stopping() && began.elapsed() < timeout {
             std::thread::sleep(POLL);
         }
         print_done(session.json, "stopped", &[&name], "Stopped: this node has left the cluster.");
@@ -106,6 +108,16 @@ impl Daemon {
 fn is_zombie(pid: Pid) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     status.lines().any(|line| line.starts_with("State:\tZ"))
+}
+
+/// Fails if stopping `node` (default: the local node) would violate a hold or disruption limit.
+pub(super) fn ensure_may_leave(session: &Session, node: Option<&str>) -> anyhow::Result<()> {
+    if session.force || !session.is_live() {
+        return Ok(());
+    }
+    // Use a separate connection: a timeout breaks it, and the node must still be able to leave.
+    let Ok(mut other) = Session::connect(session.json) else { return Ok(()) };
+    disruption::ensure_may_leave(&mut other, node)
 }
 
 #[cfg(test)]

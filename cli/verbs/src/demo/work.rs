@@ -1,10 +1,11 @@
 //! The demo's work directory: host configuration and output.
 
 use std::fs::{self, DirBuilder, File};
-use std::io::{ErrorKind, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, symlink};
+use std::io::ErrorKind;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 
+use admin_bootstrap::files::{new_key, write_key};
 use anyhow::Context;
 use cli_hosts::HostConfig;
 use nix::fcntl::{Flock, FlockArg};
@@ -130,16 +131,7 @@ pub(super) fn write_configuration(work: &Path) -> anyhow::Result<()> {
         key.display()
     );
     fs::write(work.join("corosync.conf"), text).context("cannot write corosync.conf")?;
-    match fs::remove_file(&key) {
-        Err(error) if error.kind() != ErrorKind::NotFound => return Err(error.into()),
-        _ => {}
-    }
-    let mut secret = [0; 256];
-    File::open("/dev/urandom")?
-        .read_exact(&mut secret)
-        .context("cannot generate random numbers")?;
-    let mut file = File::options().write(true).create_new(true).mode(0o400).open(&key)?;
-    Ok(file.write_all(&secret)?)
+    write_key(&key, &new_key()?)
 }
 
 /// Links the compatible tools under their usual names, for agents.

@@ -1,0 +1,12 @@
+//! Cluster setup: edits `corosync.conf`, installs it and the key on a host, transfers both to new nodes, and
+//! controls the daemon's systemd unit.
+
+#![forbid(unsafe_code)]
+#![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))]
+
+pub mod conf;
+pub mod files;
+pub mod host;
+pub mod invitation;
+pub mod join;
+pub mod service;

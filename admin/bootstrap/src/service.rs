@@ -1,0 +1,66 @@
+//! The systemd units of a node's daemon.
+
+use std::path::Path;
+use std::process::Command;
+
+use admin_ops::settings::CONF;
+use anyhow::{Context, ensure};
+
+/// The unit of a remote node's daemon.
+pub const REMOTE_UNIT: &str = "systole-remote";
+/// The unit that runs the daemon.
+const UNIT: &str = "systole.service";
+
+/// Whether the host was booted with systemd, as in sd_booted(3).
+pub fn has_systemd() -> bool {
+    Path::new("/run/systemd/system").exists()
+}
+
+/// Whether systemd is still stopping the daemon's unit.
+pub fn is_unit_stopping() -> bool {
+    let state = || Command::new("systemctl").args(["is-active", UNIT]).output();
+    has_systemd() && state().is_ok_and(|state| state.stdout.starts_with(b"deactivating"))
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Action {
+    Start,
+    Enable,
+    Disable,
+}
+
+/// Applies an action to the daemon's unit. `quiet` suppresses systemctl's list of symbolic links.
+pub fn control(action: Action, quiet: bool) -> anyhow::Result<()> {
+    ensure!(
+        has_systemd(),
+        "this host does not run systemd: start 'systole daemon' with its own service manager"
+    );
+    let verb = match action {
+        Action::Start => "start",
+        Action::Enable => "enable",
+        Action::Disable => "disable",
+    };
+    ensure!(
+        systemctl(&[verb, UNIT], quiet)?,
+        "systemctl {verb} {UNIT} failed; see 'journalctl -u {UNIT}'"
+    );
+    // systemd also reports success if it has skipped the unit because of one of its conditions.
+    ensure!(
+        action != Action::Start || systemctl(&["is-active", UNIT], true)?,
+        "systemd did not start {UNIT}: 'systemctl status {UNIT}' shows which condition was not met, such \
+         as a missing {CONF} or the kernel parameter 'nocluster'"
+    );
+    Ok(())
+}
+
+/// Starts the daemon of a remote node, now and at boot.
+pub fn start_remote(quiet: bool) -> anyhow::Result<()> {
+    let started = systemctl(&["enable", "--now", REMOTE_UNIT], quiet)?;
+    ensure!(started, "{REMOTE_UNIT} failed to start; see 'journalctl -u {REMOTE_UNIT}'");
+    Ok(())
+}
+
+fn systemctl(args: &[&str], quiet: bool) -> anyhow::Result<bool> {
+    let status = Command::new("systemctl").args(args).args(quiet.then_some("--quiet")).status();
+    Ok(status.context("cannot run systemctl")?.success())
+}

@@ -1,0 +1,141 @@
+//! Imports another program's configuration.
+//!
+//! Each format has a module that applies the file to [`ImportState`], a copy of the cluster's CIB. Input that a
+//! module does not consume becomes a warning with its line: see `words` for pcs and crm, and `yaml` for
+//! Compose.
+
+#![forbid(unsafe_code)]
+#![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))]
+
+mod agents;
+mod compose;
+mod crmsh;
+mod file;
+mod pcs;
+mod pcs_config;
+mod repair;
+mod shell;
+mod state;
+#[cfg(test)]
+mod testing;
+mod words;
+mod yaml;
+
+use std::path::Path;
+
+use anyhow::{Context, ensure};
+
+use crate::agents::Agents;
+pub use crate::compose::{Engine, Options as ComposeOptions};
+pub use crate::state::ImportState;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    Compose,
+    /// Output of `crm configure show`, or `crm configure` commands.
+    Crm,
+    /// pcs commands.
+    Pcs,
+    /// Output of `pcs config`.
+    PcsConfig,
+}
+
+impl Format {
+    /// `repaired` is the text without prompts.
+    fn of(text: &str, repaired: &str) -> Option<Format> {
+        let begins_services = |line: &str| {
+            let rest = line.trim_start_matches(['"', '\'']).strip_prefix("services");
+            rest.is_some_and(|rest| rest.trim_start_matches(['"', '\'', ' ']).starts_with(':'))
+        };
+        let mut content = text.lines().map(str::trim).filter(|line| !line.is_empty());
+        let first =
+            content.find(|line| !line.starts_with('#') && *line != "---").unwrap_or_default();
+        let is_json =
+            first.starts_with('{') && text.split(['{', ',']).any(|key| begins_services(key.trim()));
+        // A script can write a Compose file, and a terminal session can include pcs output.
+        let creates = |line: &str| line.contains(" create ") && shell::mentions(line, "pcs");
+        let defines = |line: &str| line.split_whitespace().next().is_some_and(crmsh::is_definition);
+        let is_script = first.starts_with("pcs ") || text.starts_with("#!");
+        let has_services = begins_services(first) || text.lines().any(begins_services);
+        if is_json || (has_services && !is_script) {
+            Some(Format::Compose)
+        } else if repaired.lines().any(creates) {
+            Some(Format::Pcs)
+        } else if text.lines().any(pcs_config::is_mark) {
+            Some(Format::PcsConfig)
+        } else if repaired.lines().any(|line| line.starts_with("primitive ")) {
+            Some(Format::Crm)
+        } else if shell::mentions(repaired, "pcs") {
+            Some(Format::Pcs)
+        } else {
+            (shell::mentions(repaired, "crm") || repaired.lines().any(defines))
+                .then_some(Format::Crm)
+        }
+    }
+}
+
+/// Applies a file to `found`; `-` is standard input. Without a `format`, it is detected from the content.
+///
+/// # Errors
+/// If the file cannot be read or imported. A statement that cannot be imported only adds a warning.
+pub fn read(
+    mut found: ImportState,
+    path: &Path,
+    format: Option<Format>,
+    compose: &ComposeOptions,
+) -> anyhow::Result<ImportState> {
+    let shown = path.display();
+    let text = file::read(path)?;
+    ensure!(
+        !text.trim_start().starts_with('<'),
+        "{shown} is XML: use 'systole apply' for a CIB or a part of one"
+    );
+    let mut repairs = Vec::new();
+    let repaired = repair::repaired(&text, crmsh::is_statement, &mut repairs);
+    let format = format.or_else(|| Format::of(&text, &repaired)).with_context(|| {
+        format!("{shown} is not a Compose, crm or pcs file; specify its format with --format")
+    })?;
+    if matches!(format, Format::Crm | Format::Pcs) {
+        found.notes = repairs;
+    }
+    let done = match format {
+        Format::Compose => compose::read(&mut found, &text, path, compose),
+        Format::Crm => crmsh::read(&mut found, &repaired, &Agents::installed()),
+        Format::Pcs => pcs::read(&mut found, &repaired, &mut Agents::installed()),
+        Format::PcsConfig => pcs_config::read(&mut found, &text),
+    };
+    done.with_context(|| format!("cannot import {shown}"))?;
+    Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_format_is_recognized_by_the_content() {
+        use Format::{Compose, Crm, Pcs, PcsConfig};
+        for (text, expected) in [
+            ("# x\nversion: '3'\nservices:\n  a:\n", Some(Compose)),
+            ("services:  # all\n  a: {command: x; pcs resource create a}\n", Some(Compose)),
+            ("{\n\t\"name\": \"a\",\n\t\"services\" : {}}", Some(Compose)),
+            ("node 1: a\nprimitive vip IPaddr2\n", Some(Crm)),
+            ("location l vip 5: a\n", Some(Crm)),
+            ("sudo crm -F configure primitive a Dummy\n", Some(Crm)),
+            ("crm(live)configure# primitive a Dummy\n", Some(Crm)),
+            ("#!/bin/sh\npcs resource create a b\n", Some(Pcs)),
+            ("PCS='/usr/sbin/pcs -f x'\n$PCS property set a=b\n", Some(Pcs)),
+            (
+                "[root@a ~]# pcs resource create a b\n[root@a ~]# pcs config\nResources:\n",
+                Some(Pcs),
+            ),
+            ("# pcs property set a=b\n", Some(Pcs)),
+            ("# pcs config\nCluster Name: shop\n", Some(PcsConfig)),
+            ("  Resources:\n   Clone: a\n", Some(PcsConfig)),
+            ("hello\n", None),
+        ] {
+            let repaired = repair::repaired(text, crmsh::is_statement, &mut Vec::new());
+            assert_eq!(Format::of(text, &repaired), expected, "{text}");
+        }
+    }
+}

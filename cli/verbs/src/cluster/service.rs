@@ -1,0 +1,59 @@
+//! `systole cluster start`, `enable` and `disable`.
+
+use std::process::Command;
+
+use admin_bootstrap::files::local_node_name;
+use admin_bootstrap::service::{self, Action};
+use anyhow::{Context, ensure};
+use clap::Args;
+
+use crate::{note, print_done};
+
+#[derive(Args)]
+pub(crate) struct Service {
+    #[arg(long, hide = true)]
+    all: bool,
+}
+
+/// Rejects `--all`, which other tools support.
+pub(super) fn refuse_all(all: bool) -> anyhow::Result<()> {
+    ensure!(!all, "Systole does not log in to other nodes; run this command on each node");
+    Ok(())
+}
+
+pub(super) fn run(action: Action, args: &Service, json: bool) -> anyhow::Result<()> {
+    refuse_all(args.all)?;
+    service::control(action, json)?;
+    let (keyword, text) = outcome(action);
+    print_done(json, keyword, &[&local_node_name()], text);
+    Ok(())
+}
+
+/// The outcome of an action, as a keyword and as a sentence.
+fn outcome(action: Action) -> (&'static str, &'static str) {
+    match action {
+        Action::Start => ("started", "Started the daemon on this node."),
+        Action::Enable => ("enabled", "The daemon will start when this node boots."),
+        Action::Disable => ("disabled", "The daemon will not start when this node boots."),
+    }
+}
+
+/// Runs the preflight checks and starts the daemon if they pass.
+pub(super) fn check_and_start(json: bool) -> anyhow::Result<()> {
+    // `doctor` needs daemon code, which only the binary links.
+    let doctor = Command::new("/proc/self/exe").arg("doctor").output();
+    let doctor = doctor.context("cannot check this machine")?;
+    if !doctor.status.success() {
+        note(json, String::from_utf8_lossy(&doctor.stdout).trim_end());
+    }
+    ensure!(
+        doctor.status.code() != Some(crm_api::exit::ERROR),
+        "this machine is not ready to be a node: see above. Once 'systole doctor' finds no errors, run \
+         'systole cluster enable' and 'systole cluster start'"
+    );
+    for action in [Action::Enable, Action::Start] {
+        service::control(action, json)?;
+        tell!(json, "{}", outcome(action).1);
+    }
+    Ok(())
+}
