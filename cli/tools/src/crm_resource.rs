@@ -22,7 +22,7 @@ use crm_scheduler::overview::RscView;
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::output::{Element, Out};
-use crate::show::{Cluster, Filter, Show};
+use crate::show::{Cluster, Selection, Show};
 
 pub(crate) const OPTIONS: &[Opt] = &[
     value("resource", 'r', "Resource to operate on"),
@@ -396,14 +396,12 @@ fn dispatch(command: &str, work: &mut CommandContext<'_>, out: &mut Out) -> Resu
 }
 
 fn list(work: &CommandContext<'_>, out: &mut Out) {
-    let all = Filter::all();
     let show = Show { inactive: true, pending: true, ..Show::default() };
     if out.is_xml() {
-        let found = work.cluster.resources_xml(show, &all, &all);
+        let found = work.cluster.resources_xml(Selection::all(show));
         out.xml(found.unwrap_or(Element::new("resources")));
     } else {
-        let cluster = &work.cluster;
-        cluster.print_resources(Show { ..show }, true, &all, &all, out);
+        work.cluster.print_resources(Selection::all(show), out);
     }
 }
 

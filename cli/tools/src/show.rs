@@ -14,7 +14,9 @@ use cib_model::{Model, Role, Time};
 use cib_store::StoreError;
 use cib_xml::Doc;
 use crm_graph::ActionKind;
-use crm_scheduler::overview::{NodeSort, NodeView, Overview, Present, RscView, overview};
+use crm_scheduler::overview::{
+    NodeHistoryView, NodeSort, NodeView, Overview, Present, ReplicaView, RscView, overview,
+};
 use crm_scheduler::{PlanFlags, schedule_model};
 
 pub(crate) use fencing::Fencing;
@@ -76,6 +78,20 @@ impl Filter {
     }
 }
 
+/// Which resources are shown, and how.
+#[derive(Clone, Copy)]
+pub(crate) struct Selection<'a> {
+    show: Show,
+    nodes: &'a Filter,
+    only: &'a Filter,
+}
+
+impl Selection<'_> {
+    pub(crate) fn all(show: Show) -> Self {
+        Selection { show, nodes: &Filter(None), only: &Filter(None) }
+    }
+}
+
 /// The sections of a status report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Section {
@@ -112,14 +128,13 @@ pub(crate) struct Report {
 }
 
 impl Report {
+    fn selection(&self, show: Show) -> Selection<'_> {
+        Selection { show, nodes: &self.nodes, only: &self.resources }
+    }
+
     pub(crate) fn has(&self, section: Section) -> bool {
         self.sections.contains(&section)
     }
-}
-
-/// Booleans as the XML output writes them.
-pub(crate) fn flag(value: bool) -> &'static str {
-    if value { "true" } else { "false" }
 }
 
 /// A time in readable form, in the time zone of this host.
@@ -251,11 +266,33 @@ impl Cluster {
                 let child = rsc.def.children.first();
                 !child.is_some_and(|c| only.has(&c.id)) && below()
             }
-            Bundle => rsc.replicas.iter().all(|r| {
-                let parts = [r.ip, r.child, Some(r.container), r.remote];
-                parts.into_iter().flatten().all(|p| self.hidden(p, only, false))
-            }),
+            Bundle => rsc.replicas.iter().flat_map(parts).all(|p| self.hidden(p, only, false)),
         }
+    }
+
+    /// The top-level resources in the list of resources.
+    fn top_level(&self, Selection { show, nodes, .. }: Selection<'_>) -> Vec<usize> {
+        let is_listed = |ix: &usize| match self.rsc(*ix) {
+            rsc if rsc.removed && !rsc.active => false,
+            rsc if show.by_node => !rsc.active,
+            rsc if !rsc.partly_active => show.inactive,
+            _ => self.runs_on(*ix, nodes),
+        };
+        self.view.top.iter().copied().filter(is_listed).collect()
+    }
+
+    /// The replicas of a bundle that do not run elsewhere, each with its selected parts.
+    fn replicas(&self, ix: usize, selection: Selection<'_>) -> Vec<(&ReplicaView, Vec<usize>)> {
+        let whole = selection.only.has(&self.rsc(ix).id);
+        let all = self.rsc(ix).replicas.iter();
+        let here = all.filter(|replica| !self.elsewhere(replica.container, selection.nodes));
+        let is_shown = |part: &usize| !self.hidden(*part, selection.only, whole);
+        here.map(|replica| (replica, parts(replica).filter(is_shown).collect())).collect()
+    }
+
+    /// The histories of the selected nodes.
+    fn histories<'a>(&'a self, report: &'a Report) -> impl Iterator<Item = &'a NodeHistoryView> {
+        self.view.history.iter().filter(|one| report.nodes.has_node(&self.node(one.node).name))
     }
 
     /// Whether the resource is active on any of these nodes.
@@ -391,9 +428,8 @@ impl Cluster {
     }
 }
 
-/// An id without the number of the instance.
-pub(crate) fn base(id: &str) -> &str {
-    cib_model::base_name(id)
+fn parts(replica: &ReplicaView) -> impl Iterator<Item = usize> {
+    [replica.ip, replica.child, Some(replica.container), replica.remote].into_iter().flatten()
 }
 
 /// A meta-attribute.

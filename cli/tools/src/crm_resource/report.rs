@@ -8,7 +8,7 @@ use cib_xml::{Doc, Node, Style};
 
 use super::CommandContext;
 use crate::output::{Element, Out};
-use crate::show::{Cluster, Filter, Show, status_text, time_text};
+use crate::show::{Cluster, Selection, Show, status_text, time_text};
 
 fn add_names(cluster: &Cluster, ix: usize, list: &mut Vec<String>) {
     let rsc = cluster.rsc(ix);
@@ -88,8 +88,8 @@ pub(super) fn locate(work: &CommandContext<'_>, out: &mut Out) -> Result<(), Too
     let at = work.rsc()?;
     let rsc = cluster.rsc(at);
     let top = cluster.top(at, false);
-    let by_base =
-        rsc.history_id.as_deref() == Some(&*work.name) || crate::show::base(&rsc.id) == work.name;
+    let by_base = rsc.history_id.as_deref() == Some(&*work.name)
+        || cib_model::base_name(&rsc.id) == work.name;
     let clone = if rsc.def.kind == ResourceKind::Clone {
         Some(at)
     } else {
@@ -153,8 +153,7 @@ pub(super) fn config(
     let cluster = &work.cluster;
     let at = work.rsc()?;
     let show = Show { pending: true, ..Show::default() };
-    let all = Filter::all();
-    cluster.print_rsc(at, show, &all, &all, out);
+    cluster.print_rsc(at, Selection::all(show), out);
     let id = &cluster.rsc(at).def.id;
     let text = match work.element(id) {
         None => String::new(),
@@ -164,7 +163,7 @@ pub(super) fn config(
     out.line("Resource XML:");
     out.print(&text);
     let mut xml = Element::new("resource_config");
-    if let Some(element) = cluster.rsc_xml(at, show, &all, &all) {
+    if let Some(element) = cluster.rsc_xml(at, Selection::all(show)) {
         xml.push(element);
     }
     out.xml(xml.child(Element::new("xml").raw(text)));

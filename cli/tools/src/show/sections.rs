@@ -28,8 +28,7 @@ impl Cluster {
             all.nodes(out);
         }
         if report.has(Section::Resources) {
-            let summary = true;
-            self.print_resources(report.show, summary, &report.nodes, &report.resources, out);
+            self.print_resources(report.selection(report.show), out);
         }
         if report.has(Section::Attributes) {
             all.attributes(out);
@@ -223,59 +222,32 @@ impl Sections<'_> {
             out.item(&text);
             return;
         }
+        let mut running = node.running.clone();
+        running.retain(|r| !show.brief || cluster.listed(*r, &report.resources));
+        if show.brief && running.is_empty() {
+            return;
+        }
+        out.open(&text);
+        out.open("Resources");
+        let show = Show { rsc_only: true, ..show };
         if show.brief {
-            let mut list = node.running.clone();
-            list.retain(|r| cluster.listed(*r, &report.resources));
-            if !list.is_empty() {
-                out.open(&text);
-                out.open("Resources");
-                let show = Show { rsc_only: true, inactive: false, ..show };
-                cluster.print_brief(&list, show, out);
-                out.close();
-                out.close();
-            }
+            cluster.print_brief(&running, Show { inactive: false, ..show }, out);
         } else {
-            out.open(&text);
-            out.open("Resources");
-            let show = Show { rsc_only: true, ..show };
-            for rsc in &node.running {
-                cluster.print_rsc(*rsc, show, &report.nodes, &report.resources, out);
+            for rsc in running {
+                cluster.print_rsc(rsc, report.selection(show), out);
             }
-            out.close();
-            out.close();
         }
-    }
-
-    /// A section with an entry for each node: `body` prints the contents of one.
-    fn by_node<T>(
-        &self,
-        title: &str,
-        list: impl Iterator<Item = (usize, T)>,
-        body: impl Fn(&Self, T, &mut Out),
-        out: &mut Out,
-    ) {
-        let mut open = false;
-        for (at, entry) in list {
-            if !open {
-                open = true;
-                out.spacer();
-                out.open(title);
-            }
-            let _ = at;
-            body(self, entry, out);
-        }
-        if open {
-            out.close();
-        }
+        out.close();
+        out.close();
     }
 
     fn attributes(&self, out: &mut Out) {
         let Sections { cluster, report } = self;
-        let nodes = cluster.view.nodes.iter().enumerate().filter(|(_, n)| {
+        let nodes = cluster.view.nodes.iter().filter(|n| {
             n.online && report.nodes.has_node(&n.name) && !cluster.attributes(n).is_empty()
         });
-        let body = |this: &Self, node: &NodeView, out: &mut Out| {
-            out.open(&format!("Node: {}", cluster.node_name(node, this.report.show.detail)));
+        section("Node Attributes", nodes, out, |node, out| {
+            out.open(&format!("Node: {}", cluster.node_name(node, report.show.detail)));
             for (name, value, expected) in cluster.attributes(node) {
                 let mut text = format!("{name:32}\t: {value:10}");
                 if let Some(expected) = expected {
@@ -291,27 +263,20 @@ impl Sections<'_> {
                 out.item(&text);
             }
             out.close();
-        };
-        self.by_node("Node Attributes", nodes, body, out);
+        });
     }
 
     fn history(&self, out: &mut Out) {
         let Sections { cluster, report } = self;
         let operations = report.has(Section::Operations);
         let title = if operations { "Operations" } else { "Migration Summary" };
-        let nodes = cluster
-            .view
-            .history
-            .iter()
-            .filter(|h| report.nodes.has_node(&cluster.node(h.node).name))
-            .map(|h| (h.node, h));
-        let mut nodes = nodes.peekable();
+        let mut nodes = cluster.histories(report).peekable();
         if nodes.peek().is_none() && report.nodes.is_all() {
             out.spacer();
             out.open(title);
             out.close();
         }
-        self.by_node(title, nodes, |this, h, out| this.node_history(h, operations, out), out);
+        section(title, nodes, out, |history, out| self.node_history(history, operations, out));
     }
 
     fn node_history(&self, history: &NodeHistoryView, operations: bool, out: &mut Out) {
@@ -351,63 +316,41 @@ impl Sections<'_> {
     }
 
     fn failures(&self, out: &mut Out) {
-        let mut open = false;
-        for failure in self.cluster.failures(self.report) {
-            if !open {
-                open = true;
-                out.spacer();
-                out.open("Failed Resource Actions");
-            }
-            let node = &self.cluster.node(failure.node).name;
-            out.item(&if self.report.show.failed_detail || self.report.show.detail {
-                technical(&failure.op, node)
-            } else {
-                friendly(&failure.op, node)
-            });
-        }
-        if open {
-            out.close();
-        }
+        let Sections { cluster, report } = self;
+        let text =
+            if report.show.failed_detail || report.show.detail { technical } else { friendly };
+        let lines = cluster.failures(report).map(|one| text(&one.op, &cluster.node(one.node).name));
+        section("Failed Resource Actions", lines, out, |line, out| out.item(&line));
     }
 
     fn tickets(&self, out: &mut Out) {
-        let tickets = self.cluster.tickets();
-        if tickets.is_empty() {
-            return;
-        }
-        out.spacer();
-        out.open("Tickets");
-        for (id, attrs) in tickets {
-            let get = |name: &str| attrs.iter().find(|(n, _)| n == name).map(|(_, v)| v.as_str());
-            let granted = cib_model::is_true(get("granted"));
-            let mut text = format!("{id}\t{}", if granted { "granted" } else { "revoked" });
-            if cib_model::is_true(get("standby")) {
-                text.push_str(" [standby]");
-            }
-            if let Some(at) = get("last-granted").and_then(|t| t.parse().ok()) {
-                text.push_str(&format!(" last-granted=\"{}\"", time_text(at)));
-            }
-            out.item(&text);
-        }
-        out.close();
+        let tickets = admin_base::tickets::all(&self.cluster.doc).into_iter();
+        section("Tickets", tickets, out, |ticket, out| out.item(&ticket.to_string()));
     }
 
     fn bans(&self, out: &mut Out) {
         let Sections { cluster, report } = self;
-        let mut open = false;
-        for ban in cluster.bans(report) {
-            if !open {
-                open = true;
-                out.spacer();
-                out.open("Negative Location Constraints");
-            }
+        section("Negative Location Constraints", cluster.bans(report), out, |ban, out| {
             let role = if ban.role == Role::Promoted { "in Promoted role " } else { "" };
             let node = cluster.node_name(cluster.node(ban.node), report.show.detail);
             let rsc = &cluster.rsc(ban.rsc).id;
             out.item(&format!("{}\tprevents {rsc} from running {role}on {node}", ban.id));
-        }
-        if open {
-            out.close();
-        }
+        });
+    }
+}
+
+/// Prints a section, unless it has no entries.
+fn section<T>(
+    title: &str,
+    entries: impl Iterator<Item = T>,
+    out: &mut Out,
+    print: impl Fn(T, &mut Out),
+) {
+    let mut entries = entries.peekable();
+    if entries.peek().is_some() {
+        out.spacer();
+        out.open(title);
+        entries.for_each(|entry| print(entry, out));
+        out.close();
     }
 }

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use cib_model::{ResourceKind, Role, exit_status_text};
-use crm_scheduler::overview::{NodeSort, NodeView, OpView};
+use crm_scheduler::overview::{NodeSort, NodeView, OpView, RscView};
 
-use super::{Cluster, Filter, Report, Show, meta};
+use super::{Cluster, Filter, Report, Selection, Show, meta};
 use crate::output::Out;
 
 /// A list whose title is printed with its first entry.
@@ -37,6 +37,15 @@ impl<'a> List<'a> {
     }
 }
 
+/// Why the cluster does not manage a resource.
+fn management(rsc: &RscView) -> Option<&'static str> {
+    if rsc.maintenance { Some("maintenance") } else { (!rsc.managed).then_some("unmanaged") }
+}
+
+fn parenthesized(flags: &[String]) -> String {
+    if flags.is_empty() { String::new() } else { format!(" ({})", flags.join(", ")) }
+}
+
 impl Cluster {
     pub(super) fn node_name(&self, node: &NodeView, detail: bool) -> String {
         let mut text = node.name.to_string();
@@ -52,72 +61,31 @@ impl Cluster {
         text
     }
 
-    /// Prints resources, or optionally a line that says there are none.
-    pub(crate) fn print_resources(
-        &self,
-        show: Show,
-        summary: bool,
-        nodes: &Filter,
-        only: &Filter,
-        out: &mut Out,
-    ) -> bool {
-        if show.by_node && !show.inactive {
-            return false;
-        }
-        let mut header = false;
+    /// Prints resources, or a line that says there are none.
+    pub(crate) fn print_resources(&self, selection: Selection<'_>, out: &mut Out) {
+        let (title, none) = match selection.show {
+            Show { by_node: true, inactive: false, .. } => return,
+            Show { by_node: true, .. } => ("Inactive Resources", "No inactive resources"),
+            Show { inactive: true, .. } => ("Full List of Resources", "No resources"),
+            _ => ("Active Resources", "No active resources"),
+        };
+        out.spacer();
+        out.open(title);
         let mut printed = false;
-        let title = match show {
-            Show { by_node: true, .. } => "Inactive Resources",
-            Show { inactive: true, .. } => "Full List of Resources",
-            _ => "Active Resources",
-        };
-        let mut start = |out: &mut Out| {
-            if !header {
-                header = true;
-                if summary {
-                    out.spacer();
-                }
-                out.open(title);
-            }
-        };
-        let brief = show.brief && !show.by_node;
-        if brief {
-            start(out);
+        let mut listed = self.top_level(selection);
+        if selection.show.brief && !selection.show.by_node {
             let mut top = self.view.top.clone();
-            top.retain(|r| self.listed(*r, only));
-            printed = self.print_brief(&top, show, out);
+            top.retain(|r| self.listed(*r, selection.only));
+            printed = self.print_brief(&top, selection.show, out);
+            listed.retain(|ix| self.rsc(*ix).def.kind != ResourceKind::Primitive);
         }
-        for ix in &self.view.top {
-            let rsc = self.rsc(*ix);
-            let skip = if rsc.removed && !rsc.active {
-                true
-            } else if show.by_node {
-                rsc.active
-            } else if show.brief && rsc.def.kind == ResourceKind::Primitive {
-                true
-            } else if !rsc.partly_active {
-                !show.inactive
-            } else {
-                !self.runs_on(*ix, nodes)
-            };
-            if skip {
-                continue;
-            }
-            start(out);
-            printed |= self.print_rsc(*ix, show, nodes, only, out);
+        for ix in listed {
+            printed |= self.print_rsc(ix, selection, out);
         }
-        if summary && !printed {
-            start(out);
-            out.item(match show {
-                Show { by_node: true, .. } => "No inactive resources",
-                Show { inactive: true, .. } => "No resources",
-                _ => "No active resources",
-            });
+        if !printed {
+            out.item(none);
         }
-        if header {
-            out.close();
-        }
-        printed
+        out.close();
     }
 
     pub(super) fn listed(&self, ix: usize, only: &Filter) -> bool {
@@ -158,25 +126,18 @@ impl Cluster {
     }
 
     /// Prints a resource with its parts.
-    pub(crate) fn print_rsc(
-        &self,
-        ix: usize,
-        show: Show,
-        nodes: &Filter,
-        only: &Filter,
-        out: &mut Out,
-    ) -> bool {
-        if self.hidden(ix, only, true) {
+    pub(crate) fn print_rsc(&self, ix: usize, selection: Selection<'_>, out: &mut Out) -> bool {
+        if self.hidden(ix, selection.only, true) {
             return false;
         }
         match self.rsc(ix).def.kind {
             ResourceKind::Primitive => {
                 let name = self.rsc(ix).shown_id.to_string();
-                self.print_primitive(ix, &name, self.rsc(ix).current, show, out)
+                self.print_primitive(ix, &name, self.rsc(ix).current, selection.show, out)
             }
-            ResourceKind::Group => self.print_group(ix, show, nodes, only, out),
-            ResourceKind::Clone => self.print_clone(ix, show, nodes, only, out),
-            ResourceKind::Bundle => self.print_bundle(ix, show, nodes, only, out),
+            ResourceKind::Group => self.print_group(ix, selection, out),
+            ResourceKind::Clone => self.print_clone(ix, selection, out),
+            ResourceKind::Bundle => self.print_bundle(ix, selection, out),
         }
     }
 
@@ -251,19 +212,11 @@ impl Cluster {
             }
             _ => {}
         }
-        if rsc.blocked {
-            flags.push("blocked".into());
-        } else if rsc.maintenance {
-            flags.push("maintenance".into());
-        } else if !rsc.managed {
-            flags.push("unmanaged".into());
-        }
+        flags.extend(rsc.blocked.then_some("blocked").or(management(rsc)).map(Into::into));
         if rsc.failure_ignored {
             flags.push("failure ignored".into());
         }
-        if !flags.is_empty() {
-            text.push_str(&format!(" ({})", flags.join(", ")));
-        }
+        text.push_str(&parenthesized(&flags));
         if (show.rsc_only || show.description || show.detail || several)
             && let Some(note) = &rsc.def.description
         {
@@ -286,26 +239,16 @@ impl Cluster {
         note.filter(|_| show.description || show.detail || show.rsc_only)
     }
 
-    fn management(&self, ix: usize, flags: &mut Vec<String>) {
+    /// What follows the name of a group or clone: these flags, its management state and its description.
+    fn annotations(&self, ix: usize, mut flags: Vec<String>, show: Show) -> String {
         let rsc = self.rsc(ix);
-        if rsc.disabled {
-            flags.push("disabled".into());
-        }
-        if rsc.maintenance {
-            flags.push("maintenance".into());
-        } else if !rsc.managed {
-            flags.push("unmanaged".into());
-        }
+        flags.extend(rsc.disabled.then(|| "disabled".into()));
+        flags.extend(management(rsc).map(Into::into));
+        parenthesized(&flags) + &self.note(ix, show)
     }
 
-    fn print_group(
-        &self,
-        ix: usize,
-        show: Show,
-        nodes: &Filter,
-        only: &Filter,
-        out: &mut Out,
-    ) -> bool {
+    fn print_group(&self, ix: usize, selection: Selection<'_>, out: &mut Out) -> bool {
+        let Selection { show, only, .. } = selection;
         let rsc = self.rsc(ix);
         let mut flags = Vec::new();
         let inactive = rsc.children.iter().filter(|c| !self.rsc(**c).active).count();
@@ -313,12 +256,7 @@ impl Cluster {
             let plural = if inactive == 1 { "" } else { "s" };
             flags.push(format!("{inactive} member{plural} inactive"));
         }
-        self.management(ix, &mut flags);
-        let mut title = format!("Resource Group: {}", rsc.id);
-        if !flags.is_empty() {
-            title.push_str(&format!(" ({})", flags.join(", ")));
-        }
-        title.push_str(&self.note(ix, show));
+        let title = format!("Resource Group: {}{}", rsc.id, self.annotations(ix, flags, show));
         let mut list = List::new(title, out);
         if show.brief {
             let members: Vec<usize> =
@@ -330,7 +268,7 @@ impl Cluster {
             let whole = self.whole(ix, only);
             for child in &rsc.children {
                 if !self.skipped(*child, whole, only, show) {
-                    self.print_rsc(*child, show, nodes, only, list.open());
+                    self.print_rsc(*child, selection, list.open());
                 }
             }
         }
@@ -339,35 +277,19 @@ impl Cluster {
 
     fn clone_title(&self, ix: usize, show: Show) -> String {
         let rsc = self.rsc(ix);
-        let mut flags = Vec::new();
-        if rsc.promotable {
-            flags.push("promotable".to_string());
-        }
-        if rsc.unique {
-            flags.push("unique".into());
-        }
-        self.management(ix, &mut flags);
+        let flags = [(rsc.promotable, "promotable"), (rsc.unique, "unique")].into_iter();
+        let flags = flags.filter(|flag| flag.0).map(|flag| flag.1.to_owned()).collect();
         let child = rsc.def.children.first().map_or("", |c| &c.id);
-        let mut title = format!("Clone Set: {} [{child}]", rsc.id);
-        if !flags.is_empty() {
-            title.push_str(&format!(" ({})", flags.join(", ")));
-        }
-        title + &self.note(ix, show)
+        format!("Clone Set: {} [{child}]{}", rsc.id, self.annotations(ix, flags, show))
     }
 
     /// Whether a condition holds for any part of a resource.
-    fn any(&self, ix: usize, test: &dyn Fn(&crm_scheduler::overview::RscView) -> bool) -> bool {
+    fn any(&self, ix: usize, test: &dyn Fn(&RscView) -> bool) -> bool {
         test(self.rsc(ix)) || self.rsc(ix).children.iter().any(|c| self.any(*c, test))
     }
 
-    fn print_clone(
-        &self,
-        ix: usize,
-        show: Show,
-        nodes: &Filter,
-        only: &Filter,
-        out: &mut Out,
-    ) -> bool {
+    fn print_clone(&self, ix: usize, selection: Selection<'_>, out: &mut Out) -> bool {
+        let Selection { show, nodes, only } = selection;
         let rsc = self.rsc(ix);
         let whole = self.whole(ix, only);
         let mut promoted: Vec<usize> = Vec::new();
@@ -388,10 +310,7 @@ impl Cluster {
                 if !instance.removed && !show.detail && show.inactive {
                     stopped.push((instance.id.to_string(), "Stopped".into()));
                 }
-            } else if self.any(child, &|r| r.removed)
-                || !self.rsc_managed(child)
-                || self.any(child, &|r| r.failed)
-            {
+            } else if self.any(child, &|r| r.removed || !r.managed || r.failed) {
                 full = true;
             } else if instance.active
                 && let Some(at) = instance.location
@@ -408,7 +327,7 @@ impl Cluster {
                 full = true;
             }
             if full {
-                self.print_rsc(child, show, nodes, &Filter::all(), list.open());
+                self.print_rsc(child, Selection { only: &Filter::all(), ..selection }, list.open());
             }
         }
         if show.detail {
@@ -452,11 +371,6 @@ impl Cluster {
         list.close()
     }
 
-    fn rsc_managed(&self, ix: usize) -> bool {
-        let rsc = self.rsc(ix);
-        rsc.managed && rsc.children.iter().all(|c| self.rsc_managed(*c))
-    }
-
     /// Nodes where no instance of a clone is active, with the reason.
     fn stopped_on(&self, ix: usize, target: Option<Role>, nodes: &Filter) -> Vec<(String, String)> {
         let rsc = self.rsc(ix);
@@ -477,35 +391,18 @@ impl Cluster {
         out
     }
 
-    fn print_bundle(
-        &self,
-        ix: usize,
-        show: Show,
-        nodes: &Filter,
-        only: &Filter,
-        out: &mut Out,
-    ) -> bool {
+    fn print_bundle(&self, ix: usize, selection: Selection<'_>, out: &mut Out) -> bool {
         let rsc = self.rsc(ix);
-        let whole = only.has(&rsc.id);
+        let (show, whole) = (selection.show, selection.only.has(&rsc.id));
         let set = if rsc.replicas.len() > 1 { " set" } else { "" };
         let image = rsc.def.bundle.as_ref().and_then(|b| b.image.as_deref()).unwrap_or_default();
         let unique = if rsc.unique { " (unique)" } else { "" };
-        let managed = match (rsc.maintenance, rsc.managed) {
-            (true, _) => " (maintenance)",
-            (_, false) => " (unmanaged)",
-            _ => "",
-        };
+        let managed = management(rsc).map(|state| format!(" ({state})")).unwrap_or_default();
         let note = self.note(ix, show);
         let id = &rsc.id;
         let title = format!("Container bundle{set}: {id} [{image}]{unique}{note}{managed}");
         let mut list = List::new(title, out);
-        for replica in &rsc.replicas {
-            if self.elsewhere(replica.container, nodes) {
-                continue;
-            }
-            let parts = [replica.ip, replica.child, Some(replica.container), replica.remote];
-            let parts: Vec<usize> =
-                parts.into_iter().flatten().filter(|p| !self.hidden(*p, only, whole)).collect();
+        for (replica, parts) in self.replicas(ix, selection) {
             if show.implicit || show.detail || (!whole && !parts.is_empty()) {
                 let out = list.open();
                 if rsc.replicas.len() > 1 {
@@ -514,7 +411,7 @@ impl Cluster {
                 out.indent();
                 for part in parts {
                     let show = Show { implicit: true, ..show };
-                    self.print_rsc(part, show, nodes, only, out);
+                    self.print_rsc(part, Selection { show, ..selection }, out);
                 }
                 out.close();
             } else if whole || !parts.is_empty() {
@@ -547,9 +444,7 @@ impl Cluster {
             _ => "OFFLINE",
         }
     }
-}
 
-impl Cluster {
     /// Whether the history of a resource is omitted.
     pub(crate) fn history_hidden(&self, ix: usize, only: &Filter) -> bool {
         let top = self.rsc(self.top(ix, false));

@@ -1,51 +1,35 @@
 //! The state as XML.
 
 use cib_model::{ResourceKind, Role, exit_status_text};
-use crm_scheduler::overview::{NodeHistoryView, NodeSort, NodeView};
+use crm_scheduler::overview::{NodeSort, NodeView};
 
 use super::ops::{shown_ops, status_text, task};
-use super::{Cluster, Filter, Report, Section, Show, flag, meta, time_text};
+use super::{Cluster, Filter, Report, Section, Selection, Show, meta, time_text};
 use crate::output::Element;
 
 impl Cluster {
     /// Adds a report to the XML result.
     pub(crate) fn to_xml(&self, report: &Report) -> Vec<Element> {
-        let mut out = Vec::new();
-        let summary = self.summary_xml(report);
-        if !summary.is_empty() {
-            out.push(summary);
-        }
+        let list = |section, element: &dyn Fn() -> Element| {
+            report.has(section).then(element).filter(|list| !list.is_empty())
+        };
         let show = Show { brief: false, ..report.show };
-        if report.has(Section::Nodes) {
-            out.push(self.nodes_xml(report, show));
-        }
-        if report.has(Section::Resources)
-            && let Some(list) = self.resources_xml(show, &report.nodes, &report.resources)
-        {
-            out.push(list);
-        }
-        if report.has(Section::Attributes) {
-            let list = self.attributes_xml(report);
-            if !list.is_empty() {
-                out.push(list);
-            }
-        }
-        if report.has(Section::Operations) || report.has(Section::FailCounts) {
-            self.history_xml(report).into_iter().for_each(|e| out.push(e));
-        }
-        if report.has(Section::Failures) {
-            let list = self.failures_xml(report);
-            out.extend(Some(list).filter(|list| !list.is_empty()));
-        }
-        out.extend(report.fencing.as_ref().and_then(|fencing| fencing.xml(report)));
-        for (section, list) in
-            [(Section::Tickets, self.tickets_xml()), (Section::Bans, self.bans_xml(report))]
-        {
-            if report.has(section) && !list.is_empty() {
-                out.push(list);
-            }
-        }
-        out
+        let has_history = report.has(Section::Operations) || report.has(Section::FailCounts);
+        let sections = [
+            Some(self.summary_xml(report)).filter(|summary| !summary.is_empty()),
+            report.has(Section::Nodes).then(|| self.nodes_xml(report, show)),
+            report
+                .has(Section::Resources)
+                .then(|| self.resources_xml(report.selection(show)))
+                .flatten(),
+            list(Section::Attributes, &|| self.attributes_xml(report)),
+            has_history.then(|| self.history_xml(report)).flatten(),
+            list(Section::Failures, &|| self.failures_xml(report)),
+            report.fencing.as_ref().and_then(|fencing| fencing.xml(report)),
+            list(Section::Tickets, &|| self.tickets_xml()),
+            list(Section::Bans, &|| self.bans_xml(report)),
+        ];
+        sections.into_iter().flatten().collect()
     }
 
     fn summary_xml(&self, report: &Report) -> Element {
@@ -65,8 +49,8 @@ impl Cluster {
                         .attr("version", options.raw("dc-version").unwrap_or(""))
                         .attr("name", &self.node(dc).name)
                         .attr("id", &self.node(dc).id)
-                        .attr("with_quorum", flag(quorum))
-                        .attr("mixed_version", flag(self.mixed_version()))
+                        .attr("with_quorum", quorum)
+                        .attr("mixed_version", self.mixed_version())
                 }
             });
         }
@@ -94,7 +78,7 @@ impl Cluster {
             );
         }
         if report.has(Section::Options) {
-            let fencing = flag(options.flag("fencing-enabled"));
+            let fencing = options.flag("fencing-enabled");
             let timeout = options.duration_ms("fencing-timeout");
             let policy = match options.get("no-quorum-policy").unwrap_or("stop") {
                 "suicide" => "fence",
@@ -104,10 +88,10 @@ impl Cluster {
                 Element::new("cluster_options")
                     .attr("fencing-enabled", fencing)
                     .attr("fencing-timeout-ms", timeout)
-                    .attr("symmetric-cluster", flag(options.flag("symmetric-cluster")))
+                    .attr("symmetric-cluster", options.flag("symmetric-cluster"))
                     .attr("no-quorum-policy", policy)
-                    .attr("maintenance-mode", flag(self.view.in_maintenance))
-                    .attr("stop-all-resources", flag(self.view.stop_all))
+                    .attr("maintenance-mode", self.view.in_maintenance)
+                    .attr("stop-all-resources", self.view.stop_all)
                     .attr(
                         "priority-fencing-delay-ms",
                         options.duration_ms("priority-fencing-delay"),
@@ -122,15 +106,9 @@ impl Cluster {
     fn nodes_xml(&self, report: &Report, show: Show) -> Element {
         let mut out = Element::new("nodes");
         for node in self.view.nodes.iter().filter(|n| report.nodes.has_node(&n.name)) {
-            let mut element = self.node_xml(node);
-            if show.by_node {
-                let show = Show { rsc_only: true, ..show };
-                for rsc in &node.running {
-                    let found = self.rsc_xml(*rsc, show, &report.nodes, &report.resources);
-                    found.into_iter().for_each(|e| element.push(e));
-                }
-            }
-            out.push(element);
+            let running = if show.by_node { &node.running[..] } else { &[] };
+            let selection = report.selection(Show { rsc_only: true, ..show });
+            out.push(self.with_resources(self.node_xml(node), running, selection));
         }
         out
     }
@@ -146,63 +124,38 @@ impl Cluster {
         Element::new("node")
             .attr("name", &node.name)
             .attr("id", &node.id)
-            .attr("online", flag(node.online))
-            .attr("standby", flag(node.standby))
-            .attr("standby_onfail", flag(node.fail_standby))
-            .attr("maintenance", flag(node.maintenance))
-            .attr("pending", flag(node.pending))
-            .attr("unclean", flag(node.unclean))
+            .attr("online", node.online)
+            .attr("standby", node.standby)
+            .attr("standby_onfail", node.fail_standby)
+            .attr("maintenance", node.maintenance)
+            .attr("pending", node.pending)
+            .attr("unclean", node.unclean)
             .attr("health", health)
             .maybe("feature_set", self.feature_set(node))
-            .attr("shutdown", flag(node.shutdown))
-            .attr("expected_up", flag(node.expected_up))
-            .attr("is_dc", flag(is_dc))
+            .attr("shutdown", node.shutdown)
+            .attr("expected_up", node.expected_up)
+            .attr("is_dc", is_dc)
             .attr("resources_running", node.running.len())
             .attr("type", if node.sort == NodeSort::Cluster { "member" } else { "remote" })
             .maybe("id_as_resource", launcher.map(|l| self.rsc(l).id.to_string()))
     }
 
     /// The resources to show; `None` if nothing is to be printed.
-    pub(crate) fn resources_xml(
-        &self,
-        show: Show,
-        nodes: &Filter,
-        only: &Filter,
-    ) -> Option<Element> {
-        if show.by_node && !show.inactive {
+    pub(crate) fn resources_xml(&self, selection: Selection<'_>) -> Option<Element> {
+        let listed = self.top_level(selection);
+        if listed.is_empty() || selection.show.by_node && !selection.show.inactive {
             return None;
         }
-        let mut out = Element::new("resources");
-        let mut any = false;
-        for ix in &self.view.top {
-            let rsc = self.rsc(*ix);
-            let skip = if rsc.removed && !rsc.active {
-                true
-            } else if show.by_node {
-                rsc.active
-            } else if !rsc.partly_active {
-                !show.inactive
-            } else {
-                !self.runs_on(*ix, nodes)
-            };
-            if !skip {
-                any = true;
-                if let Some(element) = self.rsc_xml(*ix, show, nodes, only) {
-                    out.push(element);
-                }
-            }
-        }
-        any.then_some(out)
+        Some(self.with_resources(Element::new("resources"), &listed, selection))
+    }
+
+    fn with_resources(&self, parent: Element, list: &[usize], selection: Selection<'_>) -> Element {
+        list.iter().filter_map(|ix| self.rsc_xml(*ix, selection)).fold(parent, Element::child)
     }
 
     /// A resource and its parts.
-    pub(crate) fn rsc_xml(
-        &self,
-        ix: usize,
-        show: Show,
-        nodes: &Filter,
-        only: &Filter,
-    ) -> Option<Element> {
+    pub(crate) fn rsc_xml(&self, ix: usize, selection: Selection<'_>) -> Option<Element> {
+        let Selection { show, nodes, only } = selection;
         if self.hidden(ix, only, true) {
             return None;
         }
@@ -214,81 +167,60 @@ impl Cluster {
                 let whole = self.whole(ix, only);
                 let shown = |c: &usize| !self.skipped(*c, whole, only, show);
                 let first = rsc.children.iter().position(shown)?;
-                let mut out = Element::new("group")
+                let out = Element::new("group")
                     .attr("id", &rsc.id)
                     .attr("number_resources", rsc.children.len() - first)
-                    .attr("maintenance", flag(rsc.maintenance))
-                    .attr("managed", flag(rsc.managed))
-                    .attr("disabled", flag(rsc.disabled))
+                    .attr("maintenance", rsc.maintenance)
+                    .attr("managed", rsc.managed)
+                    .attr("disabled", rsc.disabled)
                     .maybe("description", note);
-                for child in rsc.children.iter().filter(|c| shown(c)) {
-                    let found = self.rsc_xml(*child, show, nodes, only);
-                    found.into_iter().for_each(|e| out.push(e));
-                }
-                Some(out)
+                let members: Vec<usize> = rsc.children.iter().copied().filter(shown).collect();
+                Some(self.with_resources(out, &members, selection))
             }
             ResourceKind::Clone => {
                 let whole = self.whole(ix, only);
                 let target = meta(rsc, "target-role");
-                let mut out = Element::new("clone")
+                let out = Element::new("clone")
                     .attr("id", &rsc.id)
-                    .attr("multi_state", flag(rsc.promotable))
-                    .attr("unique", flag(rsc.unique))
-                    .attr("maintenance", flag(rsc.maintenance))
-                    .attr("managed", flag(rsc.managed))
-                    .attr("disabled", flag(rsc.disabled))
-                    .attr("failed", flag(rsc.failed))
-                    .attr("failure_ignored", flag(rsc.failure_ignored))
+                    .attr("multi_state", rsc.promotable)
+                    .attr("unique", rsc.unique)
+                    .attr("maintenance", rsc.maintenance)
+                    .attr("managed", rsc.managed)
+                    .attr("disabled", rsc.disabled)
+                    .attr("failed", rsc.failed)
+                    .attr("failure_ignored", rsc.failure_ignored)
                     .maybe("target_role", target)
                     .maybe("description", note);
-                let mut any = false;
-                for child in rsc.children.iter().copied() {
-                    if !self.elsewhere(child, nodes) && !self.hidden(child, only, whole) {
-                        any = true;
-                        let found = self.rsc_xml(child, show, nodes, &Filter::all());
-                        found.into_iter().for_each(|e| out.push(e));
-                    }
-                }
-                any.then_some(out)
+                let mut instances = rsc.children.clone();
+                instances.retain(|c| !self.elsewhere(*c, nodes) && !self.hidden(*c, only, whole));
+                let selection = Selection { only: &Filter::all(), ..selection };
+                (!instances.is_empty()).then(|| self.with_resources(out, &instances, selection))
             }
-            ResourceKind::Bundle => self.bundle_xml(ix, show, nodes, only),
+            ResourceKind::Bundle => self.bundle_xml(ix, selection),
         }
     }
 
-    fn bundle_xml(&self, ix: usize, show: Show, nodes: &Filter, only: &Filter) -> Option<Element> {
+    fn bundle_xml(&self, ix: usize, selection: Selection<'_>) -> Option<Element> {
         let rsc = self.rsc(ix);
-        let note = self.description(ix, show);
-        let whole = only.has(&rsc.id);
+        let note = self.description(ix, selection.show);
+        let whole = selection.only.has(&rsc.id);
         let bundle = rsc.def.bundle.as_ref();
         let mut out = Element::new("bundle")
             .attr("id", &rsc.id)
             .attr("type", bundle.map_or("", |b| b.agent))
             .maybe("image", bundle.and_then(|b| b.image.as_ref()))
-            .attr("unique", flag(rsc.unique))
-            .attr("maintenance", flag(rsc.maintenance))
-            .attr("managed", flag(rsc.managed))
-            .attr("failed", flag(rsc.failed))
+            .attr("unique", rsc.unique)
+            .attr("maintenance", rsc.maintenance)
+            .attr("managed", rsc.managed)
+            .attr("failed", rsc.failed)
             .maybe("description", note);
-        let mut any = false;
-        for replica in &rsc.replicas {
-            if self.elsewhere(replica.container, nodes) {
-                continue;
+        for (replica, parts) in self.replicas(ix, selection) {
+            if whole || !parts.is_empty() {
+                let element = Element::new("replica").attr("id", replica.offset);
+                out.push(self.with_resources(element, &parts, selection));
             }
-            let parts = [replica.ip, replica.child, Some(replica.container), replica.remote];
-            let parts: Vec<usize> =
-                parts.into_iter().flatten().filter(|p| !self.hidden(*p, only, whole)).collect();
-            if !whole && parts.is_empty() {
-                continue;
-            }
-            any = true;
-            let mut element = Element::new("replica").attr("id", replica.offset);
-            for part in parts {
-                let found = self.rsc_xml(part, show, nodes, only);
-                found.into_iter().for_each(|e| element.push(e));
-            }
-            out.push(element);
         }
-        any.then_some(out)
+        Some(out).filter(|out| !out.is_empty())
     }
 
     fn primitive_xml(&self, ix: usize, show: Show) -> Element {
@@ -301,14 +233,14 @@ impl Cluster {
             .attr("resource_agent", self.agent(ix, false))
             .attr("role", self.state(ix, show.pending))
             .maybe("target_role", meta(rsc, "target-role"))
-            .attr("active", flag(rsc.active))
-            .attr("orphaned", flag(rsc.removed))
-            .attr("removed", flag(rsc.removed))
-            .attr("blocked", flag(rsc.blocked))
-            .attr("maintenance", flag(rsc.maintenance))
-            .attr("managed", flag(rsc.managed))
-            .attr("failed", flag(rsc.failed))
-            .attr("failure_ignored", flag(rsc.failure_ignored))
+            .attr("active", rsc.active)
+            .attr("orphaned", rsc.removed)
+            .attr("removed", rsc.removed)
+            .attr("blocked", rsc.blocked)
+            .attr("maintenance", rsc.maintenance)
+            .attr("managed", rsc.managed)
+            .attr("failed", rsc.failed)
+            .attr("failure_ignored", rsc.failure_ignored)
             .attr("nodes_running_on", rsc.nodes.len())
             .maybe("pending", pending.then_some("Monitoring"))
             .maybe("locked_to", locked)
@@ -318,7 +250,7 @@ impl Cluster {
                 Element::new("node")
                     .attr("name", &node.name)
                     .attr("id", &node.id)
-                    .attr("cached", flag(node.online)),
+                    .attr("cached", node.online),
             );
         }
         out
@@ -344,8 +276,7 @@ impl Cluster {
     /// The history of the selected nodes; `None` if none of them exists.
     fn history_xml(&self, report: &Report) -> Option<Element> {
         let operations = report.has(Section::Operations);
-        let asked_for = |h: &&NodeHistoryView| report.nodes.has_node(&self.node(h.node).name);
-        let mut histories = self.view.history.iter().filter(asked_for).peekable();
+        let mut histories = self.histories(report).peekable();
         if histories.peek().is_none() && !report.nodes.is_all() {
             return None;
         }
@@ -436,7 +367,7 @@ impl Cluster {
             let mut element = Element::new("ticket")
                 .attr("id", id)
                 .attr("status", if granted { "granted" } else { "revoked" })
-                .attr("standby", flag(cib_model::is_true(get("standby"))))
+                .attr("standby", cib_model::is_true(get("standby")))
                 .maybe("last-granted", last);
             for (name, value) in &attrs {
                 if !matches!(name.as_str(), "last-granted" | "expires" | "standby") {
@@ -451,7 +382,7 @@ impl Cluster {
     fn bans_xml(&self, report: &Report) -> Element {
         let mut out = Element::new("bans");
         for ban in self.bans(report) {
-            let promoted = flag(ban.role == Role::Promoted);
+            let promoted = ban.role == Role::Promoted;
             out.push(
                 Element::new("ban")
                     .attr("id", &ban.id)
