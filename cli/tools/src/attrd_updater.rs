@@ -12,6 +12,7 @@ use crm_ipc::ATTRIBUTES;
 use regex::Regex;
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
+use crate::common::usage;
 use crate::output::{Element, Out};
 
 pub(crate) const OPTIONS: &[Opt] = &[
@@ -51,12 +52,7 @@ pub(crate) fn change(name: String, node: &str, value: Option<String>) -> Update 
     Update::new(node, &name, change)
 }
 
-pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
-    let done = perform(given, out).map(|()| exit::OK);
-    out.status(done)
-}
-
-fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     // PAF always passes "reboot", which is the lifetime of transient attributes anyway.
     if given.get("lifetime").is_some_and(|lifetime| lifetime != "reboot") {
         out.fail(
@@ -116,16 +112,10 @@ impl Names {
     fn of(given: &ParsedArgs) -> Result<Names, ToolError> {
         match (given.get("name"), given.get("pattern")) {
             (Some(name), None) => Ok(Names::One(name.to_string())),
-            (None, Some(pattern)) => Regex::new(pattern).map(Names::Matching).map_err(|e| {
-                ToolError::new(
-                    exit::USAGE,
-                    format!("'{pattern}' is not a valid regular expression: {e}"),
-                )
-            }),
-            _ => Err(ToolError::new(
-                exit::USAGE,
-                "an attribute name is required: use --name or --pattern",
-            )),
+            (None, Some(pattern)) => Regex::new(pattern)
+                .map(Names::Matching)
+                .map_err(|e| usage(format!("'{pattern}' is not a valid regular expression: {e}"))),
+            _ => Err(usage("an attribute name is required: use --name or --pattern")),
         }
     }
 
@@ -157,7 +147,6 @@ impl std::fmt::Display for Names {
 
 /// The update to apply to each attribute.
 fn update(given: &ParsedArgs, node: &str) -> Result<Update, ToolError> {
-    let usage = |text: &str| ToolError::new(exit::USAGE, text);
     let command = given.last_of(&["update", "attr-value", "update-both", "update-delay", "delete"]);
     let none = || {
         // Pacemaker's tool does not treat this as a usage error.
@@ -178,7 +167,7 @@ fn update(given: &ParsedArgs, node: &str) -> Result<Update, ToolError> {
                 complain!("warning: the delay {delay} {how}");
             }
             let ms = cib_model::parse_ms(delay).and_then(|ms| u64::try_from(ms).ok());
-            let wrong = || usage(&format!("{delay} is not a valid duration"));
+            let wrong = || usage(format!("{delay} is not a valid duration"));
             let ms = ms.ok_or_else(wrong)?;
             update.dampening = match command {
                 "update-both" | "update-delay" => Dampening::Set(ms),
@@ -186,7 +175,7 @@ fn update(given: &ParsedArgs, node: &str) -> Result<Update, ToolError> {
             };
         }
         None if matches!(command, "update-both" | "update-delay") => {
-            return Err(usage(&format!("--{command} needs --delay")));
+            return Err(usage(format!("--{command} needs --delay")));
         }
         None => {}
     }

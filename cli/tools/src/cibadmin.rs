@@ -10,6 +10,7 @@ use cib_store::{Operation, StoreError, Target};
 use cib_xml::{Doc, Node, Style, digest};
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
+use crate::common::usage;
 use crate::output::{Element, Out};
 
 pub(crate) const OPTIONS: &[Opt] = &[
@@ -88,10 +89,10 @@ pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
 
 fn perform(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
     if let Some(word) = given.rest.first() {
-        return Err(ToolError::new(exit::USAGE, format!("unexpected argument '{word}'")));
+        return Err(usage(format!("unexpected argument '{word}'")));
     }
     let Some(command) = given.last_of(&COMMANDS) else {
-        return Err(ToolError::new(exit::USAGE, "Must specify a command option"));
+        return Err(usage("Must specify a command option"));
     };
     match command {
         "empty" => return Ok(print_empty(given, out)),
@@ -214,7 +215,7 @@ fn print_empty(given: &ParsedArgs, out: &mut Out) -> i32 {
 fn print_digest(given: &ParsedArgs, out: &mut Out, command: &str) -> Result<i32, ToolError> {
     let text = crate::common::xml_argument(given)?;
     let Some(text) = text else {
-        return Err(ToolError::new(exit::USAGE, "Please supply XML to process with -X, -x, or -p"));
+        return Err(usage("Please supply XML to process with -X, -x, or -p"));
     };
     let doc = input::parse(&text, "input")?;
     let digest = match command {
@@ -231,10 +232,7 @@ fn operation(given: &ParsedArgs, command: &str) -> Result<Operation, ToolError> 
         Some("scope") => {
             let section = given.get("scope").unwrap_or_default();
             if cib_store::section_path(section).is_none() {
-                return Err(ToolError::new(
-                    exit::USAGE,
-                    format!("Invalid value '{section}' for '--scope'"),
-                ));
+                return Err(usage(format!("Invalid value '{section}' for '--scope'")));
             }
             Target::Section(section.into())
         }
@@ -268,12 +266,12 @@ fn operation(given: &ParsedArgs, command: &str) -> Result<Operation, ToolError> 
         "delete" => Operation::Delete { target, xml: Some(xml()?) },
         "delete-all" => match target {
             Target::XPath(xpath) => Operation::DeleteAll { xpath },
-            _ => return Err(ToolError::new(exit::USAGE, "--delete-all requires --xpath")),
+            _ => return Err(usage("--delete-all requires --xpath")),
         },
         "erase" => Operation::Erase,
         "bump" => Operation::BumpEpoch,
         "upgrade" => Operation::Upgrade { max: None },
-        other => return Err(ToolError::new(exit::USAGE, format!("unknown command {other}"))),
+        other => return Err(usage(format!("unknown command {other}"))),
     })
 }
 
@@ -287,25 +285,58 @@ fn show_access(given: &ParsedArgs, out: &mut Out, user: &str) -> Result<i32, Too
         "auto" => "text",
         style @ ("color" | "text" | "namespace") => style,
         other => {
-            return Err(ToolError::new(
-                exit::USAGE,
-                format!("Unknown style {other} of --show-access"),
-            ));
+            return Err(usage(format!("Unknown style {other} of --show-access")));
         }
     };
     let mut text = format!("<!-- ACLs as evaluated for user {user} -->\n");
-    match style {
-        "color" => {
-            write_colored(doc.root(), &rights, 0, &mut text);
-            out.print_with_controls(&text);
-            out.xml(Element::new("output").raw(text));
-            return Ok(exit::OK);
-        }
-        "namespace" => write_marked(doc.root(), &rights, 0, None, &mut text),
-        _ => write_banners(doc.root(), &rights, 0, None, &mut text),
+    write_access(doc.root(), &rights, style, (0, None), &mut text);
+    if style == "color" {
+        out.print_with_controls(&text);
+        out.xml(Element::new("output").raw(text));
+        return Ok(exit::OK);
     }
     print_xml(out, &text);
     Ok(exit::OK)
+}
+
+/// Writes an element with its access rights: as a color, or as a namespace or banner where they differ from
+/// those of the parent. `above` has the element's depth and the parent's rights.
+fn write_access(
+    node: Node<'_>,
+    rights: &[Access],
+    style: &str,
+    above: (usize, Option<Access>),
+    out: &mut String,
+) {
+    let ((depth, parent), right) = (above, rights[node.id().index()]);
+    let (color, banner, kind) = match right {
+        Access::Write => ("\x1b[32m", "WRITABLE", "writable"),
+        Access::Read => ("\x1b[34m", "READABLE", "readable"),
+        Access::Denied => ("\x1b[31m", "~DENIED~", "denied"),
+    };
+    let (color, reset) = if style == "color" { (color, "\x1b[0m") } else { ("", "") };
+    let indent = "  ".repeat(depth);
+    let has_prefix = style == "namespace" && parent != Some(right);
+    let prefix = if has_prefix { format!("pcmk-access-{kind}:") } else { String::new() };
+    let mut tag = tag_of(node, &prefix);
+    match style {
+        "color" => tag = text_base::escaped(&tag).into_owned(),
+        "namespace" if parent.is_none() => tag.extend(["writable", "readable", "denied"].map(|kind| {
+            format!(" xmlns:pcmk-access-{kind}=\"http://clusterlabs.org/ns/pacemaker/access/{kind}\"")
+        })),
+        "text" if parent != Some(right) => {
+            out.extend(parent.map(|_| format!("{indent}\n")));
+            out.push_str(&format!("{indent}vvv---[ {banner} ]---vvv\n"));
+        }
+        _ => {}
+    }
+    if node.children().next().is_none() {
+        out.push_str(&format!("{indent}{color}{tag}/>{reset}\n"));
+        return;
+    }
+    out.push_str(&format!("{indent}{color}{tag}>\n"));
+    node.children().for_each(|c| write_access(c, rights, style, (depth + 1, Some(right)), out));
+    out.push_str(&format!("{indent}{color}</{prefix}{}>{reset}\n", node.name()));
 }
 
 fn tag_of(node: Node<'_>, prefix: &str) -> String {
@@ -314,87 +345,4 @@ fn tag_of(node: Node<'_>, prefix: &str) -> String {
     node.attrs().for_each(|(name, value)| copy.set_attr(root, name, value));
     let text = copy.root().to_xml(Style::Compact);
     text.trim_end_matches("/>").to_string()
-}
-
-fn write_colored(node: Node<'_>, rights: &[Access], depth: usize, out: &mut String) {
-    let color = match rights[node.id().index()] {
-        Access::Write => "\x1b[32m",
-        Access::Read => "\x1b[34m",
-        Access::Denied => "\x1b[31m",
-    };
-    let indent = "  ".repeat(depth);
-    let tag = text_base::escaped(&tag_of(node, "")).into_owned();
-    if node.children().next().is_none() {
-        out.push_str(&format!("{indent}{color}{tag}/>\x1b[0m\n"));
-        return;
-    }
-    out.push_str(&format!("{indent}{color}{tag}>\n"));
-    node.children().for_each(|c| write_colored(c, rights, depth + 1, out));
-    out.push_str(&format!("{indent}{color}</{}>\x1b[0m\n", node.name()));
-}
-
-/// Text with a banner wherever the access rights differ from those of the preceding element.
-fn write_banners(
-    node: Node<'_>,
-    rights: &[Access],
-    depth: usize,
-    above: Option<Access>,
-    out: &mut String,
-) {
-    let right = rights[node.id().index()];
-    let indent = "  ".repeat(depth);
-    if above != Some(right) {
-        let name = match right {
-            Access::Write => "WRITABLE",
-            Access::Read => "READABLE",
-            Access::Denied => "~DENIED~",
-        };
-        if above.is_some() {
-            out.push_str(&format!("{indent}\n"));
-        }
-        out.push_str(&format!("{indent}vvv---[ {name} ]---vvv\n"));
-    }
-    let tag = tag_of(node, "");
-    if node.children().next().is_none() {
-        out.push_str(&format!("{indent}{tag}/>\n"));
-        return;
-    }
-    out.push_str(&format!("{indent}{tag}>\n"));
-    node.children().for_each(|c| write_banners(c, rights, depth + 1, Some(right), out));
-    out.push_str(&format!("{indent}</{}>\n", node.name()));
-}
-
-/// Writes elements with a namespace that indicates the access rights, where these differ from the parent's.
-fn write_marked(
-    node: Node<'_>,
-    rights: &[Access],
-    depth: usize,
-    above: Option<Access>,
-    out: &mut String,
-) {
-    let right = rights[node.id().index()];
-    let name = |right| match right {
-        Access::Write => "pcmk-access-writable",
-        Access::Read => "pcmk-access-readable",
-        Access::Denied => "pcmk-access-denied",
-    };
-    let prefix = if above == Some(right) { String::new() } else { format!("{}:", name(right)) };
-    let indent = "  ".repeat(depth);
-    let mut tag = tag_of(node, &prefix);
-    if above.is_none() {
-        for right in [Access::Write, Access::Read, Access::Denied] {
-            let name = name(right);
-            let kind = name.rsplit('-').next().unwrap_or_default();
-            tag.push_str(&format!(
-                " xmlns:{name}=\"http://clusterlabs.org/ns/pacemaker/access/{kind}\""
-            ));
-        }
-    }
-    if node.children().next().is_none() {
-        out.push_str(&format!("{indent}{tag}/>\n"));
-        return;
-    }
-    out.push_str(&format!("{indent}{tag}>\n"));
-    node.children().for_each(|c| write_marked(c, rights, depth + 1, Some(right), out));
-    out.push_str(&format!("{indent}</{prefix}{}>\n", node.name()));
 }

@@ -9,6 +9,7 @@ use crm_api::{Request, Response};
 use membership_api::{self as api, Library};
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
+use crate::common::failure;
 use crate::corosync::finish;
 use crate::libraries::Connection;
 use crate::output::Out;
@@ -37,8 +38,7 @@ const WAIT_FOR_ALL: &str = "quorum.cancel_wait_for_all";
 type Keys = BTreeMap<String, (String, String)>;
 
 pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
-    let result = perform(given, out);
-    finish(result, out)
+    finish(perform(given, out), out)
 }
 
 fn perform(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
@@ -48,13 +48,10 @@ fn perform(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
     if ["delete", "delete-prefix", "load"].iter().any(|option| given.has(option)) {
         let text = "settings are read from corosync.conf: edit it on all nodes and run `corosync-cfgtool \
             -R`";
-        return Err(ToolError::new(exit::ERROR, text));
+        return Err(failure(text));
     }
     if given.has("clear") {
-        return Err(ToolError::new(
-            exit::ERROR,
-            "link state is not a counter and cannot be cleared",
-        ));
+        return Err(failure("link state is not a counter and cannot be cleared"));
     }
     // This may fail: library access is restricted, and a daemon running on Corosync does not serve the
     // libraries.
@@ -74,14 +71,11 @@ fn perform(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
         return Ok(code);
     }
     if given.rest.is_empty() {
-        return Err(ToolError::new(exit::ERROR, "a key is required: -g KEY"));
+        return Err(failure("a key is required: -g KEY"));
     }
     for key in &given.rest {
         let Some((kind, value)) = keys.get(key) else {
-            return Err(ToolError::new(
-                exit::ERROR,
-                format!("Can't get key {key}. Error CS_ERR_NOT_EXIST"),
-            ));
+            return Err(failure(format!("Can't get key {key}. Error CS_ERR_NOT_EXIST")));
         };
         if out.quiet {
             out.value(value);
@@ -98,17 +92,11 @@ fn set(given: &ParsedArgs) -> Result<i32, ToolError> {
             ask(&Request::CancelWaitForAll)?;
             Ok(exit::OK)
         }
-        [key, _, _] => Err(ToolError::new(
-            exit::ERROR,
-            format!(
-                "{key} cannot be set directly: edit corosync.conf on all nodes and run `corosync-cfgtool \
+        [key, _, _] => Err(failure(format!(
+            "{key} cannot be set directly: edit corosync.conf on all nodes and run `corosync-cfgtool \
                  -R`"
-            ),
-        )),
-        _ => Err(ToolError::new(
-            exit::ERROR,
-            "a key, a type and a value are required: -s KEY TYPE VALUE",
-        )),
+        ))),
+        _ => Err(failure("a key, a type and a value are required: -s KEY TYPE VALUE")),
     }
 }
 
@@ -118,7 +106,7 @@ fn read(given: &ParsedArgs, programs: Option<&Connection>) -> Result<Keys, ToolE
         Some("stats") => true,
         Some(other) => {
             let text = format!("unknown map '{other}'; use icmap or stats");
-            return Err(ToolError::new(exit::ERROR, text));
+            return Err(failure(text));
         }
     };
     let Response::Cmap(keys) = ask(&Request::Cmap { prefix: String::new() })? else {

@@ -1,11 +1,34 @@
-//! Options that several tools share.
+//! Options, requests and errors that several tools share.
 
 use std::time::Duration;
 
 use admin_base::error::ToolError;
 use admin_base::{exit, input};
+use cib_store::StoreError;
+use crm_api::{Info, Request, Response};
 
 use crate::args::ParsedArgs;
+
+pub(crate) fn usage(text: impl Into<String>) -> ToolError {
+    ToolError::new(exit::USAGE, text)
+}
+
+/// An error without a more specific exit status.
+pub(crate) fn failure(text: impl Into<String>) -> ToolError {
+    ToolError::new(exit::ERROR, text)
+}
+
+/// Converts an error of the CIB to the wording of Pacemaker's tools: `CONTEXT: KIND`.
+pub(crate) fn cib_error(context: &str) -> impl Fn(StoreError) -> ToolError + Copy {
+    move |error| ToolError::new(error.exit_code(), format!("{context}: {}", error.kind.text()))
+}
+
+pub(crate) fn info() -> Result<Info, ToolError> {
+    match admin_base::live::ask(&Request::Info)? {
+        Response::Info(info) => Ok(*info),
+        _ => Err(ToolError::unexpected_response()),
+    }
+}
 
 /// The XML from `--xml-file`, `--xml-text` or `--xml-pipe`, in this order.
 ///
@@ -32,10 +55,7 @@ pub(crate) fn set_time_limit(given: &ParsedArgs) -> Result<(), ToolError> {
     let Some(text) = given.get("timeout") else { return Ok(()) };
     let ms = u64::from(cib_model::parse_interval_ms(Some(text)));
     if ms == 0 {
-        return Err(ToolError::new(
-            exit::USAGE,
-            format!("--timeout={text} is not a valid duration"),
-        ));
+        return Err(usage(format!("--timeout={text} is not a valid duration")));
     }
     let wait = move || {
         std::thread::sleep(Duration::from_millis(ms));

@@ -9,16 +9,15 @@ use crm_api::{Membership, Request, Response};
 use membership_base::NodeId;
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
+use crate::common::{failure, usage};
 use crate::output::Out;
 
+/// Reports an error as Corosync's tools do: without the tool's name, and always with status 1.
 pub(crate) fn finish(result: Result<i32, ToolError>, out: &mut Out) -> i32 {
-    match result {
-        Ok(code) => code,
-        Err(ToolError { text, .. }) => {
-            out.error(&text);
-            exit::ERROR
-        }
-    }
+    result.unwrap_or_else(|error| {
+        out.error(&error.text);
+        exit::ERROR
+    })
 }
 
 pub(crate) fn membership() -> Result<Membership, ToolError> {
@@ -50,24 +49,22 @@ pub(crate) const QUORUM_OPTIONS: &[Opt] = &[
 ];
 
 pub(crate) fn quorumtool(given: &ParsedArgs, out: &mut Out) -> i32 {
-    let result = quorum(given, out);
-    finish(result, out)
+    finish(quorum(given, out), out)
 }
 
 fn quorum(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
     if let Some(votes) = given.get("expected") {
-        let votes =
-            votes.parse().map_err(|_| ToolError::new(exit::USAGE, "invalid number of votes"))?;
+        let votes = votes.parse().map_err(|_| usage("invalid number of votes"))?;
         ask(&Request::ExpectVotes(votes))?;
     }
     if given.has("votes") {
         let text = "the votes of a node are set in corosync.conf (quorum_votes)";
-        return Err(ToolError::new(exit::ERROR, text));
+        return Err(failure(text));
     }
     if given.has("force-unregister") {
         let text = "the quorum device is built into the cluster daemon: to continue without it, run \
             'systole quorum device remove'";
-        return Err(ToolError::new(exit::ERROR, text));
+        return Err(failure(text));
     }
     if !given.has("monitor") {
         return quorum_once(given, out);
@@ -96,10 +93,7 @@ fn quorum_once(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
         Some("i") => all.members.sort_by_key(|m| m.0),
         Some("n") => all.members.sort_by(|a, b| a.1.cmp(&b.1)),
         Some(other) => {
-            return Err(ToolError::new(
-                exit::USAGE,
-                format!("'{other}' is not a valid sort order; use a, n or i"),
-            ));
+            return Err(usage(format!("'{other}' is not a valid sort order; use a, n or i")));
         }
     }
     if !given.has("list") {
@@ -176,8 +170,7 @@ pub(crate) const CFG_OPTIONS: &[Opt] = &[
 ];
 
 pub(crate) fn cfgtool(given: &ParsedArgs, out: &mut Out) -> i32 {
-    let result = cfg(given, out);
-    finish(result, out)
+    finish(cfg(given, out), out)
 }
 
 fn cfg(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
@@ -197,14 +190,14 @@ fn cfg(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
     }
     if given.has("kill") {
         let text = "to remove a node from the membership, fence it: stonith_admin --reboot NODE";
-        return Err(ToolError::new(exit::ERROR, text));
+        return Err(failure(text));
     }
     let all = membership()?;
     if let Some(node) = given.get("address") {
         let found = node.parse().map(|id| addresses(&all, NodeId(id))).unwrap_or_default();
         if found.is_empty() {
             let text = format!("no node with the id {node} is configured");
-            return Err(ToolError::new(exit::ERROR, text));
+            return Err(failure(text));
         }
         out.line(&found.join(" "));
         return Ok(exit::OK);

@@ -1,7 +1,6 @@
 //! `corosync-cpgtool`: the process groups of programs that use `libcpg`.
 
 use admin_base::error::ToolError;
-use admin_base::exit;
 use membership_api::{Address, Library, Node, Request, Response};
 
 use crate::args::{Opt, ParsedArgs, flag, value};
@@ -17,12 +16,8 @@ pub(crate) const OPTIONS: &[Opt] = &[
 /// The name of a group, and its members.
 type Group = (Vec<u8>, Vec<Address>);
 
-pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
-    let done = read().map(|(groups, nodes)| {
-        out.print(&table(given, &groups, &nodes));
-        exit::OK
-    });
-    out.status(done)
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
+    read().map(|(groups, nodes)| out.print(&table(given, &groups, &nodes)))
 }
 
 fn read() -> Result<(Vec<Group>, Vec<Node>), ToolError> {

@@ -10,6 +10,7 @@ use cib_store::ErrorKind;
 use regex::Regex;
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
+use crate::common::{cib_error, usage};
 use crate::output::{Element, Out};
 
 pub(crate) const OPTIONS: &[Opt] = &[
@@ -45,11 +46,6 @@ pub(crate) const OPTIONS: &[Opt] = &[
     flag("inhibit-policy-engine", '!', "").idle("the cluster reacts to every change"),
 ];
 
-pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
-    let done = perform(given, out).map(|()| exit::OK);
-    out.status(done)
-}
-
 #[derive(Clone, Debug)]
 enum Command {
     Query,
@@ -69,11 +65,11 @@ struct Job {
     default: Option<String>,
 }
 
-fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     if let Some(kind) = given.get("list-options") {
         if kind != "cluster" {
             let text = format!("Invalid --list-options value '{kind}'. Allowed values: cluster");
-            return Err(ToolError::new(exit::USAGE, text));
+            return Err(usage(text));
         }
         crate::options::list(crate::options::Kind::Cluster, given.has("all"), out);
         return Ok(());
@@ -106,11 +102,9 @@ fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     if promotion && name.is_none() {
         let text = "-p/--promotion must be called from an OCF resource agent or with a resource \
                     ID specified";
-        return Err(ToolError::new(exit::USAGE, text));
+        return Err(usage(text));
     }
-    let mut cib = connect().map_err(|e| {
-        ToolError::new(e.exit_code(), format!("Could not connect to the CIB: {}", e.kind.text()))
-    })?;
+    let mut cib = connect().map_err(cib_error("Could not connect to the CIB"))?;
     let job = prepare(given, cib.as_mut(), command, name, promotion)?;
     if job.scope == "status" && cib.is_live() && !matches!(job.command, Command::Query) {
         return update_live(&job);
@@ -131,10 +125,7 @@ fn explain(failure: Failure, job: &Job, out: &mut Out) -> ToolError {
                         --attr-id";
             ToolError::new(exit::MULTIPLE, text)
         }
-        Failure::Cib(error) => ToolError::new(
-            error.exit_code(),
-            format!("Error performing operation: {}", error.kind.text()),
-        ),
+        Failure::Cib(error) => cib_error("Error performing operation")(error),
     }
 }
 
@@ -192,11 +183,11 @@ fn prepare(
         None => None,
         Some(_) if name.is_some() => {
             let text = "Error: --name and --pattern cannot be used at the same time";
-            return Err(ToolError::new(exit::USAGE, text));
+            return Err(usage(text));
         }
-        Some(text) => Some(Regex::new(text).map_err(|e| {
-            ToolError::new(exit::USAGE, format!("Invalid regular expression: {e}"))
-        })?),
+        Some(text) => {
+            Some(Regex::new(text).map_err(|e| usage(format!("Invalid regular expression: {e}")))?)
+        }
     };
     if name.is_none() && pattern.is_none() {
         let what = match command {
@@ -206,7 +197,7 @@ fn prepare(
         };
         if !what.is_empty() {
             let text = format!("Error: must specify attribute name or pattern to {what}");
-            return Err(ToolError::new(exit::USAGE, text));
+            return Err(usage(text));
         }
     }
     Ok(Job {
@@ -295,7 +286,9 @@ fn update(job: &Job, value: &str, cib: &mut dyn Cib, out: &mut Out) -> Result<()
     let result = steps.and_then(|steps| Ok(cib.apply_all(steps, false)?));
     // Without permission to read, nothing is reported about missing values.
     if let Err(Failure::Cib(error)) = &result
-        && nvattrs::find(cib, place, None, None).is_ok_or_missing()
+        && nvattrs::find(cib, place, None, None)
+            .err()
+            .is_none_or(|e| e.kind == ErrorKind::NoSuchItem)
     {
         let names: Vec<&str> = names.iter().flatten().map(String::as_str).collect();
         out.error(&format!(
@@ -307,20 +300,6 @@ fn update(job: &Job, value: &str, cib: &mut dyn Cib, out: &mut Out) -> Result<()
         ));
     }
     result
-}
-
-/// Whether the search completed, with or without a match.
-trait SearchResultExt {
-    fn is_ok_or_missing(&self) -> bool;
-}
-
-impl<T> SearchResultExt for Result<T, cib_store::StoreError> {
-    fn is_ok_or_missing(&self) -> bool {
-        match self {
-            Ok(_) => true,
-            Err(error) => error.kind == ErrorKind::NoSuchItem,
-        }
-    }
 }
 
 fn delete(job: &Job, cib: &mut dyn Cib, out: &mut Out) -> Result<(), Failure> {
@@ -357,11 +336,6 @@ fn delete(job: &Job, cib: &mut dyn Cib, out: &mut Out) -> Result<(), Failure> {
 /// Runs `crm_attribute` with these arguments.
 pub(crate) fn as_attribute(args: &[&str], out: &mut Out) -> i32 {
     let args: Vec<String> = args.iter().map(|a| a.to_string()).collect();
-    match crate::args::parse(OPTIONS, &args) {
-        Ok(given) => run(&given, out),
-        Err(text) => {
-            out.fail(&text);
-            exit::USAGE
-        }
-    }
+    let done = crate::args::parse(OPTIONS, &args).map_err(usage).and_then(|given| run(&given, out));
+    out.status(done.map(|()| exit::OK))
 }

@@ -7,6 +7,7 @@ use cib_xml::patch::{self, PatchError, Positions};
 use cib_xml::{Doc, Style};
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
+use crate::common::usage;
 use crate::output::{Element, Out};
 
 pub(crate) const OPTIONS: &[Opt] = &[
@@ -47,10 +48,10 @@ fn perform(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
     let as_cib = given.has("cib");
     let no_version = given.has("no-version");
     if as_cib && no_version {
-        return Err(ToolError::new(exit::USAGE, "-u/--no-version incompatible with -c/--cib"));
+        return Err(usage("-u/--no-version incompatible with -c/--cib"));
     }
     let old = xml(given, "original-string", "original")?
-        .ok_or(ToolError::new(exit::USAGE, "Original XML is required: use -o or -O"))?;
+        .ok_or(usage("Original XML is required: use -o or -O"))?;
     if let Some(path) = given.get("patch") {
         if no_version {
             out.error("Warning: -u/--no-version ignored with -p/--patch");
@@ -58,10 +59,8 @@ fn perform(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
         let patchset = input::parse(&input::read_text(path)?, path)?;
         return apply(old, &patchset, as_cib, out);
     }
-    let new = xml(given, "new-string", "new")?.ok_or(ToolError::new(
-        exit::USAGE,
-        "New XML or a patchset is required: use -n, -N or -p",
-    ))?;
+    let new = xml(given, "new-string", "new")?
+        .ok_or(usage("New XML or a patchset is required: use -n, -N or -p"))?;
     make(&old, new, as_cib, no_version, out)
 }
 

@@ -13,6 +13,7 @@ use crm_fencer::Ready;
 use notify::Notify;
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
+use crate::common::{cib_error, usage};
 use crate::output::{Format, Out};
 use crate::show::{Cluster, Fencing, Report, Section, Show};
 
@@ -196,17 +197,12 @@ fn choose(given: &ParsedArgs, out: &Out) -> Result<DisplayOptions, ToolError> {
             ("neg-locations", None) => choice.include("bans"),
             _ => Ok(()),
         };
-        done.map_err(|text| ToolError::new(exit::USAGE, text))?;
+        done.map_err(|text| usage(text))?;
     }
     Ok(choice)
 }
 
-pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
-    let done = perform(given, out).map(|()| exit::OK);
-    out.status(done)
-}
-
-fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     if given.has("as-xml") {
         out.format = Format::Xml;
         out.as_crm_mon = true;
@@ -345,10 +341,7 @@ fn add_readiness(cluster: &mut Cluster) {
 
 /// The state, and whether it came from a running cluster.
 fn load(given: &ParsedArgs) -> Result<(Cluster, bool), ToolError> {
-    let failed = |e: cib_store::StoreError| {
-        let code = e.exit_code();
-        ToolError::new(code, format!("Connection to cluster failed: {}", e.kind.text()))
-    };
+    let failed = cib_error("Connection to cluster failed");
     let mut cib: Box<dyn Cib> = match given.get("xml-file") {
         Some(path) => Box::new(FileCib::open(path, user()).map_err(failed)?),
         None => connect().map_err(failed)?,

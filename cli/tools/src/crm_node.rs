@@ -2,10 +2,9 @@
 
 use admin_base::error::ToolError;
 use admin_base::exit;
-use admin_base::live::ask;
-use crm_api::{Request, Response};
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
+use crate::common::{info, usage};
 use crate::output::{Element, Out};
 
 pub(crate) const OPTIONS: &[Opt] = &[
@@ -21,20 +20,12 @@ pub(crate) const OPTIONS: &[Opt] = &[
     opt("quiet", 'Q', Value::No, "Print only essential output"),
 ];
 
-pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     let commands = ["name", "name-for-id", "cluster-id", "quorum", "list", "partition", "remove"];
-    let result = match given.last_of(&commands) {
-        None => Err(ToolError::new(exit::USAGE, "No command specified")),
+    match given.last_of(&commands) {
+        None => Err(usage("No command specified")),
         Some("remove") => remove(given),
-        Some(command) => query_info().and_then(|info| show(command, given, &info, out)),
-    };
-    out.status(result.map(|()| exit::OK))
-}
-
-fn query_info() -> Result<crm_api::Info, ToolError> {
-    match ask(&Request::Info)? {
-        Response::Info(info) => Ok(*info),
-        _ => Err(ToolError::unexpected_response()),
+        Some(command) => info().and_then(|info| show(command, given, &info, out)),
     }
 }
 
@@ -98,7 +89,7 @@ fn remove(given: &ParsedArgs) -> Result<(), ToolError> {
     if !given.has("force") {
         let text = "The supplied command is considered dangerous. To prevent accidental \
                     destruction of the cluster, the --force flag is required in order to proceed.";
-        return Err(ToolError::new(exit::USAGE, text));
+        return Err(usage(text));
     }
     let name = given.get("remove").unwrap_or_default();
     admin_base::nodes::purge(name)

@@ -1,6 +1,6 @@
 //! `crm_report`: collects diagnostic data in one archive.
 
-use admin_base::exit;
+use admin_base::error::ToolError;
 use admin_base::report::{self, Options};
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
@@ -32,10 +32,10 @@ pub(crate) const OPTIONS: &[Opt] = &[
     value("cts-log", ' ', "").idle("CTS logs are not supported"),
 ];
 
-pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     if given.has("features") {
         out.line(&crate::daemons::features_text());
-        return exit::OK;
+        return Ok(());
     }
     let listed = given.all("nodes").into_iter().flat_map(|names| names.split([' ', ',']));
     let nodes = match given.has("single-node") || given.has("sos-mode") {
@@ -53,7 +53,7 @@ pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
         remote_shell: given.get("rsh"),
         remote_user: given.get("user"),
     };
-    let path = report::create(&options, &mut |text| out.error(text));
-    let done = path.map(|path| path.iter().for_each(|path| out.line(&report::summary(path))));
-    out.status(done.map(|()| exit::OK))
+    let path = report::create(&options, &mut |text| out.error(text))?;
+    path.iter().for_each(|path| out.line(&report::summary(path)));
+    Ok(())
 }

@@ -10,6 +10,7 @@ use admin_base::input;
 use cib_xml::{Doc, Node};
 
 use crate::args::{Opt, ParsedArgs, flag, value};
+use crate::common::{cib_error, usage};
 use crate::output::{Element, Out};
 
 pub(crate) const OPTIONS: &[Opt] = &[
@@ -35,11 +36,11 @@ pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
 
 fn perform(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
     if !given.has("check") {
-        return Err(ToolError::new(exit::USAGE, "No mode operation given"));
+        return Err(usage("No mode operation given"));
     }
     let rules = given.all("rule");
     if rules.is_empty() {
-        return Err(ToolError::new(exit::USAGE, "--check requires use of --rule="));
+        return Err(usage("--check requires use of --rule="));
     }
     let now = match given.get("date") {
         Some(text) => Date::parse(text)
@@ -58,9 +59,9 @@ fn perform(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
             log(text, &e);
             ToolError::new(exit::DATAERR, format!("Couldn't parse input string: {text}"))
         })?,
-        None => connect().and_then(|mut cib| cib.read()).map_err(|e| {
-            ToolError::new(e.exit_code(), format!("Could not read the CIB: {}", e.kind.text()))
-        })?,
+        None => {
+            connect().and_then(|mut cib| cib.read()).map_err(cib_error("Could not read the CIB"))?
+        }
     };
     let mut last = exit::OK;
     for rule in rules {

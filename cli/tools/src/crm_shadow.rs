@@ -12,6 +12,7 @@ use cib_xml::patch::{self, Positions};
 use cib_xml::{Doc, Style};
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
+use crate::common::{cib_error, failure, usage};
 use crate::output::{Element, Out};
 use crate::patch_text;
 
@@ -50,7 +51,7 @@ const COMMANDS: [&str; 11] = [
 
 pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
     let result = match given.last_of(&COMMANDS) {
-        None => Err(ToolError::new(exit::USAGE, "No query or command option supplied")),
+        None => Err(usage("No query or command option supplied")),
         Some("which") => active().map(|name| {
             out.line(&name);
             out.xml(Element::new("shadow").attr("instance", &name));
@@ -96,9 +97,7 @@ fn read_shadow(name: &str) -> Result<Doc, ToolError> {
 }
 
 fn read_real() -> Result<Doc, ToolError> {
-    let failed = |e: cib_store::StoreError| {
-        ToolError::new(e.exit_code(), format!("Could not connect to CIB: {}", e.kind.text()))
-    };
+    let failed = cib_error("Could not connect to CIB");
     connect_real().map_err(failed)?.read().map_err(failed)
 }
 
@@ -136,8 +135,8 @@ fn edit() -> Result<i32, ToolError> {
     let status = std::process::Command::new(&editor).arg(shadow_file(&name)).status();
     match status {
         Ok(status) if status.success() => Ok(exit::OK),
-        Ok(_) => Err(ToolError::new(exit::ERROR, format!("{editor} failed"))),
-        Err(e) => Err(ToolError::new(exit::ERROR, format!("Could not start {editor}: {e}"))),
+        Ok(_) => Err(failure(format!("{editor} failed"))),
+        Err(e) => Err(failure(format!("Could not start {editor}: {e}"))),
     }
 }
 
@@ -160,9 +159,7 @@ fn enter(given: &ParsedArgs, out: &mut Out, name: &str, why: &str) -> Result<i32
         .status();
     match status {
         Ok(_) => Ok(exit::OK),
-        Err(e) => {
-            Err(ToolError::new(exit::ERROR, format!("Failed to launch shell '{shell}': {e}")))
-        }
+        Err(e) => Err(failure(format!("Failed to launch shell '{shell}': {e}"))),
     }
 }
 
@@ -227,7 +224,7 @@ fn unless_forced(given: &ParsedArgs, name: &str, what: &str, of: &str) -> Result
         "{what}{other}\nTo prevent accidental destruction of the {of}, the --force flag is \
          required in order to proceed."
     );
-    Err(ToolError::new(exit::USAGE, text))
+    Err(usage(text))
 }
 
 fn reset(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
@@ -277,7 +274,7 @@ fn delete(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => {}
         Err(e) => {
             let text = format!("Could not remove shadow file '{name}': {e}");
-            return Err(ToolError::new(exit::ERROR, text));
+            return Err(failure(text));
         }
     }
     if env("CIB_shadow").as_deref() == Some(name) {

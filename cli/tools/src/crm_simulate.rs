@@ -13,12 +13,12 @@ use admin_base::input;
 use admin_base::log::{self, Level};
 use admin_base::simulation::{Event, OpResult, State, recorded_time};
 use cib_model::Time;
-use cib_store::StoreError;
 use cib_xml::{Doc, Style};
 use crm_scheduler::overview::Present;
 use crm_scheduler::{Change, Note, Plan, PlanFlags, schedule_present};
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
+use crate::common::{cib_error, info, usage};
 use crate::output::{Element, Out};
 use crate::schema;
 use crate::show::{Cluster, Filter, Report, Section, Show};
@@ -170,13 +170,7 @@ impl Session<'_> {
                 Ok(doc)
             }
             None => {
-                let failed = |e: StoreError| {
-                    let why = e.kind.text();
-                    ToolError::new(
-                        e.exit_code(),
-                        format!("Could not obtain the current CIB: {why}"),
-                    )
-                };
+                let failed = cib_error("Could not obtain the current CIB");
                 let doc = connect().map_err(failed)?.read().map_err(failed)?;
                 let mut newest = doc.clone();
                 schema::update(&mut newest, self.out).map_err(ToolError::silent)?;
@@ -219,7 +213,7 @@ impl Session<'_> {
         let clock = admin_base::dates::Date::now().time();
         if let Some(text) = self.given.get("set-datetime") {
             let Some(time) = Time::parse(text, Some(clock)) else {
-                return Err(ToolError::new(exit::USAGE, format!("Invalid time '{text}'")));
+                return Err(usage(format!("Invalid time '{text}'")));
             };
             self.info(say, &format!("Setting effective cluster time: {text}"));
             return Ok(time);

@@ -6,10 +6,10 @@ use admin_base::connect::connect;
 use admin_base::error::ToolError;
 use admin_base::exit;
 use admin_base::tickets::{self, Action, DeleteError};
-use cib_store::StoreError;
 use cib_xml::{Doc, Style};
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
+use crate::common::{cib_error, usage};
 use crate::output::{Element, Out};
 
 pub(crate) const OPTIONS: &[Opt] = &[
@@ -52,32 +52,19 @@ const COMMANDS: [&str; 13] = [
     "cleanup",
 ];
 
-pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
-    let done = perform(given, out).map(|()| exit::OK);
-    out.status(done)
-}
-
-fn failed(error: StoreError) -> ToolError {
-    ToolError::new(error.exit_code(), format!("Could not modify ticket: {}", error.kind.text()))
-}
-
 fn no_such_ticket(ticket: &str) -> ToolError {
     ToolError::new(exit::NOSUCH, format!("No such ticket '{ticket}'"))
 }
 
-fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     let ticket = given.get("ticket");
     let Some(command) = given.last_of(&COMMANDS) else {
-        return Err(ToolError::new(exit::USAGE, "Must supply a command"));
+        return Err(usage("Must supply a command"));
     };
-    let mut cib = connect().map_err(|e| {
-        ToolError::new(e.exit_code(), format!("Could not connect to the CIB: {}", e.kind.text()))
-    })?;
+    let mut cib = connect().map_err(cib_error("Could not connect to the CIB"))?;
     let doc = match given.get("xml-file") {
         Some(path) => admin_base::input::parse(&admin_base::input::read_text(path)?, path)?,
-        None => cib.read().map_err(|e| {
-            ToolError::new(e.exit_code(), format!("Could not get local CIB: {}", e.kind.text()))
-        })?,
+        None => cib.read().map_err(cib_error("Could not get local CIB"))?,
     };
     match command {
         "info" | "details" | "raw" => return list(&doc, ticket, command, out),
@@ -89,6 +76,7 @@ fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
         let code = if command == "get-attr" { exit::NOSUCH } else { exit::USAGE };
         return Err(ToolError::new(code, "Must supply ticket ID with -t"));
     };
+    let failed = cib_error("Could not modify ticket");
     match command {
         "get-attr" => return get(given, &doc, ticket, out),
         "cleanup" => {
@@ -137,7 +125,7 @@ fn changes(given: &ParsedArgs) -> Result<Vec<(&str, Option<&str>)>, ToolError> {
                 let next = options.next_if(|(next, _)| *next == "attr-value");
                 let Some(value) = next.map_or_else(|| early.take(), |(_, value)| value) else {
                     let text = format!("Must supply attribute value with -v for -S {name}");
-                    return Err(ToolError::new(exit::USAGE, text));
+                    return Err(usage(text));
                 };
                 (name, Some(value))
             }

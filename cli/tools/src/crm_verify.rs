@@ -9,6 +9,7 @@ use admin_base::verify::{Severity, Verification};
 use cib_xml::{Doc, Style};
 
 use crate::args::{Opt, ParsedArgs, flag, value};
+use crate::common::cib_error;
 use crate::output::Out;
 
 pub(crate) const OPTIONS: &[Opt] = &[
@@ -58,9 +59,7 @@ fn load(given: &ParsedArgs) -> Result<Doc, ToolError> {
     if !given.has("live-check") {
         return Err(ToolError::new(exit::NOINPUT, "No input specified"));
     }
-    let failed = |e: cib_store::StoreError| {
-        ToolError::new(e.exit_code(), format!("Verification failed: {}", e.kind.text()))
-    };
+    let failed = cib_error("Verification failed");
     connect().map_err(failed)?.read().map_err(failed)
 }
 

@@ -6,11 +6,11 @@ use admin_base::connect::connect;
 use admin_base::dates::Date;
 use admin_base::error::ToolError;
 use admin_base::exit;
-use admin_base::live::ask;
 use cib_model::RemoteNode;
-use crm_api::{Info, Pong, Request, Response};
+use crm_api::{Info, Pong};
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
+use crate::common::{cib_error, info, usage};
 use crate::output::{Element, Out};
 use crate::show::Cluster;
 
@@ -37,22 +37,18 @@ pub(crate) const OPTIONS: &[Opt] = &[
     opt("quiet", 'q', Value::No, "Print only names"),
 ];
 
-pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
-    let done = crate::common::set_time_limit(given).and_then(|()| perform(given, out));
-    out.status(done.map(|()| exit::OK))
-}
-
-fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
+    crate::common::set_time_limit(given)?;
     if given.has("health") {
         let text = "--health is not supported, as in Pacemaker; use 'systole status'";
-        return Err(ToolError::new(exit::USAGE, text));
+        return Err(usage(text));
     }
     match given.last_of(&["status", "pacemakerd", "dc_lookup", "nodes"]) {
         Some("nodes") => nodes(given, out),
         Some("dc_lookup") => dc(given, out),
         Some("pacemakerd") => daemon(out),
         Some(_) => status(given, out),
-        None => Err(ToolError::new(exit::USAGE, "Must specify a command option")),
+        None => Err(usage("Must specify a command option")),
     }
 }
 
@@ -61,12 +57,10 @@ fn nodes(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     let kinds: Vec<&str> = kinds.split(',').collect();
     if let Some(bad) = kinds.iter().find(|k| !matches!(**k, "all" | "cluster" | "guest" | "remote"))
     {
-        return Err(ToolError::new(exit::USAGE, format!("'{bad}' is not a valid node type")));
+        return Err(usage(format!("'{bad}' is not a valid node type")));
     }
     let wanted = |kind: &str| kinds.contains(&"all") || kinds.contains(&kind);
-    let doc = connect()
-        .and_then(|mut cib| cib.read())
-        .map_err(|e| ToolError::new(e.exit_code(), format!("error: {}", e.kind.text())))?;
+    let doc = connect().and_then(|mut cib| cib.read()).map_err(cib_error("error"))?;
     let configured = cib_model::section(doc.root(), "nodes");
     let mut all = Vec::new();
     for node in configured.iter().flat_map(|n| n.children_named("node")) {
@@ -97,13 +91,6 @@ fn nodes(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     }
     out.xml(list);
     Ok(())
-}
-
-fn info() -> Result<Info, ToolError> {
-    match ask(&Request::Info)? {
-        Response::Info(info) => Ok(*info),
-        _ => Err(ToolError::unexpected_response()),
-    }
 }
 
 /// Pings the node that `choose` picks until it responds or the timeout expires. Scripts such as DRBD's fence

@@ -12,6 +12,7 @@ use crm_api::{Request, Response};
 use crm_ipc::{Client, EXECUTOR, Error};
 
 use crate::args::{Opt, ParsedArgs, flag, value};
+use crate::common::failure;
 use crate::output::Out;
 use crate::show::Cluster;
 
@@ -49,17 +50,12 @@ pub(crate) const OPTIONS: &[Opt] = &[
 /// Default timeout.
 const DEFAULT_TIMEOUT_MS: u64 = 30_000;
 
-pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
-    let done = perform(given, out).map(|()| exit::OK);
-    out.status(done)
-}
-
-fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     let call = if given.has("is-running") { Some("exec") } else { given.get("call") };
     match call {
         Some("metadata") => {
             let text = agent(given)?.any_metadata();
-            let text = text.map_err(|error| ToolError::new(exit::ERROR, error))?;
+            let text = text.map_err(|error| failure(error))?;
             out.print(&text);
             return Ok(());
         }
@@ -124,8 +120,8 @@ fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
 
 fn command(call: &str, given: &ParsedArgs, timeout_ms: u64) -> Result<Command, ToolError> {
     let needed = |name: &str| {
-        let usage = || ToolError::new(exit::ERROR, format!("--{name} is required for {call}"));
-        given.get(name).map(str::to_owned).ok_or_else(usage)
+        let missing = || failure(format!("--{name} is required for {call}"));
+        given.get(name).map(str::to_owned).ok_or_else(missing)
     };
     let id = needed("resource")?;
     let interval_ms = u64::from(cib_model::parse_interval_ms(given.get("interval")));
@@ -156,7 +152,7 @@ fn command(call: &str, given: &ParsedArgs, timeout_ms: u64) -> Result<Command, T
                 changes: given.has("notify-changes"),
             }))
         }
-        _ => return Err(ToolError::new(exit::ERROR, format!("unknown call '{call}'"))),
+        _ => return Err(failure(format!("unknown call '{call}'"))),
     })
 }
 
@@ -167,26 +163,25 @@ fn configured_params(id: &str) -> Result<Vec<(String, String)>, ToolError> {
 }
 
 fn agent(given: &ParsedArgs) -> Result<agents::Agent, ToolError> {
-    let wrong = |text: &str| ToolError::new(exit::ERROR, text);
-    let class = given.get("class").ok_or_else(|| wrong("--class is required"))?.to_owned();
-    let name = given.get("type").ok_or_else(|| wrong("--type is required"))?.to_owned();
+    let class = given.get("class").ok_or_else(|| failure("--class is required"))?.to_owned();
+    let name = given.get("type").ok_or_else(|| failure("--type is required"))?.to_owned();
     let provider = given.get("provider").filter(|_| class == "ocf").map(str::to_owned);
     if class == "ocf" && provider.is_none() {
-        return Err(wrong("--provider is required for class ocf"));
+        return Err(failure("--provider is required for class ocf"));
     }
     Ok(agents::Agent { class, provider, name })
 }
 
 fn number(given: &ParsedArgs, name: &str) -> Result<Option<u64>, ToolError> {
     let parse = |text: &str| {
-        let wrong = |_| ToolError::new(exit::ERROR, format!("--{name}={text} is not a number"));
+        let wrong = |_| failure(format!("--{name}={text} is not a number"));
         text.trim().parse().map_err(wrong)
     };
     given.get(name).map(parse).transpose()
 }
 
 fn connect() -> Result<Client, ToolError> {
-    let none = || ToolError::new(exit::ERROR, "no standalone executor is running on this host");
+    let none = || failure("no standalone executor is running on this host");
     Client::connect_to_standalone(EXECUTOR).ok_or_else(none)
 }
 
@@ -195,7 +190,7 @@ fn ask(client: &mut Client, command: Command) -> Result<Response, ToolError> {
 }
 
 fn refusal(error: Error) -> ToolError {
-    ToolError::new(exit::ERROR, error.to_string())
+    failure(error.to_string())
 }
 
 /// Exits this program on timeout.

@@ -5,9 +5,10 @@ use std::io::{Read, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
-use admin_base::exit;
+use admin_base::error::ToolError;
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
+use crate::common::failure;
 use crate::output::Out;
 
 pub(crate) const OPTIONS: &[Opt] = &[
@@ -21,14 +22,8 @@ pub(crate) const OPTIONS: &[Opt] = &[
 
 const KEY_FILE: &str = "/etc/corosync/authkey";
 
-pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
-    match perform(given, out) {
-        Ok(()) => exit::OK,
-        Err(text) => {
-            out.fail(&text);
-            exit::ERROR
-        }
-    }
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
+    perform(given, out).map_err(failure)
 }
 
 fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), String> {

@@ -52,11 +52,19 @@ mod stonith_admin;
 
 pub use daemons::{Alone, Remote, alone, remote};
 
+use Run::{Plain, Status};
+use admin_base::error::ToolError;
 use admin_base::exit;
 use args::{Opt, ParsedArgs};
 use output::Out;
 
-type Run = fn(&ParsedArgs, &mut Out) -> i32;
+/// A tool's entry function.
+enum Run {
+    /// Succeeds, or returns the error to report.
+    Plain(fn(&ParsedArgs, &mut Out) -> Result<(), ToolError>),
+    /// Reports its own errors and returns the exit status.
+    Status(fn(&ParsedArgs, &mut Out) -> i32),
+}
 
 /// One of the tools.
 pub struct Tool {
@@ -92,13 +100,13 @@ pub const TABLE: &[Tool] = &[
     tool(
         "attrd_updater",
         attrd_updater::OPTIONS,
-        attrd_updater::run,
+        Plain(attrd_updater::run),
         "Reads and changes transient node attributes",
     ),
     tool(
         "cibadmin",
         cibadmin::OPTIONS,
-        cibadmin::run,
+        Status(cibadmin::run),
         "Reads and changes the cluster's configuration and status",
     )
     .with_positional()
@@ -106,72 +114,83 @@ pub const TABLE: &[Tool] = &[
     tool(
         "cibsecret",
         cibsecret::OPTIONS,
-        cibsecret::run,
+        Plain(cibsecret::run),
         "Stores secret resource parameters outside the CIB",
     )
     .with_positional(),
-    tool("corosync", daemons::COROSYNC_OPTIONS, daemons::corosync, "The membership layer"),
+    tool("corosync", daemons::COROSYNC_OPTIONS, Status(daemons::corosync), "The membership layer"),
     tool(
         "corosync-cfgtool",
         corosync::CFG_OPTIONS,
-        corosync::cfgtool,
+        Status(corosync::cfgtool),
         "Shows the links to other nodes",
     ),
     tool(
         "corosync-cmapctl",
         cmapctl::OPTIONS,
-        cmapctl::run,
+        Status(cmapctl::run),
         "Shows the settings of the membership layer",
     )
     .with_positional(),
     tool(
         "corosync-cpgtool",
         cpgtool::OPTIONS,
-        cpgtool::run,
+        Plain(cpgtool::run),
         "Shows process groups and their members",
     ),
-    tool("corosync-keygen", keygen::OPTIONS, keygen::run, "Creates a cluster key"),
+    tool("corosync-keygen", keygen::OPTIONS, Plain(keygen::run), "Creates a cluster key"),
     tool(
         "corosync-qdevice-tool",
         qdevice::NODE_OPTIONS,
-        qdevice::of_node,
+        Plain(qdevice::of_node),
         "Shows the node's connection to its witness",
     ),
     tool(
         "corosync-qnetd-tool",
         qdevice::WITNESS_OPTIONS,
-        qdevice::of_witness,
+        Plain(qdevice::of_witness),
         "Shows the nodes that are connected to this witness",
     ),
     tool(
         "corosync-quorumtool",
         corosync::QUORUM_OPTIONS,
-        corosync::quorumtool,
+        Status(corosync::quorumtool),
         "Shows quorum and members",
     ),
     tool(
         "crm_attribute",
         crm_attribute::OPTIONS,
-        crm_attribute::run,
+        Plain(crm_attribute::run),
         "Reads and changes cluster options and node attributes",
     ),
-    tool("crm_diff", crm_diff::OPTIONS, crm_diff::run, "Creates and applies XML patchsets"),
-    tool("crm_error", crm_error::OPTIONS, crm_error::run, "Explains error codes").with_positional(),
+    tool("crm_diff", crm_diff::OPTIONS, Status(crm_diff::run), "Creates and applies XML patchsets"),
+    tool("crm_error", crm_error::OPTIONS, Status(crm_error::run), "Explains error codes")
+        .with_positional(),
     tool(
         "crm_failcount",
         crm_failcount::OPTIONS,
-        crm_failcount::run,
+        Status(crm_failcount::run),
         "Reads and clears fail counts",
     )
     .with_abbreviations(),
-    tool("crm_master", crm_master::OPTIONS, crm_master::run, "Reads and changes promotion scores")
-        .with_abbreviations(),
-    tool("crm_mon", crm_mon::OPTIONS, crm_mon::run, "Shows the state of the cluster"),
-    tool("crm_node", crm_node::OPTIONS, crm_node::run, "Shows the local node and the membership"),
+    tool(
+        "crm_master",
+        crm_master::OPTIONS,
+        Status(crm_master::run),
+        "Reads and changes promotion scores",
+    )
+    .with_abbreviations(),
+    tool("crm_mon", crm_mon::OPTIONS, Plain(crm_mon::run), "Shows the state of the cluster"),
+    tool(
+        "crm_node",
+        crm_node::OPTIONS,
+        Plain(crm_node::run),
+        "Shows the local node and the membership",
+    ),
     tool(
         "crm_report",
         crm_report::OPTIONS,
-        crm_report::run,
+        Plain(crm_report::run),
         "Collects logs and configuration for later analysis",
     )
     .with_positional()
@@ -179,21 +198,26 @@ pub const TABLE: &[Tool] = &[
     tool(
         "crm_resource",
         crm_resource::OPTIONS,
-        crm_resource::run,
+        Status(crm_resource::run),
         "Shows and changes resources and their placement",
     )
     .with_positional(),
-    tool("crm_rule", crm_rule::OPTIONS, crm_rule::run, "Checks whether rules are in effect"),
+    tool(
+        "crm_rule",
+        crm_rule::OPTIONS,
+        Status(crm_rule::run),
+        "Checks whether rules are in effect",
+    ),
     tool(
         "crm_shadow",
         crm_shadow::OPTIONS,
-        crm_shadow::run,
+        Status(crm_shadow::run),
         "Manages shadow copies of the cluster's configuration",
     ),
     tool(
         "crm_standby",
         crm_standby::OPTIONS,
-        crm_standby::run,
+        Status(crm_standby::run),
         "Puts nodes into standby and takes them \
         out of it",
     )
@@ -201,94 +225,94 @@ pub const TABLE: &[Tool] = &[
     tool(
         "crm_simulate",
         crm_simulate::OPTIONS,
-        crm_simulate::run,
+        Status(crm_simulate::run),
         "Shows what the cluster would do in a given state",
     ),
-    tool("crm_ticket", crm_ticket::OPTIONS, crm_ticket::run, "Shows and changes tickets"),
+    tool("crm_ticket", crm_ticket::OPTIONS, Plain(crm_ticket::run), "Shows and changes tickets"),
     tool(
         "crm_verify",
         crm_verify::OPTIONS,
-        crm_verify::run,
+        Status(crm_verify::run),
         "Checks whether a configuration is valid",
     ),
     tool(
         "crmadmin",
         crmadmin::OPTIONS,
-        crmadmin::run,
+        Plain(crmadmin::run),
         "Shows nodes, the DC and the state of the daemon",
     ),
     tool(
         "cts-exec-helper",
         cts_exec_helper::OPTIONS,
-        cts_exec_helper::run,
+        Plain(cts_exec_helper::run),
         "Sends one request to a standalone executor",
     ),
     tool(
         "dlm_stonith",
         &[],
-        dlm_stonith::run,
+        Status(dlm_stonith::run),
         "Requests fencing on behalf of the distributed lock manager",
     ),
-    tool("iso8601", iso8601::OPTIONS, iso8601::run, "Shows dates, durations and periods"),
+    tool("iso8601", iso8601::OPTIONS, Status(iso8601::run), "Shows dates, durations and periods"),
     tool(
         "pacemaker-attrd",
         daemons::STANDALONE_OPTIONS,
-        daemons::silent_daemon,
+        Status(daemons::silent_daemon),
         "Runs a standalone attribute manager",
     )
     .with_positional(),
     tool(
         "pacemaker-based",
         daemons::DAEMON_OPTIONS,
-        daemons::daemon,
+        Status(daemons::daemon),
         "Cluster options of the CIB manager",
     )
     .with_positional(),
     tool(
         "pacemaker-controld",
         daemons::DAEMON_OPTIONS,
-        daemons::daemon,
+        Status(daemons::daemon),
         "Cluster options of the controller",
     )
     .with_positional(),
     tool(
         "pacemaker-execd",
         daemons::STANDALONE_OPTIONS,
-        daemons::silent_daemon,
+        Status(daemons::silent_daemon),
         "Runs a standalone executor",
     )
     .with_positional(),
     tool(
         "pacemaker-fenced",
         daemons::STANDALONE_OPTIONS,
-        daemons::daemon,
+        Status(daemons::daemon),
         "Shows fencing device parameters, or runs a standalone fencer",
     )
     .with_positional(),
     tool(
         "pacemaker-remoted",
         daemons::REMOTE_OPTIONS,
-        daemons::remote_refused,
+        Status(daemons::remote_refused),
         "Runs resources on this host as a remote node of a cluster",
     )
     .with_positional(),
     tool(
         "pacemaker-schedulerd",
         daemons::DAEMON_OPTIONS,
-        daemons::daemon,
+        Status(daemons::daemon),
         "Cluster options of the policy engine",
     )
     .with_positional(),
     tool(
         "pacemakerd",
         daemons::PACEMAKERD_OPTIONS,
-        daemons::pacemakerd,
+        Status(daemons::pacemakerd),
         "Shows the features of this release",
     ),
     tool(
         "stonith_admin",
         stonith_admin::OPTIONS,
-        stonith_admin::run,
+        Status(stonith_admin::run),
         "Fences nodes, shows devices and history",
     ),
 ];
@@ -355,7 +379,13 @@ fn start(tool: &Tool, args: &[String]) -> i32 {
         out.line(&daemons::version_text(tool.name).unwrap_or_else(own));
         exit::OK
     } else {
-        (tool.run)(&given, &mut out)
+        match tool.run {
+            Status(run) => run(&given, &mut out),
+            Plain(run) => {
+                let done = run(&given, &mut out);
+                out.status(done.map(|()| exit::OK))
+            }
+        }
     };
     out.finish(code)
 }

@@ -1,10 +1,11 @@
 //! `corosync-qdevice-tool` and `corosync-qnetd-tool`: query the state of a node's quorum device or of a
 //! witness over its local socket.
 
-use admin_base::exit;
+use admin_base::error::ToolError;
 use admin_base::qdevice::{self, Socket};
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
+use crate::common::usage;
 use crate::output::Out;
 
 pub(crate) const NODE_OPTIONS: &[Opt] = &[
@@ -25,20 +26,18 @@ pub(crate) const WITNESS_OPTIONS: &[Opt] = &[
     opt("help", 'h', Value::No, ""),
 ];
 
-pub(crate) fn of_node(given: &ParsedArgs, out: &mut Out) -> i32 {
+pub(crate) fn of_node(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     ask(given, out, qdevice::NODE)
 }
 
-pub(crate) fn of_witness(given: &ParsedArgs, out: &mut Out) -> i32 {
+pub(crate) fn of_witness(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     ask(given, out, qdevice::WITNESS)
 }
 
-fn ask(given: &ParsedArgs, out: &mut Out, socket: Socket<'_>) -> i32 {
+fn ask(given: &ParsedArgs, out: &mut Out, socket: Socket<'_>) -> Result<(), ToolError> {
     let commands = ["status", "list", "shutdown"];
-    let Some(command) = commands.into_iter().rfind(|command| given.has(command)) else {
-        out.fail("nothing to do; use -s to show the state");
-        return exit::USAGE;
-    };
+    let command = commands.into_iter().rfind(|command| given.has(command));
+    let command = command.ok_or_else(|| usage("nothing to do; use -s to show the state"))?;
     let mut line = command.to_owned();
     if given.has("verbose") {
         line.push_str(" verbose");
@@ -48,6 +47,5 @@ fn ask(given: &ParsedArgs, out: &mut Out, socket: Socket<'_>) -> i32 {
         line.push_str(&format!(" cluster \"{name}\""));
     }
     let socket = Socket { path: given.get("socket").unwrap_or(socket.path), ..socket };
-    let done = socket.request(&line).map(|text| text.lines().for_each(|line| out.line(line)));
-    out.status(done.map(|()| exit::OK))
+    socket.request(&line).map(|text| text.lines().for_each(|line| out.line(line)))
 }

@@ -11,6 +11,7 @@ use cib_xml::Doc;
 use crm_scheduler::schedule_model;
 
 use super::Session;
+use crate::common::usage;
 use crate::output::Element;
 
 impl Session<'_> {
@@ -19,7 +20,7 @@ impl Session<'_> {
         let times = match self.given.get("repeat").map(str::parse::<u32>) {
             None => 1,
             Some(Ok(times)) => times,
-            Some(Err(_)) => return Err(ToolError::new(exit::USAGE, "--repeat requires a number")),
+            Some(Err(_)) => return Err(usage("--repeat requires a number")),
         };
         let unreadable =
             |e| ToolError::new(exit::NOINPUT, format!("Couldn't read {directory}: {e}"));
