@@ -6,11 +6,25 @@ mod tool_tables;
 mod watchdog;
 
 use std::ffi::OsString;
+use std::fmt::Display;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use admin_base::print::{complain, exit_status, print};
 use cli_verbs::BinaryCommand;
+use crm_daemon::Log;
+
+/// Runs an agent with its name and arguments, and returns the exit status.
+type Agent = fn(&str, &[String]) -> i32;
+
+const FENCE_AGENTS: [(&[&str], Agent); 6] = [
+    (fence_agents_ipmi::NAMES, fence_agents_ipmi::run),
+    (fence_agents_kdump::NAMES, fence_agents_kdump::run),
+    (fence_agents_redfish::NAMES, fence_agents_redfish::run),
+    (fence_agents_scsi::NAMES, fence_agents_scsi::run),
+    (fence_agents_sbd::NAMES, fence_agents_sbd::run_in_worker),
+    (watchdog::NAMES, watchdog::run),
+];
 
 fn main() -> ExitCode {
     let args: Vec<OsString> = std::env::args_os().collect();
@@ -26,16 +40,8 @@ fn main() -> ExitCode {
     }
     if let Some((first, rest)) = words.split_first() {
         if first == "--tool-names" {
-            let names = [
-                cli_tools::TOOLS,
-                fence_agents_ipmi::NAMES,
-                fence_agents_kdump::NAMES,
-                fence_agents_redfish::NAMES,
-                fence_agents_scsi::NAMES,
-                fence_agents_sbd::NAMES,
-                watchdog::NAMES,
-            ];
-            let names = names.concat();
+            let agents = FENCE_AGENTS.iter().flat_map(|(names, _)| *names);
+            let names: Vec<&str> = cli_tools::TOOLS.iter().chain(agents).copied().collect();
             print(format_args!("{}\n", names.join("\n")));
             return exit(exit_status(0));
         }
@@ -89,22 +95,10 @@ fn is_clock_synchronized() -> Option<bool> {
 
 /// Runs the tool or fence agent with this name, if there is one.
 fn by_name(name: &str, words: &[String]) -> Option<i32> {
-    if fence_agents_ipmi::NAMES.contains(&name) {
-        return Some(fence_agents_ipmi::run(name, words));
+    if let Some((_, run)) = FENCE_AGENTS.iter().find(|(names, _)| names.contains(&name)) {
+        return Some(run(name, words));
     }
-    if fence_agents_kdump::NAMES.contains(&name) {
-        return Some(fence_agents_kdump::run(name, words));
-    }
-    if fence_agents_redfish::NAMES.contains(&name) {
-        return Some(fence_agents_redfish::run(name, words));
-    }
-    if fence_agents_scsi::NAMES.contains(&name) {
-        return Some(fence_agents_scsi::run(name, words));
-    }
-    if watchdog::NAMES.contains(&name) {
-        return Some(watchdog::run(name, words));
-    }
-    if fence_agents_sbd::NAMES.contains(&name) || name == fence_agents_sbd::OLD_NAME {
+    if name == fence_agents_sbd::OLD_NAME {
         return Some(fence_agents_sbd::run_in_worker(name, words));
     }
     if let Some(alone) = cli_tools::alone(name, words) {
@@ -134,6 +128,22 @@ fn exit(status: i32) -> ExitCode {
     ExitCode::from(u8::try_from(status).unwrap_or(1))
 }
 
+/// Runs a daemon with logging, and reports its error under this name. Returns the exit status.
+fn with_log<E: Display>(
+    name: &str,
+    log_file: Option<&str>,
+    run: impl FnOnce(&Log) -> Result<i32, E>,
+) -> i32 {
+    let log = Log::start();
+    log_file.into_iter().for_each(|path| log.also_to(path));
+    let result = run(&log);
+    log.finish();
+    result.unwrap_or_else(|error| {
+        complain(format_args!("{name}: {error:#}\n"));
+        1
+    })
+}
+
 fn daemon(args: cli_verbs::DaemonArgs) -> i32 {
     let defaults = crm_daemon::Options::default();
     let options = crm_daemon::Options {
@@ -144,25 +154,14 @@ fn daemon(args: cli_verbs::DaemonArgs) -> i32 {
         on_corosync: args.on_corosync,
         ..defaults
     };
-    let log = crm_daemon::Log::start();
-    let result = crm_daemon::run(options, &log);
-    log.finish();
-    result.unwrap_or_else(|error| {
-        complain(format_args!("systole daemon: {error:#}\n"));
-        1
-    })
+    with_log("systole daemon", None, |log| crm_daemon::run(options, log))
 }
 
 /// Runs one of Pacemaker's daemons stand-alone.
 fn standalone_daemon(alone: &cli_tools::Alone) -> i32 {
     let run_dir = crm_daemon::Options::default().run_dir;
-    let log = crm_daemon::Log::start();
-    alone.log.iter().for_each(|path| log.also_to(path));
-    let result = crm_daemon::run_standalone(alone.name, &run_dir, &log);
-    log.finish();
-    result.unwrap_or_else(|error| {
-        complain(format_args!("{}: {error:#}\n", alone.name));
-        1
+    with_log(alone.name, alone.log.as_deref(), |log| {
+        crm_daemon::run_standalone(alone.name, &run_dir, log)
     })
 }
 
@@ -175,14 +174,7 @@ fn remote(run_dir: Option<PathBuf>, port: Option<u16>, log_file: Option<&str>) -
         complain(format_args!("systole remote: {error:#}\n"));
         return 1;
     }
-    let log = crm_daemon::Log::start();
-    log_file.into_iter().for_each(|path| log.also_to(path));
-    let result = crm_daemon::run_remote(&options, port, &log);
-    log.finish();
-    result.unwrap_or_else(|error| {
-        complain(format_args!("systole remote: {error:#}\n"));
-        1
-    })
+    with_log("systole remote", log_file, |log| crm_daemon::run_remote(&options, port, log))
 }
 
 /// Helper process in which the daemon verifies the passwords of remote users.
@@ -210,27 +202,11 @@ fn witness(args: cli_verbs::WitnessArgs) -> i32 {
         connections_max: args.max_clients,
     };
     let options = Options { address: args.listen, port: args.port, settings, socket: args.socket };
-    let log = crm_daemon::Log::start();
-    let result = membership_witness::run(&options);
-    log.finish();
-    match result {
-        Ok(()) => exit_status(0),
-        Err(error) => {
-            complain(format_args!("systole witness: {error:#}\n"));
-            1
-        }
-    }
+    with_log("systole witness", None, |_| {
+        membership_witness::run(&options).map(|()| exit_status(0))
+    })
 }
 
 fn watch_disks(disks: &[PathBuf], node: Option<String>) -> i32 {
-    let log = crm_daemon::Log::start();
-    let result = crm_daemon::watch_disks(disks, node);
-    log.finish();
-    result.map_or_else(
-        |error| {
-            complain(format_args!("systole sbd: {error:#}\n"));
-            1
-        },
-        |()| exit_status(0),
-    )
+    with_log("systole sbd", None, |_| crm_daemon::watch_disks(disks, node).map(|()| exit_status(0)))
 }

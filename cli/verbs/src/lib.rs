@@ -366,6 +366,12 @@ pub fn run(
         let reason = "this command has no JSON output: omit --json";
         return Ok(fail(reason, crm_api::exit::USAGE, true));
     }
+    let open = || Session::open(&options);
+    // A verb that cannot run without a cluster is returned as the error.
+    let finish = |offline: Result<anyhow::Result<()>, Noun>| match offline {
+        Ok(result) => result.map(|()| 0),
+        Err(noun) => connected(noun, &options),
+    };
     let result = match cli.noun {
         Noun::Daemon(args) => return Err(BinaryCommand::Daemon(args)),
         Noun::Witness(args) => return Err(BinaryCommand::Witness(args)),
@@ -382,7 +388,7 @@ pub fn run(
         Noun::Man { page, all: None } => manual::show(command(), tools, &page).map(|()| 0),
         Noun::Candidates { words } => {
             // Without a cluster, some names are still known.
-            let cib = Session::open(&options).and_then(|mut session| session.cib()).ok();
+            let cib = open().and_then(|mut session| session.cib()).ok();
             let found = candidates::after(&command(), &words, cib.as_ref());
             found.iter().for_each(|name| outln!("{name}"));
             Ok(0)
@@ -393,65 +399,30 @@ pub fn run(
             Some((disks, node)) => return Err(BinaryCommand::WatchDisks(disks, node)),
             None => sbd::run(args, cli.json).map(|()| 0),
         },
-        Noun::Cluster(cluster::Verb::Status) => {
-            let session = Session::open(&options);
-            session.and_then(|mut session| cluster::status(&mut session))
-        }
-        Noun::Cluster(verb) => match verb.run_offline(cli.json) {
-            Ok(result) => result.map(|()| 0),
-            Err(verb) => connected(Noun::Cluster(verb), &options),
-        },
-        Noun::Resource(verb) => match verb.run_offline(cli.json) {
-            Ok(result) => result.map(|()| 0),
-            Err(verb) => connected(Noun::Resource(verb), &options),
-        },
+        Noun::Cluster(cluster::Verb::Status) => open().and_then(|mut s| cluster::status(&mut s)),
+        Noun::Cluster(verb) => finish(verb.run_offline(cli.json).map_err(Noun::Cluster)),
+        Noun::Resource(verb) => finish(verb.run_offline(cli.json).map_err(Noun::Resource)),
         Noun::Property(property::Verb::Describe { name }) => {
             settings::describe(name.as_deref(), tools, cli.json).map(|()| 0)
         }
         Noun::Cib(cib::Verb::Schemas { directory }) => cib::schemas(&directory, tools).map(|()| 0),
-        Noun::Cib(verb) => match verb.run_offline(cli.json) {
-            Ok(result) => result.map(|()| 0),
-            Err(verb) => connected(Noun::Cib(verb), &options),
-        },
-        Noun::Quorum(verb) => match verb.run_offline(cli.json) {
-            Ok(result) => result.map(|()| 0),
-            Err(verb) => connected(Noun::Quorum(verb), &options),
-        },
+        Noun::Cib(verb) => finish(verb.run_offline(cli.json).map_err(Noun::Cib)),
+        Noun::Quorum(verb) => finish(verb.run_offline(cli.json).map_err(Noun::Quorum)),
         Noun::History(args) => history::run(args, cli.json, cli.force),
         Noun::Compare(args) => compare::run(&args, cli.json),
         Noun::Stonith(stonith::Verb::Audit(args)) => {
-            let session = Session::open(&options);
-            session.and_then(|mut session| audit::run(&mut session, &args))
+            open().and_then(|mut s| audit::run(&mut s, &args))
         }
         Noun::Stonith(stonith::Verb::Drill(args)) => {
-            let session = Session::open(&options);
-            session.and_then(|mut session| drill::run(&mut session, &args))
+            open().and_then(|mut s| drill::run(&mut s, &args))
         }
-        Noun::Stonith(verb) => match verb.run_offline(cli.json) {
-            Ok(result) => result.map(|()| 0),
-            Err(verb) => connected(Noun::Stonith(verb), &options),
-        },
-        Noun::Database(verb) => {
-            let session = Session::open(&options);
-            session.and_then(|mut session| database::run(&mut session, verb))
-        }
-        Noun::Verify(args) => {
-            let session = Session::open(&options);
-            session.and_then(|mut session| verify::run(&mut session, &args))
-        }
-        Noun::Edit(asking) => {
-            let session = Session::open(&options);
-            session.and_then(|mut session| config::edit(&mut session, &asking))
-        }
-        Noun::Apply(args) => {
-            let session = Session::open(&options);
-            session.and_then(|mut session| apply::run(&mut session, &args))
-        }
+        Noun::Stonith(verb) => finish(verb.run_offline(cli.json).map_err(Noun::Stonith)),
+        Noun::Database(verb) => open().and_then(|mut s| database::run(&mut s, verb)),
+        Noun::Verify(args) => open().and_then(|mut s| verify::run(&mut s, &args)),
+        Noun::Edit(asking) => open().and_then(|mut s| config::edit(&mut s, &asking)),
+        Noun::Apply(args) => open().and_then(|mut s| apply::run(&mut s, &args)),
         Noun::Import(args) if !args.needs_cluster() => import::print(&args, cli.json).map(|()| 0),
-        Noun::Import(args) => {
-            let session = Session::open(&options);
-            session.and_then(|mut session| import::run(&mut session, &args))
-        }
+        Noun::Import(args) => open().and_then(|mut s| import::run(&mut s, &args)),
         noun => connected(noun, &options),
     };
     let status = result.unwrap_or_else(|error| {
