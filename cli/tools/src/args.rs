@@ -231,7 +231,8 @@ pub fn quoted(name: &str, args: &[String]) -> String {
     let mut out = name.to_string();
     for arg in args {
         out.push(' ');
-        if words(arg) == Some(1) {
+        let words = text_words::split(arg, text_words::Dialect::Parameter);
+        if words.is_some_and(|words| words.len() == 1) && !arg.starts_with('#') {
             out.push_str(arg);
         } else {
             out.push('\'');
@@ -240,45 +241,6 @@ pub fn quoted(name: &str, args: &[String]) -> String {
         }
     }
     out
-}
-
-/// The number of words that a shell would split `text` into; `None` if quotes are unbalanced.
-fn words(text: &str) -> Option<usize> {
-    let mut count = 0;
-    let mut inside = false;
-    let mut chars = text.chars();
-    while let Some(c) = chars.next() {
-        if c.is_whitespace() {
-            inside = false;
-            continue;
-        }
-        if c == '#' && !inside {
-            break;
-        }
-        if !inside {
-            inside = true;
-            count += 1;
-        }
-        match c {
-            '\\' => {
-                chars.next()?;
-            }
-            '\'' => {
-                chars.find(|c| *c == '\'')?;
-            }
-            '"' => loop {
-                match chars.next()? {
-                    '"' => break,
-                    '\\' => {
-                        chars.next()?;
-                    }
-                    _ => {}
-                }
-            },
-            _ => {}
-        }
-    }
-    (count > 0).then_some(count)
 }
 
 #[cfg(test)]

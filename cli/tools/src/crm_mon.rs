@@ -197,7 +197,7 @@ fn choose(given: &ParsedArgs, out: &Out) -> Result<DisplayOptions, ToolError> {
             ("neg-locations", None) => choice.include("bans"),
             _ => Ok(()),
         };
-        done.map_err(|text| usage(text))?;
+        done.map_err(usage)?;
     }
     Ok(choice)
 }

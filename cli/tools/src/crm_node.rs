@@ -38,12 +38,8 @@ fn show(
     let node_info =
         |id: u32, name: &str| Element::new("node-info").attr("nodeid", id).attr("uname", name);
     match command {
-        "name" => {
-            out.line(&info.name);
-            out.xml(node_info(info.local.0, &info.name));
-        }
-        "cluster-id" => {
-            out.line(&info.local.to_string());
+        "name" | "cluster-id" => {
+            out.line(&if command == "name" { info.name.clone() } else { info.local.to_string() });
             out.xml(node_info(info.local.0, &info.name));
         }
         "name-for-id" => {
@@ -59,25 +55,20 @@ fn show(
             out.line(if info.quorate { "1" } else { "0" });
             out.xml(Element::new("cluster-info").attr("quorum", info.quorate));
         }
-        "list" => {
-            let mut nodes = Element::new("nodes");
-            for (id, name, member) in &info.nodes {
-                let state = if *member { "member" } else { "lost" };
-                out.line(&format!("{id} {name} {state}"));
-                nodes.push(
-                    Element::new("node").attr("id", id).attr("name", name).attr("state", state),
-                );
-            }
-            out.xml(nodes);
-        }
         _ => {
-            let members: Vec<&str> =
-                info.nodes.iter().filter(|n| n.2).map(|n| n.1.as_str()).collect();
-            out.line(&members.join(" "));
-            let mut nodes = Element::new("nodes");
-            for (id, name, _) in info.nodes.iter().filter(|n| n.2) {
+            let is_list = command == "list";
+            let (mut nodes, mut names) = (Element::new("nodes"), Vec::new());
+            for (id, name, member) in info.nodes.iter().filter(|node| is_list || node.2) {
+                let state = if *member { "member" } else { "lost" };
+                match is_list {
+                    true => out.line(&format!("{id} {name} {state}")),
+                    false => names.push(name.as_str()),
+                }
                 let node = Element::new("node").attr("id", id).attr("name", name);
-                nodes.push(node.attr("state", "member"));
+                nodes.push(node.attr("state", state));
+            }
+            if !is_list {
+                out.line(&names.join(" "));
             }
             out.xml(nodes);
         }

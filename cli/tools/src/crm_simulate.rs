@@ -18,7 +18,7 @@ use crm_scheduler::overview::Present;
 use crm_scheduler::{Change, Note, Plan, PlanFlags, schedule_present};
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
-use crate::common::{cib_error, info, usage};
+use crate::common::{cib_error, usage};
 use crate::output::{Element, Out};
 use crate::schema;
 use crate::show::{Cluster, Filter, Report, Section, Show};

@@ -37,37 +37,23 @@ pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
         "delete" => args.push("-D"),
         _ => args.push("-G"),
     }
+    let mut run = |more: &[&str]| as_attribute(&[&args[..], more].concat(), out);
     match (lifetime, command) {
-        (Some(lifetime), _) => {
-            args.extend(["-l", lifetime]);
-            as_attribute(&args, out)
-        }
-        (None, "update") => {
-            args.extend(["-l", "forever"]);
-            as_attribute(&args, out)
-        }
+        (Some(lifetime), _) => run(&["-l", lifetime]),
         (None, "delete") => {
-            let forever = [&args[..], &["-l", "forever"]].concat();
-            let reboot = [&args[..], &["-l", "reboot"]].concat();
-            let first = as_attribute(&forever, out);
-            let second = as_attribute(&reboot, out);
-            if first != exit::OK { first } else { second }
+            let (forever, reboot) = (run(&["-l", "forever"]), run(&["-l", "reboot"]));
+            if forever != exit::OK { forever } else { reboot }
         }
-        (None, _) => {
-            // Permanent values are shown before transient ones.
-            let place = Place { section: "nodes".into(), ..Place::default() };
-            let set = connect().ok().is_some_and(|mut cib| {
-                nvattrs::node_id(cib.as_mut(), &node).is_ok_and(|(id, remote)| {
-                    let place = Place { node: Some(id), remote, ..place };
-                    nvattrs::find(cib.as_mut(), &place, None, Some("standby")).is_ok()
-                })
-            });
-            if set {
-                args.extend(["-l", "forever"]);
-            } else {
-                args.extend(["-l", "reboot", "-d", "off"]);
-            }
-            as_attribute(&args, out)
-        }
+        // Permanent values are shown before transient ones.
+        (None, "query") if !has_permanent_value(&node) => run(&["-l", "reboot", "-d", "off"]),
+        (None, _) => run(&["-l", "forever"]),
     }
+}
+
+fn has_permanent_value(node: &str) -> bool {
+    let Ok(mut cib) = connect() else { return false };
+    nvattrs::node_id(cib.as_mut(), node).is_ok_and(|(id, remote)| {
+        let place = Place { section: "nodes".into(), node: Some(id), remote, ..Place::default() };
+        nvattrs::find(cib.as_mut(), &place, None, Some("standby")).is_ok()
+    })
 }

@@ -55,7 +55,7 @@ pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     match call {
         Some("metadata") => {
             let text = agent(given)?.any_metadata();
-            let text = text.map_err(|error| failure(error))?;
+            let text = text.map_err(failure)?;
             out.print(&text);
             return Ok(());
         }

@@ -158,10 +158,7 @@ impl Demo {
         print_line("Starting three hosts, each with its own BMC, and a client …");
         self.hosts.power_on_all()?;
         self.wait("the cluster to form", |demo| {
-            demo.client_of(NODES[0]).is_ok_and(|mut c| {
-                matches!(c.ask(&Request::Info), Ok(Response::Info(info))
-                    if info.dc.is_some() && info.nodes.iter().all(|n| n.2))
-            })
+            demo.all_joined(NODES[0]).is_some_and(|info| info.dc.is_some())
         })?;
         self.configure(!args.database)?;
         if args.database {
@@ -220,6 +217,12 @@ impl Demo {
         Ok(self.hosts.root(node)?.join("run/systole"))
     }
 
+    /// A node's view of the cluster, if all nodes are members.
+    fn all_joined(&self, node: &str) -> Option<crm_api::Info> {
+        let info = Session::over(self.client_of(node).ok()?, false).info().ok()?;
+        info.nodes.iter().all(|(_, _, is_member)| *is_member).then_some(info)
+    }
+
     fn client_of(&self, node: &str) -> anyhow::Result<Client> {
         Ok(Client::connect_to(&self.run_dir(node)?.join("systole.sock"))?)
     }
@@ -229,61 +232,23 @@ impl Demo {
         print_line("Configuring the cluster, as an operator would:");
         let exe = std::env::current_exe().context("cannot find the current executable")?;
         let serve = format!("command={} demo --serve {PORT}", exe.display());
-        let ip = format!("ip={VIP}");
-        let mut commands: Vec<Vec<String>> = Vec::new();
-        let mut add =
-            |words: &[&str]| commands.push(words.iter().map(|w| (*w).to_owned()).collect());
-        add(&["property", "set", "stonith-action=off"]);
+        let words = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
+        // The demo powers the fenced host on itself.
+        let mut commands = vec![words("property set stonith-action=off")];
         for name in NODES {
-            let bmc = format!("ip={}", self.hosts.bmc_address(name)?);
-            let hosts = format!("pcmk_host_list={name}");
-            let id = format!("fence-{name}");
-            let user = format!("username={BMC_USER}");
-            let password = format!("password={BMC_PASSWORD}");
-            add(&[
-                "stonith",
-                "create",
-                &id,
-                "fence_systole_ipmi",
-                &bmc,
-                &user,
-                &password,
-                "lanplus=1",
-                "cipher=17",
-                &hosts,
-                "op",
-                "monitor",
-                "interval=30s",
-            ]);
+            let bmc = self.hosts.bmc_address(name)?;
+            commands.push(words(&format!(
+                "stonith create fence-{name} fence_systole_ipmi ip={bmc} username={BMC_USER} \
+                 password={BMC_PASSWORD} lanplus=1 cipher=17 pcmk_host_list={name} op monitor interval=30s"
+            )));
         }
-        add(&[
-            "resource",
-            "create",
-            "vip",
-            "ocf:systole:vip",
-            &ip,
-            "cidr_netmask=24",
-            "op",
-            "monitor",
-            "interval=2s",
-            "--group",
-            "web",
-        ]);
-        add(&[
-            "resource",
-            "create",
-            "server",
-            "ocf:systole:process",
-            &serve,
-            "op",
-            "monitor",
-            "interval=2s",
-            "--group",
-            "web",
-        ]);
-        commands.retain(|words| has_web || words[0] != "resource");
-        // Run in this process, as any user could read a password on a command line. Warnings are
-        // given for the final configuration only: until then, nodes lack a fence device.
+        if has_web {
+            let rest = words("op monitor interval=2s --group web");
+            let vip =
+                words(&format!("resource create vip ocf:systole:vip ip={VIP} cidr_netmask=24"));
+            let server = words("resource create server ocf:systole:process");
+            commands.extend([[vip, rest.clone()].concat(), [server, vec![serve], rest].concat()]);
+        }
         let mut session = Session::for_batch(self.client_of(NODES[0])?);
         for words in &commands {
             print_line(&format!("  systole {}", shown(words)));
@@ -387,12 +352,7 @@ impl Demo {
         print_line(&format!("\nPowering {holder} on again.\n"));
         let on_ms = now_ms();
         self.hosts.power_on(&holder)?;
-        self.wait(&format!("{holder} to rejoin"), |demo| {
-            demo.client_of(survivor).is_ok_and(|mut c| {
-                matches!(c.ask(&Request::Info), Ok(Response::Info(info))
-                    if info.nodes.iter().all(|n| n.2))
-            })
-        })?;
+        self.wait(&format!("{holder} to rejoin"), |demo| demo.all_joined(survivor).is_some())?;
         let back = now_ms().saturating_sub(on_ms) as f64 / 1000.0;
         print_line(&format!("{holder} rejoined the cluster after {back:.2} s.\n"));
         // The node counts as ready only after its resources are probed.

@@ -48,14 +48,9 @@ impl Fencing {
 
     fn list(&self, title: &str, wanted: &[&str], report: &Report, out: &mut Out) {
         let is_shown = |r: &Record| wanted.contains(&status(r)) && report.nodes.has_node(&r.target);
-        let mut shown = self.events.iter().enumerate().filter(|(_, (r, _))| is_shown(r)).peekable();
-        if shown.peek().is_none() {
-            return;
-        }
-        out.spacer();
-        out.open(title);
-        shown.for_each(|(ix, _)| out.item(&self.line(ix, report.show.detail)));
-        out.close();
+        let shown = self.events.iter().enumerate().filter(|(_, (r, _))| is_shown(r));
+        let print = |(ix, _), out: &mut Out| out.item(&self.line(ix, report.show.detail));
+        super::sections::section(title, shown, out, print);
     }
 
     /// Prints all operations as `stonith_admin --history` does.

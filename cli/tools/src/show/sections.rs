@@ -340,7 +340,7 @@ impl Sections<'_> {
 }
 
 /// Prints a section, unless it has no entries.
-fn section<T>(
+pub(super) fn section<T>(
     title: &str,
     entries: impl Iterator<Item = T>,
     out: &mut Out,
