@@ -7,6 +7,7 @@
 
 mod constraints;
 mod lists;
+mod prefixes;
 mod resources;
 mod rules;
 #[cfg(test)]

@@ -6,7 +6,7 @@ use anyhow::{Context, bail, ensure};
 use cib_model::parse_bool;
 use cib_xml::{Node, NodeId};
 
-use super::lists::label;
+use super::prefixes::label;
 use super::rules::{self, score};
 use crate::state::{ImportState, resources_of};
 use crate::words::{Words, is_pair, one_of, shown};

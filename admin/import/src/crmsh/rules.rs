@@ -3,7 +3,7 @@
 use anyhow::{Context, bail, ensure};
 use cib_xml::NodeId;
 
-use super::lists::{label, reference};
+use super::prefixes::{label, reference};
 use crate::state::ImportState;
 use crate::words::{COMPARISONS, Words, name_of, one_of, shown};
 
