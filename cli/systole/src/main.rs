@@ -101,8 +101,8 @@ fn by_name(name: &str, words: &[String]) -> Option<i32> {
     if name == fence_agents_sbd::OLD_NAME {
         return Some(fence_agents_sbd::run_in_worker(name, words));
     }
-    if let Some(alone) = cli_tools::alone(name, words) {
-        return Some(standalone_daemon(&alone));
+    if let Some(daemon) = cli_tools::standalone(name, words) {
+        return Some(standalone_daemon(&daemon));
     }
     if let Some(given) = cli_tools::remote(name, words) {
         return Some(remote(None, given.port, given.log.as_deref()));
@@ -157,11 +157,11 @@ fn daemon(args: cli_verbs::DaemonArgs) -> i32 {
     with_log("systole daemon", None, |log| crm_daemon::run(options, log))
 }
 
-/// Runs one of Pacemaker's daemons stand-alone.
-fn standalone_daemon(alone: &cli_tools::Alone) -> i32 {
+/// Runs one of Pacemaker's daemons stand-daemon.
+fn standalone_daemon(daemon: &cli_tools::Standalone) -> i32 {
     let run_dir = crm_daemon::Options::default().run_dir;
-    with_log(alone.name, alone.log.as_deref(), |log| {
-        crm_daemon::run_standalone(alone.name, &run_dir, log)
+    with_log(daemon.name, daemon.log.as_deref(), |log| {
+        crm_daemon::run_standalone(daemon.name, &run_dir, log)
     })
 }
 

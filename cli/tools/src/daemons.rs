@@ -19,7 +19,7 @@ pub(crate) const STANDALONE_OPTIONS: &[Opt] = &[
 
 /// A request to run a daemon stand-alone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Alone {
+pub struct Standalone {
     /// The name of Pacemaker's daemon.
     pub name: &'static str,
     /// A file to log to.
@@ -28,13 +28,13 @@ pub struct Alone {
 
 /// Parses `args` for the daemon `name`; `None` for a query or invalid arguments, which [`run`](crate::run)
 /// handles.
-pub fn alone(name: &str, args: &[String]) -> Option<Alone> {
+pub fn standalone(name: &str, args: &[String]) -> Option<Standalone> {
     let name = crm_ipc::ALONE.into_iter().find(|known| *known == name)?;
     let given = args::parse(STANDALONE_OPTIONS, args).ok().filter(|given| given.rest.is_empty())?;
     let log = given.get("logfile").map(str::to_owned);
     // Pacemaker's executor behaves the same in a cluster and stand-alone.
     let asked = given.has("stand-alone") || (name == crm_ipc::EXECUTOR && log.is_some());
-    asked.then_some(Alone { name, log })
+    asked.then_some(Standalone { name, log })
 }
 
 pub(crate) const REMOTE_OPTIONS: &[Opt] = &[
@@ -280,13 +280,13 @@ mod tests {
     fn daemon_runs_stand_alone_only_on_request() {
         let alone = |line: &str| {
             let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
-            alone(&words[0], &words[1..]).map(|alone| alone.log)
+            standalone(&words[0], &words[1..]).map(|alone| alone.log)
         };
-        assert_eq!(alone("pacemaker-fenced -s -V --logfile /x"), Some(Some("/x".to_owned())));
-        assert_eq!(alone("pacemaker-fenced --stand-alone"), Some(None));
-        assert_eq!(alone("pacemaker-execd -l /x"), Some(Some("/x".to_owned())));
+        assert_eq!(standalone("pacemaker-fenced -s -V --logfile /x"), Some(Some("/x".to_owned())));
+        assert_eq!(standalone("pacemaker-fenced --stand-alone"), Some(None));
+        assert_eq!(standalone("pacemaker-execd -l /x"), Some(Some("/x".to_owned())));
         for line in ["pacemaker-fenced", "pacemaker-fenced metadata", "crm_mon -s"] {
-            assert_eq!(alone(line), None, "{line}");
+            assert_eq!(standalone(line), None, "{line}");
         }
     }
 

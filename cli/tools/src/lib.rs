@@ -50,7 +50,7 @@ mod schema;
 mod show;
 mod stonith_admin;
 
-pub use daemons::{Alone, Remote, alone, remote};
+pub use daemons::{Remote, Standalone, remote, standalone};
 
 use Run::{Plain, Status};
 use admin_base::error::ToolError;

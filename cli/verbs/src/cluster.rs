@@ -2,7 +2,7 @@
 
 mod conf;
 pub(crate) mod device;
-mod fences;
+mod fence_devices;
 mod invitation;
 mod join;
 mod link;

@@ -5,7 +5,7 @@
 
 mod database;
 mod steps;
-mod work;
+mod work_dir;
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -22,7 +22,7 @@ use crm_api::{Event, Request, Response};
 use crm_ipc::Client;
 use fence_agents_ipmi::{CipherSuite, Secret};
 use steps::Steps;
-use work::WorkDir;
+use work_dir::WorkDir;
 
 use crate::session::Session;
 use crate::status;
@@ -135,10 +135,11 @@ impl Demo {
     ) -> anyhow::Result<Demo> {
         let work = work.path.as_path();
         let exe = std::env::current_exe().context("cannot find the current executable")?;
-        work::clear(work)?;
-        work::write_configuration(work)?;
-        work::link_tools(work, &exe, tool_names)?;
-        let mut hosts: Vec<HostConfig> = NODES.iter().map(|n| work::node(n, work, &exe)).collect();
+        work_dir::clear(work)?;
+        work_dir::write_configuration(work)?;
+        work_dir::link_tools(work, &exe, tool_names)?;
+        let mut hosts: Vec<HostConfig> =
+            NODES.iter().map(|n| work_dir::node(n, work, &exe)).collect();
         hosts.iter_mut().for_each(|host| host.persistent.extend(persistent.clone()));
         hosts.push(HostConfig { has_bmc: false, ..HostConfig::new(CLIENT, &[]) });
         let hosts = Hosts::new(Config {

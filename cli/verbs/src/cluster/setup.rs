@@ -26,7 +26,7 @@ use crm_fencer::{Readiness, Ready};
 use membership_conf::{Config, parse_named};
 
 use super::conf::print_copy_advice;
-use super::fences::{self, Device, Source};
+use super::fence_devices::{self, Device, Source};
 use super::invitation;
 use super::join::ensure_unused;
 use super::service::check_and_start;
@@ -126,7 +126,7 @@ fn check_devices(devices: &[Device], config: &Config) -> anyhow::Result<()> {
         cib.set_attr(node, "id", &known.id.to_string());
         cib.set_attr(node, "uname", host::name(known));
     }
-    fences::ensure_distinct(&cib, devices)
+    fence_devices::ensure_distinct(&cib, devices)
 }
 
 fn write_only(verb: &Setup, file: &Path, text: &str, json: bool) -> anyhow::Result<()> {
@@ -340,7 +340,7 @@ fn create_devices(session: &mut Session, given: &[Device], own: &str) -> anyhow:
         }
     }
     if !new.is_empty() {
-        fences::create(session, &new)?;
+        fence_devices::create(session, &new)?;
         let json = session.json;
         new.iter().for_each(|new| tell!(json, "Configured the fence device {}.", new.id()));
     }
@@ -355,7 +355,7 @@ fn create_devices(session: &mut Session, given: &[Device], own: &str) -> anyhow:
             bail!("unexpected response from the daemon");
         };
         if devices.is_empty() {
-            fences::ask(session, &name, own, &mut answers)?;
+            fence_devices::ask(session, &name, own, &mut answers)?;
         }
     }
     Ok(())
