@@ -157,7 +157,7 @@ fn daemon(args: cli_verbs::DaemonArgs) -> i32 {
     with_log("systole daemon", None, |log| crm_daemon::run(options, log))
 }
 
-/// Runs one of Pacemaker's daemons stand-daemon.
+/// Runs one of Pacemaker's daemons stand-alone.
 fn standalone_daemon(daemon: &cli_tools::Standalone) -> i32 {
     let run_dir = crm_daemon::Options::default().run_dir;
     with_log(daemon.name, daemon.log.as_deref(), |log| {

@@ -262,7 +262,7 @@ fn parameter(name: &str, option: &OptionDef) -> Element {
 
 #[cfg(test)]
 mod tests {
-    use super::{alone, metadata, version_text};
+    use super::{metadata, standalone, version_text};
 
     #[test]
     fn options_are_found_under_both_of_their_names() {
@@ -278,7 +278,7 @@ mod tests {
 
     #[test]
     fn daemon_runs_stand_alone_only_on_request() {
-        let alone = |line: &str| {
+        let standalone = |line: &str| {
             let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
             standalone(&words[0], &words[1..]).map(|alone| alone.log)
         };

@@ -234,7 +234,6 @@ impl Demo {
         let exe = std::env::current_exe().context("cannot find the current executable")?;
         let serve = format!("command={} demo --serve {PORT}", exe.display());
         let words = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
-        // The demo powers the fenced host on itself.
         let mut commands = vec![words("property set stonith-action=off")];
         for name in NODES {
             let bmc = self.hosts.bmc_address(name)?;
@@ -250,6 +249,8 @@ impl Demo {
             let server = words("resource create server ocf:systole:process");
             commands.extend([[vip, rest.clone()].concat(), [server, vec![serve], rest].concat()]);
         }
+        // Run in this process, as any user could read a password on a command line. Warnings are
+        // given for the final configuration only: until then, nodes lack a fence device.
         let mut session = Session::for_batch(self.client_of(NODES[0])?);
         for words in &commands {
             print_line(&format!("  systole {}", shown(words)));

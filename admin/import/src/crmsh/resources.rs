@@ -4,6 +4,7 @@ use anyhow::{Context, ensure};
 use cib_xml::{Node, NodeId};
 
 use super::lists;
+use super::prefixes::reference;
 use crate::agents::Agents;
 use crate::state::{ImportState, REFERENCES, resources_of};
 use crate::words::{Words, is_pair, value_of};
@@ -39,7 +40,7 @@ fn parts(found: &mut ImportState, words: &mut Words<'_>, element: NodeId) -> any
             "meta" => lists::block(found, words, element, "meta_attributes")?,
             "utilization" => lists::block(found, words, element, keyword)?,
             "op" => operation(found, words, element)?,
-            _ if lists::reference(found, words, element, keyword)?.is_some() => {}
+            _ if reference(found, words, element, keyword)?.is_some() => {}
             _ => {
                 let id = words.prefixed("$id=").context("'operations' has no $id")?;
                 found.define(element, keyword, id)?;

@@ -261,8 +261,7 @@ mod tests {
         let (cib, cluster) = open(&cib());
         let (given, rsc, name) = (&ParsedArgs::default(), cluster.find(name), name.to_owned());
         let cib = Box::new(cib);
-        let work =
-            CommandContext { given, cib, cluster, name, rsc, node, force: false, checked: false };
+        let work = CommandContext { given, cib, cluster, name, rsc, node, force: false };
         match Target::of(&work) {
             Ok(Target { id, node, running }) => format!("{id} {node:?} {}", running.join(",")),
             Err(error) => error.text,
