@@ -1,13 +1,10 @@
 //! `crm_node`: the local node and the membership.
 
-use admin_base::connect::connect;
 use admin_base::error::ToolError;
 use admin_base::exit;
-use admin_base::live::ask;
-use cib_store::Operation;
-use crm_api::{Request, Response};
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
+use crate::common::{info, usage};
 use crate::output::{Element, Out};
 
 pub(crate) const OPTIONS: &[Opt] = &[
@@ -23,20 +20,12 @@ pub(crate) const OPTIONS: &[Opt] = &[
     opt("quiet", 'Q', Value::No, "Print only essential output"),
 ];
 
-pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
+pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     let commands = ["name", "name-for-id", "cluster-id", "quorum", "list", "partition", "remove"];
-    let result = match given.last_of(&commands) {
-        None => Err(ToolError::new(exit::USAGE, "No command specified")),
+    match given.last_of(&commands) {
+        None => Err(usage("No command specified")),
         Some("remove") => remove(given),
-        Some(command) => query_info().and_then(|info| show(command, given, &info, out)),
-    };
-    out.status(result.map(|()| exit::OK))
-}
-
-fn query_info() -> Result<crm_api::Info, ToolError> {
-    match ask(&Request::Info)? {
-        Response::Info(info) => Ok(*info),
-        _ => Err(ToolError::unexpected_response()),
+        Some(command) => info().and_then(|info| show(command, given, &info, out)),
     }
 }
 
@@ -49,12 +38,8 @@ fn show(
     let node_info =
         |id: u32, name: &str| Element::new("node-info").attr("nodeid", id).attr("uname", name);
     match command {
-        "name" => {
-            out.line(&info.name);
-            out.xml(node_info(info.local.0, &info.name));
-        }
-        "cluster-id" => {
-            out.line(&info.local.to_string());
+        "name" | "cluster-id" => {
+            out.line(&if command == "name" { info.name.clone() } else { info.local.to_string() });
             out.xml(node_info(info.local.0, &info.name));
         }
         "name-for-id" => {
@@ -70,25 +55,20 @@ fn show(
             out.line(if info.quorate { "1" } else { "0" });
             out.xml(Element::new("cluster-info").attr("quorum", info.quorate));
         }
-        "list" => {
-            let mut nodes = Element::new("nodes");
-            for (id, name, member) in &info.nodes {
-                let state = if *member { "member" } else { "lost" };
-                out.line(&format!("{id} {name} {state}"));
-                nodes.push(
-                    Element::new("node").attr("id", id).attr("name", name).attr("state", state),
-                );
-            }
-            out.xml(nodes);
-        }
         _ => {
-            let members: Vec<&str> =
-                info.nodes.iter().filter(|n| n.2).map(|n| n.1.as_str()).collect();
-            out.line(&members.join(" "));
-            let mut nodes = Element::new("nodes");
-            for (id, name, _) in info.nodes.iter().filter(|n| n.2) {
+            let is_list = command == "list";
+            let (mut nodes, mut names) = (Element::new("nodes"), Vec::new());
+            for (id, name, member) in info.nodes.iter().filter(|node| is_list || node.2) {
+                let state = if *member { "member" } else { "lost" };
+                match is_list {
+                    true => out.line(&format!("{id} {name} {state}")),
+                    false => names.push(name.as_str()),
+                }
                 let node = Element::new("node").attr("id", id).attr("name", name);
-                nodes.push(node.attr("state", "member"));
+                nodes.push(node.attr("state", state));
+            }
+            if !is_list {
+                out.line(&names.join(" "));
             }
             out.xml(nodes);
         }
@@ -96,24 +76,12 @@ fn show(
     Ok(())
 }
 
-/// Removes a former node from the configuration and the status.
 fn remove(given: &ParsedArgs) -> Result<(), ToolError> {
     if !given.has("force") {
         let text = "The supplied command is considered dangerous. To prevent accidental \
                     destruction of the cluster, the --force flag is required in order to proceed.";
-        return Err(ToolError::new(exit::USAGE, text));
+        return Err(usage(text));
     }
     let name = given.get("remove").unwrap_or_default();
-    let mut cib = connect()?;
-    let quoted = cib_xml::quoted(name);
-    let steps = [("nodes", "node"), ("status", "node_state")].map(|(section, element)| {
-        let base = cib_store::section_path(section).unwrap_or_default();
-        Operation::delete_xpath(format!("{base}/{element}[@uname={quoted} or @id={quoted}]"))
-    });
-    cib.apply_all(steps.into(), true)?;
-    if cib.is_live() {
-        let request = Request::ClearAttributes { node: name.into(), prefix: String::new() };
-        ask(&request)?;
-    }
-    Ok(())
+    admin_base::nodes::purge(name)
 }

@@ -5,7 +5,7 @@
 
 mod database;
 mod steps;
-mod work;
+mod work_dir;
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -22,7 +22,7 @@ use crm_api::{Event, Request, Response};
 use crm_ipc::Client;
 use fence_agents_ipmi::{CipherSuite, Secret};
 use steps::Steps;
-use work::WorkDir;
+use work_dir::WorkDir;
 
 use crate::session::Session;
 use crate::status;
@@ -54,7 +54,7 @@ pub(crate) struct Args {
     serve: Option<u16>,
 }
 
-pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
+pub(crate) fn run(args: &Args, tool_names: &[&str]) -> anyhow::Result<()> {
     if let Some(port) = args.serve {
         return serve(port);
     }
@@ -63,8 +63,8 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     cli_hosts::become_root()?;
     let stop = watch_for_interrupt()?;
     let work = WorkDir::new(args.work.as_deref())?;
-    let result =
-        Demo::new(&work, is_root, persistent, &stop).and_then(|demo| demo.run_scenario(args));
+    let result = Demo::new(&work, is_root, persistent, tool_names, &stop)
+        .and_then(|demo| demo.run_scenario(args));
     // Ctrl-C is a normal exit at any point.
     if stop.load(Ordering::Acquire) { Ok(()) } else { result }
 }
@@ -130,14 +130,16 @@ impl Demo {
         work: &WorkDir,
         is_root: bool,
         persistent: Option<PathBuf>,
+        tool_names: &[&str],
         stop: &Arc<AtomicBool>,
     ) -> anyhow::Result<Demo> {
         let work = work.path.as_path();
         let exe = std::env::current_exe().context("cannot find the current executable")?;
-        work::clear(work)?;
-        work::write_configuration(work)?;
-        work::link_tools(work, &exe)?;
-        let mut hosts: Vec<HostConfig> = NODES.iter().map(|n| work::node(n, work, &exe)).collect();
+        work_dir::clear(work)?;
+        work_dir::write_configuration(work)?;
+        work_dir::link_tools(work, &exe, tool_names)?;
+        let mut hosts: Vec<HostConfig> =
+            NODES.iter().map(|n| work_dir::node(n, work, &exe)).collect();
         hosts.iter_mut().for_each(|host| host.persistent.extend(persistent.clone()));
         hosts.push(HostConfig { has_bmc: false, ..HostConfig::new(CLIENT, &[]) });
         let hosts = Hosts::new(Config {
@@ -157,10 +159,7 @@ impl Demo {
         print_line("Starting three hosts, each with its own BMC, and a client …");
         self.hosts.power_on_all()?;
         self.wait("the cluster to form", |demo| {
-            demo.client_of(NODES[0]).is_ok_and(|mut c| {
-                matches!(c.ask(&Request::Info), Ok(Response::Info(info))
-                    if info.dc.is_some() && info.nodes.iter().all(|n| n.2))
-            })
+            demo.all_joined(NODES[0]).is_some_and(|info| info.dc.is_some())
         })?;
         self.configure(!args.database)?;
         if args.database {
@@ -219,6 +218,12 @@ impl Demo {
         Ok(self.hosts.root(node)?.join("run/systole"))
     }
 
+    /// A node's view of the cluster, if all nodes are members.
+    fn all_joined(&self, node: &str) -> Option<crm_api::Info> {
+        let info = Session::over(self.client_of(node).ok()?, false).info().ok()?;
+        info.nodes.iter().all(|(_, _, is_member)| *is_member).then_some(info)
+    }
+
     fn client_of(&self, node: &str) -> anyhow::Result<Client> {
         Ok(Client::connect_to(&self.run_dir(node)?.join("systole.sock"))?)
     }
@@ -228,59 +233,22 @@ impl Demo {
         print_line("Configuring the cluster, as an operator would:");
         let exe = std::env::current_exe().context("cannot find the current executable")?;
         let serve = format!("command={} demo --serve {PORT}", exe.display());
-        let ip = format!("ip={VIP}");
-        let mut commands: Vec<Vec<String>> = Vec::new();
-        let mut add =
-            |words: &[&str]| commands.push(words.iter().map(|w| (*w).to_owned()).collect());
-        add(&["property", "set", "stonith-action=off"]);
+        let words = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
+        let mut commands = vec![words("property set stonith-action=off")];
         for name in NODES {
-            let bmc = format!("ip={}", self.hosts.bmc_address(name)?);
-            let hosts = format!("pcmk_host_list={name}");
-            let id = format!("fence-{name}");
-            let user = format!("username={BMC_USER}");
-            let password = format!("password={BMC_PASSWORD}");
-            add(&[
-                "stonith",
-                "create",
-                &id,
-                "fence_systole_ipmi",
-                &bmc,
-                &user,
-                &password,
-                "lanplus=1",
-                "cipher=17",
-                &hosts,
-                "op",
-                "monitor",
-                "interval=30s",
-            ]);
+            let bmc = self.hosts.bmc_address(name)?;
+            commands.push(words(&format!(
+                "stonith create fence-{name} fence_systole_ipmi ip={bmc} username={BMC_USER} \
+                 password={BMC_PASSWORD} lanplus=1 cipher=17 pcmk_host_list={name} op monitor interval=30s"
+            )));
         }
-        add(&[
-            "resource",
-            "create",
-            "vip",
-            "ocf:systole:vip",
-            &ip,
-            "cidr_netmask=24",
-            "op",
-            "monitor",
-            "interval=2s",
-            "--group",
-            "web",
-        ]);
-        add(&[
-            "resource",
-            "create",
-            "server",
-            "ocf:systole:process",
-            &serve,
-            "op",
-            "monitor",
-            "interval=2s",
-            "--group",
-            "web",
-        ]);
-        commands.retain(|words| has_web || words[0] != "resource");
+        if has_web {
+            let rest = words("op monitor interval=2s --group web");
+            let vip =
+                words(&format!("resource create vip ocf:systole:vip ip={VIP} cidr_netmask=24"));
+            let server = words("resource create server ocf:systole:process");
+            commands.extend([[vip, rest.clone()].concat(), [server, vec![serve], rest].concat()]);
+        }
         // Run in this process, as any user could read a password on a command line. Warnings are
         // given for the final configuration only: until then, nodes lack a fence device.
         let mut session = Session::for_batch(self.client_of(NODES[0])?);
@@ -386,12 +354,7 @@ impl Demo {
         print_line(&format!("\nPowering {holder} on again.\n"));
         let on_ms = now_ms();
         self.hosts.power_on(&holder)?;
-        self.wait(&format!("{holder} to rejoin"), |demo| {
-            demo.client_of(survivor).is_ok_and(|mut c| {
-                matches!(c.ask(&Request::Info), Ok(Response::Info(info))
-                    if info.nodes.iter().all(|n| n.2))
-            })
-        })?;
+        self.wait(&format!("{holder} to rejoin"), |demo| demo.all_joined(survivor).is_some())?;
         let back = now_ms().saturating_sub(on_ms) as f64 / 1000.0;
         print_line(&format!("{holder} rejoined the cluster after {back:.2} s.\n"));
         // The node counts as ready only after its resources are probed.

@@ -45,6 +45,7 @@ mod compare;
 mod config;
 mod constraint;
 mod database;
+mod debug;
 mod demo;
 mod doctor;
 mod drill;
@@ -64,25 +65,27 @@ mod quorum;
 mod report;
 mod resource;
 mod sbd;
+mod secret;
 mod session;
 mod settings;
 mod status;
 mod stonith;
 mod ticket;
-mod tool;
+mod tool_tables;
 mod verify;
 mod web;
-mod words;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use admin_ops::error::full_text as text_of;
+use admin_base::error::ToolError;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 pub use crate::doctor::{Args as DoctorArgs, Probes, run as doctor};
 use crate::options::Options;
 use crate::session::Session;
+pub use crate::tool_tables::ToolTables;
 
 /// Options of the daemon. The binary passes them on, as this crate does not link the daemon.
 #[derive(Clone, Debug, clap::Args)]
@@ -277,7 +280,7 @@ enum Noun {
     Ticket(ticket::Verb),
     /// Store secret parameter values outside the CIB
     #[command(subcommand)]
-    Secret(ticket::Secret),
+    Secret(secret::Verb),
     /// Show and change votes
     #[command(subcommand)]
     Quorum(quorum::Verb),
@@ -338,7 +341,10 @@ fn command() -> clap::Command {
 
 /// Runs a command line (program name first). Returns the exit status, or the command that the
 /// binary has to run itself.
-pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<i32, BinaryCommand> {
+pub fn run(
+    args: impl IntoIterator<Item = OsString>,
+    tools: &ToolTables,
+) -> Result<i32, BinaryCommand> {
     let args: Vec<OsString> = args.into_iter().collect();
     let wants_json = args.iter().skip(1).take_while(|a| *a != "--").any(|a| a == "--json");
     let parsed = command().try_get_matches_from(args);
@@ -361,92 +367,63 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<i32, BinaryComman
         let reason = "this command has no JSON output: omit --json";
         return Ok(fail(reason, crm_api::exit::USAGE, true));
     }
+    let open = || Session::open(&options);
+    // A verb that cannot run without a cluster is returned as the error.
+    let finish = |offline: Result<anyhow::Result<()>, Noun>| match offline {
+        Ok(result) => result.map(|()| 0),
+        Err(noun) => connected(noun, &options),
+    };
     let result = match cli.noun {
         Noun::Daemon(args) => return Err(BinaryCommand::Daemon(args)),
         Noun::Witness(args) => return Err(BinaryCommand::Witness(args)),
         Noun::Remote(args) => return Err(BinaryCommand::Remote(args)),
         Noun::Keygen { out } => return Err(BinaryCommand::Keygen(out, cli.json)),
         Noun::Doctor(args) => return Err(BinaryCommand::Doctor(args, cli.json)),
-        Noun::Demo(args) => demo::run(&args).map(|()| 0),
+        Noun::Demo(args) => demo::run(&args, tools.names).map(|()| 0),
         Noun::Completion { shell, program } => {
-            manual::completion(command(), &program, shell).map(|()| 0)
+            manual::completion(command(), tools, &program, shell).map(|()| 0)
         }
         Noun::Man { all: Some(directory), .. } => {
-            manual::write_all(command(), &directory).map(|()| 0)
+            manual::write_all(command(), tools, &directory).map(|()| 0)
         }
-        Noun::Man { page, all: None } => manual::show(command(), &page).map(|()| 0),
+        Noun::Man { page, all: None } => manual::show(command(), tools, &page).map(|()| 0),
         Noun::Candidates { words } => {
             // Without a cluster, some names are still known.
-            let cib = Session::open(&options).and_then(|mut session| session.cib()).ok();
+            let cib = open().and_then(|mut session| session.cib()).ok();
             let found = candidates::after(&command(), &words, cib.as_ref());
             found.iter().for_each(|name| outln!("{name}"));
             Ok(0)
         }
-        Noun::SupportBundle(args) => report::run(&options, &args).map(|()| 0),
+        Noun::SupportBundle(args) => report::run(&args, cli.json).map(|()| 0),
         Noun::Web(args) => web::run(args),
         Noun::Sbd(args) => match args.watches() {
             Some((disks, node)) => return Err(BinaryCommand::WatchDisks(disks, node)),
             None => sbd::run(args, cli.json).map(|()| 0),
         },
-        Noun::Cluster(cluster::Verb::Status) => {
-            let session = Session::open(&options);
-            session.and_then(|mut session| cluster::status(&mut session))
+        Noun::Cluster(cluster::Verb::Status) => open().and_then(|mut s| cluster::status(&mut s)),
+        Noun::Cluster(verb) => finish(verb.run_offline(cli.json).map_err(Noun::Cluster)),
+        Noun::Resource(verb) => finish(verb.run_offline(cli.json).map_err(Noun::Resource)),
+        Noun::Property(property::Verb::Describe { name }) => {
+            settings::describe(name.as_deref(), tools, cli.json).map(|()| 0)
         }
-        Noun::Cluster(verb) => match verb.run_offline(cli.json) {
-            Ok(result) => result.map(|()| 0),
-            Err(verb) => connected(Noun::Cluster(verb), &options),
-        },
-        Noun::Resource(verb) => match verb.run_offline(cli.json) {
-            Ok(result) => result.map(|()| 0),
-            Err(verb) => connected(Noun::Resource(verb), &options),
-        },
-        Noun::Property(verb) => match verb.run_offline(cli.json) {
-            Ok(result) => result.map(|()| 0),
-            Err(verb) => connected(Noun::Property(verb), &options),
-        },
-        Noun::Cib(verb) => match verb.run_offline(cli.json) {
-            Ok(result) => result.map(|()| 0),
-            Err(verb) => connected(Noun::Cib(verb), &options),
-        },
-        Noun::Quorum(verb) => match verb.run_offline(cli.json) {
-            Ok(result) => result.map(|()| 0),
-            Err(verb) => connected(Noun::Quorum(verb), &options),
-        },
+        Noun::Cib(cib::Verb::Schemas { directory }) => cib::schemas(&directory, tools).map(|()| 0),
+        Noun::Cib(verb) => finish(verb.run_offline(cli.json).map_err(Noun::Cib)),
+        Noun::Quorum(verb) => finish(verb.run_offline(cli.json).map_err(Noun::Quorum)),
         Noun::History(args) => history::run(args, cli.json, cli.force),
         Noun::Compare(args) => compare::run(&args, cli.json),
         Noun::Stonith(stonith::Verb::Audit(args)) => {
-            let session = Session::open(&options);
-            session.and_then(|mut session| audit::run(&mut session, &args))
+            open().and_then(|mut s| audit::run(&mut s, &args))
         }
         Noun::Stonith(stonith::Verb::Drill(args)) => {
-            let session = Session::open(&options);
-            session.and_then(|mut session| drill::run(&mut session, &args))
+            open().and_then(|mut s| drill::run(&mut s, &args))
         }
-        Noun::Stonith(verb) => match verb.run_offline(cli.json) {
-            Ok(result) => result.map(|()| 0),
-            Err(verb) => connected(Noun::Stonith(verb), &options),
-        },
-        Noun::Database(verb) => {
-            let session = Session::open(&options);
-            session.and_then(|mut session| database::run(&mut session, verb))
-        }
-        Noun::Verify(args) => {
-            let session = Session::open(&options);
-            session.and_then(|mut session| verify::run(&mut session, &args))
-        }
-        Noun::Edit(asking) => {
-            let session = Session::open(&options);
-            session.and_then(|mut session| config::edit(&mut session, &asking))
-        }
-        Noun::Apply(args) => {
-            let session = Session::open(&options);
-            session.and_then(|mut session| apply::run(&mut session, &args))
-        }
+        Noun::Stonith(verb) => finish(verb.run_offline(cli.json).map_err(Noun::Stonith)),
+        Noun::Database(verb) => open().and_then(|mut s| database::run(&mut s, verb)),
+        Noun::Verify(args) => open().and_then(|mut s| verify::run(&mut s, &args)),
+        Noun::Edit(asking) => open().and_then(|mut s| config::edit(&mut s, &asking)),
+        Noun::Apply(args) => open().and_then(|mut s| apply::run(&mut s, &args)),
         Noun::Import(args) if !args.needs_cluster() => import::print(&args, cli.json).map(|()| 0),
-        Noun::Import(args) => {
-            let session = Session::open(&options);
-            session.and_then(|mut session| import::run(&mut session, &args))
-        }
+        Noun::Import(args) => open().and_then(|mut s| import::run(&mut s, &args)),
         noun => connected(noun, &options),
     };
     let status = result.unwrap_or_else(|error| {
@@ -510,7 +487,7 @@ fn execute(noun: Noun, session: &mut Session) -> anyhow::Result<()> {
         Noun::Alert(verb) => objects::run(session, "alert", verb),
         Noun::Acl(verb) => acl::run(session, verb),
         Noun::Ticket(verb) => ticket::run(session, &verb),
-        Noun::Secret(verb) => ticket::secret(session, &verb),
+        Noun::Secret(verb) => secret::run(&verb, session.json),
         Noun::Quorum(verb) => quorum::run(session, &verb),
         Noun::Verify(args) => verify::run(session, &args).map(|_| ()),
         Noun::Daemon(_)
@@ -545,6 +522,24 @@ fn warn(json: bool, text: &str) {
         true => complain!("{}", serde_json::json!({ "warning": text })),
         false => complain!("warning: {text}"),
     }
+}
+
+/// Prints a line of standard error that has its own prefix; with `--json`, it becomes a warning.
+fn print_tool_warning(json: bool, line: &str) {
+    match json {
+        true => warn(json, line),
+        false => complain!("{line}"),
+    }
+}
+
+/// Reports an error as the equivalent tool does.
+fn tool_error(tool: &str, error: &ToolError, json: bool) -> anyhow::Error {
+    let mut reason = format!("{tool}: {}", error.text);
+    if !json {
+        complain!("{reason}");
+        reason = format!("{tool} failed");
+    }
+    admin_ops::edit::refusal(error.exit, reason)
 }
 
 /// Prints a notice that scripts also need: with `--json`, it becomes a warning.

@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::Value;
 
 /// Crates without clock, socket, file, environment or randomness of their own.
-const PURE: [&str; 27] = [
+const PURE: [&str; 28] = [
     "cib-model",
     "cib-schema",
     "cib-store",
@@ -35,6 +35,7 @@ const PURE: [&str; 27] = [
     "membership-totem",
     "text-base",
     "text-environment",
+    "text-words",
 ];
 
 /// External crates that pure crates may use: data and computation only.
@@ -196,6 +197,27 @@ fn agents_and_tools_do_not_link_the_daemon() {
             || name.starts_with("fence-agents-")
             || name.starts_with("resource-agents-");
         name == "cli-systole" || !outside || !DRIVERS.contains(&used)
+    });
+}
+
+/// Operations that a tool shares with another front end belong in `admin/`.
+#[test]
+fn only_the_binary_links_the_compatible_tools() {
+    check("rule 9", |name, used| name == "cli-systole" || used != "cli-tools");
+}
+
+#[test]
+fn the_administration_layer_does_not_depend_on_a_front_end() {
+    check("rule 10", |name, used| {
+        !name.starts_with("admin-") || !(used.starts_with("cli-") || used.starts_with("web-"))
+    });
+}
+
+#[test]
+fn agents_do_not_depend_on_the_settings_of_the_cluster() {
+    check("rule 11", |name, used| {
+        let is_agent = name.starts_with("fence-agents-") || name.starts_with("resource-agents-");
+        !is_agent || used != "crm-settings"
     });
 }
 

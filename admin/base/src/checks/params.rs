@@ -10,8 +10,8 @@ use cib_xml::{Doc, Node};
 
 use super::{Agents, hint, pairs};
 
-/// Actions that every agent may be called with.
-const ACTIONS: [&str; 12] = [
+/// Actions that the operation history can contain.
+pub(crate) const RECORDED_ACTIONS: [&str; 10] = [
     "start",
     "stop",
     "monitor",
@@ -22,8 +22,6 @@ const ACTIONS: [&str; 12] = [
     "migrate_from",
     "reload",
     "reload-agent",
-    "validate-all",
-    "status",
 ];
 
 /// The primitive, and its template if it has one.
@@ -155,7 +153,8 @@ fn is_number(text: &str) -> bool {
 }
 
 fn operations(sources: &[Node<'_>], metadata: &AgentMetadata) -> Vec<String> {
-    let known: Vec<&str> = metadata.actions.iter().map(|a| &*a.name).chain(ACTIONS).collect();
+    let standard = RECORDED_ACTIONS.into_iter().chain(["validate-all", "status"]);
+    let known: Vec<&str> = metadata.actions.iter().map(|a| &*a.name).chain(standard).collect();
     let ops = sources.iter().flat_map(|s| s.children_named("operations"));
     let names = ops.flat_map(|o| o.children_named("op")).filter_map(|op| op.attr("name"));
     names

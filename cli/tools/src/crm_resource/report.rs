@@ -8,7 +8,7 @@ use cib_xml::{Doc, Node, Style};
 
 use super::CommandContext;
 use crate::output::{Element, Out};
-use crate::show::{Cluster, Filter, Show, status_text, time_text};
+use crate::show::{Cluster, Selection, Show, status_text, time_text};
 
 pub(super) fn names(work: &CommandContext<'_>, out: &mut Out) -> Result<(), ToolError> {
     let mut list = Vec::new();
@@ -80,8 +80,8 @@ pub(super) fn locate(work: &CommandContext<'_>, out: &mut Out) -> Result<(), Too
     let at = work.rsc()?;
     let rsc = cluster.rsc(at);
     let top = cluster.top(at, false);
-    let by_base =
-        rsc.history_id.as_deref() == Some(&*work.name) || crate::show::base(&rsc.id) == work.name;
+    let by_base = rsc.history_id.as_deref() == Some(&*work.name)
+        || cib_model::base_name(&rsc.id) == work.name;
     let clone = if rsc.def.kind == ResourceKind::Clone {
         Some(at)
     } else {
@@ -145,8 +145,7 @@ pub(super) fn config(
     let cluster = &work.cluster;
     let at = work.rsc()?;
     let show = Show { pending: true, ..Show::default() };
-    let all = Filter::all();
-    cluster.print_rsc(at, show, &all, &all, out);
+    cluster.print_rsc(at, Selection::all(show), out);
     let id = &cluster.rsc(at).def.id;
     let text = match work.element(id) {
         None => String::new(),
@@ -156,7 +155,7 @@ pub(super) fn config(
     out.line("Resource XML:");
     out.print(&text);
     let mut xml = Element::new("resource_config");
-    if let Some(element) = cluster.rsc_xml(at, show, &all, &all) {
+    if let Some(element) = cluster.rsc_xml(at, Selection::all(show)) {
         xml.push(element);
     }
     out.xml(xml.child(Element::new("xml").raw(text)));
@@ -268,7 +267,7 @@ fn operation(
 }
 
 /// Order-independent digest of parameters.
-pub(crate) fn hash<T: AsRef<str>>(params: &[(T, T)]) -> String {
+fn hash<T: AsRef<str>>(params: &[(T, T)]) -> String {
     let mut sorted: Vec<_> = params.iter().map(|(n, v)| (n.as_ref(), v.as_ref())).collect();
     sorted.sort_unstable();
     cib_xml::digest::on_disk(Doc::with_attrs("parameters", &sorted).root())

@@ -1,0 +1,471 @@
+//! Collects diagnostic data in one archive.
+//!
+//! The archive has one directory per node. Secrets are redacted from all output: the values of options whose
+//! names suggest a secret, and similar text in logs.
+
+use std::fs;
+use std::io::{BufRead, BufReader, Read, Seek, SeekFrom, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use cib_model::SECRET_NAMES;
+use cib_xml::{Doc, Style};
+use crm_settings::environment::{self, Environment};
+use regex::Regex;
+use text_files::SETTINGS_MAX;
+
+use crate::connect::connect;
+use crate::dates::Date;
+use crate::error::ToolError;
+use crate::exit;
+
+/// Directory of scheduler inputs.
+const INPUTS: &str = "/var/lib/pacemaker/pengine";
+/// The daemon's log, unless overridden by `PCMK_logfile`.
+const LOGFILE: &str = "/var/log/pacemaker/pacemaker.log";
+/// Log limits: the last 32 MiB of a file, and a comparable number of journal lines.
+const LOG_MAX: u64 = 32 << 20;
+const JOURNAL_LINES_MAX: u64 = LOG_MAX / 128;
+const CONFIG: &str = "/etc/corosync/corosync.conf";
+const SAVED_CIB: &str = "/var/lib/pacemaker/cib/cib.xml";
+
+/// What to collect, and where to write it.
+#[derive(Default)]
+pub struct Options<'a> {
+    /// The period; by default, the last 12 hours.
+    pub from: Option<&'a str>,
+    pub to: Option<&'a str>,
+    /// The nodes to collect from besides this one; by default, all in the CIB.
+    pub nodes: Option<Vec<&'a str>>,
+    /// The archive's name without the extension; `-` for standard output.
+    pub destination: Option<&'a str>,
+    pub as_directory: bool,
+    /// Additional log files.
+    pub logs: Vec<&'a str>,
+    /// Regular expressions for additional option names to redact.
+    pub secret_names: Vec<&'a str>,
+    /// The command to use instead of ssh.
+    pub remote_shell: Option<&'a str>,
+    pub remote_user: Option<&'a str>,
+}
+
+struct Report<'a> {
+    options: &'a Options<'a>,
+    secret: Regex,
+    from: SystemTime,
+    to: SystemTime,
+}
+
+/// The message about a finished report.
+pub fn summary(path: &Path) -> String {
+    format!("Collected results are available in {}", path.display())
+}
+
+fn io<T>(path: &Path, result: std::io::Result<T>) -> Result<T, ToolError> {
+    result.map_err(|e| {
+        ToolError::new(exit::CANTCREAT, format!("Couldn't write {}: {e}", path.display()))
+    })
+}
+
+/// Creates a report. Returns its path, unless it was written to standard output. `warn` receives warnings, and
+/// the error output of ssh and tar.
+///
+/// # Errors
+/// If an option is invalid, or the report cannot be written.
+pub fn create(
+    options: &Options<'_>,
+    warn: &mut dyn FnMut(&str),
+) -> Result<Option<PathBuf>, ToolError> {
+    let more: String = options.secret_names.iter().map(|pattern| format!("|{pattern}")).collect();
+    let secret = Regex::new(&format!("(?i){SECRET_NAMES}{more}")).map_err(|e| {
+        ToolError::new(exit::USAGE, format!("--sanitize: invalid regular expression: {e}"))
+    })?;
+    let (from, to) = (time(options.from, 12 * 3600)?, time(options.to, 0)?);
+    if from >= to {
+        return Err(ToolError::new(exit::USAGE, "--from must be earlier than --to"));
+    }
+    let report = Report { options, secret, from, to };
+    let stream = options.destination == Some("-");
+    let target = match options.destination {
+        Some("-") | None => {
+            let stamp = since_epoch(SystemTime::now());
+            std::env::temp_dir().join(format!("crm_report-{stamp}-{}", std::process::id()))
+        }
+        Some(path) => PathBuf::from(path),
+    };
+    let top = target.file_name().map(PathBuf::from);
+    let top = top.ok_or(ToolError::new(
+        exit::USAGE,
+        format!("{} is not a valid file name", target.display()),
+    ))?;
+    // Other users must neither read it nor replace its contents.
+    io(&target, fs::DirBuilder::new().mode(0o700).create(&target))?;
+    let local = crate::nvattrs::local_node();
+    report.collect(&target.join(&local), warn)?;
+    for node in report.others(&local) {
+        if !report.fetch(&node, &target, warn) {
+            warn(&format!("WARNING: cannot collect from {node}: run crm_report -S there"));
+        }
+    }
+    if options.as_directory && !stream {
+        return Ok(Some(target));
+    }
+    let parent = target.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let (flag, ending) = match Command::new("bzip2").arg("--version").output() {
+        Ok(_) if !stream => ("-cjf", "tar.bz2"),
+        _ => ("-czf", "tar.gz"),
+    };
+    let mut tar = Command::new("tar");
+    tar.arg("-C").arg(parent).arg(flag).arg("-").arg(&top);
+    let archive = PathBuf::from(format!("{}.{ending}", target.display()));
+    if stream {
+        tar.stdout(Stdio::inherit());
+    } else {
+        let mut open = fs::OpenOptions::new();
+        let file = open.write(true).create(true).truncate(true).mode(0o600).open(&archive);
+        tar.stdout(Stdio::from(io(&archive, file)?));
+    }
+    let packed = tar.output().map(|done| {
+        String::from_utf8_lossy(&done.stderr).lines().for_each(warn);
+        done.status
+    });
+    // Ignore errors: any leftover files are only copies.
+    let _ = fs::remove_dir_all(&target);
+    if !packed.is_ok_and(|status| status.success()) {
+        return Err(ToolError::new(exit::CANTCREAT, "tar could not create the archive"));
+    }
+    Ok((!stream).then_some(archive))
+}
+
+/// The user-specified time, or else `before_s` seconds ago.
+fn time(text: Option<&str>, before_s: u64) -> Result<SystemTime, ToolError> {
+    let Some(text) = text else { return Ok(SystemTime::now() - Duration::from_secs(before_s)) };
+    let date =
+        Date::parse(text).ok_or(ToolError::new(exit::USAGE, format!("invalid time '{text}'")))?;
+    let seconds = u64::try_from(date.epoch()).unwrap_or(0);
+    Ok(UNIX_EPOCH + Duration::from_secs(seconds))
+}
+
+fn since_epoch(at: SystemTime) -> u64 {
+    at.duration_since(UNIX_EPOCH).map_or(0, |d| d.as_secs())
+}
+
+impl Report<'_> {
+    /// The other nodes to collect from.
+    fn others(&self, local: &str) -> Vec<String> {
+        let mut nodes: Vec<String> = match &self.options.nodes {
+            Some(nodes) => nodes.iter().map(ToString::to_string).collect(),
+            None => {
+                let doc = connect().and_then(|mut cib| cib.read()).ok();
+                let doc = doc.unwrap_or_else(|| Doc::new("cib"));
+                let names = doc.root().descendants().filter(|n| n.name() == "node");
+                names.filter_map(|n| n.attr("uname")).map(str::to_string).collect()
+            }
+        };
+        nodes.retain(|n| !n.is_empty() && n != local);
+        nodes.sort();
+        nodes.dedup();
+        nodes
+    }
+
+    /// Fetches another node's data into `target`. Returns whether that succeeded.
+    fn fetch(&self, node: &str, target: &Path, warn: &mut dyn FnMut(&str)) -> bool {
+        if node.starts_with('-') {
+            return false;
+        }
+        let shell =
+            self.options.remote_shell.unwrap_or("ssh -o BatchMode=yes -o ConnectTimeout=10");
+        let mut words = shell.split_whitespace();
+        let mut ssh = Command::new(words.next().unwrap_or("ssh"));
+        ssh.args(words);
+        if let Some(user) = self.options.remote_user {
+            ssh.args(["-l", user]);
+        }
+        let (from, to) = (since_epoch(self.from), since_epoch(self.to));
+        let utc = |s: u64| Date::from_epoch(i64::try_from(s).unwrap_or(0)).text(true);
+        let times = format!("--from '{}' --to '{}'", utc(from), utc(to));
+        ssh.arg(node).arg(format!("crm_report --single-node {times} --dest -"));
+        let mut tar = Command::new("tar");
+        tar.args(["-xz", "--strip-components=1", "--no-same-owner", "-f", "-", "-C"]).arg(target);
+        pipeline(ssh, tar, warn).unwrap_or(false)
+    }
+
+    /// Collects the local node's data.
+    fn collect(&self, directory: &Path, warn: &mut dyn FnMut(&str)) -> Result<(), ToolError> {
+        io(directory, fs::DirBuilder::new().mode(0o700).create(directory))?;
+        let put = |name: &str, text: &str| {
+            let path = directory.join(name);
+            let mut file = io(&path, fs::File::create(&path))?;
+            io(&path, file.write_all(self.clean(text).as_bytes()))
+        };
+        let saved =
+            || crate::input::read_file(Path::new(SAVED_CIB)).ok().and_then(|t| Doc::parse(&t).ok());
+        let live = connect().and_then(|mut cib| cib.read()).ok();
+        let source = if live.is_some() { "the running cluster" } else { "the saved file" };
+        if let Some(mut doc) = live.or_else(saved) {
+            self.clean_cib(&mut doc);
+            put("cib.xml", &doc.root().to_xml(Style::Pretty))?;
+        }
+        put("sysinfo.txt", &format!("cib.xml is from {source}\n{}", sysinfo()))?;
+        match text_files::read_lossy(CONFIG, SETTINGS_MAX) {
+            Ok(text) => put("corosync.conf", &text)?,
+            Err(error) if error.is_missing() => {}
+            Err(error) => put("corosync.conf", &format!("# {error}\n"))?,
+        }
+        for (name, tool, args) in [
+            ("crm_mon.txt", "crm_mon", &["-1", "-r", "-A", "-f", "-c"][..]),
+            ("crm_verify.txt", "crm_verify", &["-V", "--live-check"]),
+            ("members.txt", "crm_node", &["-p"]),
+            ("quorum.txt", "corosync-quorumtool", &["-s"]),
+            ("links.txt", "corosync-cfgtool", &["-s"]),
+            ("cmap.txt", "corosync-cmapctl", &[]),
+            ("fencing.txt", "stonith_admin", &["-H", "*", "-V"]),
+        ] {
+            put(name, &own_tool_output(tool, args))?;
+        }
+        put("journal.log", &self.journal())?;
+        let mut logs = configured_logs(warn);
+        for (ix, path) in self.options.logs.iter().enumerate() {
+            let name = Path::new(path).file_name().unwrap_or_default().to_string_lossy();
+            logs.push((format!("log-{ix}-{name}"), PathBuf::from(path)));
+        }
+        for (name, path) in logs {
+            if let Ok(text) = end_of(&path, LOG_MAX) {
+                put(&name, &text)?;
+            }
+        }
+        self.inputs(directory)
+    }
+
+    /// Collects the scheduler inputs from the requested period.
+    fn inputs(&self, directory: &Path) -> Result<(), ToolError> {
+        let Ok(entries) = fs::read_dir(INPUTS) else { return Ok(()) };
+        let target = directory.join("pengine");
+        io(&target, fs::create_dir(&target))?;
+        for path in entries.flatten().map(|e| e.path()) {
+            let changed = path.metadata().and_then(|m| m.modified());
+            let wanted = changed.is_ok_and(|at| self.from <= at && at <= self.to);
+            let text = match path.extension().and_then(|e| e.to_str()) {
+                _ if !wanted => None,
+                Some("bz2" | "xml") => crate::input::read_file(&path).ok(),
+                _ => None,
+            };
+            // A file that cannot be read cannot be checked for secrets, so it is left out.
+            let Some(mut doc) = text.and_then(|t| Doc::parse(&t).ok()) else { continue };
+            self.clean_cib(&mut doc);
+            let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+            let name = format!("{}.xml", name.trim_end_matches(".xml"));
+            let path = target.join(name);
+            io(&path, fs::write(&path, doc.root().to_xml(Style::Pretty)))?;
+        }
+        Ok(())
+    }
+
+    fn journal(&self) -> String {
+        let (from, to) = (since_epoch(self.from), since_epoch(self.to));
+        let mut journal = Command::new("journalctl");
+        journal.args(["--no-pager", "-o", "short-iso"]);
+        journal.arg(format!("--since=@{from}")).arg(format!("--until=@{to}"));
+        journal.arg(format!("--lines={JOURNAL_LINES_MAX}"));
+        output(&mut journal).unwrap_or_else(|| "no journal is available on this node\n".into())
+    }
+
+    /// Redacts probable secrets: the value after `=` or `:` that follows a suspicious name.
+    fn clean(&self, text: &str) -> String {
+        let pattern =
+            format!(r#"(?i)(\b\w*(?:{})\w*"?\s*[=:]\s*)("[^"]*"|\S+)"#, self.secret.as_str());
+        match Regex::new(&pattern) {
+            Ok(pair) => pair.replace_all(text, "$1****").into_owned(),
+            Err(_) => text.to_string(),
+        }
+    }
+
+    /// Redacts the values of secret options in a CIB.
+    fn clean_cib(&self, doc: &mut Doc) {
+        let secret = |n: &cib_xml::Node<'_>| {
+            n.attr("name").is_some_and(|name| self.secret.is_match(name))
+                && n.attr("value").is_some()
+        };
+        let pairs: Vec<_> = doc.root().descendants().filter(secret).map(|n| n.id()).collect();
+        pairs.into_iter().for_each(|id| doc.set_attr(id, "value", "****"));
+        // Recorded operations can hold parameters as attributes.
+        let mut held = Vec::new();
+        for node in doc.root().descendants() {
+            let names =
+                node.attrs().map(|(name, _)| name).filter(|name| self.secret.is_match(name));
+            // Lists and digests of secret parameters reveal nothing.
+            let names = names.filter(|name| !name.starts_with("op-"));
+            held.extend(names.map(|name| (node.id(), name.to_string())));
+        }
+        held.iter().for_each(|(id, name)| doc.set_attr(*id, name, "****"));
+    }
+}
+
+/// The locally configured log files, each with its name in the report.
+fn configured_logs(warn: &mut dyn FnMut(&str)) -> Vec<(String, PathBuf)> {
+    // Fall back to the defaults: a report is needed most when something is broken.
+    let mut read = |file| match text_files::read_lossy(file, SETTINGS_MAX) {
+        Err(error) if !error.is_missing() => {
+            warn(&format!("warning: {error}; log files configured in it are not collected"));
+            String::new()
+        }
+        text => text.unwrap_or_default(),
+    };
+    let mut environment = Environment::default();
+    environment::FILES.into_iter().for_each(|file| environment.read(&read(file)));
+    let config = read(CONFIG);
+    let ring = membership_conf::parse(&config).ok().and_then(|config| config.logging.logfile);
+    logs_of(&environment, ring.as_deref())
+}
+
+fn logs_of(environment: &Environment, ring: Option<&str>) -> Vec<(String, PathBuf)> {
+    let daemon = environment.get("PCMK_logfile").unwrap_or(LOGFILE);
+    let all =
+        [("pacemaker.log", Some(daemon)), ("corosync.log", ring.filter(|path| *path != daemon))];
+    let files = all.into_iter().filter_map(|(name, path)| Some((name, path?)));
+    let files = files.filter(|(_, path)| path.starts_with('/') && *path != "/dev/null");
+    files.map(|(name, path)| (name.to_owned(), PathBuf::from(path))).collect()
+}
+
+/// The tail of a log of any size, starting at a line boundary.
+fn end_of(path: &Path, max: u64) -> std::io::Result<String> {
+    // Opening a FIFO would block.
+    if !fs::metadata(path)?.is_file() {
+        return Err(std::io::ErrorKind::InvalidInput.into());
+    }
+    let mut file = fs::File::open(path)?;
+    let left_out = file.metadata()?.len().saturating_sub(max);
+    file.seek(SeekFrom::Start(left_out))?;
+    let mut bytes = Vec::new();
+    file.take(max).read_to_end(&mut bytes)?;
+    let text = String::from_utf8_lossy(&bytes);
+    Ok(match left_out {
+        0 => text.into_owned(),
+        _ => {
+            let whole = text.split_once('\n').map_or("", |(_, rest)| rest);
+            format!("[{left_out} earlier bytes omitted]\n{whole}")
+        }
+    })
+}
+
+/// Runs `source | sink`, and passes the error output of both to `warn`. Returns whether both succeeded.
+fn pipeline(
+    mut source: Command,
+    mut sink: Command,
+    warn: &mut dyn FnMut(&str),
+) -> std::io::Result<bool> {
+    let ((errors, error_writer), (data, data_writer)) = (std::io::pipe()?, std::io::pipe()?);
+    source.stdin(Stdio::null()).stdout(data_writer).stderr(error_writer.try_clone()?);
+    let children = [source.spawn(), sink.stdin(data).stderr(error_writer).spawn()];
+    // The commands hold the ends of the pipes open.
+    drop((source, sink));
+    for line in BufReader::new(errors).split(b'\n').map_while(Result::ok) {
+        warn(String::from_utf8_lossy(&line).trim_end());
+    }
+    let statuses = children.map(|child| child?.wait());
+    Ok(statuses.iter().all(|status| status.as_ref().is_ok_and(|status| status.success())))
+}
+
+/// The output of a program, if it can be run.
+fn output(command: &mut Command) -> Option<String> {
+    let done = command.stdin(Stdio::null()).stderr(Stdio::null()).output().ok()?;
+    done.status.success().then(|| String::from_utf8_lossy(&done.stdout).into_owned())
+}
+
+/// The output of one of our own tools, including errors.
+fn own_tool_output(tool: &str, args: &[&str]) -> String {
+    let Ok(program) = std::env::current_exe() else { return String::new() };
+    match Command::new(program).arg(tool).args(args).stdin(Stdio::null()).output() {
+        Ok(done) => {
+            let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+            text(&done.stdout) + &text(&done.stderr)
+        }
+        Err(e) => format!("cannot run {tool}: {e}\n"),
+    }
+}
+
+fn sysinfo() -> String {
+    let mut text = format!("Systole {}\n", env!("CARGO_PKG_VERSION"));
+    text += &output(Command::new("uname").arg("-a")).unwrap_or_default();
+    for file in ["/etc/os-release", "/proc/loadavg", "/proc/uptime", "/proc/meminfo"] {
+        text += &format!("\n{file}:\n{}", fs::read_to_string(file).unwrap_or_default());
+    }
+    text += &output(Command::new("df").arg("-h")).unwrap_or_default();
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::{Path, PathBuf};
+    use std::time::SystemTime;
+
+    use cib_xml::{Doc, Style};
+    use crm_settings::environment::Environment;
+    use regex::Regex;
+
+    use super::{Options, Report, SECRET_NAMES, end_of, logs_of};
+
+    #[test]
+    fn collects_configured_logs() {
+        let logs = |defaults: &str, ring| {
+            let mut environment = Environment::default();
+            environment.read(defaults);
+            let logs = logs_of(&environment, ring);
+            logs.into_iter().map(|(_, path)| path).collect::<Vec<_>>()
+        };
+        let paths = |paths: &[&str]| paths.iter().map(PathBuf::from).collect::<Vec<_>>();
+        assert_eq!(logs("", None), paths(&["/var/log/pacemaker/pacemaker.log"]));
+        assert_eq!(logs("PCMK_logfile=/srv/a", Some("/srv/b")), paths(&["/srv/a", "/srv/b"]));
+        assert_eq!(logs("PCMK_logfile=/srv/a", Some("/srv/a")), paths(&["/srv/a"]));
+        assert_eq!(logs("PCMK_logfile=none", None), paths(&[]));
+    }
+
+    #[test]
+    fn a_pipeline_forwards_errors_and_fails_if_either_side_does() {
+        let run = |source: &str, sink: &str| {
+            let shell = |script| {
+                let mut command = std::process::Command::new("sh");
+                command.args(["-c", script]);
+                command
+            };
+            let mut lines = Vec::new();
+            let done =
+                super::pipeline(shell(source), shell(sink), &mut |l| lines.push(l.to_owned()));
+            (done.expect("pipes can be created"), lines.join(","))
+        };
+        assert_eq!(run("echo a >&2; echo b", "cat >&2"), (true, "a,b".to_owned()));
+        assert!(!run("false", "cat").0 && !run("true", "false").0);
+    }
+
+    #[test]
+    fn large_log_is_truncated_with_notice() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("log");
+        std::fs::write(&path, "first line\nsecond line\nthird line\n").expect("it is written");
+        assert_eq!(end_of(&path, 100).expect("a log"), "first line\nsecond line\nthird line\n");
+        let end = end_of(&path, 15).expect("a log");
+        assert_eq!(end, "[19 earlier bytes omitted]\nthird line\n");
+        assert!(end_of(Path::new("/dev/null"), 15).is_err());
+    }
+
+    #[test]
+    fn secrets_are_redacted() {
+        let options = Options::default();
+        let secret = Regex::new(&format!("(?i){SECRET_NAMES}")).expect("it is one");
+        let now = SystemTime::now();
+        let report = Report { options: &options, secret, from: now, to: now };
+        let text = report.clean("user=admin passwd=s3cret\nlogin: x password: \"a b\" end");
+        assert_eq!(text, "user=admin passwd=****\nlogin: x password: **** end");
+        let cib = r#"<cib><nvpair id="1" name="passwd" value="x"/>
+            <nvpair id="2" name="ip" value="y"/><parameters password="z"/></cib>"#;
+        let mut doc = Doc::parse(cib).expect("it is XML");
+        report.clean_cib(&mut doc);
+        assert_eq!(
+            doc.root().to_xml(Style::Compact),
+            "<cib><nvpair id=\"1\" name=\"passwd\" value=\"****\"/><nvpair id=\"2\" name=\"ip\" \
+             value=\"y\"/><parameters password=\"****\"/></cib>"
+        );
+    }
+}

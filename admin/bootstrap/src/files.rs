@@ -1,0 +1,210 @@
+//! This host's `corosync.conf` and key.
+
+use std::fs::{DirBuilder, File};
+use std::io::{ErrorKind, Write};
+use std::net::IpAddr;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, fchown};
+use std::path::{Path, PathBuf};
+
+use admin_base::exit;
+use admin_base::files::write_atomically;
+use admin_ops::edit::refusal;
+use admin_ops::settings::CONF;
+use anyhow::{Context, anyhow};
+use crm_settings::environment::Environment;
+use membership_conf::{Config, parse_named};
+
+use crate::host::Host;
+
+/// Key size, the same as in `systole keygen`.
+const KEY_BYTES: usize = 256;
+/// The daemon's CIB directory.
+const CIB: &str = "/var/lib/pacemaker/cib";
+
+pub fn key_of(file: &Path, config: &Config) -> PathBuf {
+    config.totem.keyfile.as_ref().map_or_else(|| file.with_file_name("authkey"), PathBuf::from)
+}
+
+/// The local node name, determined without the daemon.
+pub fn local_node_name() -> String {
+    let config = read(Path::new(CONF)).ok().map(|(_, config)| config);
+    let host = Host::here();
+    host.node_name(config.as_ref()).to_owned()
+}
+
+/// Whether the file exists and is not just the example from Debian's Corosync package.
+pub fn belongs_to_a_cluster(file: &Path) -> bool {
+    let is_example = |config: &Config| {
+        let mut addresses = config.nodes.iter().flat_map(|node| node.addresses.values());
+        addresses.all(|address| address.parse().is_ok_and(|ip: IpAddr| ip.is_loopback()))
+    };
+    file.exists() && !read(file).is_ok_and(|(_, config)| is_example(&config))
+}
+
+pub fn read(file: &Path) -> anyhow::Result<(String, Config)> {
+    let shown = file.display().to_string();
+    let text = text_files::read(file).map_err(|error| {
+        refusal(exit::DATAERR, error.or_create("create it with 'systole cluster setup'"))
+    })?;
+    let config = parse_named(&shown, &text)?;
+    Ok((text, config))
+}
+
+/// Replaces the file atomically.
+pub fn write(file: &Path, content: impl AsRef<[u8]>) -> anyhow::Result<()> {
+    let what = || format!("cannot write {}", file.display());
+    // Preserve symbolic links.
+    let file = &file.canonicalize().unwrap_or_else(|_| file.to_owned());
+    let directory = file.parent().with_context(what)?;
+    std::fs::create_dir_all(directory).with_context(what)?;
+    let new = file.with_extension("conf.new");
+    let mut out = File::create(&new).with_context(what)?;
+    if let Ok(old) = file.metadata() {
+        // Only root can chown; ignore the error so that other users can still edit the file.
+        let _ = fchown(&out, Some(old.uid()), Some(old.gid()));
+        out.set_permissions(old.permissions()).with_context(what)?;
+    }
+    out.write_all(content.as_ref()).and_then(|()| out.sync_all()).with_context(what)?;
+    std::fs::rename(&new, file).with_context(what)
+}
+
+pub(crate) fn random<const N: usize>() -> anyhow::Result<[u8; N]> {
+    let mut bytes = [0; N];
+    getrandom::fill(&mut bytes)
+        .map_err(|error| anyhow!("cannot generate random numbers: {error}"))?;
+    Ok(bytes)
+}
+
+pub fn new_key() -> anyhow::Result<[u8; KEY_BYTES]> {
+    random()
+}
+
+/// Path of the key for remote nodes, from `PCMK_authkey_location`.
+pub fn remote_key_file() -> anyhow::Result<PathBuf> {
+    let environment = Environment::from_files(text_files::read_optional)?;
+    Ok(environment.get("PCMK_authkey_location").unwrap_or("/etc/pacemaker/authkey").into())
+}
+
+/// Writes a key so that only the owner can ever read it.
+pub fn write_key(path: &Path, key: &[u8]) -> anyhow::Result<()> {
+    std::fs::create_dir_all(path.parent().unwrap_or(Path::new("/")))
+        .and_then(|()| write_atomically(path, key, 0o400))
+        .with_context(|| format!("cannot write {}", path.display()))
+}
+
+/// Makes this host part of a cluster. `note` receives a message if another cluster's CIB is moved away.
+pub fn install(
+    file: &Path,
+    conf: &str,
+    key: Option<&[u8]>,
+    note: impl FnOnce(&str),
+) -> anyhow::Result<Config> {
+    // Files in any other location are not used by the local daemon.
+    let cib = (file == Path::new(CONF)).then_some(Path::new(CIB));
+    replace_files(file, cib, conf, key, note)
+}
+
+/// Backs up the CIB if it may belong to another cluster. If that cluster had more views, the members would
+/// adopt its CIB and start its resources, even while they still run there. A host that already has the key
+/// belonged to this cluster. The configuration is written last, so an interrupted run can be repeated.
+fn replace_files(
+    file: &Path,
+    cib: Option<&Path>,
+    conf: &str,
+    key: Option<&[u8]>,
+    note: impl FnOnce(&str),
+) -> anyhow::Result<Config> {
+    let config = parse_named("the cluster's corosync.conf", conf)?;
+    if let Some(state_dir) = cib.and_then(Path::parent) {
+        crm_stored::STATE.check(state_dir)?;
+    }
+    let path = key_of(file, &config);
+    let was_in_it = key.is_some() && std::fs::read(&path).ok().as_deref() == key;
+    if let Some(cib) = cib.filter(|_| !was_in_it) {
+        let kept = move_to_backup(cib);
+        let kept = kept.with_context(|| format!("cannot move the CIB in {}", cib.display()))?;
+        if let Some(kept) = kept {
+            let kept = kept.display();
+            note(&format!("This host had the CIB of another cluster. It is now in {kept}."));
+        }
+    }
+    if let Some(key) = key {
+        write_key(&path, key)?;
+    }
+    write(file, conf)?;
+    Ok(config)
+}
+
+/// Moves a CIB with its journal and backups to a new directory and returns that path; `None` if there is no
+/// CIB.
+fn move_to_backup(directory: &Path) -> std::io::Result<Option<PathBuf>> {
+    let entries = match std::fs::read_dir(directory) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        entries => entries?,
+    };
+    let names = entries.map(|entry| Ok(entry?.file_name()));
+    let mut names: Vec<_> = names.collect::<std::io::Result<_>>()?;
+    names.retain(|name| name.as_bytes().starts_with(b"cib"));
+    if names.is_empty() {
+        return Ok(None);
+    }
+    let mut number = 1;
+    let to = loop {
+        let to = directory.join(format!("other-cluster-{number}"));
+        match DirBuilder::new().mode(0o700).create(&to) {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => number += 1,
+            made => break made.map(|()| to)?,
+        }
+    };
+    for name in names {
+        std::fs::rename(directory.join(&name), to.join(&name))?;
+    }
+    File::open(directory)?.sync_all()?;
+    Ok(Some(to))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::conf::new_file;
+
+    #[test]
+    fn join_does_not_reuse_cib_or_key_of_another_cluster() {
+        let root = std::env::temp_dir().join(format!("systole-join-{}", std::process::id()));
+        let (file, cib) = (root.join("corosync.conf"), root.join("cib"));
+        fs::create_dir_all(&cib).unwrap();
+        for name in ["cib.xml", "cib.journal", "cib-1.raw", "shadow.try"] {
+            fs::write(cib.join(name), "old").unwrap();
+        }
+        fs::write(root.join("authkey"), "old").unwrap();
+        let nodes = ["a=192.0.2.1", "b=192.0.2.2"].map(|node| node.parse().unwrap());
+        let conf = new_file("new", &nodes).unwrap();
+        let join = || replace_files(&file, Some(&cib), &conf, Some(b"new"), |_| ()).unwrap();
+        let names = |directory: &Path| {
+            let entries = fs::read_dir(directory).unwrap();
+            let mut names: Vec<_> = entries.map(|entry| entry.unwrap().file_name()).collect();
+            names.sort();
+            names
+        };
+        // Data in a newer format is not moved, and the key is unchanged.
+        let marker = root.join(crm_stored::STATE.marker);
+        fs::write(&marker, "99\n").unwrap();
+        let refused = replace_files(&file, Some(&cib), &conf, Some(b"new"), |_| ());
+        assert!(refused.is_err_and(|error| error.to_string().contains("format version 99")));
+        assert_eq!(names(&cib).len(), 4);
+        assert_eq!(fs::read(root.join("authkey")).unwrap(), b"old");
+        fs::remove_file(marker).unwrap();
+        join();
+        assert_eq!(names(&cib), ["other-cluster-1", "shadow.try"]);
+        assert_eq!(names(&cib.join("other-cluster-1")), ["cib-1.raw", "cib.journal", "cib.xml"]);
+        assert_eq!(fs::read(root.join("authkey")).unwrap(), b"new");
+        // On a rejoin, this CIB may be the only one with the latest changes.
+        fs::write(cib.join("cib.xml"), "new").unwrap();
+        join();
+        assert_eq!(names(&cib), ["cib.xml", "other-cluster-1", "shadow.try"]);
+        fs::remove_dir_all(&root).unwrap();
+    }
+}

@@ -1,0 +1,521 @@
+//! A YAML tree with line numbers.
+//!
+//! Reading a node marks it as used, and [`YamlNode::unused`] lists the rest, so an unknown setting cannot be
+//! dropped silently.
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, bail, ensure};
+use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Tag};
+
+use super::repair::{is_typographic_quote, is_unusual_space};
+
+/// Maximum number of nodes in a file, after alias expansion.
+const PARTS_MAX: usize = 100_000;
+/// Maximum memory for nodes and anchor copies, in bytes.
+const BYTES_MAX: usize = 32 << 20;
+/// Maximum bytes reparsed after automatic corrections. Remaining problems are errors.
+const REPARSE_BYTES_MAX: usize = 32 << 20;
+/// Maximum nesting depth.
+const DEPTH_MAX: usize = 64;
+
+/// A YAML node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct YamlNode {
+    /// Line of the node, or of its key.
+    pub(super) line: usize,
+    value: Value,
+    is_used: Cell<bool>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Value {
+    /// Null, read as an empty string, list or map.
+    Nothing,
+    /// A scalar.
+    Text(String),
+    List(Vec<YamlNode>),
+    Map(Vec<(String, YamlNode)>),
+}
+
+impl YamlNode {
+    fn new(line: usize, value: Value) -> YamlNode {
+        YamlNode { line, value, is_used: Cell::new(false) }
+    }
+
+    pub(super) fn is_null(&self) -> bool {
+        self.value == Value::Nothing
+    }
+
+    pub(super) fn is_map(&self) -> bool {
+        matches!(self.value, Value::Map(_))
+    }
+
+    pub(super) fn get(&self, key: &str) -> Option<&YamlNode> {
+        self.entries().iter().find(|(name, _)| name == key).map(|(_, part)| part)
+    }
+
+    /// Map entries; empty for other nodes. An entry counts as used only once it is read itself.
+    pub(super) fn entries(&self) -> &[(String, YamlNode)] {
+        let entries = match &self.value {
+            Value::Map(entries) => &entries[..],
+            Value::Nothing => &[],
+            _ => return &[],
+        };
+        self.is_used.set(true);
+        entries
+    }
+
+    /// List items, or the node itself as a single item.
+    pub(super) fn items(&self) -> &[YamlNode] {
+        let items = match &self.value {
+            Value::List(items) => &items[..],
+            Value::Nothing => &[],
+            Value::Text(text) if text.is_empty() => &[],
+            _ => return std::slice::from_ref(self),
+        };
+        self.is_used.set(true);
+        items
+    }
+
+    pub(super) fn text(&self) -> Option<&str> {
+        let text = match &self.value {
+            Value::Nothing => "",
+            Value::Text(text) => text,
+            _ => return None,
+        };
+        self.is_used.set(true);
+        Some(text)
+    }
+
+    /// Reads a boolean. Any other value stays unused.
+    pub(super) fn flag(&self) -> Option<bool> {
+        let text = self.text()?;
+        let flag = if text.is_empty() { Some(false) } else { cib_model::parse_bool(text) };
+        self.is_used.set(flag.is_some());
+        flag
+    }
+
+    /// Marks the node as used only if it has one of these values, which need no translation.
+    pub(super) fn expect(&self, texts: &[&str]) {
+        let fits =
+            self.text().is_some_and(|text| texts.iter().any(|own| own.eq_ignore_ascii_case(text)));
+        self.is_used.set(fits);
+    }
+
+    /// Marks the node and its descendants as used without reading them.
+    pub(super) fn accept(&self) {
+        self.is_used.set(true);
+        self.inner().for_each(YamlNode::accept);
+    }
+
+    /// Marks the node as unused again: it was read, but has no effect.
+    pub(super) fn reject(&self) {
+        self.is_used.set(false);
+    }
+
+    fn inner(&self) -> impl Iterator<Item = &YamlNode> {
+        let (items, entries): (&[YamlNode], &[(String, YamlNode)]) = match &self.value {
+            Value::List(items) => (items, &[]),
+            Value::Map(entries) => (&[], entries),
+            Value::Nothing | Value::Text(_) => (&[], &[]),
+        };
+        items.iter().chain(entries.iter().map(|(_, part)| part))
+    }
+
+    /// The outermost unused descendants, each with its line and key path. Excludes `x-` extensions.
+    pub(super) fn unused(&self) -> Vec<(usize, Vec<&str>)> {
+        let mut all = Vec::new();
+        self.collect_unused(&mut Vec::new(), &mut all);
+        all
+    }
+
+    fn collect_unused<'a>(&'a self, keys: &mut Vec<&'a str>, all: &mut Vec<(usize, Vec<&'a str>)>) {
+        match &self.value {
+            _ if !self.is_used.get() => all.push((self.line, keys.clone())),
+            Value::Map(entries) => {
+                let is_extension =
+                    |key: &str, part: &YamlNode| key.starts_with("x-") && !part.is_used.get();
+                for (key, part) in entries.iter().filter(|(key, part)| !is_extension(key, part)) {
+                    keys.push(key);
+                    part.collect_unused(keys, all);
+                    keys.pop();
+                }
+            }
+            _ => self.inner().for_each(|item| item.collect_unused(keys, all)),
+        }
+    }
+
+    /// Size including descendants.
+    fn size(&self) -> Size {
+        let text = match &self.value {
+            Value::Text(text) => text.len(),
+            Value::Map(entries) => {
+                entries.iter().map(|(key, _)| key.len() + size_of::<String>()).sum()
+            }
+            Value::Nothing | Value::List(_) => 0,
+        };
+        let own = Size { parts: 1, bytes: text + size_of::<YamlNode>(), depth: 1 };
+        self.inner().map(YamlNode::size).fold(own, |sum, inner| Size {
+            parts: sum.parts + inner.parts,
+            bytes: sum.bytes + inner.bytes,
+            depth: sum.depth.max(inner.depth + 1),
+        })
+    }
+
+    /// Replaces all scalars except keys.
+    pub(super) fn replace(
+        &mut self,
+        with: &mut impl FnMut(usize, &str) -> anyhow::Result<String>,
+    ) -> anyhow::Result<()> {
+        match &mut self.value {
+            Value::Nothing => Ok(()),
+            Value::Text(text) => with(self.line, text).map(|new| *text = new),
+            Value::List(items) => items.iter_mut().try_for_each(|item| item.replace(with)),
+            Value::Map(entries) => entries.iter_mut().try_for_each(|(_, part)| part.replace(with)),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Default)]
+struct Size {
+    parts: usize,
+    bytes: usize,
+    depth: usize,
+}
+
+impl Size {
+    /// Adds to the total, before the memory is allocated.
+    fn add(&mut self, line: usize, parts: usize, bytes: usize) -> anyhow::Result<()> {
+        (self.parts, self.bytes) = (self.parts + parts, self.bytes + bytes);
+        ensure!(
+            self.parts <= PARTS_MAX && self.bytes <= BYTES_MAX,
+            "line {line}: the file is too large: more than {PARTS_MAX} keys and values or {} MiB, with its \
+             aliases expanded",
+            BYTES_MAX >> 20
+        );
+        Ok(())
+    }
+}
+
+/// An open list or map.
+struct OpenCollection {
+    anchor: usize,
+    part: YamlNode,
+    /// Tagged `!reset`.
+    is_reset: bool,
+    /// The key whose value comes next, and its line.
+    key: Option<(String, usize)>,
+    /// For each key, its position in the map.
+    positions: BTreeMap<String, usize>,
+    /// Keys written in this map, as opposed to merged into it.
+    written: BTreeSet<String>,
+}
+
+impl OpenCollection {
+    fn add(
+        &mut self,
+        mut part: YamlNode,
+        is_reset: bool,
+        notes: &mut Vec<String>,
+    ) -> anyhow::Result<()> {
+        let entries = match &mut self.part.value {
+            Value::Map(entries) => entries,
+            Value::List(items) if !is_reset => {
+                items.push(part);
+                return Ok(());
+            }
+            _ => return Ok(()),
+        };
+        let Some((key, line)) = self.key.take() else {
+            let Value::Text(key) = part.value else {
+                bail!("line {}: a key must be a string", part.line)
+            };
+            self.key = Some((key, part.line));
+            return Ok(());
+        };
+        let mut insert =
+            |key: String, part: YamlNode, replaces: bool| match self.positions.get(&key) {
+                Some(at) if replaces => entries[*at].1 = part,
+                Some(_) => {}
+                None => {
+                    self.positions.insert(key.clone(), entries.len());
+                    entries.push((key, part));
+                }
+            };
+        if key != "<<" {
+            if !self.written.insert(key.clone()) {
+                notes.push(format!(
+                    "line {line}: the key {key} is repeated; its earlier value is ignored"
+                ));
+            }
+            part.line = line;
+            insert(key, if is_reset { YamlNode::new(line, Value::Nothing) } else { part }, true);
+            return Ok(());
+        }
+        let maps = if let Value::List(maps) = part.value { maps } else { vec![part] };
+        for map in maps {
+            let Value::Map(more) = map.value else {
+                bail!("line {line}: only maps can be merged with '<<'")
+            };
+            more.into_iter().for_each(|(key, part)| insert(key, part, false));
+        }
+        Ok(())
+    }
+}
+
+/// Reads the first document of a file.
+pub(super) fn read(text: &str, notes: &mut Vec<String>) -> anyhow::Result<YamlNode> {
+    let (mut text, mut budget) = (with_ordinary_spaces(text, notes), REPARSE_BYTES_MAX);
+    let known = notes.len();
+    loop {
+        let error = match parse(&text, notes) {
+            Ok(part) => return Ok(part),
+            Err(error) => error,
+        };
+        notes.truncate(known);
+        let (at, left) = (outdented(&text, &error), budget.checked_sub(text.len()));
+        let (Some(at), Some(left)) = (at, left) else { return Err(error) };
+        budget = left;
+        text.insert(at, ' ');
+    }
+}
+
+/// Replaces non-breaking spaces where YAML needs ordinary ones: in indentation, and after `-` and a key.
+fn with_ordinary_spaces(text: &str, notes: &mut Vec<String>) -> String {
+    let (mut out, mut lines) = (String::with_capacity(text.len()), Vec::new());
+    for (number, line) in (1..).zip(text.split_inclusive('\n')) {
+        let (mut in_indent, mut in_key, mut previous) = (true, true, ' ');
+        for c in line.chars() {
+            let is_wrong = is_unusual_space(c) && (in_indent || (in_key && previous == ':'));
+            if is_wrong && lines.last() != Some(&number) {
+                lines.push(number);
+            }
+            in_indent &= c.is_whitespace() || c == '-';
+            in_key &= in_indent || !(c.is_whitespace() || matches!(c, '"' | '\'' | '#'));
+            previous = c;
+            out.push(if is_wrong { ' ' } else { c });
+        }
+    }
+    if let [first, others @ ..] = &lines[..] {
+        let others = if others.is_empty() {
+            String::new()
+        } else {
+            format!(", and on {} more lines", others.len())
+        };
+        notes.push(format!("line {first}: a non-breaking or other Unicode space is read as an ordinary space{others}"));
+    }
+    out
+}
+
+/// Offset of an under-indented continuation line in a flow collection. YAML and the parser reject this, but
+/// most other programs accept it, so it is common.
+fn outdented(text: &str, error: &anyhow::Error) -> Option<usize> {
+    let error = error.downcast_ref::<ScanError>()?;
+    let before = error.marker().line().checked_sub(1)?;
+    // The second error occurs for unquoted scalars.
+    let errors = ["invalid indentation", "invalid indentation in flow construct"];
+    let is_it = errors.contains(&error.info());
+    is_it.then(|| text.split_inclusive('\n').take(before).map(str::len).sum())
+}
+
+/// Warns about an application-specific tag. Returns whether it is Compose's `!reset`.
+fn is_reset(tag: Option<&Tag>, line: usize, notes: &mut Vec<String>) -> bool {
+    let Some(tag) = tag.filter(|tag| !tag.is_yaml_core_schema()) else { return false };
+    match tag.suffix.as_str() {
+        // Relevant only when files are merged.
+        "override" => {}
+        "reset" => notes
+            .push(format!("line {line}: the value with the tag !reset is omitted, as in Compose")),
+        other => notes.push(format!("line {line}: the tag !{other} is ignored")),
+    }
+    tag.suffix == "reset"
+}
+
+/// The value of a scalar without ASCII quotes.
+fn plain(text: &str, line: usize, notes: &mut Vec<String>) -> Value {
+    let inner = text
+        .strip_prefix(is_typographic_quote)
+        .and_then(|text| text.strip_suffix(is_typographic_quote));
+    let inner = inner.filter(|inner| !inner.contains(is_typographic_quote));
+    let mut words = text.split([' ', '=', ':']);
+    if inner.is_some() {
+        notes.push(format!("line {line}: typographic quotes are read as ordinary quotes"));
+    } else if words.any(|word| word.starts_with(is_typographic_quote)) {
+        notes.push(format!("line {line}: typographic quotes are kept as part of the value"));
+    } else if text.contains(is_unusual_space) {
+        notes.push(format!(
+            "line {line}: a non-breaking or other Unicode space is kept as part of the value"
+        ));
+    }
+    match text {
+        "" | "~" | "null" | "Null" | "NULL" => Value::Nothing,
+        _ => Value::Text(inner.unwrap_or(text).to_owned()),
+    }
+}
+
+fn parse(text: &str, notes: &mut Vec<String>) -> anyhow::Result<YamlNode> {
+    let (mut open, mut anchors) =
+        (Vec::<OpenCollection>::new(), BTreeMap::<usize, (YamlNode, Size)>::new());
+    let (mut total, mut root) = (Size::default(), None::<YamlNode>);
+    for event in Parser::new_from_str(text) {
+        let (event, span) = event.context("the file is not valid YAML")?;
+        let line = span.start.line();
+        let too_deep =
+            || format!("line {line}: lists and maps are nested more than {DEPTH_MAX} deep");
+        let is_empty = matches!(&event, Event::Scalar(text, ..) if text.is_empty() || text == "~");
+        let (anchor, part, is_reset) = match &event {
+            Event::Scalar(..) if is_empty && open.is_empty() => continue,
+            Event::SequenceStart(..) | Event::MappingStart(..) | Event::Scalar(..)
+                if root.is_some() =>
+            {
+                notes.push(format!(
+                    "line {line}: the YAML documents after the first are ignored; merge them with 'docker \
+                     compose config'"
+                ));
+                break;
+            }
+            Event::SequenceStart(anchor, tag) | Event::MappingStart(anchor, tag) => {
+                ensure!(open.len() < DEPTH_MAX, too_deep());
+                total.add(line, 1, size_of::<YamlNode>())?;
+                let is_list = matches!(event, Event::SequenceStart(..));
+                let value = if is_list { Value::List(Vec::new()) } else { Value::Map(Vec::new()) };
+                open.push(OpenCollection {
+                    anchor: *anchor,
+                    part: YamlNode::new(line, value),
+                    is_reset: is_reset(tag.as_deref(), line, notes),
+                    key: None,
+                    positions: BTreeMap::new(),
+                    written: BTreeSet::new(),
+                });
+                continue;
+            }
+            Event::SequenceEnd | Event::MappingEnd => {
+                let done = open.pop().context("unexpected end of a list or map")?;
+                (done.anchor, done.part, done.is_reset)
+            }
+            Event::Scalar(text, style, anchor, tag) => {
+                total.add(line, 1, text.len() + size_of::<YamlNode>())?;
+                let is_string = tag.as_ref().is_some_and(|tag| tag.suffix == "str");
+                let value = match *style == ScalarStyle::Plain && !is_string {
+                    true => plain(text, line, notes),
+                    false => Value::Text(text.to_string()),
+                };
+                (*anchor, YamlNode::new(line, value), is_reset(tag.as_deref(), line, notes))
+            }
+            Event::Alias(anchor) => {
+                let known = anchors.get(anchor);
+                let (part, size) =
+                    known.with_context(|| format!("line {line}: an alias contains itself"))?;
+                ensure!(open.len() + size.depth <= DEPTH_MAX + 1, too_deep());
+                total.add(line, size.parts, size.bytes)?;
+                (0, part.clone(), false)
+            }
+            _ => continue,
+        };
+        if anchor > 0 {
+            let size = part.size();
+            total.add(line, 0, size.bytes)?;
+            anchors.insert(anchor, (part.clone(), size));
+        }
+        match open.last_mut() {
+            Some(parent) => parent.add(part, is_reset, notes)?,
+            None => root = Some(part),
+        }
+    }
+    root.context("the file is empty")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(text: &str) -> anyhow::Result<YamlNode> {
+        super::read(text, &mut Vec::new())
+    }
+
+    #[test]
+    fn lists_unused_nodes() {
+        let root = read("a: {b: 1, c: 2, x-d: 3}\ne: [4, {f: 5}]\ng: text\nh: 6\n").unwrap();
+        root.get("a").unwrap().get("b").unwrap().text();
+        root.get("e").unwrap().items().iter().for_each(|item| _ = item.text());
+        root.get("g").unwrap().entries();
+        assert_eq!(root.get("h").unwrap().flag(), None);
+        assert_eq!(
+            root.unused(),
+            [(1, vec!["a", "c"]), (2, vec!["e"]), (3, vec!["g"]), (4, vec!["h"])]
+        );
+    }
+
+    #[test]
+    fn unusual_input_causes_a_warning() {
+        let text = "a:\n\u{a0}\u{a0}b:\u{a0}“1:2”\nc: 1\nc: !reset 2\nd: !own x=“y”\n---\ne: 3\n";
+        let mut notes = Vec::new();
+        let root = super::read(text, &mut notes).unwrap();
+        assert_eq!(root.get("a").unwrap().get("b").unwrap().text(), Some("1:2"));
+        assert!(root.get("c").unwrap().is_null() && root.get("e").is_none());
+        let lines: Vec<&str> = notes.iter().map(|note| &note[5..6]).collect();
+        assert_eq!(lines, ["2", "2", "4", "4", "5", "5", "7"], "{notes:?}");
+        notes.clear();
+        super::read("---\na: Bob’s\n---\n", &mut notes).unwrap();
+        assert_eq!(notes, [""; 0]);
+    }
+
+    #[test]
+    fn aliases_count_towards_size_and_depth_limits() {
+        let text = format!("a: &a {}\nb: [{}x]", "x".repeat(1 << 20), "*a,".repeat(20_000));
+        assert!(read(&text).unwrap_err().to_string().contains("too large"));
+        let chain: String = (1..99).map(|n| format!("a{n}: &a{n} [*a{}]\n", n - 1)).collect();
+        let error = read(&format!("a0: &a0 x\n{chain}")).unwrap_err();
+        assert!(error.to_string().contains("nested more than 64"), "{error}");
+    }
+
+    #[test]
+    fn a_map_with_many_keys_is_read() {
+        let text: String = (0..45_000).map(|n| format!("key{n}: {n}\n")).collect();
+        assert_eq!(read(&text).unwrap().get("key44999").unwrap().text(), Some("44999"));
+    }
+
+    #[test]
+    fn nodes_have_line_numbers_and_maps_merge() {
+        let text = "x: &x\n  a: 1\n  b: ~\ny:\n  <<: *x\n  a: 2\nz: [1, 'two']\n";
+        let root = read(text).unwrap();
+        let y = root.get("y").unwrap();
+        assert_eq!(y.get("a").unwrap().text(), Some("2"));
+        assert_eq!(y.get("b").unwrap().text(), Some(""));
+        assert_eq!((root.get("z").unwrap().line, root.get("z").unwrap().items().len()), (7, 2));
+    }
+
+    #[test]
+    fn accepts_under_indented_closing_brackets() {
+        let root = read("a:\n  b: [\n    'x',\n  ]\n  c: {\nd: 1,\nf: 3\n}\ne: 2\n").unwrap();
+        let a = root.get("a").unwrap();
+        assert_eq!(a.get("b").unwrap().items().len(), 1);
+        assert_eq!(a.get("c").unwrap().get("f").unwrap().text(), Some("3"));
+        assert_eq!(root.get("e").unwrap().line, 9);
+    }
+
+    #[test]
+    fn only_unquoted_scalars_are_interpreted() {
+        let root = read("a: ['null', ~, NULL, '', True, 'no']\nb:\n").unwrap();
+        let items = root.get("a").unwrap().items();
+        let nothing: Vec<bool> = items.iter().map(|item| item.value == Value::Nothing).collect();
+        assert_eq!(nothing, [false, true, true, false, false, false]);
+        assert_eq!(items.iter().position(|item| item.flag() == Some(true)), Some(4));
+        assert_eq!(root.get("b").unwrap().value, Value::Nothing);
+    }
+
+    #[test]
+    fn a_file_that_grows_without_bound_is_refused() {
+        let mut text = "a0: &a0 [x, x]\n".to_owned();
+        for n in 1..40 {
+            text.push_str(&format!("a{n}: &a{n} [*a{}, *a{}]\n", n - 1, n - 1));
+        }
+        assert!(read(&text).unwrap_err().to_string().contains("too large"));
+        assert!(read(&"[".repeat(100)).is_err());
+        for wrong in ["", "a: [", "? [a]\n: b", "a: *b"] {
+            assert!(read(wrong).is_err(), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,342 @@
+//! Fence devices for a new cluster: given on the command line, or entered interactively and tested.
+
+use std::collections::BTreeMap;
+use std::os::fd::AsFd;
+use std::path::PathBuf;
+use std::slice;
+use std::str::FromStr;
+use std::time::Duration;
+
+use admin_base::dates::Date;
+use admin_base::fence_targets::newly_shared;
+use admin_base::input::read_file;
+use admin_ops::agents::named;
+use admin_ops::resource::find;
+use admin_ops::{change, edit};
+use anyhow::{Context, anyhow, ensure};
+use cib_model::{AgentMetadata, SUPPLIED_FENCE_PARAMETERS, is_secret_name};
+use cib_store::Operation;
+use cib_xml::{Doc, Style};
+use crm_fencer::Configuration;
+use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
+
+use crate::session::Session;
+use crate::stonith;
+
+/// Timeout for a device test.
+const DEVICE_TEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// Parameters that most devices need, even if the agent does not mark them as required.
+const COMMON_PARAMETERS: [&str; 3] = ["ip", "username", "password"];
+/// Answers that are often the same for all nodes. Any other answer may identify the node: reusing it would
+/// make a device fence the wrong node and report success.
+const SHARED: [&str; 3] = ["agent", "username", "password"];
+/// The answer that skips a device or any further parameters.
+const NONE: &str = "none";
+
+/// A fence device to be created.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Device {
+    /// The nodes that it can fence.
+    pub(super) nodes: Vec<String>,
+    agent: String,
+    parameters: Vec<String>,
+}
+
+impl FromStr for Device {
+    type Err = anyhow::Error;
+
+    fn from_str(text: &str) -> anyhow::Result<Device> {
+        let mut words = split(text)?.into_iter();
+        let (Some(nodes), Some(agent)) = (words.next(), words.next()) else {
+            anyhow::bail!("'{text}' is not of the form 'NODE AGENT NAME=VALUE …'");
+        };
+        let parameters: Vec<String> = words.collect();
+        parameters.iter().try_for_each(|word| edit::pair(word).map(|_| ()))?;
+        Ok(Device { nodes: nodes.split(',').map(str::to_owned).collect(), agent, parameters })
+    }
+}
+
+fn split(text: &str) -> anyhow::Result<Vec<String>> {
+    let mut script = text_words::script(text, text_words::Dialect::Shell);
+    ensure!(script.is_complete, "a quotation mark is missing in: {text}");
+    ensure!(script.commands.len() < 2, "quote the characters |&;<>() and # in: {text}");
+    Ok(script.commands.pop().unwrap_or_default())
+}
+
+/// Source of fence device definitions on the command line.
+#[derive(Clone, Debug)]
+pub(crate) enum Source {
+    Device(Device),
+    /// A file with one device per line. Keeps passwords out of the process list.
+    File(PathBuf),
+}
+
+impl FromStr for Source {
+    type Err = anyhow::Error;
+
+    fn from_str(text: &str) -> anyhow::Result<Source> {
+        match text.strip_prefix('@') {
+            Some(file) => Ok(Source::File(file.into())),
+            None => text.parse().map(Source::Device),
+        }
+    }
+}
+
+impl Source {
+    pub(super) fn devices(&self) -> anyhow::Result<Vec<Device>> {
+        let path = match self {
+            Source::Device(device) => return Ok(vec![device.clone()]),
+            Source::File(path) => path,
+        };
+        let what = || format!("cannot read fence devices from {}", path.display());
+        let text = read_file(path).with_context(what)?;
+        let lines = text.lines().filter(|line| !line.trim().is_empty() && !line.starts_with('#'));
+        lines.map(str::parse).collect::<anyhow::Result<_>>().with_context(what)
+    }
+}
+
+impl Device {
+    pub(super) fn id(&self) -> String {
+        format!("fence-{}", self.nodes.join("-"))
+    }
+
+    /// The device's parameters, plus its target nodes unless the parameters already specify them.
+    fn words(&self) -> Vec<String> {
+        let mut words = self.parameters.clone();
+        if !words.iter().any(|word| word.starts_with("pcmk_host_")) {
+            words.push(format!("pcmk_host_list={}", self.nodes.join(",")));
+        }
+        words
+    }
+
+    /// Whether the cluster has the device with these parameters.
+    pub(super) fn is_in(&self, cib: &Doc) -> anyhow::Result<bool> {
+        let after = change::after(cib, &creation(slice::from_ref(self))?)?;
+        let text = |cib: &Doc| find(cib, &self.id()).ok().map(|known| known.to_xml(Style::Compact));
+        Ok(text(&after) == text(cib))
+    }
+
+    /// Tests the device from this host before it is added to the cluster.
+    fn test_device(&self, session: &mut Session) -> anyhow::Result<()> {
+        let before = session.cib()?;
+        let after = change::after(&before, &creation(slice::from_ref(self))?)?;
+        session.check(&before, Some(&after))?;
+        let known = Configuration::from(cib_model::fencing(after.root(), Date::now().time()));
+        let device = known.devices.get(&self.id()).context("the resource is not a fence device")?;
+        admin_base::devices::answers(device, DEVICE_TEST_TIMEOUT)
+            .map_err(|why| anyhow!("the device does not respond: {why}"))
+    }
+}
+
+fn creation(devices: &[Device]) -> anyhow::Result<Operation> {
+    let one = |device: &Device| {
+        let element = stonith::device(&device.id(), &device.agent, device.words())?;
+        Ok(edit::merge("resources", &element))
+    };
+    Ok(Operation::Transaction(devices.iter().map(one).collect::<anyhow::Result<_>>()?))
+}
+
+/// Rejects devices that would give two nodes the same BMC or plug.
+pub(super) fn ensure_distinct(before: &Doc, devices: &[Device]) -> anyhow::Result<()> {
+    let shared = newly_shared(before, &change::after(before, &creation(devices)?)?);
+    ensure!(shared.is_empty(), "{}", shared.join("\n"));
+    Ok(())
+}
+
+/// Creates or updates the devices in one operation, without warning about devices that are still missing.
+pub(super) fn create(session: &mut Session, devices: &[Device]) -> anyhow::Result<()> {
+    let (before, operation) = (session.cib()?, creation(devices)?);
+    session.check(&before, Some(&change::after(&before, &operation)?))?;
+    session.change_quietly(operation)
+}
+
+/// Prompts for a node's fence device until one works or the user skips it. `answers` are from the previous
+/// node; `own` is the local node.
+pub(super) fn ask(
+    session: &mut Session,
+    node: &str,
+    own: &str,
+    answers: &mut BTreeMap<String, String>,
+) -> anyhow::Result<()> {
+    complain!("\nHow can the other nodes power off {node}?");
+    keep_shared(answers);
+    loop {
+        let about = format!("Fence agent, such as fence_ipmilan; '{NONE}' to configure it later");
+        let agent = question(&about, "agent", answers)?;
+        if agent.is_empty() || agent == NONE {
+            return Ok(());
+        }
+        let parameters = match metadata(&agent).and_then(|text| needed(&text)) {
+            Ok(parameters) => parameters,
+            Err(error) => {
+                complain!(
+                    "{error:#}. 'systole resource agents stonith' lists the installed agents."
+                );
+                continue;
+            }
+        };
+        let mut given = Vec::new();
+        for name in parameters {
+            let value = question(&name, &name, answers)?;
+            given.extend((!value.is_empty()).then(|| format!("{name}={value}")));
+        }
+        let about = format!("Additional parameters, as NAME=VALUE …, or '{NONE}'");
+        let more = question(&about, "more", answers)?;
+        if more != NONE {
+            given.extend(split(&more)?);
+        }
+        let device = Device { nodes: vec![node.to_owned()], agent, parameters: given };
+        if let Err(error) = ensure_distinct(&session.cib()?, slice::from_ref(&device)) {
+            complain!("{error:#}. Please correct that.");
+            answers.remove("ip");
+            continue;
+        }
+        match device.test_device(session) {
+            Ok(()) => complain!("The device responds."),
+            // A node never fences itself, and often cannot reach its own BMC.
+            Err(error) if node == own => {
+                complain!("From this node, {error:#}. The other nodes will test it.")
+            }
+            Err(error) => {
+                complain!("{error:#}. Please correct that.");
+                continue;
+            }
+        }
+        match create(session, &[device]) {
+            Ok(()) => return Ok(()),
+            Err(error) => complain!("{error:#}"),
+        }
+    }
+}
+
+fn keep_shared(answers: &mut BTreeMap<String, String>) {
+    answers.retain(|key, _| SHARED.contains(&key.as_str()));
+}
+
+fn metadata(agent: &str) -> anyhow::Result<String> {
+    let agent = named(&format!("stonith:{agent}"))?;
+    ensure!(agent.is_installed(), "the agent {agent} is not installed on this node");
+    agent.metadata().map_err(|reason| anyhow!(reason))
+}
+
+/// The parameters to prompt for.
+fn needed(metadata: &str) -> anyhow::Result<Vec<String>> {
+    let parsed =
+        AgentMetadata::parse(metadata).context("cannot parse the metadata of the agent")?;
+    let wanted = parsed.parameters.into_iter().filter(|parameter| {
+        let name = parameter.name.as_str();
+        let required = parameter.must_be_set() && !SUPPLIED_FENCE_PARAMETERS.contains(&name);
+        !parameter.deprecated && (required || COMMON_PARAMETERS.contains(&name))
+    });
+    Ok(wanted.map(|parameter| parameter.name).collect())
+}
+
+/// Prompts on the terminal. The previous answer to the same question is the default.
+fn question(
+    about: &str,
+    key: &str,
+    answers: &mut BTreeMap<String, String>,
+) -> anyhow::Result<String> {
+    let secret = is_secret_name(key);
+    let default = answers.get(key).filter(|answer| !answer.is_empty());
+    let is_hidden = |answer: &str| secret || answer.split(['=', ' ']).any(is_secret_name);
+    let shown = match default {
+        Some(answer) if is_hidden(answer) => " [as before]".to_owned(),
+        Some(answer) => format!(" [{answer}]"),
+        None => String::new(),
+    };
+    admin_base::print::complain(format_args!("  {about}{shown}: "));
+    let line = if secret { read_hidden()? } else { read_line()? };
+    let answer = match line.trim() {
+        "" => default.cloned().unwrap_or_default(),
+        answer => answer.to_owned(),
+    };
+    answers.insert(key.to_owned(), answer.clone());
+    Ok(answer)
+}
+
+fn read_line() -> anyhow::Result<String> {
+    let mut line = String::new();
+    let read = std::io::stdin().read_line(&mut line).context("cannot read the answer")?;
+    ensure!(read > 0, "no input; run the same command again to continue");
+    Ok(line)
+}
+
+/// Reads a line with terminal echo disabled.
+fn read_hidden() -> anyhow::Result<String> {
+    let stdin = std::io::stdin();
+    let before = tcgetattr(stdin.as_fd())?;
+    let mut hidden = before.clone();
+    hidden.local_flags.remove(LocalFlags::ECHO);
+    tcsetattr(stdin.as_fd(), SetArg::TCSANOW, &hidden)?;
+    let line = read_line();
+    tcsetattr(stdin.as_fd(), SetArg::TCSANOW, &before)?;
+    complain!("");
+    line
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_device_and_nodes_from_one_argument() {
+        let device: Device = "a fence_ipmilan ip=10.0.0.1 'password=a b'".parse().unwrap();
+        assert_eq!(device.id(), "fence-a");
+        assert_eq!(device.words(), ["ip=10.0.0.1", "password=a b", "pcmk_host_list=a"]);
+        let both: Device = "a,b fence_xvm 'pcmk_host_map=a:1;b:2'".parse().unwrap();
+        assert_eq!((both.id().as_str(), both.words().len()), ("fence-a-b", 1));
+        for wrong in ["", "a", "a fence_x ip"] {
+            assert!(wrong.parse::<Device>().is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn existing_device_is_updated() {
+        let text = "<cib><configuration><resources/></configuration></cib>";
+        let mut cib = Doc::parse(text).unwrap();
+        for password in ["wrong", "right"] {
+            let text = format!("a fence_x ip=10.0.0.1 password={password}");
+            let device: Device = text.parse().unwrap();
+            assert!(!device.is_in(&cib).unwrap());
+            cib = change::after(&cib, &creation(slice::from_ref(&device)).unwrap()).unwrap();
+            assert!(device.is_in(&cib).unwrap());
+        }
+        let pairs = cib.root().descendants().filter_map(|node| node.attr("value"));
+        assert_eq!(pairs.filter(|value| ["wrong", "right"].contains(value)).count(), 1);
+    }
+
+    #[test]
+    fn devices_are_read_from_a_file_as_well() {
+        let file = std::env::temp_dir().join(format!("fences-{}", std::process::id()));
+        std::fs::write(&file, "# BMCs\na fence_x password=1\n\nb fence_x password=2\n").unwrap();
+        let given: Source = format!("@{}", file.display()).parse().unwrap();
+        let devices = given.devices();
+        std::fs::remove_file(&file).unwrap();
+        let ids: Vec<String> = devices.unwrap().iter().map(Device::id).collect();
+        assert_eq!(ids, ["fence-a", "fence-b"]);
+        assert!(given.devices().is_err(), "it is gone");
+    }
+
+    #[test]
+    fn node_specific_answers_are_not_reused() {
+        let answers =
+            [("username", "root"), ("ip", "10.0.0.1"), ("more", "uuid=7 pcmk_host_list=a")];
+        let mut answers = answers.map(|(key, answer)| (key.to_owned(), answer.to_owned())).into();
+        keep_shared(&mut answers);
+        assert_eq!(answers.into_keys().collect::<Vec<_>>(), ["username"]);
+    }
+
+    #[test]
+    fn prompts_only_for_needed_parameters() {
+        let text = "<?xml version=\"1.0\"?><resource-agent><parameters>\
+            <parameter name=\"action\" required=\"1\"/>\
+            <parameter name=\"ip\" required=\"1\" obsoletes=\"ipaddr\"/>\
+            <parameter name=\"ipaddr\" required=\"1\" deprecated=\"1\"/>\
+            <parameter name=\"method\" required=\"1\"><content default=\"onoff\"/></parameter>\
+            <parameter name=\"password\" required=\"0\"/><parameter name=\"verbose\"/>\
+            </parameters></resource-agent>";
+        assert_eq!(needed(text).unwrap(), ["ip", "password"]);
+        assert!(needed("nothing").is_err());
+    }
+}
