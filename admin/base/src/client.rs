@@ -27,9 +27,7 @@ pub fn connect() -> Result<Client, Error> {
     if env("CIB_server").is_some() {
         static WARNED: Once = Once::new();
         WARNED.call_once(|| {
-            complain!(
-                "warning: CIB_server has no effect without CIB_port: using the local cluster"
-            );
+            errln!("warning: CIB_server has no effect without CIB_port: using the local cluster");
         });
     }
     let mut client = Client::connect()?;
@@ -39,7 +37,7 @@ pub fn connect() -> Result<Client, Error> {
         Err(Error::Failed { code: exit::INSUFFICIENT_PRIVILEGES, reason }) => {
             // Warn only once: some tools reconnect repeatedly.
             static WARNED: Once = Once::new();
-            WARNED.call_once(|| complain!("warning: CIB_user has no effect: {reason}"));
+            WARNED.call_once(|| errln!("warning: CIB_user has no effect: {reason}"));
         }
         Err(error) => return Err(error),
         Ok(_) => {}
@@ -91,7 +89,7 @@ fn password(user: &str, host: &str) -> Result<String, Error> {
             "CIB_passwd is not set: set it to the password of {user} on {host}"
         )));
     }
-    crate::print::complain(format_args!("Password for {user} on {host}: "));
+    crate::print::eprint(format_args!("Password for {user} on {host}: "));
     let visible = tcgetattr(&terminal).map_err(|error| wrong(error.to_string()))?;
     let mut hidden = visible.clone();
     hidden.local_flags.remove(LocalFlags::ECHO);
@@ -100,7 +98,7 @@ fn password(user: &str, host: &str) -> Result<String, Error> {
         .map_err(std::io::Error::from)
         .and_then(|()| terminal.read_line(&mut line));
     let _ = tcsetattr(&terminal, SetArg::TCSAFLUSH, &visible);
-    complain!("");
+    errln!("");
     read.map_err(|error| wrong(format!("cannot read the password: {error}")))?;
     let password = line.trim_end_matches(['\r', '\n']).to_owned();
     Ok(TYPED.get_or_init(|| password).clone())

@@ -7,8 +7,8 @@
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))]
 
 /// Prints a line on the standard error.
-macro_rules! complain {
-    ($($part:tt)*) => { $crate::print::complain(format_args!("{}\n", format_args!($($part)*))) };
+macro_rules! errln {
+    ($($part:tt)*) => { $crate::print::eprint(format_args!("{}\n", format_args!($($part)*))) };
 }
 
 pub mod addresses;

@@ -32,7 +32,7 @@ impl Cib for LiveCib {
             ),
             _ => None,
         };
-        warnings.iter().for_each(|text| complain!("warning: {text}"));
+        warnings.iter().for_each(|text| errln!("warning: {text}"));
         let version = output.as_ref().map(Version::of).unwrap_or_default();
         let (config_changed, patch, edits) = (false, None, None);
         Ok(Applied { output, old: version, new: version, config_changed, patch, edits })

@@ -46,7 +46,7 @@ pub fn wanted(function: &str, level: Level, verbose: usize) -> bool {
 /// Writes a message from `function` in `file`, if it is to be printed.
 pub fn write(function: &str, file: &str, level: Level, verbose: usize, text: &str) {
     if wanted(function, level, verbose) {
-        complain!("({function}@{file}.rs:1) \t{}: {text}", level.name());
+        errln!("({function}@{file}.rs:1) \t{}: {text}", level.name());
     }
 }
 

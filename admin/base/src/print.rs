@@ -40,13 +40,13 @@ pub fn print_with_controls(text: &str) {
     STDOUT_CLOSED.store(true, Ordering::Relaxed);
     if error.kind() != ErrorKind::BrokenPipe {
         FAILED.store(true, Ordering::Relaxed);
-        complain(format_args!("systole: cannot write the output: {error}\n"));
+        eprint(format_args!("systole: cannot write the output: {error}\n"));
     }
 }
 
 /// Writes to standard error in a single write, because other programs may write there concurrently. Errors
 /// are ignored, as they cannot be reported.
-pub fn complain(text: Arguments<'_>) {
+pub fn eprint(text: Arguments<'_>) {
     let _ = std::io::stderr().lock().write_all(escaped(&text.to_string()).as_bytes());
 }
 

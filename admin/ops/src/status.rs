@@ -416,7 +416,7 @@ fn is_on(view: &Overview, rsc: &RscView, node: usize, promoted: bool) -> bool {
 fn resource(view: &Overview, rsc: &RscView) -> Resource {
     let members: Vec<Resource> =
         rsc.children.iter().map(|ix| resource(view, &view.resources[*ix])).collect();
-    let under_way = rsc.pending.as_deref().and_then(|operation| match operation {
+    let in_flight = rsc.pending.as_deref().and_then(|operation| match operation {
         "start" => Some("Starting"),
         "stop" => Some("Stopping"),
         "promote" => Some("Promoting"),
@@ -432,19 +432,19 @@ fn resource(view: &Overview, rsc: &RscView) -> Resource {
     held.dedup();
     notes.extend(held);
     let began = rsc.pending_since.and_then(|seconds| u64::try_from(seconds).ok());
-    if let Some(seconds) = began.filter(|_| under_way.is_some()) {
+    if let Some(seconds) = began.filter(|_| in_flight.is_some()) {
         notes.push(format!("since {}", time(seconds.saturating_mul(1000))));
     }
     let state = if !members.is_empty() {
         String::new()
-    } else if let Some(state) = under_way {
+    } else if let Some(state) = in_flight {
         state.to_owned()
     } else if rsc.nodes.is_empty() {
         "Stopped".to_owned()
     } else {
         format!("{:?}", role(view, rsc))
     };
-    let is_settled = under_way.is_none() && members.is_empty();
+    let is_settled = in_flight.is_none() && members.is_empty();
     Resource {
         id: rsc.shown_id.to_string(),
         agent: agent(rsc),

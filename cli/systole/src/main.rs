@@ -10,7 +10,7 @@ use std::fmt::Display;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use admin_base::print::{complain, exit_status, print};
+use admin_base::print::{eprint, exit_status, print};
 use cli_verbs::BinaryCommand;
 use crm_daemon::Log;
 
@@ -139,7 +139,7 @@ fn with_log<E: Display>(
     let result = run(&log);
     log.finish();
     result.unwrap_or_else(|error| {
-        complain(format_args!("{name}: {error:#}\n"));
+        eprint(format_args!("{name}: {error:#}\n"));
         1
     })
 }
@@ -171,7 +171,7 @@ fn remote(run_dir: Option<PathBuf>, port: Option<u16>, log_file: Option<&str>) -
     let options = crm_daemon::Options { run_dir: run_dir.unwrap_or(defaults.run_dir), ..defaults };
     // In a container, this may be PID 1.
     if let Err(error) = crm_daemon::fork_if_init() {
-        complain(format_args!("systole remote: {error:#}\n"));
+        eprint(format_args!("systole remote: {error:#}\n"));
         return 1;
     }
     with_log("systole remote", log_file, |log| crm_daemon::run_remote(&options, port, log))
@@ -182,7 +182,7 @@ fn check_password(service: &str) -> i32 {
     match crm_daemon::check_password(service) {
         Ok(()) => exit_status(0),
         Err(reason) => {
-            complain(format_args!("{reason}\n"));
+            eprint(format_args!("{reason}\n"));
             1
         }
     }

@@ -1,7 +1,7 @@
 //! `fence_watchdog` as a program, for tools that query its metadata. The cluster performs the fencing actions
 //! itself, since only it knows whether a lost node's watchdog has fired.
 
-use admin_base::print::{complain, exit_status, print};
+use admin_base::print::{eprint, exit_status, print};
 use fence_agents_options::{Agent, RawOptions, Spec, metadata, usage};
 
 pub(crate) const NAMES: &[&str] = &["fence_watchdog"];
@@ -32,7 +32,7 @@ const SPECS: &[Spec] = &[
 pub(crate) fn run(name: &str, args: &[String]) -> i32 {
     let result = RawOptions::read(SPECS, args).and_then(|given| {
         for warning in given.warnings() {
-            complain(format_args!("{name}: {warning}\n"));
+            eprint(format_args!("{name}: {warning}\n"));
         }
         answer(name, &given)
     });
@@ -42,7 +42,7 @@ pub(crate) fn run(name: &str, args: &[String]) -> i32 {
             exit_status(0)
         }
         Err(reason) => {
-            complain(format_args!("{name}: Failed: {reason}\n"));
+            eprint(format_args!("{name}: Failed: {reason}\n"));
             1
         }
     }

@@ -164,7 +164,7 @@ fn update(given: &ParsedArgs, node: &str) -> Result<Update, ToolError> {
     match given.get("delay") {
         Some(delay) => {
             if let Some(how) = cib_model::misread_duration(delay) {
-                complain!("warning: the delay {delay} {how}");
+                errln!("warning: the delay {delay} {how}");
             }
             let ms = cib_model::parse_ms(delay).and_then(|ms| u64::try_from(ms).ok());
             let wrong = || usage(format!("{delay} is not a valid duration"));

@@ -123,7 +123,7 @@ fn perform(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
     crate::common::set_time_limit(given)?;
     let mut cib = connect().map_err(|e| {
         if !e.detail.is_empty() {
-            complain!("{}", e.detail);
+            errln!("{}", e.detail);
         }
         ToolError::new(
             e.exit_code(),

@@ -59,7 +59,7 @@ pub(crate) fn set_time_limit(given: &ParsedArgs) -> Result<(), ToolError> {
     }
     let wait = move || {
         std::thread::sleep(Duration::from_millis(ms));
-        complain!("no response within {ms} ms; the request may still complete");
+        errln!("no response within {ms} ms; the request may still complete");
         std::process::exit(exit::TIMEOUT);
     };
     std::thread::spawn(wait);

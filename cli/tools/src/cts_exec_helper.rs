@@ -197,7 +197,7 @@ fn refusal(error: Error) -> ToolError {
 fn limit(ms: u64) {
     std::thread::spawn(move || {
         std::thread::sleep(Duration::from_millis(ms));
-        complain!("the event did not occur within {ms} ms");
+        errln!("the event did not occur within {ms} ms");
         process::exit(exit::TIMEOUT);
     });
 }

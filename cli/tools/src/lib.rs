@@ -6,8 +6,8 @@
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))]
 
 /// Prints a line on the standard error.
-macro_rules! complain {
-    ($($part:tt)*) => { admin_base::print::complain(format_args!("{}\n", format_args!($($part)*))) };
+macro_rules! errln {
+    ($($part:tt)*) => { admin_base::print::eprint(format_args!("{}\n", format_args!($($part)*))) };
 }
 
 pub mod args;
@@ -341,7 +341,7 @@ pub fn run(name: &str, args: &[String]) -> i32 {
     match TABLE.iter().find(|t| t.name == name) {
         Some(tool) => start(tool, args),
         None => {
-            complain!("{name}: unknown tool");
+            errln!("{name}: unknown tool");
             127
         }
     }

@@ -343,7 +343,7 @@ impl Out {
             self.errors.push(text.into());
         } else {
             self.flush();
-            complain!("{text}");
+            errln!("{text}");
         }
     }
 
@@ -422,7 +422,7 @@ impl Out {
     fn result(&mut self, code: i32) -> Element {
         let parts = self.stack.drain(..).flat_map(|top| top.parts).collect();
         if self.as_crm_mon {
-            self.errors.drain(..).for_each(|error| complain!("{error}"));
+            self.errors.drain(..).for_each(|error| errln!("{error}"));
             return Element { parts, ..Element::new("crm_mon") }.attr("version", RELEASE);
         }
         let mut status = Element::new("status").attr("code", code).attr("message", exit_text(code));

@@ -90,16 +90,14 @@ fn log_dropped(dropped: &Dropped, verbose: usize) {
     match dropped {
         Dropped::Option { block, block_id, operation, resource, name } if verbose > 0 => {
             let block = format!("Resources-operation {block}");
-            complain!(
-                "INFO: {block}: {operation} (rsc={resource}, meta={block_id}): dropping {name}"
-            );
-            complain!("INFO: {block}: ... only start/promote operation taken into account");
+            errln!("INFO: {block}: {operation} (rsc={resource}, meta={block_id}): dropping {name}");
+            errln!("INFO: {block}: ... only start/promote operation taken into account");
         }
-        Dropped::Reference { block, target } if verbose > 1 => complain!(
+        Dropped::Reference { block, target } if verbose > 1 => errln!(
             "DEBUG: {block}: original element pointed to with @id-ref ({target}) disappeared \
              during upgrade"
         ),
-        Dropped::Unsupported(what) => complain!("WARNING: Dropping {what}"),
+        Dropped::Unsupported(what) => errln!("WARNING: Dropping {what}"),
         _ => {}
     }
 }

@@ -147,7 +147,7 @@ fn preview_and_change(
         outln!("Applied.");
     }
     if let Some(until) = until {
-        tell!(
+        progress!(
             session.json,
             "This change will be rolled back at {until} unless you run 'systole confirm' first."
         );

@@ -214,7 +214,7 @@ fn push(session: &mut Session, base: &Doc, mut new: Doc) -> anyhow::Result<()> {
         new.set_attr(root, field, base.root().attr(field).unwrap_or("0"));
     }
     let Some(mut patchset) = patch::make(base, &new, Positions::Count) else {
-        tell!(session.json, "Already up to date.");
+        progress!(session.json, "Already up to date.");
         return Ok(());
     };
     if let Some(version) = patchset.root().child("version").map(|node| node.id()) {

@@ -93,7 +93,7 @@ fn prompt_edit_again(error: &anyhow::Error) -> anyhow::Result<bool> {
     if !std::io::stdin().is_terminal() {
         return Ok(false);
     }
-    admin_base::print::complain(format_args!("{error:#}\nEdit it again? [Y/n] "));
+    admin_base::print::eprint(format_args!("{error:#}\nEdit it again? [Y/n] "));
     let mut answer = String::new();
     let is_answered = std::io::stdin().read_line(&mut answer)? > 0;
     Ok(is_answered && !matches!(answer.trim(), "n" | "N" | "no"))

@@ -119,7 +119,7 @@ pub(crate) struct Create {
 /// Returns the exit status.
 pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
     let json = session.json;
-    let tell = &mut |text: &str| tell!(json, "{}", single_line(text));
+    let tell = &mut |text: &str| progress!(json, "{}", single_line(text));
     match verb {
         Verb::Create(args) => create(session, args)?,
         Verb::Status { name } => status(session, name)?,
@@ -198,7 +198,7 @@ impl WaitOptions {
             return Ok(format!("'systole database status {name}' shows the progress"));
         };
         let json = session.json;
-        let tell = &mut |text: &str| tell!(json, "{}", single_line(text));
+        let tell = &mut |text: &str| progress!(json, "{}", single_line(text));
         database::wait_until_ready(session, name, Duration::from_secs(seconds), tell)?;
         Ok(done.to_owned())
     }
@@ -213,7 +213,8 @@ fn create(session: &mut Session, args: Create) -> anyhow::Result<()> {
     let new =
         New { id: name, address, read_address, nodes, hba, adopt, params, force: session.force };
     let json = session.json;
-    let created = database::create(session, &new, &Installed, &mut |text| tell!(json, "{text}"))?;
+    let created =
+        database::create(session, &new, &Installed, &mut |text| progress!(json, "{text}"))?;
     created.warnings.iter().for_each(|text| session.warn(text));
     let New { id, address, .. } = &new;
     let (version, nodes, port) = (created.version, created.nodes.join(", "), created.port);
@@ -222,7 +223,7 @@ fn create(session: &mut Session, args: Create) -> anyhow::Result<()> {
         Some(data_dir) => format!("the data in {data_dir}"),
         None => format!("{} as the primary", created.primary),
     };
-    tell!(json, "Setting up PostgreSQL {version} on {nodes}, with {how}");
+    progress!(json, "Setting up PostgreSQL {version} on {nodes}, with {how}");
     let text = waiting.wait(session, id, &format!("{id} is ready at {address}, port {port}"))?;
     print_done(json, "created", &[id], &text);
     Ok(())

@@ -65,7 +65,7 @@ pub(crate) fn confirmed(
     let json = session.json;
     let consent = session.consent(Duration::ZERO);
     let passed = drill::execute(session, node, max_wait, consent, |said| match said {
-        ProgressMessage::Step(text) => tell!(json, "{text}"),
+        ProgressMessage::Step(text) => progress!(json, "{text}"),
         ProgressMessage::Warning(text) => warn(json, text),
     })?;
     let (fenced, back) = (passed.fenced.as_secs_f64(), passed.back.as_secs_f64());

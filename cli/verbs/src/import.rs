@@ -92,10 +92,10 @@ pub(crate) fn print(args: &Args, json: bool) -> anyhow::Result<()> {
         warn(json, &format!("a resource needs {path}, which is not written with --print"));
     }
     if json {
-        found.steps.iter().for_each(|step| tell!(json, "next step: {step}"));
+        found.steps.iter().for_each(|step| progress!(json, "next step: {step}"));
         print_json(&as_json(cib.root()));
     } else {
-        found.steps.iter().for_each(|step| complain!("next step: {step}"));
+        found.steps.iter().for_each(|step| errln!("next step: {step}"));
         admin_base::print::print_data(&(cib.root().to_xml(Style::Pretty) + "\n"));
     }
     Ok(())
@@ -111,7 +111,7 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
         found.files.iter().try_for_each(|(path, text)| write(path, text))?;
     }
     if !found.steps.is_empty() {
-        tell!(session.json, "Next steps:\n  {}", found.steps.join("\n  "));
+        progress!(session.json, "Next steps:\n  {}", found.steps.join("\n  "));
     }
     Ok(status)
 }

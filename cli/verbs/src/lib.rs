@@ -17,17 +17,17 @@ macro_rules! outln {
 }
 
 /// Prints a line to standard error.
-macro_rules! complain {
+macro_rules! errln {
     ($($part:tt)*) => {
-        admin_base::print::complain(format_args!("{}\n", format_args!($($part)*)))
+        admin_base::print::eprint(format_args!("{}\n", format_args!($($part)*)))
     };
 }
 
 /// Prints progress and other non-result messages. With `--json`, standard output is reserved for results.
-macro_rules! tell {
+macro_rules! progress {
     ($json:expr, $($part:tt)*) => {
         match $json {
-            true => complain!("{}", serde_json::json!({ "info": format!($($part)*).trim() })),
+            true => errln!("{}", serde_json::json!({ "info": format!($($part)*).trim() })),
             false => outln!($($part)*),
         }
     };
@@ -78,8 +78,8 @@ mod web;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use admin_ops::error::full_text as text_of;
 use admin_base::error::ToolError;
+use admin_ops::error::full_text as text_of;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 pub use crate::doctor::{Args as DoctorArgs, Probes, run as doctor};
@@ -446,8 +446,8 @@ fn with_status(error: anyhow::Error, status: i32) -> anyhow::Error {
 /// Reports why a command failed; returns its exit status.
 fn fail(text: &str, status: i32, json: bool) -> i32 {
     match json {
-        true => complain!("{}", serde_json::json!({ "error": text, "exit_status": status })),
-        false => complain!("systole: {text}"),
+        true => errln!("{}", serde_json::json!({ "error": text, "exit_status": status })),
+        false => errln!("systole: {text}"),
     }
     status
 }
@@ -519,8 +519,8 @@ pub fn report_keygen(file: &Path, made: Result<(), String>, json: bool) -> i32 {
 
 fn warn(json: bool, text: &str) {
     match json {
-        true => complain!("{}", serde_json::json!({ "warning": text })),
-        false => complain!("warning: {text}"),
+        true => errln!("{}", serde_json::json!({ "warning": text })),
+        false => errln!("warning: {text}"),
     }
 }
 
@@ -528,7 +528,7 @@ fn warn(json: bool, text: &str) {
 fn print_tool_warning(json: bool, line: &str) {
     match json {
         true => warn(json, line),
-        false => complain!("{line}"),
+        false => errln!("{line}"),
     }
 }
 
@@ -536,7 +536,7 @@ fn print_tool_warning(json: bool, line: &str) {
 fn tool_error(tool: &str, error: &ToolError, json: bool) -> anyhow::Error {
     let mut reason = format!("{tool}: {}", error.text);
     if !json {
-        complain!("{reason}");
+        errln!("{reason}");
         reason = format!("{tool} failed");
     }
     admin_ops::edit::refusal(error.exit, reason)
@@ -582,7 +582,7 @@ fn print_pairs(json: bool, pairs: Vec<(String, String)>) {
 fn print_json(value: &impl serde::Serialize) {
     match serde_json::to_string_pretty(value) {
         Ok(text) => outln!("{text}"),
-        Err(error) => complain!("systole: cannot print as JSON: {error}"),
+        Err(error) => errln!("systole: cannot print as JSON: {error}"),
     }
 }
 

@@ -377,7 +377,8 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Unmanage { ids } => act_on_each(session, &ids, &ResourceAction::Unmanage),
         Verb::Restart { ids, timeout, rolling: true } => {
             let (max_wait, json) = (Duration::from_secs(timeout), session.json);
-            let tell = |clone: &str, node: &str| tell!(json, "{clone} was restarted on {node}.");
+            let tell =
+                |clone: &str, node: &str| progress!(json, "{clone} was restarted on {node}.");
             let consent = session.consent(max_wait);
             ids.iter().try_for_each(|id| rolling::restart(session, id, max_wait, consent, tell))
         }
@@ -393,7 +394,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
             let who = nix::unistd::User::from_uid(nix::unistd::getuid()).ok().flatten();
             let who = who.map_or_else(|| "somebody".to_owned(), |user| user.name);
             hold::begin(session, &id, end, &format!("{who}: {}", reason.trim()))?;
-            tell!(
+            progress!(
                 session.json,
                 "{id} is protected from planned interruptions until {}.",
                 end.text(true)

@@ -210,7 +210,7 @@ fn dump(disks: &[PathBuf], json: bool) -> anyhow::Result<()> {
     // Other programs parse this wording.
     print_list(json, &headers, HeaderOutput::text);
     for (disk, _) in disks.iter().zip(&done).filter(|(_, result)| result.is_err() && !json) {
-        complain!("==Header on disk {} NOT dumped", disk.display());
+        errln!("==Header on disk {} NOT dumped", disk.display());
     }
     all(disks, done).map(drop)
 }

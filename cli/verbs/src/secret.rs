@@ -51,7 +51,7 @@ fn perform(verb: &Verb, json: bool) -> Result<(), ToolError> {
         Verb::Stash(of) => of.open()?.stash(warn),
         Verb::Unstash(of) => of.open()?.unstash(warn),
         Verb::Delete(of) => of.open()?.delete(warn),
-        Verb::Sync => parameter::sync(warn).map(|summary| tell!(json, "{summary}")),
+        Verb::Sync => parameter::sync(warn).map(|summary| progress!(json, "{summary}")),
     }
 }
 

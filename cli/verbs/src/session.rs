@@ -206,8 +206,8 @@ impl Session {
             return DisruptionPolicy::Forced;
         }
         let on_wait: fn(&str) = match self.json {
-            true => |reasons: &str| tell!(true, "waiting: {reasons}; use --force to override"),
-            false => |reasons: &str| complain!("waiting: {reasons}; use --force to override"),
+            true => |reasons: &str| progress!(true, "waiting: {reasons}; use --force to override"),
+            false => |reasons: &str| errln!("waiting: {reasons}; use --force to override"),
         };
         DisruptionPolicy::Wait { max_wait, on_wait }
     }
@@ -253,7 +253,7 @@ impl Session {
         let mut told = Instant::now();
         let after = settle::settle(&mut self.cluster, max_wait, |left| {
             if tells && told.elapsed() >= PROGRESS {
-                complain!("waiting for the cluster: {}", left.join(", "));
+                errln!("waiting for the cluster: {}", left.join(", "));
                 told = Instant::now();
             }
         })?;

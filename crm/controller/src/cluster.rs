@@ -109,10 +109,10 @@ impl Cluster {
     }
 
     /// Nodes were added or removed.
-    pub(crate) fn configure(&mut self, nodes: BTreeMap<NodeId, String>, patience: Duration) {
+    pub(crate) fn configure(&mut self, nodes: BTreeMap<NodeId, String>, grace_period: Duration) {
         assert!(nodes.contains_key(&self.setup.local), "a node never removes itself");
         let old = std::mem::replace(&mut self.setup.nodes, nodes);
-        self.setup.patience = patience;
+        self.setup.grace_period = grace_period;
         let is_new = |node: &&NodeId| !old.contains_key(node);
         self.added.extend(self.setup.nodes.keys().filter(is_new));
         self.missing.retain(|node, _| self.setup.nodes.contains_key(node));
@@ -191,16 +191,16 @@ impl Cluster {
     /// but is not in the list.
     pub(crate) fn awaited(&self, now: Instant) -> Option<(Vec<NodeId>, Instant)> {
         let quorate = self.view.quorate;
-        let patience = self.setup.patience / if quorate { 1 } else { 2 };
+        let grace_period = self.setup.grace_period / if quorate { 1 } else { 2 };
         let missing = self.lost();
         let (nodes, since): (Vec<NodeId>, Vec<Instant>) =
-            missing.filter(|(_, since)| !quorate || now < **since + patience).unzip();
+            missing.filter(|(_, since)| !quorate || now < **since + grace_period).unzip();
         let since = match quorate {
             true => since.iter().max(),
             false => since.iter().chain(&self.voter_missing).min(),
         };
-        let until = *since? + patience;
-        (now < until && !mutant(Mutant::NoPatience)).then_some((nodes, until))
+        let until = *since? + grace_period;
+        (now < until && !mutant(Mutant::NoGracePeriod)).then_some((nodes, until))
     }
 
     /// The missing nodes that are not known to be down, with the time at which they left. This includes nodes
@@ -249,7 +249,7 @@ impl Cluster {
     pub(crate) fn learn_missing(&mut self, now: Instant, missing: &[(NodeId, u64)]) {
         for (node, ago_ms) in missing {
             let ago = Duration::from_millis(*ago_ms);
-            let counts = ago < self.setup.patience && self.setup.nodes.contains_key(node);
+            let counts = ago < self.setup.grace_period && self.setup.nodes.contains_key(node);
             if counts && !self.is_member(*node) {
                 let since = before(now, ago);
                 let known = self.missing.entry(*node).or_insert(since);
@@ -306,9 +306,9 @@ impl Cluster {
         let returned = self.missing.extract_if(.., |node, _| view.members.contains(node));
         let returned: Vec<(NodeId, Duration)> =
             returned.map(|(node, since)| (node, now.since(since))).collect();
-        let patience = self.setup.patience;
-        self.returned.retain(|_, (at, _)| now.since(*at) < patience);
-        let in_time = returned.iter().filter(|(_, away)| *away < patience);
+        let grace_period = self.setup.grace_period;
+        self.returned.retain(|_, (at, _)| now.since(*at) < grace_period);
+        let in_time = returned.iter().filter(|(_, away)| *away < grace_period);
         self.returned.extend(in_time.map(|(node, away)| (*node, (now, *away))));
         for node in &lost {
             // The absences of a flapping node accumulate.
@@ -497,7 +497,7 @@ mod tests {
             incarnation: Incarnation(1),
             wall_ms: 0,
             left_running: BTreeMap::new(),
-            patience: Duration::from_secs(3),
+            grace_period: Duration::from_secs(3),
             start_standby: None,
             watchdog: None,
         })

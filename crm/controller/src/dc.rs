@@ -242,7 +242,7 @@ impl Dc {
     }
 
     /// The step that follows every input to the member, and every timeout.
-    pub(crate) fn advance(&mut self, now: Instant, cluster: &Cluster, brake: &mut FenceLimiter) {
+    pub(crate) fn advance(&mut self, now: Instant, cluster: &Cluster, limiter: &mut FenceLimiter) {
         if self.wait_until.is_some_and(|at| at <= now) {
             self.wait_until = None;
             self.broadcast(Message::Started);
@@ -257,7 +257,7 @@ impl Dc {
         // Send these first, or a transition whose actions wait for them would end as incomplete.
         self.send_post_notifications(now, cluster);
         self.start_actions(now, cluster);
-        self.request_fences(now, cluster, brake);
+        self.request_fences(now, cluster, limiter);
         self.finish(now, cluster);
         self.send_post_notifications(now, cluster);
         self.request_plan(now, cluster);

@@ -192,10 +192,10 @@ mod tests {
     }
 
     /// Requests fencing, and records it unless the rate limit blocks it.
-    fn ask(brake: &mut FenceLimiter, minutes: u64, fence: MemberFence) -> Verdict {
-        let verdict = brake.verdict(at(minutes), &fence, &Options::default(), 3);
+    fn ask(limiter: &mut FenceLimiter, minutes: u64, fence: MemberFence) -> Verdict {
+        let verdict = limiter.verdict(at(minutes), &fence, &Options::default(), 3);
         if verdict == Verdict::Fence {
-            brake.note(at(minutes), fence, 0);
+            limiter.note(at(minutes), fence, 0);
         }
         verdict
     }
@@ -206,75 +206,75 @@ mod tests {
 
     #[test]
     fn a_resource_that_fails_on_node_after_node_is_blocked_on_the_third() {
-        let mut brake = FenceLimiter::default();
-        assert_eq!(ask(&mut brake, 100, fence("a", 1, "r")), Verdict::Fence);
-        assert_eq!(ask(&mut brake, 101, fence("b", 1, "r")), Verdict::Fence);
-        let third = ask(&mut brake, 102, fence("c", 1, "r"));
+        let mut limiter = FenceLimiter::default();
+        assert_eq!(ask(&mut limiter, 100, fence("a", 1, "r")), Verdict::Fence);
+        assert_eq!(ask(&mut limiter, 101, fence("b", 1, "r")), Verdict::Fence);
+        let third = ask(&mut limiter, 102, fence("c", 1, "r"));
         assert!(is_hold(&third, "2 nodes were fenced because r failed there"), "{third:?}");
         assert!(is_hold(&third, "systole resource cleanup r"), "{third:?}");
-        assert_eq!(ask(&mut brake, 102, fence("c", 1, "r")), Verdict::Held);
-        assert_eq!(ask(&mut brake, 102, fence("c", 1, "other")), Verdict::Fence);
-        brake.failed_again("c", "r:1");
-        assert!(is_hold(&ask(&mut brake, 103, fence("a", 2, "r")), "2 nodes"));
-        assert_eq!(ask(&mut brake, 170, fence("b", 2, "r")), Verdict::Fence, "an hour later");
+        assert_eq!(ask(&mut limiter, 102, fence("c", 1, "r")), Verdict::Held);
+        assert_eq!(ask(&mut limiter, 102, fence("c", 1, "other")), Verdict::Fence);
+        limiter.failed_again("c", "r:1");
+        assert!(is_hold(&ask(&mut limiter, 103, fence("a", 2, "r")), "2 nodes"));
+        assert_eq!(ask(&mut limiter, 170, fence("b", 2, "r")), Verdict::Fence, "an hour later");
     }
 
     #[test]
     fn node_that_fails_after_each_rejoin_is_not_fenced_again() {
-        let mut brake = FenceLimiter::default();
-        assert_eq!(ask(&mut brake, 100, fence("a", 1, "r")), Verdict::Fence);
-        assert_eq!(ask(&mut brake, 101, fence("a", 2, "s")), Verdict::Fence);
-        assert!(is_hold(&ask(&mut brake, 102, fence("a", 3, "t")), "a was fenced 2 times"));
+        let mut limiter = FenceLimiter::default();
+        assert_eq!(ask(&mut limiter, 100, fence("a", 1, "r")), Verdict::Fence);
+        assert_eq!(ask(&mut limiter, 101, fence("a", 2, "s")), Verdict::Fence);
+        assert!(is_hold(&ask(&mut limiter, 102, fence("a", 3, "t")), "a was fenced 2 times"));
     }
 
     /// A remote node has no incarnations, and a retry must not count twice.
     #[test]
     fn each_fence_of_a_remote_node_counts_once() {
-        let mut brake = FenceLimiter::default();
+        let mut limiter = FenceLimiter::default();
         for incarnation in 1..=2 {
-            brake.returned("far", incarnation);
-            assert_eq!(ask(&mut brake, 100, fence("far", 0, "r")), Verdict::Fence);
-            assert_eq!(ask(&mut brake, 101, fence("far", 0, "r")), Verdict::Fence);
+            limiter.returned("far", incarnation);
+            assert_eq!(ask(&mut limiter, 100, fence("far", 0, "r")), Verdict::Fence);
+            assert_eq!(ask(&mut limiter, 101, fence("far", 0, "r")), Verdict::Fence);
         }
-        brake.returned("far", 3);
-        assert!(is_hold(&ask(&mut brake, 102, fence("far", 0, "r")), "2 nodes"));
+        limiter.returned("far", 3);
+        assert!(is_hold(&ask(&mut limiter, 102, fence("far", 0, "r")), "2 nodes"));
     }
 
     #[test]
     fn the_whole_cluster_has_a_limit_too() {
-        let mut brake = FenceLimiter::default();
+        let mut limiter = FenceLimiter::default();
         for (n, target) in ["a", "b", "c", "d"].into_iter().enumerate() {
-            assert_eq!(ask(&mut brake, 100, fence(target, 1, &format!("r{n}"))), Verdict::Fence);
+            assert_eq!(ask(&mut limiter, 100, fence(target, 1, &format!("r{n}"))), Verdict::Fence);
         }
-        assert!(is_hold(&ask(&mut brake, 100, fence("e", 1, "r9")), "4 nodes were fenced"));
-        let large = brake.verdict(at(100), &fence("f", 1, "r9"), &Options::default(), 16);
+        assert!(is_hold(&ask(&mut limiter, 100, fence("e", 1, "r9")), "4 nodes were fenced"));
+        let large = limiter.verdict(at(100), &fence("f", 1, "r9"), &Options::default(), 16);
         assert_eq!(large, Verdict::Fence, "it grows with the cluster");
     }
 
     #[test]
     fn retried_fencing_counts_once_and_is_not_revoked() {
-        let mut brake = FenceLimiter::default();
+        let mut limiter = FenceLimiter::default();
         for _ in 0..10 {
-            assert_eq!(ask(&mut brake, 100, fence("a", 1, "r")), Verdict::Fence);
+            assert_eq!(ask(&mut limiter, 100, fence("a", 1, "r")), Verdict::Fence);
         }
-        assert_eq!(ask(&mut brake, 100, fence("b", 1, "r")), Verdict::Fence);
-        assert_eq!(ask(&mut brake, 100, fence("b", 1, "r")), Verdict::Fence);
+        assert_eq!(ask(&mut limiter, 100, fence("b", 1, "r")), Verdict::Fence);
+        assert_eq!(ask(&mut limiter, 100, fence("b", 1, "r")), Verdict::Fence);
     }
 
     #[test]
     fn joining_member_receives_the_fencing_records() {
-        let (mut brake, mut other) = (FenceLimiter::default(), FenceLimiter::default());
-        ask(&mut brake, 100, fence("a", 1, "r"));
-        ask(&mut brake, 110, fence("b", 1, "r"));
+        let (mut limiter, mut other) = (FenceLimiter::default(), FenceLimiter::default());
+        ask(&mut limiter, 100, fence("a", 1, "r"));
+        ask(&mut limiter, 110, fence("b", 1, "r"));
         let options = Options::default();
         // The other node's clock has a different origin.
-        for (fence, age_s) in brake.shared_records(at(115), &options) {
+        for (fence, age_s) in limiter.shared_records(at(115), &options) {
             other.note(at(20), fence.clone(), age_s);
             other.note(at(21), fence, 0);
         }
         assert!(is_hold(&ask(&mut other, 21, fence("c", 1, "r")), "2 nodes"));
         assert_eq!(
-            brake.shared_records(at(165), &options).len(),
+            limiter.shared_records(at(165), &options).len(),
             1,
             "the first is over an hour ago"
         );
@@ -282,22 +282,22 @@ mod tests {
 
     #[test]
     fn zero_disables_the_limit() {
-        let mut brake = FenceLimiter::default();
+        let mut limiter = FenceLimiter::default();
         let options = Options { fence_limit: 0, ..Options::default() };
         for incarnation in 0..20 {
             let fence = fence("a", incarnation, "r");
-            assert_eq!(brake.verdict(at(1), &fence, &options, 3), Verdict::Fence);
-            brake.note(at(1), fence, 0);
+            assert_eq!(limiter.verdict(at(1), &fence, &options, 3), Verdict::Fence);
+            limiter.note(at(1), fence, 0);
         }
     }
 
     #[test]
     fn fencing_records_are_bounded() {
-        let mut brake = FenceLimiter::default();
+        let mut limiter = FenceLimiter::default();
         for incarnation in 0..2000 {
-            brake.note(at(incarnation), fence("a", incarnation, "r"), 0);
+            limiter.note(at(incarnation), fence("a", incarnation, "r"), 0);
         }
-        assert_eq!(brake.past.len(), REMEMBERED_MAX);
-        assert!(brake.past.contains_key(&("a".into(), Incarnation(1999))));
+        assert_eq!(limiter.past.len(), REMEMBERED_MAX);
+        assert!(limiter.past.contains_key(&("a".into(), Incarnation(1999))));
     }
 }

@@ -195,11 +195,11 @@ impl Fences {
     }
 
     /// Applies the fencing rate limit, and returns the messages for the members.
-    pub(crate) fn brake(
+    pub(crate) fn apply_limit(
         &mut self,
         now: Instant,
         cluster: &Cluster,
-        brake: &mut FenceLimiter,
+        limiter: &mut FenceLimiter,
     ) -> Vec<Message> {
         let mut messages = Vec::new();
         let nodes = cluster.setup.nodes.len() + cluster.remotes.connected().count();
@@ -211,11 +211,11 @@ impl Fences {
             let incarnation = fence.incarnation.unwrap_or(PRESENT);
             let (target, resource) = (target.clone(), resource.clone());
             let asked = MemberFence { target, incarnation, resource };
-            match brake.verdict(now, &asked, &cluster.options, nodes) {
+            match limiter.verdict(now, &asked, &cluster.options, nodes) {
                 // Fencing may stay due for a while. Broadcast only once: each delivery makes this node decide
                 // again, which would loop forever.
                 Verdict::Fence => {
-                    if brake.note(now, asked.clone(), 0) {
+                    if limiter.note(now, asked.clone(), 0) {
                         messages.push(Message::MemberFence(asked));
                     }
                 }
@@ -335,7 +335,7 @@ impl Fences {
         let took = request.map_or(Duration::ZERO, |request| now.since(request.at));
         let pause = took.max(RETURN_PAUSE_MIN).saturating_mul(1 << count.min(10));
         let pause = pause.min(RETURN_PAUSE_MAX);
-        let pause = if mutant(Mutant::NoPatience) { Duration::ZERO } else { pause };
+        let pause = if mutant(Mutant::NoGracePeriod) { Duration::ZERO } else { pause };
         self.returns.insert(target.to_owned(), Return { count: count + 1, until: now + pause });
         match self.fences.get_mut(&key) {
             Some(fence) if fence.action_id.is_some() => fence.not_before = now + pause,

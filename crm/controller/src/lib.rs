@@ -73,7 +73,7 @@ pub struct Setup {
     /// Resources that an earlier daemon on this host may have left running, with their agents.
     pub left_running: BTreeMap<String, Agent>,
     /// Grace period for a missing node before it is fenced, unless its fence device reports it as off.
-    pub patience: Duration,
+    pub grace_period: Duration,
     /// Whether the node joins in standby; `None` keeps its previous state (`PCMK_node_start_state`).
     pub start_standby: Option<bool>,
     /// The time within which the watchdog resets this host after it is isolated while running resources.
@@ -448,8 +448,8 @@ pub enum Input {
     Configured {
         /// The new value of [`Setup::nodes`].
         nodes: BTreeMap<NodeId, String>,
-        /// The new value of [`Setup::patience`].
-        patience: Duration,
+        /// The new value of [`Setup::grace_period`].
+        grace_period: Duration,
     },
     /// A message, in the total order.
     Delivered { sender: NodeId, message: Message },

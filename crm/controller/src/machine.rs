@@ -44,7 +44,7 @@ pub struct Controller {
     histories: BTreeMap<String, History>,
     /// The CIB's history of a remote node whose connection has just moved here.
     recorded: Option<(String, BTreeMap<String, ResourceRecord>)>,
-    brake: FenceLimiter,
+    limiter: FenceLimiter,
     migrations: Migrations,
     /// Start time of each node's latest operation, by that node's clock.
     latest_s: BTreeMap<NodeId, u64>,
@@ -72,7 +72,7 @@ impl Controller {
             history: History::default(),
             histories: BTreeMap::new(),
             recorded: None,
-            brake: FenceLimiter::default(),
+            limiter: FenceLimiter::default(),
             migrations: Migrations::default(),
             latest_s: BTreeMap::new(),
             agents: BTreeMap::new(),
@@ -91,8 +91,8 @@ impl Controller {
             Input::Clock(wall_ms) => self.cluster.set_clock(wall_ms),
             Input::View(view) => self.view_changed(now, view),
             Input::VoterLost => self.cluster.lose_voter(now),
-            Input::Configured { nodes, patience } => {
-                self.cluster.configure(nodes, patience);
+            Input::Configured { nodes, grace_period } => {
+                self.cluster.configure(nodes, grace_period);
                 // A DC that is elected later records the nodes anyway.
                 if !self.cluster.removed.is_empty() && !self.role.is_joining() {
                     self.notify_dc(now, dc::Input::RecordNodes);
@@ -277,7 +277,7 @@ impl Controller {
 
     fn advance_dc(&mut self, now: Instant) {
         if let Role::Dc(dc) = &mut self.role {
-            dc.advance(now, &self.cluster, &mut self.brake);
+            dc.advance(now, &self.cluster, &mut self.limiter);
             self.effects.append(&mut dc.effects);
         }
     }
@@ -305,7 +305,7 @@ impl Controller {
             }
             return;
         }
-        self.brake.new_view(cluster.was_apart(&view));
+        self.limiter.new_view(cluster.was_apart(&view));
         let Difference { lost, newcomers, returned } = cluster.enter(now, view);
         self.migrations.joined(&newcomers);
         for (node, missed) in returned {
@@ -413,7 +413,7 @@ impl Controller {
         if self.cluster.view.quorate {
             self.quorum_lost = None;
         } else if self.cluster.was_quorate {
-            let pause = (self.cluster.setup.patience / 2).max(QUORUM_PAUSE_MIN);
+            let pause = (self.cluster.setup.grace_period / 2).max(QUORUM_PAUSE_MIN);
             self.quorum_lost = Some(now + pause);
         }
     }
@@ -431,7 +431,7 @@ impl Controller {
             busy: self.busy.values().cloned().collect(),
             latest_s: self.latest_s.get(&local).copied().unwrap_or(0),
             inbound: self.migrations.to(local),
-            member_fences: self.brake.shared_records(now, &cluster.options),
+            member_fences: self.limiter.shared_records(now, &cluster.options),
             missing: cluster.missing(now),
             load: cluster.loads.get(&local).copied(),
             watchdog: cluster.setup.watchdog,
@@ -520,7 +520,7 @@ impl Controller {
                     self.effects.push_back(Effect::Leave);
                 }
             }
-            Message::MemberFence(fence) => _ = self.brake.note(now, fence, 0),
+            Message::MemberFence(fence) => _ = self.limiter.note(now, fence, 0),
             Message::Hold { to, remote, resource, reason } => {
                 if to == local && from_dc {
                     self.hold(remote.as_deref(), &resource, &reason);
@@ -597,7 +597,7 @@ impl Controller {
         }
         self.cluster.learn_missing(now, &hello.missing);
         for (fence, age_s) in &hello.member_fences {
-            self.brake.note(now, fence.clone(), *age_s);
+            self.limiter.note(now, fence.clone(), *age_s);
         }
         self.cluster.loads.extend(hello.load.map(|load| (sender, load)));
         self.cluster.hellos.insert(sender, hello);
@@ -667,7 +667,7 @@ impl Controller {
             self.effects.push_back(Effect::LogAbout(Level::Warning, text, subject));
         }
         if !good {
-            self.brake.failed_again(node, &operation.resource);
+            self.limiter.failed_again(node, &operation.resource);
         }
         self.notify_dc(now, dc::Input::Result(report));
     }

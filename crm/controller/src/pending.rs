@@ -325,7 +325,7 @@ mod tests {
         Transition { synapses: actions.iter().map(synapse).collect(), ..Transition::default() }
     }
 
-    fn under_way(action: &Action) -> PendingOperations {
+    fn in_flight(action: &Action) -> PendingOperations {
         let mut pending = PendingOperations::default();
         let what = InFlightOperation::of_action(action, "1:1:0:dc".into()).unwrap();
         pending.begin(Instant(0), NodeId(1), what, Instant(1), action.id);
@@ -337,7 +337,7 @@ mod tests {
     fn matching_action_adopts_the_in_flight_operation_and_others_wait() {
         let start = action(7, "start", "n1", false);
         let monitor = action(8, "monitor", "n1", false);
-        let mut pending = under_way(&action(1, "start", "n1", false));
+        let mut pending = in_flight(&action(1, "start", "n1", false));
         assert_eq!(pending.adopt(&plan(&[(&start, &[]), (&monitor, &[7])])), [7]);
         assert!(!pending.holds(&start) && pending.holds(&monitor));
         assert!(pending.holds(&action(9, "start", "n2", false)), "elsewhere as well");
@@ -348,7 +348,7 @@ mod tests {
     #[test]
     fn action_after_another_change_or_with_other_parameters_is_not_adopted() {
         let (stop, start) = (action(6, "stop", "n1", false), action(7, "start", "n1", false));
-        let mut pending = under_way(&start);
+        let mut pending = in_flight(&start);
         assert!(pending.adopt(&plan(&[(&stop, &[]), (&start, &[6])])).is_empty());
         let mut other = start.clone();
         other.attributes.push(("ip".into(), "2".into()));
@@ -362,7 +362,7 @@ mod tests {
         let mut monitor = action(1, "monitor", "n1", false);
         monitor.attributes.push(("CRM_meta_interval".into(), "10000".into()));
         monitor.attributes.push(("CRM_meta_start_delay".into(), "60000".into()));
-        let mut pending = under_way(&monitor);
+        let mut pending = in_flight(&monitor);
         assert!(!pending.holds(&action(2, "stop", "n1", false)));
         assert!(pending.is_empty() && pending.apart() == 0 && pending.busy(Instant(0)).is_empty());
         assert_eq!(pending.adopt(&plan(&[(&monitor, &[])])), [1], "it is not requested again");
@@ -376,17 +376,17 @@ mod tests {
             let mut connection = action(1, operation, "n1", false);
             let of = connection.resource.as_mut().map(Arc::make_mut).unwrap();
             (of.provider, of.agent) = (Some("pacemaker".into()), "remote".into());
-            assert!(under_way(&connection).busy(Instant(0)).into_keys().eq([("n1", connects)]));
+            assert!(in_flight(&connection).busy(Instant(0)).into_keys().eq([("n1", connects)]));
         }
     }
 
     #[test]
     fn instances_are_independent_except_for_promotions() {
-        let pending = under_way(&action(1, "start", "n1", true));
+        let pending = in_flight(&action(1, "start", "n1", true));
         assert!(!pending.holds(&action(2, "start", "n2", true)));
         assert!(pending.holds(&action(3, "promote", "n1", true)));
         assert!(pending.holds(&action(4, "start", "n2", false)), "it is no longer a clone");
-        let pending = under_way(&action(1, "promote", "n1", true));
+        let pending = in_flight(&action(1, "promote", "n1", true));
         assert!(pending.holds(&action(2, "promote", "n2", true)));
         assert!(!pending.holds(&action(3, "start", "n2", true)));
     }
@@ -396,7 +396,7 @@ mod tests {
         let mut migration = action(1, "migrate_to", "n1", false);
         migration.attributes.push(("CRM_meta_migrate_source".into(), "n1".into()));
         migration.attributes.push(("CRM_meta_migrate_target".into(), "n2".into()));
-        let mut pending = under_way(&migration);
+        let mut pending = in_flight(&migration);
         assert!(pending.migrating().eq(["n1", "n2"]));
         let leaves = |node| Action { resource: None, ..action(2, "do_shutdown", node, false) };
         assert!(pending.holds(&leaves("n2")) && !pending.holds(&leaves("n3")));

@@ -76,7 +76,7 @@ mod tests {
             incarnation: Incarnation(1),
             wall_ms: 0,
             left_running: BTreeMap::new(),
-            patience: Duration::ZERO,
+            grace_period: Duration::ZERO,
             start_standby: None,
             watchdog: None,
         };

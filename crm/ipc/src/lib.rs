@@ -194,7 +194,7 @@ impl Stream {
 pub struct Client {
     stream: Stream,
     /// Timeout for the next response; `None` waits indefinitely.
-    patience: Option<Duration>,
+    time_limit: Option<Duration>,
     /// The daemon's highest version of the protocol, once it has answered.
     version: Option<u8>,
 }
@@ -226,15 +226,15 @@ impl Client {
 
     fn over(stream: Stream) -> Result<Client, Error> {
         stream.set_write_timeout(Some(ANSWER_TIME))?;
-        let mut client = Client { stream, patience: None, version: None };
+        let mut client = Client { stream, time_limit: None, version: None };
         client.wait_for(Some(ANSWER_TIME))?;
         Ok(client)
     }
 
-    fn wait_for(&mut self, patience: Option<Duration>) -> Result<(), Error> {
-        if self.patience != patience {
-            self.stream.set_read_timeout(patience)?;
-            self.patience = patience;
+    fn wait_for(&mut self, time_limit: Option<Duration>) -> Result<(), Error> {
+        if self.time_limit != time_limit {
+            self.stream.set_read_timeout(time_limit)?;
+            self.time_limit = time_limit;
         }
         Ok(())
     }
@@ -294,7 +294,7 @@ impl Client {
         }
         // A late response must not be mistaken for the response to the next request.
         let _ = self.stream.shutdown();
-        Error::TimedOut(self.patience.unwrap_or(ANSWER_TIME).as_secs())
+        Error::TimedOut(self.time_limit.unwrap_or(ANSWER_TIME).as_secs())
     }
 }
 
@@ -347,7 +347,7 @@ mod tests {
     #[test]
     fn unresponsive_daemon_causes_a_timeout_error() {
         let (mut client, _daemon) = connected();
-        assert_eq!(client.patience, Some(ANSWER_TIME));
+        assert_eq!(client.time_limit, Some(ANSWER_TIME));
         client.wait_for(Some(Duration::from_millis(1))).unwrap();
         let error = client.receive().unwrap_err();
         assert_eq!(error.exit_code(), exit::TIMEOUT);
@@ -368,7 +368,7 @@ mod tests {
         let (mut client, mut daemon) = connected();
         daemon.write_all(&encode(&Response::Done).unwrap()).unwrap();
         client.ask(&Request::Subscribe).unwrap();
-        assert_eq!(client.patience, None);
+        assert_eq!(client.time_limit, None);
     }
 
     #[test]

@@ -80,7 +80,7 @@ pub struct Setup {
     /// Whether messages between members are encrypted.
     pub encrypted: bool,
     /// Grace period for a missing node before it is fenced, unless its fence device reports it as off.
-    pub patience: Duration,
+    pub grace_period: Duration,
     /// Whether the node joins in standby; `None` keeps its previous state (`PCMK_node_start_state`).
     pub start_standby: Option<bool>,
     /// The time within which the watchdog resets this host after it is isolated while running resources.
@@ -153,8 +153,8 @@ pub enum Input {
         expected_votes: u32,
         /// The new value of [`Setup::votes_only`].
         votes_only: BTreeSet<NodeId>,
-        /// The new value of [`Setup::patience`].
-        patience: Duration,
+        /// The new value of [`Setup::grace_period`].
+        grace_period: Duration,
     },
     /// A request from a tool; answered with [`Effect::Reply`].
     Client {

@@ -144,7 +144,7 @@ impl Node {
             incarnation: setup.incarnation,
             wall_ms: setup.wall_ms,
             left_running: started.collect(),
-            patience: setup.patience,
+            grace_period: setup.grace_period,
             start_standby: setup.start_standby,
             watchdog: setup.watchdog,
         });
@@ -217,12 +217,12 @@ impl Node {
                 mut votes,
                 expected_votes,
                 votes_only,
-                patience,
+                grace_period,
             } => {
                 self.voters.configure(&votes_only, &nodes);
                 nodes.retain(|node, _| !self.voters.is_idle(*node));
                 votes.retain(|node, _| !self.voters.contains(*node));
-                self.setup.patience = patience;
+                self.setup.grace_period = grace_period;
                 self.store.handle(now, cib_store::Input::Votes { votes, expected_votes });
                 self.configure_nodes(now, &nodes, unnamed);
             }

@@ -70,7 +70,7 @@ builds_on!(Graph<'_>, ordered: Ordered);
 impl Graph<'_> {
     fn filled(mut self) -> Transition {
         let mut shared = Shared::default();
-        if self.config.under_way {
+        if self.config.production_mode {
             self.keep_orderings_in_flight();
         }
         for rsc in self.top.clone() {
@@ -85,7 +85,7 @@ impl Graph<'_> {
         }
         self.transition.recheck_by = self.recheck_by;
         self.add_outside();
-        if self.config.under_way {
+        if self.config.production_mode {
             self.stop_dependents_first();
             self.stop_dependents_before_members();
             self.finish_starts_before_demotions();

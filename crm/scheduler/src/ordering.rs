@@ -47,7 +47,7 @@ impl Ordered {
     ///   quorum. They would remain there unnoticed once they are stopped on the source;
     /// - those whose migration closes a cycle, as when a dependency restarts on the target.
     pub(crate) fn stuck_migrations(&self, transition: &Transition) -> Vec<RscIx> {
-        if !self.config.under_way {
+        if !self.config.production_mode {
             return Vec::new();
         }
         let is_stuck = |rsc: &RscIx| {

@@ -49,7 +49,7 @@ mutants! {
     /// Half of the votes count as a majority.
     WeakQuorum = "quorum-without-majority",
     /// A node that is rebooting after a fence is fenced again immediately.
-    NoPatience = "patience-ignored",
+    NoGracePeriod = "patience-ignored",
     /// Process groups are merged before all members know each other's processes.
     EarlyMerge = "groups-merged-early",
     /// A stop is given the configured parameters instead of those of its start.

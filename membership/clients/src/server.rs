@@ -221,7 +221,7 @@ impl Server {
                 Ready::Requests(id) => self.read_client(id),
             }
         }
-        self.pending_connections.retain(|stranger| stranger.since.elapsed() < HELLO_TIMEOUT);
+        self.pending_connections.retain(|pending| pending.since.elapsed() < HELLO_TIMEOUT);
         self.handle_events();
         self.unblock();
         self.handle_timeouts();
@@ -270,9 +270,9 @@ impl Server {
             read,
             check,
         ];
-        let greeting =
-            self.pending_connections.first().map(|stranger| until(stranger.since + HELLO_TIMEOUT));
-        let all = others.into_iter().flatten().map(until).chain(machines).chain(greeting);
+        let hello =
+            self.pending_connections.first().map(|pending| until(pending.since + HELLO_TIMEOUT));
+        let all = others.into_iter().flatten().map(until).chain(machines).chain(hello);
         // Round up, so that the deadline has passed when poll returns.
         all.min().map_or(PollTimeout::NONE, |left| {
             PollTimeout::try_from(left + Duration::from_millis(1)).unwrap_or(PollTimeout::MAX)
@@ -287,8 +287,8 @@ impl Server {
         if self.pending_connections.len() < PENDING_CONNECTIONS_MAX {
             watch.all.push((Ready::ClientListener, self.door.listener.clone(), read));
         }
-        for (at, stranger) in self.pending_connections.iter().enumerate().rev() {
-            watch.all.push((Ready::PendingConnection(at), stranger.stream.clone(), read));
+        for (at, pending) in self.pending_connections.iter().enumerate().rev() {
+            watch.all.push((Ready::PendingConnection(at), pending.stream.clone(), read));
         }
         for (id, client) in &self.clients {
             let (events, answers) = client.wants_writable();
@@ -318,12 +318,12 @@ impl Server {
 
     /// Handles the hello on a new connection.
     fn handle_hello(&mut self, at: usize) {
-        let stranger = &mut self.pending_connections[at];
-        let goes_on = stranger.input.read(&stranger.stream).unwrap_or(false);
-        let hello = match stranger.input.next() {
+        let pending = &mut self.pending_connections[at];
+        let goes_on = pending.input.read(&pending.stream).unwrap_or(false);
+        let hello = match pending.input.next() {
             Next::Nothing if goes_on => return,
             Next::Words(_, length) => {
-                frame::read::<Hello>(&stranger.input.peek(HEAD + length)[HEAD..])
+                frame::read::<Hello>(&pending.input.peek(HEAD + length)[HEAD..])
             }
             _ => None,
         };

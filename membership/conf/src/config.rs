@@ -48,7 +48,7 @@ pub struct TotemConfig {
     pub token: Duration,
     /// Grace period before a missing node is fenced, unless it is known to be down earlier. Equals the token
     /// timeout, or zero with `detection: fast` and no `token`.
-    pub patience: Duration,
+    pub grace_period: Duration,
     pub token_retransmit: Option<Duration>,
     pub hold: Option<Duration>,
     pub join: Option<Duration>,
@@ -283,7 +283,7 @@ fn read_totem(root: &Section, nodes: &[Node], found: &mut Findings<'_>) -> Totem
         encrypted: is_encrypted(&v, found),
         keyfile: v.text("keyfile"),
         token: Duration::from_millis(token),
-        patience: Duration::from_millis(if hurries { 0 } else { token }),
+        grace_period: Duration::from_millis(if hurries { 0 } else { token }),
         token_retransmit: v.millis("token_retransmit"),
         hold: v.millis("hold"),
         join: v.millis("join"),

@@ -395,8 +395,8 @@ impl Groups {
         if !self.known.contains(&sender) {
             // Joins and leaves that were already queued arrive before the list but are newer, so they take
             // precedence.
-            let stranger = self.merging_nodes.entry(sender).or_default();
-            all.into_iter().for_each(|process| _ = stranger.entry(process).or_insert(true));
+            let merging = self.merging_nodes.entry(sender).or_default();
+            all.into_iter().for_each(|process| _ = merging.entry(process).or_insert(true));
         }
         // A member's list can be skipped only if all members skip it.
         let is_enough = |member: &NodeId| {
@@ -411,8 +411,8 @@ impl Groups {
     /// Completes the merge; all members now have the same group state.
     fn merge(&mut self) {
         let mut joined: BTreeMap<Name, Vec<(Process, Reason)>> = BTreeMap::new();
-        for (node, stranger) in std::mem::take(&mut self.merging_nodes) {
-            for ((name, pid), _) in stranger.into_iter().filter(|(_, is_there)| *is_there) {
+        for (node, merging) in std::mem::take(&mut self.merging_nodes) {
+            for ((name, pid), _) in merging.into_iter().filter(|(_, is_there)| *is_there) {
                 let process = Process { node, pid };
                 self.groups.entry(name.clone()).or_default().members.insert(process);
                 joined.entry(name).or_default().push((process, Reason::NodeUp));

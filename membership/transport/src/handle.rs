@@ -18,8 +18,8 @@ use nix::sys::eventfd::{EfdFlags, EventFd};
 use crate::address;
 use crate::driver::{Driver, DriverRequest, DriverShared};
 use crate::keyfile;
-use crate::mailbox::{Mailbox, Refusal};
 use crate::liveness::Pulse;
+use crate::mailbox::{Mailbox, Refusal};
 use crate::shared::{
     BACKLOG_MAX, GROUPS_MAX, Options, Reload, ReloadAnswer, Shared, Sink, StartError, Status,
 };

@@ -12,7 +12,7 @@ use membership_transport::{
 };
 
 /// Timeout for every wait; generous enough for a busy machine.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIME_LIMIT: Duration = Duration::from_secs(20);
 
 struct End {
     transport: Transport,
@@ -49,7 +49,7 @@ fn start_with(port: u16, count: u32, me: u32, pulse: Option<Pulse>) -> End {
 
 impl End {
     fn next(&self) -> Event {
-        match self.events.recv_timeout(PATIENCE) {
+        match self.events.recv_timeout(TIME_LIMIT) {
             Ok(event) => event,
             Err(RecvTimeoutError::Timeout) => panic!("{}: nothing happens", self.transport.me()),
             Err(RecvTimeoutError::Disconnected) => panic!("the thread ended"),
@@ -223,7 +223,7 @@ fn node_is_lost_while_main_loop_hangs() {
     ends[0].view_of(&[1]);
     // The ring thread stalls too, so the daemon must stop feeding the watchdog.
     let stands_still = (0..2000).any(|_| {
-        std::thread::sleep(PATIENCE / 2000);
+        std::thread::sleep(TIME_LIMIT / 2000);
         !ends[1].transport.is_alive()
     });
     assert!(stands_still);
@@ -258,7 +258,7 @@ fn reload(end: &End, request: Reload) -> Result<Vec<String>, String> {
         let _ = sender.send(texts);
     };
     end.transport.reload(request, Box::new(answered)).unwrap();
-    answer.recv_timeout(PATIENCE).unwrap()
+    answer.recv_timeout(TIME_LIMIT).unwrap()
 }
 
 #[test]
@@ -366,7 +366,7 @@ fn running_ring_reloads_configuration_and_adds_node() {
 fn eventually(what: &str, done: impl Fn() -> bool) {
     let begin = std::time::Instant::now();
     while !done() {
-        assert!(begin.elapsed() < PATIENCE, "not in time: {what}");
+        assert!(begin.elapsed() < TIME_LIMIT, "not in time: {what}");
         std::thread::yield_now();
     }
 }

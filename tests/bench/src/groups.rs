@@ -13,7 +13,7 @@ use serde_json::json;
 use tests_lab::{Bmc, Cluster, Lab, client_libraries, group_program};
 
 /// Timeout for the cluster start and for each run.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIME_LIMIT: Duration = Duration::from_secs(60);
 /// Maximum datagram size in the plain UDP comparison.
 const DATAGRAM: usize = 60_000;
 /// UDP receive buffer size, in bytes. The largest message must fit.
@@ -135,7 +135,7 @@ fn measure(
     let program = format!("{libraries}{}", directory.join("group").display());
     let exec = |node: &str, group: &str, words: &str| -> anyhow::Result<String> {
         let line = format!("GROUP={group} {program} {words}");
-        let output = cluster.exec(node, &["sh", "-c", &line], PATIENCE)?;
+        let output = cluster.exec(node, &["sh", "-c", &line], TIME_LIMIT)?;
         ensure!(output.success(), "{words} on {node}: {} {}", output.stdout, output.stderr);
         Ok(output.stdout)
     };
@@ -152,7 +152,7 @@ fn measure(
         });
         match all {
             Ok(_) => break,
-            Err(error) if began.elapsed() > PATIENCE => return Err(error),
+            Err(error) if began.elapsed() > TIME_LIMIT => return Err(error),
             Err(_) => thread::sleep(Duration::from_millis(500)),
         }
     }

@@ -63,7 +63,7 @@ impl Case {
     }
 
     /// Estimated relative duration. Steps that are expected to time out weigh the most.
-    pub(crate) fn patience(&self) -> usize {
+    pub(crate) fn expected_duration(&self) -> usize {
         self.steps.len() + 20 * self.steps.iter().filter(|step| step.status == 124).count()
     }
 }

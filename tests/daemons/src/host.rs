@@ -33,7 +33,7 @@ const UNITS: &str = "/run/systemd/system";
 /// Runs its arguments once systemd has finished booting.
 const AFTER_BOOT: &str = "until systemctl --quiet is-active multi-user.target 2>/dev/null; do sleep 0.1; done; exec \"$@\"";
 /// Timeout of a case on a host with systemd, including the boot.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIME_LIMIT: Duration = Duration::from_secs(600);
 
 /// Symlinks the binary under the names of all tools and daemons, and writes the schemas.
 pub(crate) fn link_tools(systole: &Path, directory: &Path) -> anyhow::Result<()> {
@@ -57,7 +57,7 @@ pub(crate) fn run_with_systemd(words: &[OsString]) -> anyhow::Result<(bool, Stri
     lab.power_on_nodes()?;
     let mut command = ["sh", "-c", AFTER_BOOT, "sh"].map(OsString::from).to_vec();
     command.extend_from_slice(words);
-    let done = lab.exec(&lab.nodes()[0], &command, PATIENCE)?;
+    let done = lab.exec(&lab.nodes()[0], &command, TIME_LIMIT)?;
     Ok((done.success(), done.stdout + &done.stderr))
 }
 

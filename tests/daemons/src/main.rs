@@ -97,7 +97,7 @@ fn run_all(options: &Options) -> anyhow::Result<bool> {
         (options.only.is_empty() || wanted) && !omitted.contains_key(&case.name)
     });
     // Longest cases first, to minimize the total time.
-    cases.sort_by_key(|case| std::cmp::Reverse(case.patience()));
+    cases.sort_by_key(|case| std::cmp::Reverse(case.expected_duration()));
     let tools = tempfile::tempdir()?;
     host::link_tools(&options.systole, tools.path())?;
     let (queue, results) = (Mutex::new(cases.iter()), Mutex::new(Vec::new()));

@@ -52,7 +52,7 @@ impl Pair {
                 started: BTreeMap::new(),
                 left_by: None,
                 encrypted: true,
-                patience: std::time::Duration::ZERO,
+                grace_period: std::time::Duration::ZERO,
                 start_standby: None,
                 watchdog: None,
                 version: "0".to_owned(),

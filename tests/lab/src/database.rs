@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::ensure;
 use serde_json::Value;
 
-use crate::{Bmc, Cluster, Lab, LabBuilder, PATIENCE, Writers};
+use crate::{Bmc, Cluster, Lab, LabBuilder, TIME_LIMIT, Writers};
 
 /// Runs the daemon and restarts it after a crash, like its unit. A host stays out of the cluster while the
 /// file `hold` exists, or until it has been added.
@@ -78,7 +78,7 @@ impl Database {
 
     /// Runs a script that may take a few minutes.
     pub fn run(&self, node: &str, script: &str) -> anyhow::Result<String> {
-        let output = self.exec(node, &["sh", "-ec", script], 3 * PATIENCE)?;
+        let output = self.exec(node, &["sh", "-ec", script], 3 * TIME_LIMIT)?;
         ensure!(
             output.success(),
             "{node}$ {script}\n{:?} {}{}",
@@ -103,7 +103,7 @@ impl Database {
                 "env", "-C", "/", "timeout", "30", "runuser", "-u", "postgres", "--", "psql",
                 "-Atqc", sql,
             ],
-            PATIENCE,
+            TIME_LIMIT,
         )?;
         ensure!(output.success(), "{sql} on {node}: {}", output.stderr);
         Ok(output.stdout.trim().to_owned())
@@ -143,7 +143,7 @@ impl Database {
     pub fn holds_soon(mut condition: impl FnMut() -> bool) -> bool {
         let began = Instant::now();
         while !condition() {
-            if began.elapsed() > 2 * PATIENCE {
+            if began.elapsed() > 2 * TIME_LIMIT {
                 return false;
             }
             std::thread::sleep(Duration::from_millis(200));

@@ -42,7 +42,7 @@ pub use guest::{Guest, ONE_NODE};
 pub use guests::Guests;
 pub use libraries::{calls_program, client_libraries, group_program, guarded_program};
 pub use manual::{commands, section, without_packages};
-pub use operate::{Answers, Cluster, Fencing, HttpWatch, PATIENCE};
+pub use operate::{Answers, Cluster, Fencing, HttpWatch, TIME_LIMIT};
 pub use oracle::{Daemons, Recorded};
 pub use peers::{UNPACKED, libraries};
 pub use podman::CONTAINERS;

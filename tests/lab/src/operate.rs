@@ -19,7 +19,7 @@ use serde_json::Value;
 use crate::{ArpWatch, BMC_PASSWORD, BMC_USER, Bmc, CLIENT, Lab, LabBuilder, Tenure, boot};
 
 /// The default timeout, long enough for a busy machine.
-pub const PATIENCE: Duration = Duration::from_secs(120);
+pub const TIME_LIMIT: Duration = Duration::from_secs(120);
 /// The initial interval for polling with an operator's tool.
 const LOOK: Duration = Duration::from_millis(50);
 /// After this time without a reply an address has no owner.
@@ -154,24 +154,24 @@ impl Cluster {
     /// Waits until `condition` holds. Panics with the consoles and status on timeout.
     #[track_caller]
     pub fn wait(&self, what: &str, condition: impl FnMut() -> bool) -> Duration {
-        self.wait_for(PATIENCE, what, condition)
+        self.wait_for(TIME_LIMIT, what, condition)
     }
 
     /// Like `wait`, with a custom timeout.
     #[track_caller]
     pub fn wait_for(
         &self,
-        patience: Duration,
+        time_limit: Duration,
         what: &str,
         mut condition: impl FnMut() -> bool,
     ) -> Duration {
         let began = Instant::now();
         while !condition() {
-            if began.elapsed() >= patience {
+            if began.elapsed() >= time_limit {
                 let status = self.nodes().iter().find_map(|node| self.ok(node, "status").ok());
                 let status = status.unwrap_or_default();
                 self.keep_cib();
-                panic!("not within {patience:?}: {what}\n{}\n{status}", self.consoles());
+                panic!("not within {time_limit:?}: {what}\n{}\n{status}", self.consoles());
             }
             // Back off, because polling takes CPU time from the daemons.
             std::thread::sleep((began.elapsed() / 10).clamp(LOOK, 10 * LOOK));
@@ -211,7 +211,7 @@ impl Cluster {
     /// Like `ok`, for arguments that may contain spaces.
     pub fn ok_words(&self, node: &str, words: &[&str]) -> anyhow::Result<String> {
         let command: Vec<&str> = ["systole"].iter().chain(words).copied().collect();
-        let output = self.exec(node, &command, PATIENCE)?;
+        let output = self.exec(node, &command, TIME_LIMIT)?;
         ensure!(output.success(), "{command:?} on {node}: {:?} {}", output.code(), output.stderr);
         Ok(output.stdout)
     }
@@ -235,7 +235,7 @@ impl Cluster {
     /// Runs commands of the manual, each of which must succeed.
     #[track_caller]
     pub fn follow(&self, node: &str, commands: &str) -> String {
-        match self.exec(node, &["sh", "-ec", commands], PATIENCE) {
+        match self.exec(node, &["sh", "-ec", commands], TIME_LIMIT) {
             Ok(output) if output.success() => output.stdout,
             output => panic!("{commands}\n{output:?}\n{}", self.consoles()),
         }
@@ -246,7 +246,7 @@ impl Cluster {
         const NO_QUORUM: i32 = 106;
         let command: Vec<&str> =
             ["systole", "--json"].into_iter().chain(words.split(' ')).collect();
-        let output = self.exec(node, &command, PATIENCE)?;
+        let output = self.exec(node, &command, TIME_LIMIT)?;
         let found = words == "cluster status" && output.code() == Some(NO_QUORUM);
         ensure!(
             output.success() || found,

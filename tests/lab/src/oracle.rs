@@ -9,7 +9,7 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use tests_oracle::{AGENTS, Action, Call, NODES, PROVIDER, Scenario, Stack, TYPES, Tool};
 
-use crate::{BMC_PASSWORD, BMC_USER, Cluster, Lab, PATIENCE};
+use crate::{BMC_PASSWORD, BMC_USER, Cluster, Lab, TIME_LIMIT};
 
 /// The cluster stack on the hosts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -172,7 +172,7 @@ impl Recorded {
         match self.daemons {
             Daemons::Pacemaker => self.cluster.in_pacemaker(node, line),
             Daemons::Systole => {
-                let output = self.cluster.exec(node, &["sh", "-c", line], PATIENCE)?;
+                let output = self.cluster.exec(node, &["sh", "-c", line], TIME_LIMIT)?;
                 anyhow::ensure!(output.success(), "{line}: {}", output.stderr);
                 Ok(output.stdout)
             }

@@ -91,8 +91,8 @@ impl Cluster {
 
     /// Runs a command with Pacemaker's tools and returns its output; an error if it fails.
     pub fn in_pacemaker(&self, node: &str, line: &str) -> anyhow::Result<String> {
-        const PATIENCE: Duration = Duration::from_secs(90);
-        let output = self.exec(node, &["sh", "-c", &format!("{INSTALL}{line}")], PATIENCE)?;
+        const TIME_LIMIT: Duration = Duration::from_secs(90);
+        let output = self.exec(node, &["sh", "-c", &format!("{INSTALL}{line}")], TIME_LIMIT)?;
         ensure!(output.success(), "{line} on {node}: {:?} {}", output.code(), output.stderr);
         Ok(output.stdout)
     }

@@ -13,7 +13,7 @@ use crate::{Bmc, CLIENT, Lab, LabBuilder, commands, section, without_packages};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 /// The agent checks all locations a few times before it allows a promotion.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIME_LIMIT: Duration = Duration::from_secs(180);
 const PROGRAMS: &str = "/usr/lib/postgresql/15/bin";
 const HOME: &str = "/var/lib/postgresql";
 const DATA: &str = "/var/lib/postgresql/data";
@@ -128,13 +128,13 @@ impl Postgresql {
         );
         database.cluster.spawn(CLIENT, &["sh", "-c", &client])?;
         let many = || database.inserts().len() > 100;
-        database.cluster.wait_for(PATIENCE, "a hundred inserts", many);
+        database.cluster.wait_for(TIME_LIMIT, "a hundred inserts", many);
         Ok(database)
     }
 
     /// Until the agent considers a standby synchronous, it cannot be promoted.
     pub fn wait_until_synchronous(&self) {
-        self.cluster.wait_for(PATIENCE, "a primary and two standbys, one synchronous", || {
+        self.cluster.wait_for(TIME_LIMIT, "a primary and two standbys, one synchronous", || {
             let all: Vec<_> = self.cluster.nodes().iter().map(|n| self.status_of(n)).collect();
             ["PRI", "HS:sync", "HS:async"].iter().all(|status| all.iter().any(|s| s == status))
         });
@@ -156,7 +156,7 @@ impl Postgresql {
         // An acknowledgement may still have been in transit.
         let off_ms = wall_ms();
         let first = || self.inserts().into_iter().find(|insert| insert.at_ms > off_ms);
-        self.cluster.wait_for(PATIENCE, "inserts are acknowledged again", || first().is_some());
+        self.cluster.wait_for(TIME_LIMIT, "inserts are acknowledged again", || first().is_some());
         let took = Duration::from_millis(first().context("an insert")?.at_ms - since_ms);
         let new = self.cluster.wait_owner(&watch, Some(&old));
         let tenures = watch.tenures();
@@ -183,7 +183,7 @@ impl Postgresql {
         });
         self.cluster.follow(node, &block("Bring the old primary back", 0).replace("node1", node));
         self.cluster
-            .wait_for(PATIENCE, "it is a standby", || self.status_of(node).starts_with("HS:"));
+            .wait_for(TIME_LIMIT, "it is a standby", || self.status_of(node).starts_with("HS:"));
     }
 
     /// The acknowledged inserts that the primary does not have.

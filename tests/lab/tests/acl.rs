@@ -88,16 +88,16 @@ impl Test {
              --regid {id} --clear-groups sh -c '{}'",
             command.replace('\'', "'\\''")
         );
-        let patience = Duration::from_secs(60);
-        let output = self.cluster.exec("node1", &["sh", "-c", &script], patience).unwrap();
+        let time_limit = Duration::from_secs(60);
+        let output = self.cluster.exec("node1", &["sh", "-c", &script], time_limit).unwrap();
         (output.success(), format!("{}{}", output.stdout, output.stderr))
     }
 
     /// Runs a command as root, with these environment variables.
     fn run_with(&self, environment: &str, command: &str) -> (bool, String) {
         let script = format!("export {environment}; {command}");
-        let patience = Duration::from_secs(60);
-        let output = self.cluster.exec("node1", &["sh", "-c", &script], patience).unwrap();
+        let time_limit = Duration::from_secs(60);
+        let output = self.cluster.exec("node1", &["sh", "-c", &script], time_limit).unwrap();
         (output.success(), format!("{}{}", output.stdout, output.stderr))
     }
 

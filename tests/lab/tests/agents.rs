@@ -12,7 +12,7 @@ use table::{AGENTS, Agent, HOME, Kind};
 use tests_lab::{Bmc, Cluster, Lab};
 
 /// All agents together take some time on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(400);
+const TIME_LIMIT: Duration = Duration::from_secs(400);
 /// Directories that must be private to each host.
 const DIRECTORIES: &[&str] = &[
     HOME,
@@ -86,7 +86,7 @@ impl Test<'_> {
     #[track_caller]
     fn all(&self, what: &str, mut holds: impl FnMut(&Agent) -> bool) {
         let mut left: Vec<&Agent> = self.agents.clone();
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIME_LIMIT;
         while !left.is_empty() && Instant::now() < deadline {
             left.retain(|agent| !holds(agent));
             // Polling takes CPU time from the software under test.
@@ -176,7 +176,7 @@ fn debians_agents_work() {
                 let script = format!("set -e\n{}", agent.prepare.replace("{lab}", lab));
                 let cluster = &cluster;
                 scope.spawn(move || {
-                    let output = cluster.exec(node, &["sh", "-c", &script], PATIENCE).unwrap();
+                    let output = cluster.exec(node, &["sh", "-c", &script], TIME_LIMIT).unwrap();
                     assert!(output.success(), "{} on {node}: {}", agent.id, output.stderr);
                 });
             }

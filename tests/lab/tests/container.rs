@@ -10,7 +10,7 @@ use tests_lab::{Bmc, CLIENT, CONTAINERS, Cluster, Lab, commands};
 const PAGE: &str = include_str!("../../../manual/src/containers.md");
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 /// Containers take some time on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIME_LIMIT: Duration = Duration::from_secs(90);
 
 /// Creates an image with busybox as a web server that returns the host name. `serve` exits on a stop signal,
 /// and the bundle agent runs `true` to check that a container is running.
@@ -97,7 +97,7 @@ fn a_container_is_failed_over_with_its_address() {
 
     let answers = cluster.watch_http(SocketAddr::from(([10, 77, 0, 104], 8080)));
     let mut old = String::new();
-    cluster.wait_for(PATIENCE, "the container answers", || {
+    cluster.wait_for(TIME_LIMIT, "the container answers", || {
         old = answers.answers().pop().map(|answers| answers.by).unwrap_or_default();
         !old.is_empty()
     });
@@ -105,7 +105,7 @@ fn a_container_is_failed_over_with_its_address() {
 
     let since = Instant::now();
     cluster.power_off(&old).unwrap();
-    cluster.wait_for(PATIENCE, "the container answers from another host", || {
+    cluster.wait_for(TIME_LIMIT, "the container answers from another host", || {
         answers.answered_after(since).is_some_and(|by| by != old)
     });
     let tenures = answers.answers();
@@ -132,7 +132,7 @@ fn a_container_is_failed_over_with_its_address() {
     for node in cluster.nodes().iter().filter(|node| **node != old) {
         cluster.must(node, &format!("node standby {node}"));
     }
-    cluster.wait_for(PATIENCE, "the container answers from the first host again", || {
+    cluster.wait_for(TIME_LIMIT, "the container answers from the first host again", || {
         answers.answered_after(since).is_some_and(|by| by == old)
     });
     assert_eq!(running(&old).trim(), "site-web");
@@ -143,7 +143,7 @@ fn a_container_is_failed_over_with_its_address() {
     cluster.settle();
     cluster.sh(&old, "podman kill site-web").unwrap();
     let since = Instant::now();
-    cluster.wait_for(PATIENCE, "the container was started again", || {
+    cluster.wait_for(TIME_LIMIT, "the container was started again", || {
         answers.answered_after(since).is_some()
     });
     groups.note(&cluster);
@@ -160,10 +160,10 @@ fn a_container_is_failed_over_with_its_address() {
          grep -qs \"^Pid:[[:space:]]*$pid$\" /proc/$(cat /run/systole/systole.lock)/fdinfo/*"
     );
     let is_watched = || cluster.sh(&old, &watched).is_ok();
-    cluster.wait_for(PATIENCE, "its process is watched", is_watched);
+    cluster.wait_for(TIME_LIMIT, "its process is watched", is_watched);
     let first = cluster.sh(&old, process).unwrap();
     cluster.sh(&old, "podman kill job").unwrap();
-    cluster.wait_for(PATIENCE, "it was started again", || {
+    cluster.wait_for(TIME_LIMIT, "it was started again", || {
         is_watched() && cluster.sh(&old, process).is_ok_and(|now| now != first)
     });
     groups.note(&cluster);
@@ -187,14 +187,14 @@ fn the_replicas_of_a_bundle_run_on_different_nodes_and_move_with_their_addresses
     let replicas = [110, 111].map(|last| SocketAddr::from(([10, 77, 0, last], 80)));
     let replicas = replicas.map(|at| cluster.watch_http(at));
     let by = |at: usize| replicas[at].answers().pop().map(|answers| answers.by);
-    cluster.wait_for(PATIENCE, "both replicas answer", || by(0).is_some() && by(1).is_some());
+    cluster.wait_for(TIME_LIMIT, "both replicas answer", || by(0).is_some() && by(1).is_some());
     groups.note(&cluster);
     let (old, other) = (by(0).unwrap(), by(1).unwrap());
     assert_ne!(old, other, "each replica has a node of its own");
 
     let since = Instant::now();
     cluster.power_off(&old).unwrap();
-    cluster.wait_for(PATIENCE, "the lost replica answers from another node", || {
+    cluster.wait_for(TIME_LIMIT, "the lost replica answers from another node", || {
         replicas[0].answered_after(since).is_some_and(|by| by != old)
     });
     assert_ne!(by(0), by(1), "the nodes that are left have one each");
@@ -209,7 +209,7 @@ fn the_replicas_of_a_bundle_run_on_different_nodes_and_move_with_their_addresses
     cluster.must(&other, "resource enable shop-front");
     let ask =
         "for n in 1 2 3; do curl --silent --max-time 1 http://10.77.0.$n:8081 && exit; done; false";
-    cluster.wait_for(PATIENCE, "it answers", || cluster.sh(CLIENT, ask).is_ok());
+    cluster.wait_for(TIME_LIMIT, "it answers", || cluster.sh(CLIENT, ask).is_ok());
     groups.note(&cluster);
 }
 
@@ -238,7 +238,7 @@ fn a_resource_inside_of_a_bundle_is_recovered_with_or_without_its_container() {
     let replicas = [120, 121].map(|last| SocketAddr::from(([10, 77, 0, last], 80)));
     let replicas = replicas.map(|at| cluster.watch_http(at));
     let by = |at: usize| replicas[at].answers().pop().map(|answers| answers.by);
-    cluster.wait_for(PATIENCE, "both replicas answer", || by(0).is_some() && by(1).is_some());
+    cluster.wait_for(TIME_LIMIT, "both replicas answer", || by(0).is_some() && by(1).is_some());
     groups.note(&cluster);
     let home = by(0).unwrap();
     assert_ne!(Some(&home), by(1).as_ref(), "each replica has a node of its own");
@@ -246,7 +246,7 @@ fn a_resource_inside_of_a_bundle_is_recovered_with_or_without_its_container() {
     let first = container();
     let answers_again = |what: &str| {
         let since = Instant::now();
-        cluster.wait_for(PATIENCE, what, || replicas[0].answered_after(since).is_some());
+        cluster.wait_for(TIME_LIMIT, what, || replicas[0].answered_after(since).is_some());
     };
 
     // The host's binary is PID 1, and is read-only inside the container.
@@ -283,7 +283,7 @@ fn a_resource_inside_of_a_bundle_is_recovered_with_or_without_its_container() {
     // The container's host fails.
     let (home, since) = (by(0).unwrap(), Instant::now());
     cluster.power_off(&home).unwrap();
-    cluster.wait_for(PATIENCE, "the lost replica answers from another node", || {
+    cluster.wait_for(TIME_LIMIT, "the lost replica answers from another node", || {
         replicas[0].answered_after(since).is_some_and(|by| by != home)
     });
     let off = cluster.switched_off(&home, since).unwrap();
@@ -297,7 +297,7 @@ fn a_resource_inside_of_a_bundle_is_recovered_with_or_without_its_container() {
     let missing = INHABITED.replace("site", "lost").replace("server", "other");
     let missing = missing.replace("web:1", "localhost/nowhere:1").replace(".120", ".140");
     cluster.sh(&node, &format!("cibadmin -C -o resources -X '{missing}'")).unwrap();
-    cluster.wait_for(PATIENCE, "the reason is told", || {
+    cluster.wait_for(TIME_LIMIT, "the reason is told", || {
         cluster.ok(&node, "status").is_ok_and(|text| text.contains("localhost/nowhere:1"))
     });
     groups.note(&cluster);
@@ -325,7 +325,7 @@ fn two_replicas_share_a_node(cluster: &Cluster, node: &str, groups: &mut Groups)
     let twins = [130, 131].map(|last| SocketAddr::from(([10, 77, 0, last], 80)));
     let twins = twins.map(|at| cluster.watch_http(at));
     let by = |at: usize| twins[at].answers().pop().map(|answers| answers.by);
-    cluster.wait_for(PATIENCE, "both replicas answer", || by(0).is_some() && by(1).is_some());
+    cluster.wait_for(TIME_LIMIT, "both replicas answer", || by(0).is_some() && by(1).is_some());
     groups.note(cluster);
     assert_eq!([by(0).as_deref(), by(1).as_deref()], [Some(node); 2]);
     for number in 0..2 {
@@ -402,14 +402,14 @@ fn acknowledged_writes_of_a_bundled_database_survive_a_power_cut() {
         let count = cluster.sh(CLIENT, "cat /run/written | wc -l").unwrap_or_default();
         count.trim().parse::<u32>().unwrap_or(0)
     };
-    cluster.wait_for(PATIENCE, "both instances have what is written", || written() > 100);
+    cluster.wait_for(TIME_LIMIT, "both instances have what is written", || written() > 100);
     groups.note(&cluster);
     let watch = cluster.watch(VIP);
     let home = cluster.wait_owner(&watch, None);
     cluster.power_off(&home).unwrap();
     let new = cluster.wait_owner(&watch, Some(&home));
     let before = written();
-    cluster.wait_for(PATIENCE, "writes go on", || written() > before + 10);
+    cluster.wait_for(TIME_LIMIT, "writes go on", || written() > before + 10);
     groups.note(&cluster);
     let lost = "sed 's/^/get /' /run/written | redis-cli -h 10.77.0.100 | grep -cvx here || true";
     assert_eq!(cluster.sh(CLIENT, lost).unwrap().trim(), "0", "{home} to {new}");
@@ -431,7 +431,7 @@ fn a_bundle_runs_in_docker_and_survives_the_exit_of_its_daemon() {
     let replicas = [120, 121].map(|last| SocketAddr::from(([10, 77, 0, last], 80)));
     let replicas = replicas.map(|at| cluster.watch_http(at));
     let by = |at: usize| replicas[at].answers().pop().map(|answers| answers.by);
-    cluster.wait_for(PATIENCE, "both replicas answer", || by(0).is_some() && by(1).is_some());
+    cluster.wait_for(TIME_LIMIT, "both replicas answer", || by(0).is_some() && by(1).is_some());
     groups.note(&cluster);
     let home = by(0).unwrap();
     assert_ne!(Some(&home), by(1).as_ref(), "each replica has a node of its own");
@@ -444,18 +444,18 @@ fn a_bundle_runs_in_docker_and_survives_the_exit_of_its_daemon() {
     };
     let first = containers();
     cluster.sh(&home, "kill -9 $(cat /run/docker.pid)").unwrap();
-    cluster.wait_for(2 * PATIENCE, "there is a new container", || {
+    cluster.wait_for(2 * TIME_LIMIT, "there is a new container", || {
         let now = containers();
         !now.is_empty() && !now.contains(&first)
     });
     let since = Instant::now();
-    cluster.wait_for(PATIENCE, "it answers", || replicas[0].answered_after(since).is_some());
+    cluster.wait_for(TIME_LIMIT, "it answers", || replicas[0].answered_after(since).is_some());
     cluster.settle();
     groups.note(&cluster);
 
     let (home, since) = (by(0).unwrap(), Instant::now());
     cluster.power_off(&home).unwrap();
-    cluster.wait_for(PATIENCE, "the lost replica answers from another node", || {
+    cluster.wait_for(TIME_LIMIT, "the lost replica answers from another node", || {
         replicas[0].answered_after(since).is_some_and(|by| by != home)
     });
     let off = cluster.switched_off(&home, since).unwrap();
@@ -503,7 +503,7 @@ fn an_image_uses_its_own_remote_daemon() {
         cluster.nodes().iter().find_map(|node| cluster.sh(node, &line).ok())
     };
     let runs = || inside(&format!("stat {STATE}")).is_some();
-    cluster.wait_for(2 * PATIENCE, "the resource runs inside", runs);
+    cluster.wait_for(2 * TIME_LIMIT, "the resource runs inside", runs);
     groups.note(&cluster);
     assert_eq!(inside("readlink /proc/1/exe").unwrap().trim(), "/usr/sbin/pacemaker-remoted");
 

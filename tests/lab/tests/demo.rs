@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use tests_lab::PATIENCE;
+use tests_lab::TIME_LIMIT;
 
 /// The uid of `nobody`.
 const NOBODY: u32 = 65534;
@@ -84,7 +84,7 @@ impl Place {
             self.processes().into_iter().chain(all_processes().filter(is_inside)).collect()
         };
         // A killed process takes a moment to exit.
-        while !left().is_empty() && began.elapsed() < PATIENCE {
+        while !left().is_empty() && began.elapsed() < TIME_LIMIT {
             std::thread::sleep(Duration::from_millis(20));
         }
         assert_eq!(left(), [0; 0]);
@@ -147,7 +147,7 @@ impl Demo {
     fn wait_for(&self, what: impl Fn(&str) -> bool, name: &str) {
         let began = Instant::now();
         while !what(&self.text()) {
-            assert!(began.elapsed() < PATIENCE, "{name} is not shown:\n{}", self.text());
+            assert!(began.elapsed() < TIME_LIMIT, "{name} is not shown:\n{}", self.text());
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -163,7 +163,7 @@ impl Demo {
             if let Some(status) = self.child.try_wait().unwrap() {
                 return status;
             }
-            assert!(began.elapsed() < PATIENCE, "it does not end:\n{}", self.text());
+            assert!(began.elapsed() < TIME_LIMIT, "it does not end:\n{}", self.text());
             std::thread::sleep(Duration::from_millis(20));
         }
     }

@@ -8,7 +8,7 @@ mod redis;
 use std::time::Duration;
 
 use serde_json::Value;
-use tests_lab::{BMC_PASSWORD, BMC_USER, Cluster, Guests, Lab, LabBuilder, PATIENCE};
+use tests_lab::{BMC_PASSWORD, BMC_USER, Cluster, Guests, Lab, LabBuilder, TIME_LIMIT};
 
 /// Runs the daemon and restarts it after a crash, like its unit. The spare host waits until it has been
 /// added, and any host waits while the file `hold` exists.
@@ -72,7 +72,7 @@ fn lab(name: &str, members: usize, token_ms: u32) -> LabBuilder {
 impl Site {
     fn start(lab: LabBuilder) -> Site {
         let cluster = Cluster::start_lab(lab.build().unwrap());
-        Site { hosts: Hosts::Plain(cluster), timeout: 2 * PATIENCE }.with_fencing()
+        Site { hosts: Hosts::Plain(cluster), timeout: 2 * TIME_LIMIT }.with_fencing()
     }
 
     fn with_fencing(self) -> Site {

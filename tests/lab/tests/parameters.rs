@@ -4,7 +4,7 @@
 use std::net::Ipv4Addr;
 use std::time::Instant;
 
-use tests_lab::{Cluster, PATIENCE};
+use tests_lab::{Cluster, TIME_LIMIT};
 
 const NATIVE: &str = "ocf:systole:vip";
 const DEBIANS: &str = "ocf:heartbeat:IPaddr2";
@@ -71,7 +71,7 @@ fn create(cluster: &Cluster, agent: &str, number: u8) {
 fn set_with_tool(cluster: &Cluster, number: u8) {
     let ip = address(number).to_string();
     let line = ["crm_resource", "-r", "moving", "-p", "ip", "-v", &ip];
-    let output = cluster.exec("node2", &line, PATIENCE).unwrap();
+    let output = cluster.exec("node2", &line, TIME_LIMIT).unwrap();
     assert!(output.success(), "{line:?}: {}", output.stderr);
 }
 
@@ -191,7 +191,7 @@ fn an_address_changed_or_deleted_in_maintenance_mode_does_not_stay_after_it() {
 /// Runs `crm_resource`; returns its exit status and output.
 fn crm_resource(cluster: &Cluster, words: &str) -> (Option<i32>, String) {
     let line: Vec<&str> = "crm_resource -r moving".split(' ').chain(words.split(' ')).collect();
-    let output = cluster.exec("node1", &line, PATIENCE).unwrap();
+    let output = cluster.exec("node1", &line, TIME_LIMIT).unwrap();
     (output.code(), format!("{}{}", output.stdout, output.stderr))
 }
 

@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
-use tests_lab::{Bmc, Cluster, Lab, PATIENCE};
+use tests_lab::{Bmc, Cluster, Lab, TIME_LIMIT};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 
@@ -82,18 +82,19 @@ fn two_nodes() {
     // Without quorum, `status` succeeds like `crm_mon`, and `cluster status` fails like
     // `corosync-quorumtool`.
     let line = ["systole", "cluster", "status"];
-    let output = cluster.exec("node1", &line, PATIENCE).unwrap();
+    let output = cluster.exec("node1", &line, TIME_LIMIT).unwrap();
     assert_eq!(output.code(), Some(106), "{}", output.stderr);
     assert!(output.stdout.contains("NO quorum"), "{}", output.stdout);
     assert!(
-        cluster.exec("node1", &["corosync-quorumtool", "-s"], PATIENCE).unwrap().code() == Some(2)
+        cluster.exec("node1", &["corosync-quorumtool", "-s"], TIME_LIMIT).unwrap().code()
+            == Some(2)
     );
     for fine in ["crm_mon -1", "systole status"] {
         cluster.sh("node1", fine).unwrap();
     }
     // With JSON output, errors are JSON as well.
     let line = ["systole", "--json", "property", "set", "stonith-timeout=61s"];
-    let output = cluster.exec("node1", &line, PATIENCE).unwrap();
+    let output = cluster.exec("node1", &line, TIME_LIMIT).unwrap();
     let error: serde_json::Value = serde_json::from_str(&output.stderr).unwrap();
     assert_eq!((error["exit_status"].as_i64(), output.code()), (Some(106), Some(106)), "{error}");
     assert!(error["error"].as_str().unwrap().contains("Quorum"), "{error}");

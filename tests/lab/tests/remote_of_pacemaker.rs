@@ -147,7 +147,11 @@ impl Field {
             if seen.lines().count() == 1 && seen.trim() == expected {
                 return;
             }
-            assert!(began.elapsed() < tests_lab::PATIENCE, "not: {what}: {seen}\n{}", self.logs());
+            assert!(
+                began.elapsed() < tests_lab::TIME_LIMIT,
+                "not: {what}: {seen}\n{}",
+                self.logs()
+            );
             std::thread::sleep(Duration::from_millis(200));
         }
     }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use tests_lab::{ArpWatch, Cluster};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIME_LIMIT: Duration = Duration::from_secs(20);
 
 /// Waits until the fenced node has rejoined; the address must stay where it is.
 fn comes_back(cluster: &Cluster, watch: &ArpWatch, owner: &str) {
@@ -31,7 +31,7 @@ fn the_address_is_on_one_node_at_a_time_whatever_happens() {
 fn the_same_holds_with_the_membership_of_corosync() {
     let lab = Cluster::lab("vip-corosync", 3).command(["sh", "-c", ON_COROSYNC]).build();
     let cluster = Cluster::start_lab(lab.unwrap());
-    let groups = cluster.exec("node1", &["/usr/sbin/corosync-cpgtool"], PATIENCE).unwrap();
+    let groups = cluster.exec("node1", &["/usr/sbin/corosync-cpgtool"], TIME_LIMIT).unwrap();
     assert!(groups.stdout.contains("systole:lab"), "the daemons are a process group: {groups:?}");
     moves_and_failures(&cluster);
 }

@@ -145,7 +145,7 @@ fn waiting_clients_are_reset_after_a_move() {
     cluster.power_off("node1").unwrap();
     let since = Instant::now();
     for mut stream in clients {
-        stream.set_read_timeout(Some(tests_lab::PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(tests_lab::TIME_LIMIT)).unwrap();
         assert_eq!(stream.read(&mut [0]).unwrap_err().kind(), ErrorKind::ConnectionReset);
         println!("reset after {:?}", since.elapsed());
     }

@@ -40,8 +40,8 @@ impl Web {
              --write-out '\n%{{http_code}}' '{URL}{path}'",
             self.who
         );
-        let patience = Duration::from_secs(90);
-        let output = self.cluster.exec(CLIENT, &["sh", "-c", &script], patience).unwrap();
+        let time_limit = Duration::from_secs(90);
+        let output = self.cluster.exec(CLIENT, &["sh", "-c", &script], time_limit).unwrap();
         let (body, status) = output.stdout.rsplit_once('\n').unwrap_or_default();
         (status.parse().unwrap_or(0), body.to_owned())
     }

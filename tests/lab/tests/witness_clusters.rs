@@ -7,7 +7,7 @@ use std::time::Duration;
 use membership_base::{Instant, NodeId};
 use membership_qdevice::client::{Client, Effect, Input, Settings};
 use membership_qdevice::wire::{Algorithm, RingId, TieBreaker, Tls};
-use tests_lab::{CLIENT, Lab, PATIENCE, systole};
+use tests_lab::{CLIENT, Lab, TIME_LIMIT, systole};
 
 const CLUSTERS: usize = 100;
 const BOTH: [NodeId; 2] = [NodeId(1), NodeId(2)];
@@ -97,7 +97,7 @@ fn a_hundred_clusters_share_a_witness_and_each_gives_one_half_the_vote() {
     let program = systole().to_str().unwrap().to_owned();
     lab.spawn(CLIENT, &[program, "witness".into(), "--tls=off".into()]).unwrap();
     let ask = |what: &str| lab.sh(CLIENT, &format!("corosync-qnetd-tool {what}"));
-    lab.wait_until(PATIENCE, "the witness is ready", || ask("-s").is_ok());
+    lab.wait_until(TIME_LIMIT, "the witness is ready", || ask("-s").is_ok());
 
     let begun = std::time::Instant::now();
     let now = || Instant(u64::try_from(begun.elapsed().as_nanos()).unwrap());
@@ -109,7 +109,7 @@ fn a_hundred_clusters_share_a_witness_and_each_gives_one_half_the_vote() {
         for cluster in &mut clusters {
             cluster.iter_mut().zip(members).for_each(|(node, all)| node.ring(now(), seq, all));
         }
-        lab.wait_until(PATIENCE, what, || {
+        lab.wait_until(TIME_LIMIT, what, || {
             let turn = || clusters.iter_mut().flatten().for_each(|node| node.turn(now()));
             network.run(turn).unwrap();
             clusters.iter().all(|[one, other]| [one.vote, other.vote] == votes)

@@ -1,6 +1,6 @@
 //! `systole witness` as the witness of clusters that run Debian's `corosync` with `corosync-qdevice`.
 
-use tests_lab::{CLIENT, Certificates, Lab, LabBuilder, PATIENCE, systole};
+use tests_lab::{CLIENT, Certificates, Lab, LabBuilder, TIME_LIMIT, systole};
 
 /// Each host has its own shared memory, where Corosync keeps files named by process id.
 const BOOT: &str = "mount -t tmpfs none /dev/shm && mkdir -p /run/corosync-qdevice
@@ -52,26 +52,26 @@ fn split_and_lose(name: &str, net: &str, [first, second]: [u32; 2]) {
     start_witness(&lab, "off");
     lab.power_on_nodes().unwrap();
     let both = || quorate(&lab, "node1") && quorate(&lab, "node2");
-    lab.wait_until(PATIENCE, "both nodes have the vote", || {
+    lab.wait_until(TIME_LIMIT, "both nodes have the vote", || {
         list(&lab).matches("Vote:\t\t\tACK").count() == 2
     });
-    lab.wait_until(PATIENCE, "both are quorate", both);
+    lab.wait_until(TIME_LIMIT, "both are quorate", both);
 
     let [winner, loser] = [first, second].map(|id| format!("node{id}"));
     lab.lose_one_way("node2", "node1").unwrap();
     lab.lose_one_way("node1", "node2").unwrap();
-    lab.wait_until(PATIENCE, "the second node has lost quorum", || !quorate(&lab, &loser));
-    lab.wait_until(PATIENCE, "the first one has it", || quorate(&lab, &winner));
+    lab.wait_until(TIME_LIMIT, "the second node has lost quorum", || !quorate(&lab, &loser));
+    lab.wait_until(TIME_LIMIT, "the first one has it", || quorate(&lab, &winner));
     lab.lose_nothing("node1").unwrap();
     lab.lose_nothing("node2").unwrap();
-    lab.wait_until(PATIENCE, "both are quorate", both);
+    lab.wait_until(TIME_LIMIT, "both are quorate", both);
 
     lab.power_off(&winner).unwrap();
-    lab.wait_until(PATIENCE, "the second node alone has the vote", || {
+    lab.wait_until(TIME_LIMIT, "the second node alone has the vote", || {
         let list = list(&lab);
         list.contains("Vote:\t\t\tACK") && !list.contains(&format!("Node ID {first}:"))
     });
-    lab.wait_until(PATIENCE, "it is quorate alone", || quorate(&lab, &loser));
+    lab.wait_until(TIME_LIMIT, "it is quorate alone", || quorate(&lab, &loser));
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn nodes_need_the_certificate_of_their_cluster() {
     certificates.install(&lab).unwrap();
     start_witness(&lab, "required");
     lab.power_on_nodes().unwrap();
-    lab.wait_until(PATIENCE, "both nodes are connected with their certificate", || {
+    lab.wait_until(TIME_LIMIT, "both nodes are connected with their certificate", || {
         list(&lab).matches("Yes (client certificate verified)").count() == 2
     });
     // The same certificate is not accepted for another cluster.
@@ -105,7 +105,7 @@ fn nodes_need_the_certificate_of_their_cluster() {
     lab.power_off("node2").unwrap();
     lab.power_on("node2").unwrap();
     let console = || std::fs::read(lab.directory("node2").unwrap().join("console.log")).unwrap();
-    lab.wait_until(PATIENCE, "node2 is refused", || {
+    lab.wait_until(TIME_LIMIT, "node2 is refused", || {
         String::from_utf8_lossy(&console()).contains("error code")
     });
     assert!(!list(&lab).contains("Cluster \"other\""));

@@ -228,7 +228,7 @@ impl Network {
             links: 1 + u8::from(seed % 3 == 2),
             encrypted: seed % 6 == 3,
             tolerated: if seed > resources::PLAYED && seed % 23 < 4 {
-                host::PATIENCE
+                host::TIME_LIMIT
             } else {
                 Duration::ZERO
             },
@@ -295,7 +295,7 @@ impl World {
         let mut network = Network::of(scenario.seed);
         let mut rules = votes::rules(&names, scenario.seed);
         if on_corosync {
-            network.tolerated = host::PATIENCE;
+            network.tolerated = host::TIME_LIMIT;
             // Lets half of the daemons have quorum without being a majority.
             rules.tie_breaker.take_if(|_| !scenario.seed.is_multiple_of(2));
         }
@@ -407,9 +407,9 @@ impl World {
                     self.input(host, input);
                 }
             }
-            What::Secrets { host, incarnation, errand } => {
+            What::Secrets { host, incarnation, job } => {
                 if self.alive(host, incarnation) {
-                    let inputs = errand.execute(&mut self.host(host).disk);
+                    let inputs = job.execute(&mut self.host(host).disk);
                     inputs.into_iter().for_each(|input| self.input(host, input));
                 }
             }
@@ -492,13 +492,13 @@ impl World {
     }
 
     /// The grace period before a missing node is fenced.
-    fn patience(&self) -> Duration {
-        if self.on_corosync { corosync::RESTART_TIME } else { host::PATIENCE }
+    fn grace_period(&self) -> Duration {
+        if self.on_corosync { corosync::RESTART_TIME } else { host::TIME_LIMIT }
     }
 
     fn boot(&mut self, id: NodeId) {
         let (now, names, rules) = (self.now, self.names.clone(), self.rules.clone());
-        let (network, patience) = (self.network, self.patience());
+        let (network, grace_period) = (self.network, self.grace_period());
         let watchdog = self.workload.has_watchdogs().then_some(watchdog::WITHIN);
         let has_disks = self.workload.has_disks();
         self.faults.dumps.remove(&id);
@@ -517,7 +517,7 @@ impl World {
         if host.disk.full || host.disk.hangs {
             return self.after(1000, 3000, What::Boot(id));
         }
-        host.boot(now, &names, &rules, network, (patience, watchdog));
+        host.boot(now, &names, &rules, network, (grace_period, watchdog));
         let continues = !host.started.is_empty() || !host.running.is_empty();
         if let Some(daemon) = host.daemon.as_mut().filter(|_| has_disks) {
             daemon.watcher = Some(disks::watcher(continues));

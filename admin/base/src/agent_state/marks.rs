@@ -78,7 +78,7 @@ impl Marking {
             Some(Ok(None)) | None => None,
         };
         if let Some(reason) = marked {
-            complain!(
+            errln!(
                 "warning: the change was made, but not marked as state of {}, so 'systole apply' may \
                  reset it: {reason}",
                 self.resource

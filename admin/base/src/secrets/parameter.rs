@@ -124,7 +124,7 @@ impl<'a> Parameter<'a> {
 /// If it cannot be read.
 pub fn read_value() -> Result<String, ToolError> {
     if std::io::stdin().is_terminal() && std::io::stderr().is_terminal() {
-        crate::print::complain(format_args!("Enter value: "));
+        crate::print::eprint(format_args!("Enter value: "));
     }
     let mut line = String::new();
     let failed =

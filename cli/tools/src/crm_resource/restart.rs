@@ -176,7 +176,7 @@ fn release_on_signal(release: Release) -> Result<(), ToolError> {
         if let Err(error) =
             admin_base::live::connect().and_then(|mut cib| cib.apply_all(steps, false))
         {
-            complain!("crm_resource: interrupted, and the resource may stay stopped: {error}");
+            errln!("crm_resource: interrupted, and the resource may stay stopped: {error}");
         }
         std::process::exit(128 + signal as i32);
     });

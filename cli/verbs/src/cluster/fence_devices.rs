@@ -158,7 +158,7 @@ pub(super) fn ask(
     own: &str,
     answers: &mut BTreeMap<String, String>,
 ) -> anyhow::Result<()> {
-    complain!("\nHow can the other nodes power off {node}?");
+    errln!("\nHow can the other nodes power off {node}?");
     keep_shared(answers);
     loop {
         let about = format!("Fence agent, such as fence_ipmilan; '{NONE}' to configure it later");
@@ -169,9 +169,7 @@ pub(super) fn ask(
         let parameters = match metadata(&agent).and_then(|text| needed(&text)) {
             Ok(parameters) => parameters,
             Err(error) => {
-                complain!(
-                    "{error:#}. 'systole resource agents stonith' lists the installed agents."
-                );
+                errln!("{error:#}. 'systole resource agents stonith' lists the installed agents.");
                 continue;
             }
         };
@@ -187,24 +185,24 @@ pub(super) fn ask(
         }
         let device = Device { nodes: vec![node.to_owned()], agent, parameters: given };
         if let Err(error) = ensure_distinct(&session.cib()?, slice::from_ref(&device)) {
-            complain!("{error:#}. Please correct that.");
+            errln!("{error:#}. Please correct that.");
             answers.remove("ip");
             continue;
         }
         match device.test_device(session) {
-            Ok(()) => complain!("The device responds."),
+            Ok(()) => errln!("The device responds."),
             // A node never fences itself, and often cannot reach its own BMC.
             Err(error) if node == own => {
-                complain!("From this node, {error:#}. The other nodes will test it.")
+                errln!("From this node, {error:#}. The other nodes will test it.")
             }
             Err(error) => {
-                complain!("{error:#}. Please correct that.");
+                errln!("{error:#}. Please correct that.");
                 continue;
             }
         }
         match create(session, &[device]) {
             Ok(()) => return Ok(()),
-            Err(error) => complain!("{error:#}"),
+            Err(error) => errln!("{error:#}"),
         }
     }
 }
@@ -245,7 +243,7 @@ fn question(
         Some(answer) => format!(" [{answer}]"),
         None => String::new(),
     };
-    admin_base::print::complain(format_args!("  {about}{shown}: "));
+    admin_base::print::eprint(format_args!("  {about}{shown}: "));
     let line = if secret { read_hidden()? } else { read_line()? };
     let answer = match line.trim() {
         "" => default.cloned().unwrap_or_default(),
@@ -271,7 +269,7 @@ fn read_hidden() -> anyhow::Result<String> {
     tcsetattr(stdin.as_fd(), SetArg::TCSANOW, &hidden)?;
     let line = read_line();
     tcsetattr(stdin.as_fd(), SetArg::TCSANOW, &before)?;
-    complain!("");
+    errln!("");
     line
 }
 

@@ -66,7 +66,7 @@ pub(super) fn join(verb: &Join, json: bool) -> anyhow::Result<()> {
 fn read_token(json: bool) -> anyhow::Result<String> {
     // Do not prompt in non-interactive JSON mode.
     if !json || std::io::stdin().is_terminal() {
-        complain!("Token:");
+        errln!("Token:");
     }
     let mut line = String::new();
     std::io::stdin().read_line(&mut line).context("cannot read the token")?;

@@ -168,7 +168,7 @@ fn remove(session: &mut Session, name: &str) -> anyhow::Result<()> {
     );
     if is_member(session, name)? {
         ensure_may_leave(session, Some(name))?;
-        tell!(session.json, "Stopping {name}: its resources move to other nodes or stop.");
+        progress!(session.json, "Stopping {name}: its resources move to other nodes or stop.");
         session.ask(Request::UpdateAttributes(vec![shutdown(name)]))?;
         let until = Instant::now() + STOP_TIME;
         while is_member(session, name)? {
@@ -185,7 +185,7 @@ fn remove(session: &mut Session, name: &str) -> anyhow::Result<()> {
     }
     reload(session, Some(text), false, "")?;
     remote::purge(session, name)?;
-    tell!(
+    progress!(
         session.json,
         "{name} is no longer part of the cluster. Run 'systole cluster disable' on it to prevent its \
          daemon from starting again."

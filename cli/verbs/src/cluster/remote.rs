@@ -123,7 +123,7 @@ pub(super) fn remove(session: &mut Session, name: &str) -> anyhow::Result<()> {
     }
     if session.is_live() {
         session.must_not_preview()?;
-        tell!(session.json, "Stopping the resources on {name}, or moving them to other nodes.");
+        progress!(session.json, "Stopping the resources on {name}, or moving them to other nodes.");
         set_meta(session, name, &["target-role=Stopped".to_owned()])?;
         let after = settle::settle(session, STOP_TIME, |_| ())?;
         let is_active =
@@ -159,7 +159,7 @@ pub(super) fn remove_guest(session: &mut Session, name: &str) -> anyhow::Result<
     set_meta(session, resource, &options.map(|option| format!("{option}=")).collect::<Vec<_>>())?;
     if session.is_live() {
         // Once the node's history is deleted, resources still running there would also be started elsewhere.
-        tell!(session.json, "Stopping the resources on {name}, or moving them to other nodes.");
+        progress!(session.json, "Stopping the resources on {name}, or moving them to other nodes.");
         let after = settle::settle(session, STOP_TIME, |_| ())?;
         let remains = view_of(after).resources.iter().any(|r| *r.def.id == *name);
         ensure!(

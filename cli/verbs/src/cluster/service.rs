@@ -53,7 +53,7 @@ pub(super) fn check_and_start(json: bool) -> anyhow::Result<()> {
     );
     for action in [Action::Enable, Action::Start] {
         service::control(action, json)?;
-        tell!(json, "{}", outcome(action).1);
+        progress!(json, "{}", outcome(action).1);
     }
     Ok(())
 }

@@ -161,11 +161,11 @@ fn write_files(verb: &Setup, text: &str, config: &Config, json: bool) -> anyhow:
             && pairs.all(|(known, node)| node.is(known))
     };
     if files::read(file).is_ok_and(|(_, known)| is_same(&known)) {
-        tell!(json, "{CONF} already exists: continuing with cluster {}.", verb.name);
+        progress!(json, "{CONF} already exists: continuing with cluster {}.", verb.name);
         let key = files::key_of(file, config);
         if !key.exists() {
             files::write_key(&key, &files::new_key()?)?;
-            tell!(json, "Generated the key {}.", key.display());
+            progress!(json, "Generated the key {}.", key.display());
         }
         return Ok(());
     }
@@ -180,7 +180,7 @@ fn write_files(verb: &Setup, text: &str, config: &Config, json: bool) -> anyhow:
         "{CONF} exists, so this node may belong to another cluster; use --force to replace it"
     );
     files::install(file, text, Some(&files::new_key()?), |text| note(json, text))?;
-    tell!(json, "Wrote {CONF} for {} nodes, and a new key.", verb.nodes.len());
+    progress!(json, "Wrote {CONF} for {} nodes, and a new key.", verb.nodes.len());
     Ok(())
 }
 
@@ -238,7 +238,7 @@ fn gather(session: &mut Session, verb: &Setup, config: &Config) -> anyhow::Resul
         if let Some((mut guest, host)) = invitation.wait(Instant::now() + POLL_INTERVAL) {
             let granted = join::admit(&host, config, &missing);
             match join::send_grant(&mut guest, granted) {
-                Ok(()) => tell!(json, "{} received its files.", host.name),
+                Ok(()) => progress!(json, "{} received its files.", host.name),
                 Err(error) => {
                     note(json, &format!("{} failed to join: {error:#}", host.name));
                 }
@@ -246,10 +246,10 @@ fn gather(session: &mut Session, verb: &Setup, config: &Config) -> anyhow::Resul
         }
         let now = absent(session)?;
         for name in missing.difference(&now) {
-            tell!(json, "{name} is online.");
+            progress!(json, "{name} is online.");
         }
         if now != missing && !now.is_empty() {
-            tell!(json, "Waiting for {}.", names(&now));
+            progress!(json, "Waiting for {}.", names(&now));
         }
         missing = now;
         ensure!(
@@ -277,7 +277,7 @@ fn log_in(hosts: Vec<String>, token: &str, force: bool, json: bool) {
     let quiet = if json { " --json" } else { "" };
     let command = format!("systole cluster join --start{force}{quiet}");
     for host in hosts {
-        tell!(json, "Logging in to {host}.");
+        progress!(json, "Logging in to {host}.");
         let out = if json { Stdio::null() } else { Stdio::inherit() };
         let mut ssh = Command::new("ssh");
         let ssh = ssh.args(["--", &host, &command]).stdin(Stdio::piped()).stdout(out).spawn();
@@ -294,7 +294,7 @@ fn log_in(hosts: Vec<String>, token: &str, force: bool, json: bool) {
             );
             match json {
                 true => note(json, &text),
-                false => complain!("{text}"),
+                false => errln!("{text}"),
             }
         }
     }
@@ -342,7 +342,7 @@ fn create_devices(session: &mut Session, given: &[Device], own: &str) -> anyhow:
     if !new.is_empty() {
         fence_devices::create(session, &new)?;
         let json = session.json;
-        new.iter().for_each(|new| tell!(json, "Configured the fence device {}.", new.id()));
+        new.iter().for_each(|new| progress!(json, "Configured the fence device {}.", new.id()));
     }
     // A script inherits the operator's terminal but does not answer prompts.
     if session.json || !std::io::stdin().is_terminal() {
@@ -378,7 +378,7 @@ fn test_devices(session: &mut Session) -> anyhow::Result<()> {
     if devices.is_empty() {
         return Ok(());
     }
-    tell!(
+    progress!(
         session.json,
         "\nEach node is testing the fence devices of the other nodes. This takes up to a minute."
     );
@@ -387,7 +387,7 @@ fn test_devices(session: &mut Session) -> anyhow::Result<()> {
         let all = session.readiness()?;
         for readiness in all.iter().filter(|readiness| is_decided(readiness)) {
             if told.insert(readiness.node.clone()) {
-                tell!(session.json, "{readiness}");
+                progress!(session.json, "{readiness}");
             }
         }
         if !all.is_empty() && told.len() == all.len() || Instant::now() > until {

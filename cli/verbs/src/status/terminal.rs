@@ -63,7 +63,7 @@ impl Drop for InFlightAction {
     fn drop(&mut self) {
         let left = self.0.take().filter(|(_, thread)| !thread.is_finished());
         if let Some((title, thread)) = left {
-            complain!("Waiting for the action to finish: {title}");
+            errln!("Waiting for the action to finish: {title}");
             let _ = thread.join();
         }
     }

@@ -18,9 +18,9 @@ impl Dc {
         &mut self,
         now: Instant,
         cluster: &Cluster,
-        brake: &mut FenceLimiter,
+        limiter: &mut FenceLimiter,
     ) {
-        for message in self.fences.brake(now, cluster, brake) {
+        for message in self.fences.apply_limit(now, cluster, limiter) {
             if let Message::Hold { to, remote, resource, reason } = &message {
                 let node = remote.as_deref().unwrap_or(cluster.name(*to));
                 let text = format!("{resource} is blocked on {node}: {reason}");

@@ -150,8 +150,8 @@ impl Controller {
         for name in names {
             let (id, resource) = (node.id.clone(), name.clone());
             updates.push(Update::ForgetHistory { node: id, resource });
-            let under_way = history.forget(&name);
-            updates.extend(under_way.map(|history| history.into_update(node.clone())));
+            let in_flight = history.forget(&name);
+            updates.extend(in_flight.map(|history| history.into_update(node.clone())));
             if tag.is_none() {
                 let input = crm_executor::Input::Refresh { resource: name.clone() };
                 self.effects.push_back(order(remote.clone(), input));

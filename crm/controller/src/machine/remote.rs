@@ -73,11 +73,11 @@ impl Controller {
         self.cluster.remotes.connection(node, member, change);
         match change {
             Connected::New => {
-                self.brake.returned(node, report.started_s);
+                self.limiter.returned(node, report.started_s);
                 self.effects.push_back(Effect::RemoteReturned { node: node.clone() });
             }
             Connected::Moved => {
-                self.brake.moved(node);
+                self.limiter.moved(node);
                 if member != self.local() {
                     self.disconnect(node);
                 }

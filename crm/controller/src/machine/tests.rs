@@ -30,10 +30,10 @@ struct Test {
 impl Test {
     /// The controller of node `local` of three, all of them members.
     fn new(local: u32) -> Test {
-        Test::with_patience(local, Duration::ZERO)
+        Test::with_grace_period(local, Duration::ZERO)
     }
 
-    fn with_patience(local: u32, patience: Duration) -> Test {
+    fn with_grace_period(local: u32, grace_period: Duration) -> Test {
         let controller = Controller::new(Setup {
             local: NodeId(local),
             nodes: (1..=3).map(|n| (NodeId(n), format!("n{n}"))).collect(),
@@ -41,7 +41,7 @@ impl Test {
             incarnation: Incarnation(u64::from(local)),
             wall_ms: 1_700_000_000_000,
             left_running: BTreeMap::new(),
-            patience,
+            grace_period,
             start_standby: None,
             watchdog: None,
         });
@@ -315,7 +315,7 @@ fn a_node_that_is_removed_from_the_configuration_is_removed_from_the_cib() {
     let nodes = |count: u32| (1..=count).map(|n| (NodeId(n), format!("n{n}"))).collect();
     let removed = Update::Removed("3".into());
     for (count, is_removed) in [(2, true), (3, false)] {
-        let configured = Input::Configured { nodes: nodes(count), patience: Duration::ZERO };
+        let configured = Input::Configured { nodes: nodes(count), grace_period: Duration::ZERO };
         let effects = test.handle(configured);
         assert_eq!(records(&effects, &removed), is_removed, "{effects:?}");
     }

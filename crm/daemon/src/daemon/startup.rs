@@ -93,7 +93,7 @@ impl Daemon {
             started,
             left_by: started_files.left_by(),
             encrypted: config.totem.encrypted,
-            patience: config.totem.patience,
+            grace_period: config.totem.grace_period,
             start_standby: environment::start_standby(&environment),
             // Twice the timeout, because a crash closes the device, which feeds it once more. With SBD disks,
             // the node is fenced through those and need not reset on quorum loss.

@@ -91,7 +91,7 @@ impl Translator {
                     votes: config.votes(),
                     expected_votes: config.expected_votes(),
                     votes_only,
-                    patience: config.totem.patience,
+                    grace_period: config.totem.grace_period,
                 }));
             }
             Event::Ready => sink(RingEvent::Ready),
@@ -140,5 +140,5 @@ fn describe(reason: Reason, names: &BTreeMap<NodeId, String>) -> String {
 /// Corosync reports a missing host only after a timeout, but a crashed daemon immediately. Gives that daemon
 /// a grace period to restart.
 pub(super) fn wait_for_restart(config: &mut Config) {
-    config.totem.patience = RESTART_TIME;
+    config.totem.grace_period = RESTART_TIME;
 }

@@ -19,7 +19,7 @@ fn resources(text: &str) -> Configuration {
 }
 
 /// Returns the first node's in-flight runs and their targets, without completing them.
-fn under_way(bench: &mut Bench) -> Vec<(RunId, String)> {
+fn in_flight(bench: &mut Bench) -> Vec<(RunId, String)> {
     let fencer = &mut bench.fencers[0];
     let mut runs = Vec::new();
     while let Some(effect) = fencer.poll_effect() {
@@ -140,14 +140,14 @@ fn action_limit_is_enforced_in_request_order() {
         let config = resources(&device("d", &format!("pcmk_host_list=n2,n3,n4{limit}")));
         let mut bench = Bench::new(&["n1"], &config);
         ["n4", "n3", "n2"].iter().for_each(|target| bench.request(target, "off"));
-        let mut runs: VecDeque<(RunId, String)> = under_way(&mut bench).into();
+        let mut runs: VecDeque<(RunId, String)> = in_flight(&mut bench).into();
         assert_eq!(runs.len(), at_once, "{limit}");
         let mut order = Vec::new();
         while let Some((run, target)) = runs.pop_front() {
             order.push(target);
             assert!(bench.fencers[0].poll_timeout().is_some(), "the run has a limit");
             bench.fencers[0].handle(at(0), Input::Finished { run, result: Ok(String::new()) });
-            runs.extend(under_way(&mut bench));
+            runs.extend(in_flight(&mut bench));
         }
         assert_eq!(order, ["n4", "n3", "n2"]);
     }
@@ -158,7 +158,7 @@ fn attempts_on_one_node_share_the_timeout() {
     let params = "pcmk_host_list=n3 pcmk_off_retries=5 pcmk_off_timeout=10";
     let mut bench = Bench::new(&["n1"], &resources(&device("d", params)));
     bench.request("n3", "off");
-    let [(run, _)] = under_way(&mut bench)[..] else { panic!("it begins") };
+    let [(run, _)] = in_flight(&mut bench)[..] else { panic!("it begins") };
     let fencer = &mut bench.fencers[0];
     let failed = || Err("busy".to_owned().into());
     fencer.handle(at(6000), Input::Finished { run, result: failed() });

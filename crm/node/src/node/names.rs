@@ -174,8 +174,8 @@ impl Node {
             return self.emergency_stop(now, &reason);
         }
         self.setup.nodes.clone_from(&nodes);
-        let patience = self.setup.patience;
-        let configured = crm_controller::Input::Configured { nodes, patience };
+        let grace_period = self.setup.grace_period;
+        let configured = crm_controller::Input::Configured { nodes, grace_period };
         self.controller.handle(now, configured);
     }
 }

@@ -140,7 +140,7 @@ impl Cluster {
             cluster: "test".into(),
             incarnation: membership_base::Incarnation(self.now + u64::from(n)),
             encrypted: self.encrypted,
-            patience: Duration::ZERO,
+            grace_period: Duration::ZERO,
             start_standby: None,
             watchdog: Some(Duration::from_secs(8)),
             wall_ms: 1_700_000_000_000,

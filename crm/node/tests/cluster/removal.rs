@@ -13,7 +13,7 @@ pub(super) fn remove_third(cluster: &mut Cluster) {
             unnamed: BTreeMap::new(),
             expected_votes: 2,
             votes_only: BTreeSet::new(),
-            patience: Duration::ZERO,
+            grace_period: Duration::ZERO,
         };
         cluster.input(NodeId(n), configured);
     }

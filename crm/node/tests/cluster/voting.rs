@@ -33,7 +33,7 @@ fn configure(cluster: &mut Cluster, nodes: &[u32], votes_only: &[u32]) {
             votes: names().keys().map(|id| (*id, 1)).collect(),
             expected_votes: 3,
             votes_only: cluster.votes_only.clone(),
-            patience: Duration::ZERO,
+            grace_period: Duration::ZERO,
         };
         cluster.input(NodeId(*n), configured);
     }

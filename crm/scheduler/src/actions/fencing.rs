@@ -125,7 +125,7 @@ impl Scheduled {
         let fencing = self.fence_op(node, Some(op), false, Some("guest is unclean"), false);
         self[fencing].set(ActionFlags::PSEUDO | ActionFlags::RUNNABLE);
         // The resource may be running on a node that has not been probed yet.
-        if self.config.under_way {
+        if self.config.production_mode {
             let flags = OrderFlags::ORDERED | OrderFlags::UNRUNNABLE_FIRST_BLOCKS;
             for probe in self.actions_of(launcher, None, task::MONITOR) {
                 self.order_actions(Some(probe), Some(fencing), flags);
@@ -184,7 +184,7 @@ impl Scheduled {
         let Some(target) = self[fencing].node else { return };
         // A guest is fenced by a stop or probe of its machine, which may need the connection to a remote host.
         let connects = self[rsc].is(RscFlags::REMOTE_CONNECTION) && self[rsc].launcher.is_none();
-        if self.config.under_way && connects && self.is_guest(target) {
+        if self.config.production_mode && connects && self.is_guest(target) {
             return;
         }
         for action in self[rsc].actions.clone().into_iter().rev() {

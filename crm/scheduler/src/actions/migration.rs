@@ -11,7 +11,7 @@ impl Scheduled {
         // In a running cluster, only cluster members track inbound migrations; remote nodes do not.
         let places = [current, r.assigned_node()];
         let remote = || places.into_iter().flatten().any(|node| self.is_remote_kind(node));
-        if self.config.under_way && !r.is(RscFlags::REMOTE_CONNECTION) && remote() {
+        if self.config.production_mode && !r.is(RscFlags::REMOTE_CONNECTION) && remote() {
             return false;
         }
         r.is(RscFlags::MIGRATABLE | RscFlags::MANAGED)

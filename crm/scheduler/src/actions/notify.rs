@@ -223,7 +223,7 @@ impl Scheduled {
                 continue;
             }
             let is_pending = (r.pending_action, r.pending_node) == (Some(a.task), Some(node));
-            let has_begun = !begins || (self.config.under_way && is_pending);
+            let has_begun = !begins || (self.config.production_mode && is_pending);
             n.is_new |= !has_begun && n.action == Some(a.task);
             match a.task {
                 task::START => n.start.push((rsc, Some(node))),
@@ -240,7 +240,7 @@ impl Scheduled {
     fn is_notify_pending(&self, action: ActionIx) -> bool {
         let a = &self[action];
         let (Some(rsc), Some(node)) = (a.rsc, a.node) else { return false };
-        self.config.under_way
+        self.config.production_mode
             && self[rsc].is(RscFlags::MANAGED)
             && self[rsc].untold.contains(&(node, a.task))
     }
@@ -405,7 +405,7 @@ impl Scheduled {
             if lost && stop.is_some_and(|s| self[s].is(ActionFlags::PSEUDO)) {
                 continue;
             }
-            if n.is_new || !self.config.under_way {
+            if n.is_new || !self.config.production_mode {
                 self.notify_action(rsc, node, n.pre, n.pre_done, n);
             }
             if name == task::DEMOTE || stop.is_none_or(|s| self[s].is(ActionFlags::OPTIONAL)) {

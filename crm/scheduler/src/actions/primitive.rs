@@ -100,7 +100,7 @@ impl Scheduled {
             let start = self.start_action(rsc, assigned, true);
             self[start].set(ActionFlags::ALWAYS_IN_GRAPH);
         }
-        if self.config.under_way && self[rsc].is(RscFlags::MANAGED) {
+        if self.config.production_mode && self[rsc].is(RscFlags::MANAGED) {
             self.consider_pending(rsc, current, &mut needs);
         }
         if needs.moving {
@@ -184,7 +184,7 @@ impl Scheduled {
             // Until the resource is stopped on the target, only the source's history records that it is
             // there. A stop replaces that record, and this plan may be aborted between the two stops.
             let runs = |node: Option<NodeIx>| node.is_some_and(|n| self[rsc].active.contains(&n));
-            if self.config.under_way && runs(source) && runs(target) {
+            if self.config.production_mode && runs(source) && runs(target) {
                 let first = self.stop_action(rsc, target, true);
                 let then = self.stop_action(rsc, source, true);
                 self.order_actions(Some(first), Some(then), OrderFlags::ORDERED);
@@ -261,7 +261,8 @@ impl Scheduled {
             && r.next_role > Role::Stopped
             && node.is_some()
             && r.assigned_node() == node
-            && !(self.config.under_way && node.is_some_and(|node| r.pending_stops.contains(&node)))
+            && !(self.config.production_mode
+                && node.is_some_and(|node| r.pending_stops.contains(&node)))
     }
 
     fn stop_everywhere(&mut self, rsc: RscIx, optional: bool) {

@@ -17,7 +17,7 @@ impl Scheduled {
                 // Nothing has been started there since it was fenced, and fencing it again would only
                 // interrupt its boot.
                 let n = &self[node];
-                let is_fenced = self.config.under_way && n.remote_fenced && !n.connected;
+                let is_fenced = self.config.production_mode && n.remote_fenced && !n.connected;
                 if self.is_failed_remote(node) && !is_fenced {
                     self.fence_node(node, "the connection is unrecoverable", false);
                 }
@@ -41,7 +41,7 @@ impl Scheduled {
             let mut hosts = self.node_order.iter().filter(|host| !self.is_remote_kind(**host));
             hosts.any(|host| self[*host].online && self.probe_is_due(machine, *host))
         };
-        let machine = self.node_launcher(node).filter(|_| self.config.under_way);
+        let machine = self.node_launcher(node).filter(|_| self.config.production_mode);
         machine.is_some_and(|machine| !self[machine].active.is_empty() || is_unprobed(machine))
     }
 
@@ -189,7 +189,8 @@ impl Scheduled {
         if let Some(guest) = self.node_launcher(node) {
             if self[guest].orig_role == Role::Stopped {
                 let host = self[guest].assigned_node();
-                if self.config.under_way || host.is_some_and(|h| !self[guest].is_known_on(h)) {
+                if self.config.production_mode || host.is_some_and(|h| !self[guest].is_known_on(h))
+                {
                     self.order_rscs(guest, task::MONITOR, top, task::START, OrderFlags::ORDERED);
                 }
                 return false;
@@ -213,7 +214,7 @@ impl Scheduled {
         self.order_action_then_key(probe, top, task::START, flags);
         self.order_action_then_key(probe, top, task::RELOAD_AGENT, OrderFlags::ORDERED);
         // Another instance may be promoted there. Promotions wait for starts, but there may be none.
-        let promotes = self.config.under_way && self[top].is(RscFlags::PROMOTABLE);
+        let promotes = self.config.production_mode && self[top].is(RscFlags::PROMOTABLE);
         if promotes && self.is_probed_at_once(rsc, node) {
             self.order_action_then_key(probe, top, task::PROMOTE, OrderFlags::ORDERED);
         }
@@ -232,7 +233,7 @@ impl Scheduled {
     fn guest_will_stop(&self, node: NodeIx, guest: RscIx) -> bool {
         let (n, g) = (&self[node], &self[guest]);
         // Resources inside the guest survive a live migration.
-        let live = self.config.under_way && g.is(RscFlags::MIGRATABLE);
+        let live = self.config.production_mode && g.is(RscFlags::MIGRATABLE);
         let moves = !live && g.assigned_node().is_some_and(|host| !g.active.contains(&host));
         n.remote_reset
             || n.unclean

@@ -177,7 +177,7 @@ impl Scheduled {
                 }
             }
             // The machine keeps running after its connection has stopped, and so may a resource in it.
-            task::MONITOR if self.config.under_way && self.is_disconnecting(node, remote) => {
+            task::MONITOR if self.config.production_mode && self.is_disconnecting(node, remote) => {
                 self.before_stop(action, remote, OrderFlags::UNRUNNABLE_FIRST_BLOCKS);
             }
             _ => self.start_before(remote, action, OrderFlags::empty()),

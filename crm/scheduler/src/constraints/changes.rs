@@ -113,7 +113,7 @@ impl Constrained {
         let kept = ["monitor", "start", "promote", "migrate_from"];
         // A restart that was aborted after the demotion must continue. Pacemaker promotes the resource again,
         // with parameters that it was not started with.
-        let demoted = self.config.under_way && interval == 0 && name == "demote";
+        let demoted = self.config.production_mode && interval == 0 && name == "demote";
         if interval > 0 && (self[rsc].is(RscFlags::MAINTENANCE) || self[node].maintenance) {
             let name = self.names.intern(name);
             self.schedule_cancel(rsc, call, name, interval, node);
@@ -271,7 +271,7 @@ impl Constrained {
             return;
         }
         // This history is the only record of the remote node and of its pending fencing.
-        let connects = self.config.under_way && self[rsc].is(RscFlags::REMOTE_CONNECTION);
+        let connects = self.config.production_mode && self[rsc].is(RscFlags::REMOTE_CONNECTION);
         let remote = self.find_node(&self[rsc].id).filter(|_| connects);
         if remote.is_some_and(|node| self[node].unclean && !self[node].running.is_empty()) {
             return;

@@ -329,7 +329,7 @@ impl Constrained {
         // An ordering may restart the promoted instance. Pacemaker's plan then lacks the promotion, and the monitor of
         // the promoted role fails.
         let mut again = OrderFlags::ORDERED;
-        again.set(OrderFlags::FIRST_IMPLIES_THEN, self.config.under_way);
+        again.set(OrderFlags::FIRST_IMPLIES_THEN, self.config.production_mode);
         let mut previous: Option<RscIx> = None;
         for instance in self[clone].children.clone() {
             self.order_rscs(instance, task::DEMOTE, instance, task::PROMOTE, again);

@@ -20,13 +20,13 @@ pub struct PlanFlags {
     ///   even if it stays unreachable.
     /// - No node is unfenced without quorum.
     /// - No instance is promoted until all connected nodes have been probed for a promoted instance.
-    pub under_way: bool,
+    pub production_mode: bool,
 }
 
 impl PlanFlags {
     /// Flags for plans that a running cluster executes.
     pub fn for_live_cluster() -> PlanFlags {
-        PlanFlags { under_way: true, ..PlanFlags::default() }
+        PlanFlags { production_mode: true, ..PlanFlags::default() }
     }
 }
 
@@ -62,8 +62,8 @@ pub(crate) struct Config {
     pub(crate) have_remote_nodes: bool,
     /// Whether secrets may have been removed from the CIB.
     pub(crate) sanitized: bool,
-    /// See [`crate::PlanFlags::under_way`].
-    pub(crate) under_way: bool,
+    /// See [`crate::PlanFlags::production_mode`].
+    pub(crate) production_mode: bool,
     /// Whether to record scores as notes.
     pub(crate) show_scores: bool,
     /// Whether to record capacities and utilization as notes.
@@ -113,7 +113,7 @@ pub(super) fn read_config(model: &Model, now: Time, flags: PlanFlags) -> Config 
         probe_resources: o.flag("enable-startup-probes"),
         have_remote_nodes: false,
         sanitized: flags.sanitized,
-        under_way: flags.under_way,
+        production_mode: flags.production_mode,
         show_scores: flags.show_scores,
         show_utilization: flags.show_utilization,
         no_quorum,

@@ -194,7 +194,7 @@ impl Status {
             op.is_probe() || matches!(op.operation(), Some("migrate_to" | "migrate_from"))
         };
         let is_unresolved = on_fail != OnFail::Ignore && self[rsc].orig_role > Role::Stopped;
-        if self.config.under_way && is_unresolved && last_failure.is_some_and(is_vague) {
+        if self.config.production_mode && is_unresolved && last_failure.is_some_and(is_vague) {
             self[rsc].set(RscFlags::UNCONFIRMED);
         }
         let sorted = ops.iter().map(|o| &entry.ops[o.op as usize]);
@@ -204,7 +204,7 @@ impl Status {
         // which no change of them would be applied.
         let is_recurring = |op: &HistoryOp| op.interval_ms > 0;
         let has_only_monitors = !entry.ops.is_empty() && entry.ops.iter().all(is_recurring);
-        if self.config.under_way && has_only_monitors && self[rsc].is_known_on(node) {
+        if self.config.production_mode && has_only_monitors && self[rsc].is_known_on(node) {
             self[rsc].probed.remove(node.at());
         }
         if let Some(role) = self.target_role(rsc) {
@@ -218,7 +218,7 @@ impl Status {
         }
         // After a failed migration and a stop on one of its nodes, it may still run on the other one.
         let r = &self[rsc];
-        if self.config.under_way && r.orig_role <= Role::Stopped && !r.active.is_empty() {
+        if self.config.production_mode && r.orig_role <= Role::Stopped && !r.active.is_empty() {
             self[rsc].orig_role = Role::Started;
             self[rsc].set(RscFlags::FAILED | RscFlags::STOP_IF_FAILED);
         }

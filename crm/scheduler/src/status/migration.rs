@@ -50,7 +50,7 @@ impl Status {
         self.ops_of(node, rsc).into_iter().filter(|other| *other != op).any(|other| {
             let other = self.op(other);
             let acts = match other.operation() {
-                Some("stop") => !self.config.under_way || other.status != Some(-1),
+                Some("stop") => !self.config.production_mode || other.status != Some(-1),
                 name => matches!(name, Some("start" | "migrate_to" | "migrate_from")),
             };
             acts && compare_ops(other, self.op(op)) > 0
@@ -134,7 +134,7 @@ impl Status {
     /// fence that node, and `freeze` would let it restart resources that it already runs.
     fn is_frozen(&self) -> bool {
         let frozen = !self.config.quorate && self.config.no_quorum == NoQuorumPolicy::Freeze;
-        self.config.under_way && frozen
+        self.config.production_mode && frozen
     }
 
     /// The resource may be on a node that was lost, so it has to be recovered.

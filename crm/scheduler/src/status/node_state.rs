@@ -237,7 +237,7 @@ impl Status {
     /// Whether a remote node was shutting down when its connection ended. Such a node is reconnected, because
     /// resources may still run there. (Pacemaker fences it.)
     fn was_leaving(&self, node: NodeIx) -> bool {
-        let asked = self.config.under_way && self.shutdown_requested(node);
+        let asked = self.config.production_mode && self.shutdown_requested(node);
         let Some(connection) = self[node].remote.filter(|_| asked) else { return false };
         let mut hosts = self[connection].active.iter();
         let works = !self[connection].is(RscFlags::FAILED)

@@ -157,7 +157,8 @@ impl Status {
     /// Whether a guest node's only problem is that its connection host was lost or has restarted. The next
     /// connection probes the guest. (Pacemaker restarts the resource that the guest runs in.)
     pub(crate) fn lacks_only_connection(&self, node: NodeIx) -> bool {
-        let known = self[node].remote.filter(|_| self.config.under_way && self[node].connected);
+        let known =
+            self[node].remote.filter(|_| self.config.production_mode && self[node].connected);
         let Some(connection) = known else { return false };
         let Some(launcher) = self[connection].launcher else { return false };
         let failed = |rsc: RscIx| self[rsc].is(RscFlags::FAILED);
@@ -236,7 +237,7 @@ impl Status {
     /// fenced from it, and its resources must not write concurrently with the current users.
     pub(crate) fn may_unfence(&self) -> bool {
         let c = &self.config;
-        !c.under_way || c.quorate || c.no_quorum == NoQuorumPolicy::Ignore
+        !c.production_mode || c.quorate || c.no_quorum == NoQuorumPolicy::Ignore
     }
 }
 

@@ -447,7 +447,7 @@ impl Status {
                 self[h.rsc].pending_stops.push(h.node);
                 // A refresh has erased the resource's start, and its stop must still precede the stops of its
                 // dependencies.
-                if self.config.under_way && self[h.rsc].orig_role == Role::Unknown {
+                if self.config.production_mode && self[h.rsc].orig_role == Role::Unknown {
                     self.set_active(h.rsc);
                 }
             }

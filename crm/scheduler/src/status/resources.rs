@@ -245,7 +245,7 @@ impl Status {
         let requires = self[rsc].meta.get("requires").map(str::to_ascii_lowercase);
         let connects = self[rsc].is(RscFlags::REMOTE_CONNECTION);
         // The former connection host may still start something on the remote node.
-        let fencing = (connects && self.config.under_way && self.config.fencing_enabled)
+        let fencing = (connects && self.config.production_mode && self.config.fencing_enabled)
             .then(|| "fencing".to_owned());
         self.unpack_requires(rsc, fencing.or(requires).as_deref());
         if self[rsc].is(RscFlags::REMOTE_CONNECTION) && !self[rsc].meta.has("container") {

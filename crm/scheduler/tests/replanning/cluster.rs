@@ -127,7 +127,7 @@ impl Cluster {
                 incarnation: Incarnation(1),
                 wall_ms,
                 left_running: BTreeMap::new(),
-                patience: Duration::ZERO,
+                grace_period: Duration::ZERO,
                 start_standby: None,
                 watchdog: None,
             };
@@ -309,14 +309,15 @@ impl Cluster {
     fn end(&mut self, at: usize) {
         self.now = self.now + Duration::from_millis(200);
         // An executor runs the operations of a resource one after the other.
-        let lane = |what: &InFlight| match what {
+        let queue = |what: &InFlight| match what {
             InFlight::Operation { member, remote, operation } => {
                 Some((*member, remote.clone(), operation.resource.clone()))
             }
             _ => None,
         };
-        let wanted = lane(&self.in_flight[at]);
-        let first = self.in_flight.iter().position(|what| wanted.is_some() && lane(what) == wanted);
+        let wanted = queue(&self.in_flight[at]);
+        let first =
+            self.in_flight.iter().position(|what| wanted.is_some() && queue(what) == wanted);
         match self.in_flight.remove(first.unwrap_or(at)) {
             InFlight::Plan(plan, transition) => {
                 self.offered = Some(transition.clone());

@@ -315,11 +315,11 @@ impl Peer {
         self.interval = interval;
     }
 
-    /// Marks the peer as suspect; it is declared lost after `patience` unless it responds.
-    pub(crate) fn suspect(&mut self, now: Instant, patience: Duration) {
+    /// Marks the peer as suspect; it is declared lost after `time_limit` unless it responds.
+    pub(crate) fn suspect(&mut self, now: Instant, time_limit: Duration) {
         self.liveness = Liveness::Suspect;
         self.since = now;
-        self.lost_at = now + patience;
+        self.lost_at = now + time_limit;
         self.told = false;
     }
 

@@ -24,7 +24,7 @@ pub(super) fn tolerated(
     // An explicit `heartbeat_confirm` also applies with process groups.
     let wanted = match config.totem.heartbeat_confirm {
         Some(_) => Duration::ZERO,
-        None => config.totem.patience,
+        None => config.totem.grace_period,
     };
     // The witness may reassign its vote half a heartbeat after it expires locally. The ring must have
     // notified all members by then.

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::path::Path;
 
-use tests_lab::{Guests, PATIENCE, UNPACKED, commands, section, without_packages};
+use tests_lab::{Guests, TIME_LIMIT, UNPACKED, commands, section, without_packages};
 
 use super::{Hosts, Service, Site, lab, live};
 
@@ -29,7 +29,7 @@ fn with_a_file_system() {
     }
     guests.cluster.power_on_nodes().unwrap();
     guests.wait_complete();
-    let site = Site { hosts: Hosts::Guests(guests), timeout: 5 * PATIENCE }.with_fencing();
+    let site = Site { hosts: Hosts::Guests(guests), timeout: 5 * TIME_LIMIT }.with_fencing();
     let on_both = |script: &str| ["node1", "node2"].map(|node| site.must(node, script));
     on_both(&block("1. Prepare both nodes", 0));
     site.must("node1", &block("2. Create the file system", 0));

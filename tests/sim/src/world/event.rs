@@ -7,7 +7,7 @@ use crm_node::{AlertCallId, Exit, Input, Query, SecretJob};
 use membership_base::{Instant, NodeId};
 
 use super::fault::Fault;
-use super::{far, witness};
+use super::{remote_host, witness};
 
 /// An event without its time.
 pub(super) enum What {
@@ -31,7 +31,7 @@ pub(super) enum What {
     Secrets {
         host: NodeId,
         incarnation: u64,
-        errand: SecretJob,
+        job: SecretJob,
     },
     /// A client's query is due to be answered.
     Asked {

@@ -121,7 +121,7 @@ impl World {
     /// Checks a fence that a DC has ordered. A node that only went missing gets a grace period, unless it
     /// lost power at about that time. With failing agents, a node may also be fenced because of a failed
     /// stop.
-    pub(super) fn check_patience(&mut self, by: NodeId, target: NodeId) {
+    pub(super) fn check_grace_period(&mut self, by: NodeId, target: NodeId) {
         let Some(host) = self.hosts.get(&target) else { return };
         let bad = self.faults.agents_fail_per_mille + self.faults.agents_hang_per_mille > 0;
         let daemon = self.hosts[&by].daemon.as_ref().filter(|_| host.daemon.is_some() && !bad);
@@ -135,9 +135,9 @@ impl World {
         // A node without a configured name counts as absent until it has announced its name, and absences
         // accumulate.
         let nameless = if self.network.unnamed { TELLS_NAME } else { Duration::ZERO };
-        self.checker.require(waited + nameless >= self.patience(), || {
+        self.checker.require(waited + nameless >= self.grace_period(), || {
             format!(
-                "patience: node {by} has node {target} fenced {} ms after it went missing, and it \
+                "invariant 8: node {by} has node {target} fenced {} ms after it went missing, and it \
                  is up",
                 waited.as_millis()
             )

@@ -20,7 +20,7 @@ use super::{Network, Run, WALL_MS};
 use crate::disk::Disk;
 
 /// The grace period before a missing node is fenced.
-pub(crate) const PATIENCE: Duration = Duration::from_millis(3650);
+pub(crate) const TIME_LIMIT: Duration = Duration::from_millis(3650);
 
 /// The nodes that a daemon has seen leave, and when. Recently joined nodes are excluded, because the absences
 /// of a flapping node accumulate, including those that only other nodes saw.
@@ -39,7 +39,7 @@ impl Absences {
             }
         }
         for node in before.iter().filter(|node| !members.contains(node)) {
-            if self.joined.get(node).is_none_or(|at| now.since(*at) >= PATIENCE) {
+            if self.joined.get(node).is_none_or(|at| now.since(*at) >= TIME_LIMIT) {
                 self.missing.insert(*node, now);
             }
         }
@@ -199,7 +199,7 @@ impl Host {
         nodes: &BTreeMap<NodeId, String>,
         rules: &Rules,
         network: Network,
-        (patience, watchdog): (Duration, Option<Duration>),
+        (grace_period, watchdog): (Duration, Option<Duration>),
     ) {
         let incarnation = self.next_incarnation(now);
         let cib = self.disk.load().expect("what was written in order can be read");
@@ -220,7 +220,7 @@ impl Host {
             incarnation,
             // Most runs disable encryption to save time.
             encrypted: true,
-            patience,
+            grace_period,
             // In these runs, nodes also always start online, regardless of the CIB.
             start_standby: network.unnamed.then_some(false),
             watchdog,

@@ -110,9 +110,9 @@ impl World {
             Step::Called(outages, call) => {
                 if self.far.outages == outages && !self.far.down {
                     let resource = call.operation.resource.clone();
-                    let lane = self.far.calls.entry(resource.clone()).or_default();
-                    lane.push_back(call);
-                    if lane.len() == 1 {
+                    let queue = self.far.calls.entry(resource.clone()).or_default();
+                    queue.push_back(call);
+                    if queue.len() == 1 {
                         self.begin_call(&resource);
                     }
                 }
@@ -254,8 +254,8 @@ impl World {
     }
 
     fn end_call(&mut self, resource: &str, fails: bool) {
-        let Some(lane) = self.far.calls.get_mut(resource) else { return };
-        let Some(call) = lane.pop_front() else { return };
+        let Some(queue) = self.far.calls.get_mut(resource) else { return };
+        let Some(call) = queue.pop_front() else { return };
         let Operation { action, params, .. } = &call.operation;
         let at = params.iter().find(|p| p.0 == "at").map_or("", |p| &p.1).to_owned();
         let is_there = self.checker.is_active(resource, FAR_ID);

@@ -25,7 +25,7 @@ use membership_base::{Instant, NodeId};
 use membership_quorum::TieBreaker;
 
 use super::fault::{Fault, duration};
-use super::host::PATIENCE;
+use super::host::TIME_LIMIT;
 use super::randomness::Luck;
 use super::remote_host::{FAR, FAR_ID};
 use super::resources::{self, Workload};
@@ -243,7 +243,7 @@ impl World {
         }
         world.checker = Checker::new(world.rules.clone());
         let links = find("links").first().map_or(1, |n| n[0].parse().expect("a number of links"));
-        let tolerated = if world.on_corosync { PATIENCE } else { ms(0) };
+        let tolerated = if world.on_corosync { TIME_LIMIT } else { ms(0) };
         world.network = Network { links, encrypted: false, unnamed: false, tolerated };
         world.calm = true;
         world.boot_takes = ms(1000);

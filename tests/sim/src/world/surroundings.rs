@@ -200,9 +200,9 @@ impl Driver for Surroundings<'_> {
         self.world.call_alert_agent(self.id, self.incarnation, id, &call);
     }
 
-    fn secrets(&mut self, errand: SecretJob) -> Result<(), String> {
+    fn secrets(&mut self, job: SecretJob) -> Result<(), String> {
         let (at, host, incarnation) = (self.disk_is_done(), self.id, self.incarnation);
-        self.world.schedule(at, What::Secrets { host, incarnation, errand });
+        self.world.schedule(at, What::Secrets { host, incarnation, job });
         Ok(())
     }
 
@@ -268,7 +268,7 @@ impl Driver for Surroundings<'_> {
             self.world.names.iter().find(|(_, known)| **known == name).map(|(node, _)| *node)
         });
         if let Some(target) = target {
-            self.world.check_patience(id, target);
+            self.world.check_grace_period(id, target);
         }
         self.world.trace(|| format!("{id} {level:?}: {text}"));
     }

@@ -50,7 +50,7 @@ fn planning_waits_for_the_grace_period_of_a_missing_node() {
     };
     let plans = |effects: &[Effect]| effects.iter().any(|e| matches!(e, Effect::Schedule { .. }));
     let missing = || {
-        let mut test = Test::with_patience(1, Duration::from_secs(3));
+        let mut test = Test::with_grace_period(1, Duration::from_secs(3));
         test.seen = (1..=3).map(|n| Seen { node: NodeId(n), down: false }).collect();
         test.plan(&[]);
         let effects = test.view(&[(1, 1), (2, 2)]);

@@ -16,7 +16,7 @@ fn stories(test: &mut Test, effects: Vec<Effect>) -> Vec<String> {
 
 #[test]
 fn dc_broadcasts_the_timeline_of_each_outage() {
-    let mut test = Test::with_patience(1, Duration::from_secs(3));
+    let mut test = Test::with_grace_period(1, Duration::from_secs(3));
     test.seen = vec![Seen { node: NodeId(3), down: false }];
     let effects = test.view(&[(1, 1), (2, 2)]);
     assert_eq!(stories(&mut test, effects), ["n3 went missing; it has not rejoined yet"]);

@@ -20,7 +20,7 @@ impl Pair {
     /// Runs until the client emits an event. Like OpenBMC and pyghmi, the BMC picks a new random number for
     /// each RAKP message 1, and like pyghmi it only remembers the last Open Session.
     fn run_with(&mut self, meddle: Meddle<'_>) -> Event {
-        let mut under_way: BTreeMap<(Duration, usize), Vec<u8>> = BTreeMap::new();
+        let mut in_flight: BTreeMap<(Duration, usize), Vec<u8>> = BTreeMap::new();
         loop {
             while let Some(request) = self.client.poll_transmit() {
                 self.sent += 1;
@@ -29,14 +29,14 @@ impl Pair {
                     self.bmc.handle_datagram(self.now, PEER.into(), &request, &mut self.power);
                 let Some(mut answer) = answer else { continue };
                 if let Some(delay) = meddle(&self.bmc, &mut answer) {
-                    under_way.insert((self.now + delay, self.sent), answer);
+                    in_flight.insert((self.now + delay, self.sent), answer);
                 }
             }
             if let Some(event) = self.client.poll_event() {
                 return event;
             }
             let due = self.client.poll_timeout().expect("something is always pending");
-            match under_way.first_entry().filter(|first| first.key().0 < due) {
+            match in_flight.first_entry().filter(|first| first.key().0 < due) {
                 Some(first) => {
                     self.now = first.key().0;
                     self.client.handle_datagram(self.now, &first.remove());

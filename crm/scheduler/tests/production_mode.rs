@@ -58,7 +58,7 @@ fn cib(resources: &str, constraints: &str, nodes: &str, states: &str) -> String 
 
 fn plan_for(text: &str) -> Vec<(String, String, Vec<String>)> {
     let doc = Doc::parse(text).unwrap().into();
-    let flags = PlanFlags { under_way: true, ..PlanFlags::default() };
+    let flags = PlanFlags { production_mode: true, ..PlanFlags::default() };
     let transition = schedule(&doc, Time::from_epoch(1_700_000_000), flags, 1).transition;
     let name = |id: &u32| {
         let synapse = transition.synapses.iter().find(|s| s.action.id == *id).unwrap();
