@@ -2,7 +2,6 @@
 
 use std::io::{self, Read, Write};
 use std::os::fd::AsFd;
-use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
@@ -58,17 +57,14 @@ impl<R: Read + AsFd> Stream<R> {
     }
 }
 
-/// Runs `command` with `input`, and kills its process group after `timeout`. Without a timeout, it stays in
-/// this process group, so that the user can interrupt it. Does not wait for EOF, because a daemon started by
-/// the program may keep the pipes open.
+/// Runs `command` with `input`, and kills it after `timeout`, with its process group if the caller gave it
+/// one. Otherwise the user can interrupt it, and it can prompt on the terminal. Does not wait for EOF, because
+/// a daemon started by the program may keep the pipes open.
 pub fn run(
     command: &mut Command,
     input: &str,
     timeout: Option<Duration>,
 ) -> io::Result<ChildOutput> {
-    if timeout.is_some() {
-        command.process_group(0);
-    }
     command.stdin(if input.is_empty() { Stdio::null() } else { Stdio::piped() });
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
     if let Some(mut stdin) = child.stdin.take() {
@@ -86,7 +82,8 @@ pub fn run(
             break status;
         }
         if timeout.is_some_and(|timeout| since.elapsed() >= timeout) {
-            killpg(Pid::from_raw(child.id().cast_signed()), Signal::SIGKILL)?;
+            let group = Pid::from_raw(child.id().cast_signed());
+            killpg(group, Signal::SIGKILL).or_else(|_| child.kill())?;
             // A process in uninterruptible sleep must not block the caller.
             std::thread::spawn(move || child.wait());
             break None;
@@ -106,7 +103,13 @@ mod tests {
 
     #[test]
     fn a_program_is_killed_after_its_timeout() {
-        assert_eq!(shell("sleep 600", Duration::from_millis(10)).status, None);
+        assert_eq!(shell("exec sleep 600", Duration::from_millis(10)).status, None);
+    }
+
+    #[test]
+    fn a_program_stays_in_the_callers_process_group() {
+        let ended = shell("cut -d' ' -f5 /proc/self/stat", Duration::from_secs(600));
+        assert_eq!(ended.stdout.trim(), nix::unistd::getpgrp().to_string());
     }
 
     #[test]

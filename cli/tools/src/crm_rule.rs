@@ -148,7 +148,10 @@ fn check_range(date: Node<'_>, now: Date) -> Verdict {
     let read = |name| date.attr(name).and_then(Date::parse);
     let (start, mut end) = (read("start"), read("end"));
     if let (Some(start), None, Some(duration)) = (start, end, date.child("duration")) {
-        end = cib_model::IsoDuration::of_element(duration).map(|sum| start.plus(Duration(sum), 1));
+        let Some(sum) = cib_model::IsoDuration::of_element(duration) else {
+            return Verdict::Unknown(exit::DATAERR, "Error parsing rule");
+        };
+        end = Some(start.plus(Duration(sum), 1));
     }
     let now = now.epoch();
     let (before, after) = match date.attr("operation").unwrap_or("in_range") {

@@ -53,8 +53,11 @@ impl Time {
             let days = read_day(date, syntax).map_err(|reason| invalid_date(text, &reason))?;
             (days, if rest.starts_with([' ', 'T']) { rest } else { "" })
         };
-        let clock = rest.trim_start_matches(['T', ' ']).trim_start();
-        if clock.is_empty() || clock.starts_with('/') {
+        let clock = match syntax {
+            Syntax::Cib => rest.strip_prefix(['T', ' ']).unwrap_or(rest).trim_start(),
+            Syntax::Argument => rest.trim_start_matches(['T', ' ']).trim_start(),
+        };
+        if clock.is_empty() || (syntax == Syntax::Argument && clock.starts_with('/')) {
             return Ok(Time::from_epoch(days * 86_400));
         }
         let (second, offset, rest) = read_clock(clock)?;
@@ -143,6 +146,11 @@ fn read_hms(text: &str) -> Result<(i32, &str), IsoError> {
         false => (0..end.max(1)).step_by(2).map(|at| digits(clock.get(at..at + 2)?)).collect(),
     };
     let values = [0, 1, 2].map(|at| parts.get(at).map_or(0, |part| part.unwrap_or(-1)));
+    if parts.iter().skip(3).any(Option::is_none) {
+        let text =
+            format!("{text} is not a valid ISO 8601 time specification: it has trailing text");
+        return Err(IsoError { function: "parse_hms", text });
+    }
     let last_hour = if values == [24, 0, 0] { 24 } else { 23 };
     let limits = [(last_hour, "hour"), (59, "minute"), (59, "second")];
     for (value, (last, unit)) in values.into_iter().zip(limits) {
@@ -278,6 +286,14 @@ mod tests {
             assert_eq!(both(text).map(|time| time.is_some()), [true, false], "{text}");
         }
         assert_eq!(both("2024-01-01 12:00/P1M").map(|time| time.is_some()), [false, true]);
+    }
+
+    #[test]
+    fn malformed_clocks_in_the_cib_are_rejected() {
+        for clock in [" T12:00:00", " /x", " 12:00:00:", " 1200001"] {
+            let text = format!("2024-01-01{clock}");
+            assert!(Time::read(&text, None, Syntax::Cib).is_err(), "{text}");
+        }
     }
 
     #[test]

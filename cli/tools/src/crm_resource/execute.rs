@@ -1,5 +1,6 @@
 //! Runs an agent on this machine, without the cluster: `--validate` and `--force-*`.
 
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -191,6 +192,7 @@ impl Call {
             ToolError::new(exit::UNIMPLEMENTED, text)
         })?;
         agent
+            .process_group(0)
             .env("HA_debug", if out.verbose > 0 { "1" } else { "0" })
             .env("LC_ALL", "C")
             .envs(self.check_level.map(|level| ("OCF_CHECK_LEVEL", level.to_string())))
