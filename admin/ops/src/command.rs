@@ -162,6 +162,23 @@ impl Command {
         )
     }
 
+    /// Whether the command is only a change of the configuration, which [`Command::operation`] describes.
+    pub fn is_edit(&self) -> bool {
+        use {NodeAction as N, ResourceAction as R};
+        match self {
+            Command::Resource(_, action) => match action {
+                R::Enable | R::Disable | R::Manage | R::Unmanage => true,
+                R::Move { .. } | R::Ban { .. } | R::Clear => true,
+                R::Restart | R::CleanUp { .. } => false,
+            },
+            Command::Node(_, action) => match action {
+                N::Standby | N::Unstandby | N::Maintenance | N::Unmaintenance => true,
+                N::Fence | N::ConfirmFenced { .. } => false,
+            },
+            Command::CleanUpNode(_) => false,
+        }
+    }
+
     /// The command's change of the configuration. For a restart, this is a change with the effects of its stop.
     ///
     /// # Errors

@@ -386,8 +386,9 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
             let max_wait = Duration::from_secs(timeout);
             // A restart is complete only when the resources are running again.
             session.wait_for_effects(max_wait)?;
-            let consent = session.consent(max_wait);
-            ids.iter().try_for_each(|id| resource::restart(session, id, max_wait, consent))
+            ids.into_iter().try_for_each(|id| {
+                session.command_within(&Command::Resource(id, ResourceAction::Restart), max_wait)
+            })
         }
         Verb::Hold { id, period, reason } => {
             let end = placement::after(&period)?;

@@ -157,8 +157,20 @@ impl Session {
         Ok(())
     }
 
-    /// Makes a command's change of the configuration.
     pub(crate) fn command(&mut self, command: &Command) -> anyhow::Result<()> {
+        self.command_within(command, self.wait.unwrap_or_default())
+    }
+
+    /// Executes a command. One that is not only a change of the configuration waits up to `max_wait`.
+    pub(crate) fn command_within(
+        &mut self,
+        command: &Command,
+        max_wait: Duration,
+    ) -> anyhow::Result<()> {
+        if !command.is_edit() {
+            let transaction = Transaction::new(self.consent(max_wait));
+            return command.execute(&mut self.cluster, &transaction, max_wait).map(drop);
+        }
         let info = self.info()?;
         self.change_as(&|cib| command.operation(cib, &info))
     }
