@@ -1,7 +1,7 @@
-//! Panic handling. A panic in the policy engine fails that plan, and one while reading the kernel's network
-//! events loses some events. Any other panic aborts the daemon.
+//! Panic handling. A panic in the scheduler fails that plan. One in a background check, such as reading the
+//! kernel's network events, loses that check. Any other panic aborts the daemon.
 //!
-//! The policy engine is a pure function, so a panic leaves no inconsistent state; and if it aborted the
+//! The scheduler is a pure function, so a panic leaves no inconsistent state; and if it aborted the
 //! daemon, the next DC would panic on the same input. Any other panic may have interrupted a change, so it is
 //! treated as a crash.
 

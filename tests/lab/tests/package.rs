@@ -308,7 +308,7 @@ fn the_rpm_does_not_disturb_a_running_node_until_it_is_removed() {
 #[test]
 fn one_package_replaces_only_pacemaker() {
     let unit = std::fs::read_to_string("/lib/systemd/system/corosync.service").unwrap();
-    // The hosts have none of the machine's units.
+    // Simulated hosts lack the test machine's systemd units.
     let unit = unit.replace("Requires=network-online.target\n", "").replace("PrivateTmp=yes\n", "");
     let lab = Lab::builder("on-corosync", 1).packages().unit("corosync.service", &unit);
     let cluster = boot(lab.build().expect("a lab (root, systemd, dbus)"));
