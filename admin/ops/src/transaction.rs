@@ -36,6 +36,8 @@ pub struct Transaction {
     pub version: Option<String>,
     /// Whether the daemon must check that version too, even without a hold or limit.
     pub is_strict: bool,
+    /// Whether holds and limits are ignored for a change of the status only, such as a revoked ticket.
+    pub exempts_status: bool,
     /// Make all checks, but do not write.
     pub dry_run: bool,
     /// Whether ACLs apply to the user whom this process impersonates. A partial CIB yields no plan, so effects
@@ -69,8 +71,15 @@ pub fn read_with_version(cluster: &mut Cluster) -> anyhow::Result<Doc> {
 
 impl Transaction {
     pub fn new(policy: DisruptionPolicy) -> Transaction {
-        let (is_strict, dry_run, is_restricted) = (false, false, false);
-        Transaction { policy, version: None, is_strict, dry_run, is_restricted, agents: &Installed }
+        Transaction {
+            policy,
+            version: None,
+            is_strict: false,
+            exempts_status: false,
+            dry_run: false,
+            is_restricted: false,
+            agents: &Installed,
+        }
     }
 
     /// Reads the CIB.
@@ -129,9 +138,10 @@ impl Transaction {
             // If the change is invalid, the daemon reports the error.
             let next = after(&cib, &operation);
             let is_exempt = match &next {
-                // Status changes, such as a revoked ticket, record facts and are never blocked.
                 Ok(next) => {
-                    Version::of(next) != Version::of(&cib) && version(next) == version(&cib)
+                    self.exempts_status
+                        && Version::of(next) != Version::of(&cib)
+                        && version(next) == version(&cib)
                 }
                 // The operation names an old version itself, so no retry can help.
                 Err(error) => error.kind == cib_store::ErrorKind::OldData,

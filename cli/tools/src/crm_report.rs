@@ -46,7 +46,11 @@ pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
         from: given.get("from"),
         to: given.get("to"),
         nodes,
-        destination: given.get("dest").or(given.rest.first().map(String::as_str)),
+        destination: given.get("dest").or(given
+            .rest
+            .first()
+            .map(String::as_str)
+            .filter(|name| *name != "-")),
         as_directory: given.has("as-directory"),
         logs: given.all("logfile"),
         secret_names: given.all("sanitize").into_iter().flat_map(str::split_whitespace).collect(),

@@ -91,12 +91,16 @@ impl Writer {
         let Writer { caller: Caller { daemon, name }, dry_run, version } = self;
         let is_restricted = !daemon.has_full_access(&name).await?;
         let changed = daemon.run(&name, move |cluster| {
-            let (policy, is_strict, agents) =
-                (DisruptionPolicy::NOW, version.is_some(), &Unprivileged);
-            work(
-                cluster,
-                &Transaction { policy, version, is_strict, dry_run, is_restricted, agents },
-            )
+            let transaction = Transaction {
+                policy: DisruptionPolicy::NOW,
+                is_strict: version.is_some(),
+                version,
+                exempts_status: true,
+                dry_run,
+                is_restricted,
+                agents: &Unprivileged,
+            };
+            work(cluster, &transaction)
         });
         changed.await.map(Written)
     }

@@ -76,8 +76,9 @@ impl From<anyhow::Error> for Problem {
             }
             Some(ErrorKind::Outdated) => problem(StatusCode::PRECONDITION_FAILED)
                 .remedy("read the configuration again, and retry with the new version"),
-            Some(ErrorKind::Unavailable | ErrorKind::Contended) => {
-                problem(StatusCode::SERVICE_UNAVAILABLE)
+            Some(ErrorKind::Unavailable) => problem(StatusCode::SERVICE_UNAVAILABLE),
+            Some(ErrorKind::Contended) => {
+                problem(StatusCode::SERVICE_UNAVAILABLE).remedy("try again later")
             }
             Some(ErrorKind::Timeout) => problem(StatusCode::GATEWAY_TIMEOUT),
             Some(ErrorKind::Incompatible) => problem(StatusCode::BAD_GATEWAY),

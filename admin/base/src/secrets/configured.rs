@@ -28,9 +28,14 @@ impl<'a> Configured<'a> {
         let (doc, now) = (Arc::new(cib), Date::now().time());
         let model = Arc::new(Model::from_doc(&doc, now));
         let view = overview(model.clone(), now);
-        let resource = find_resource(&view, resource).ok_or_else(|| {
+        let found = find_resource(&view, resource).ok_or_else(|| {
             ToolError::new(exit::NOSUCH, format!("Resource '{resource}' not found"))
         })?;
+        // Rules can give each instance of a clone its own value, so a plain name means the local instance.
+        let local = crate::nvattrs::local_node();
+        let is_local = |node: &usize| view.nodes[*node].name.eq_ignore_ascii_case(&local);
+        let is_meant = |rsc: &RscView| *rsc.def.id == *resource && rsc.nodes.iter().any(is_local);
+        let resource = view.resources.iter().position(is_meant).unwrap_or(found);
         Ok(Configured { doc, model, view, resource, name })
     }
 
