@@ -24,8 +24,10 @@ pub(super) enum Change {
     Unmaintenance(Str),
     /// A cluster option is set.
     Option { name: &'static str, value: &'static str },
-    /// A ticket is granted to this site.
-    Grant(Str),
+    /// A granted ticket leaves standby.
+    Activate(Str),
+    /// A ticket is granted to this site, and activated if it is in standby.
+    Grant { ticket: Str, is_standby: bool },
     /// A node that is down comes back.
     NodeUp(Str),
     /// An operator confirms that a lost node is down.
@@ -53,7 +55,8 @@ impl Change {
             Change::Unstandby(node) => format!("take {node} out of standby"),
             Change::Unmaintenance(node) => format!("take {node} out of maintenance"),
             Change::Option { name, value } => format!("set the option {name} to {value}"),
-            Change::Grant(ticket) => format!("grant the ticket {ticket} to this site"),
+            Change::Activate(ticket) => format!("take the ticket {ticket} out of standby"),
+            Change::Grant { ticket, .. } => format!("grant the ticket {ticket} to this site"),
             Change::NodeUp(node) => format!("bring {node} back online"),
             Change::ConfirmDown(node) => {
                 format!("verify that {node} is powered off, and confirm it")
@@ -77,7 +80,11 @@ impl Change {
             Change::Unstandby(node) => format!("systole node unstandby {node}"),
             Change::Unmaintenance(node) => format!("systole node unmaintenance {node}"),
             Change::Option { name, value } => format!("systole property set {name}={value}"),
-            Change::Grant(ticket) => format!("crm_ticket --ticket {ticket} --grant --force"),
+            Change::Activate(ticket) => format!("systole ticket activate {ticket}"),
+            Change::Grant { ticket, is_standby } => {
+                let activate = if *is_standby { " --activate" } else { "" };
+                format!("crm_ticket --ticket {ticket} --grant{activate} --force")
+            }
             Change::NodeUp(_) | Change::Quorum => return None,
             Change::ConfirmDown(node) => format!("systole stonith confirm {node}"),
             Change::NoStickiness(rsc) => {
@@ -103,7 +110,7 @@ impl Change {
             Change::Unstandby(node) => set_node_attr(model, node, "standby", "off"),
             Change::Unmaintenance(node) => set_node_attr(model, node, "maintenance", "off"),
             Change::Option { name, value } => set_option(model, name, value),
-            Change::Grant(ticket) => {
+            Change::Activate(ticket) | Change::Grant { ticket, .. } => {
                 for state in model.tickets.iter_mut().filter(|t| t.id == *ticket) {
                     (state.granted, state.standby) = (true, false);
                 }

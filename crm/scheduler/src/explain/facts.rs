@@ -350,8 +350,11 @@ fn ticket(plan: &Ordered, rsc: RscIx) -> (String, Option<Change>) {
             |t: &&RscTicket| !plan.tickets[t.ticket].granted || plan.tickets[t.ticket].standby;
         if let Some(t) = plan.constraints_of(r).tickets.iter().find(withheld) {
             let t = &plan.tickets[t.ticket];
-            let state = if t.granted { "in standby" } else { "not granted to this site" };
-            let change = Change::Grant(t.id.clone());
+            let (ticket, is_standby) = (t.id.clone(), t.standby);
+            let (state, change) = match t.granted {
+                true => ("in standby", Change::Activate(ticket)),
+                false => ("not granted to this site", Change::Grant { ticket, is_standby }),
+            };
             return (format!("its ticket {} is {state}", t.id), Some(change));
         }
         at = plan[r].parent;
