@@ -7,6 +7,7 @@ use cib_model::{
     AgentMetadata, AgentParameter, FENCE_DEVICE, SUPPLIED_FENCE_PARAMETERS, parse_bool,
 };
 use cib_xml::{Doc, Node};
+use crm_api::secret::MARK as SECRET_MARK;
 
 use super::{Agents, hint, pairs};
 
@@ -82,8 +83,14 @@ pub(super) fn check(
     if found.is_empty() {
         let params = sources.iter().rev().flat_map(|s| pairs(*s, "instance_attributes"));
         let params: Vec<_> = params.map(|(n, v)| (n.to_owned(), v.to_owned())).collect();
+        let validate = |(_, params): &(String, Vec<(String, String)>)| {
+            // The agent saw only the placeholder of a secret.
+            let mut secrets = params.iter().filter(|(_, value)| value == SECRET_MARK);
+            let error = agents.validate(&agent, params).err();
+            error.filter(|error| !secrets.any(|(name, _)| error.contains(name)))
+        };
         let verdict = known.verdicts.entry((agent.to_string(), params));
-        found.extend(verdict.or_insert_with_key(|(_, p)| agents.validate(&agent, p).err()).clone());
+        found.extend(verdict.or_insert_with_key(validate).clone());
     }
     found.into_iter().map(|text| format!("resource {id}: {text}")).collect()
 }
@@ -128,7 +135,7 @@ fn against(agent: &Agent, sources: &[Node<'_>], known: &[AgentParameter]) -> Vec
 fn value_error(parameter: &AgentParameter, value: &str) -> Option<String> {
     let (name, text) = (&parameter.name, value.trim());
     // The value of a secret is stored elsewhere.
-    if text.starts_with("lrm://") {
+    if text.starts_with(SECRET_MARK) {
         return None;
     }
     let values = &parameter.values;
