@@ -376,11 +376,13 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Manage { ids } => act_on_each(session, &ids, &ResourceAction::Manage),
         Verb::Unmanage { ids } => act_on_each(session, &ids, &ResourceAction::Unmanage),
         Verb::Restart { ids, timeout, rolling: true } => {
+            session.must_not_preview()?;
             let (max_wait, json) = (Duration::from_secs(timeout), session.json);
-            let tell =
+            let on_restart =
                 |clone: &str, node: &str| progress!(json, "{clone} was restarted on {node}.");
             let consent = session.consent(max_wait);
-            ids.iter().try_for_each(|id| rolling::restart(session, id, max_wait, consent, tell))
+            ids.iter()
+                .try_for_each(|id| rolling::restart(session, id, max_wait, consent, on_restart))
         }
         Verb::Restart { ids, timeout, rolling: false } => {
             let max_wait = Duration::from_secs(timeout);

@@ -22,6 +22,8 @@ use crate::options::Options;
 use crate::outcome::CHANGES_PENDING;
 use crate::preview::{Outcome, Preview};
 
+const NO_PREVIEW: &str = "this command cannot be previewed, and nothing was done; omit --dry-run";
+
 /// Interval between progress messages while waiting.
 const PROGRESS: Duration = Duration::from_secs(5);
 
@@ -85,8 +87,7 @@ impl Session {
             return Err(ErrorKind::Usage.error(reason));
         }
         if options.dry_run {
-            cluster
-                .freeze("this command cannot be previewed, and nothing was done; omit --dry-run");
+            cluster.freeze(NO_PREVIEW);
         } else if path.as_deref() == Some(Path::new("-")) {
             cluster.freeze("standard input is read-only: save the CIB in a file to change it");
         }
@@ -168,6 +169,7 @@ impl Session {
         max_wait: Duration,
     ) -> anyhow::Result<()> {
         if !command.is_edit() {
+            self.must_not_preview()?;
             let transaction = Transaction::new(self.consent(max_wait));
             return command.execute(&mut self.cluster, &transaction, max_wait).map(drop);
         }
@@ -182,7 +184,7 @@ impl Session {
     /// Rejects a dry run of a command that cannot be previewed.
     pub(crate) fn must_not_preview(&self) -> anyhow::Result<()> {
         match self.dry_run {
-            true => Err(ErrorKind::Usage.error("this command cannot be previewed: omit --dry-run")),
+            true => Err(ErrorKind::Usage.error(NO_PREVIEW)),
             false => Ok(()),
         }
     }
