@@ -44,7 +44,7 @@ pub fn private_parts(backup: &Backup) -> anyhow::Result<Private> {
     Ok(private)
 }
 
-/// What a restore changes outside of the CIB.
+/// The changes that a restore makes outside of the CIB.
 #[derive(Default)]
 pub struct Restore {
     pub changes: Vec<String>,

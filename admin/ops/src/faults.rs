@@ -53,7 +53,7 @@ pub struct Report {
     pub scenarios: Vec<Scenario>,
     /// The expected recovery times of survived failures: node losses first, each kind slowest first.
     pub recovery: Vec<Recovery>,
-    /// What the simulation did not cover.
+    /// The faults that the simulation did not cover.
     pub not_tried: Vec<String>,
 }
 

@@ -14,7 +14,7 @@ const SKEW_MS: u64 = 2000;
 /// An agent's change of its state belongs to an incident if it is this close to one of its events.
 const NEARBY_MS: u64 = 15_000;
 
-/// What a running cluster adds to a node's history. The default serves when the daemon is down.
+/// The data that a running cluster adds to a node's history. The default serves when the daemon is down.
 #[derive(Default)]
 pub struct Context {
     /// Oldest first.

@@ -45,7 +45,7 @@ pub struct Incident {
     pub phases: Vec<Phase>,
     /// The main events, oldest first.
     pub timeline: Vec<Step>,
-    /// What is still down or not redundant, each with a remedy.
+    /// The nodes and services that are still down or not redundant, each with a remedy.
     pub remaining: Vec<String>,
     /// The last log lines of the failed nodes and resources.
     pub logs: Vec<LogExcerpt>,
@@ -116,7 +116,7 @@ pub struct Interruption {
     pub downtime_ms: Option<u64>,
 }
 
-/// What was interrupted: a resource (`started`), a clone's promoted role, or one `instance` of a clone.
+/// The subject of an interruption: a resource (`started`), a clone's promoted role, or one `instance` of a clone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 #[schema(as = InterruptedRole)]

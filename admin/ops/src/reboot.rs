@@ -34,7 +34,7 @@ pub struct New {
     pub timeout_s: Option<u32>,
 }
 
-/// What a reboot will do.
+/// The preview of a reboot.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 #[schema(as = RebootPlan)]
 pub struct Plan {
@@ -64,7 +64,7 @@ pub struct Progress {
     pub phase: String,
     /// Whether the reboot has stopped until it is resumed or cancelled.
     pub failed: bool,
-    /// What the node is doing or waiting for, or the failure and its remedy.
+    /// The node's current step, or the failure and its remedy.
     pub text: String,
 }
 

@@ -27,7 +27,7 @@ impl Effort {
     pub const THOROUGH: Effort = Effort(5_000_000);
 }
 
-/// What would happen to a service without its current node.
+/// The outcome for a service that loses its current node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failover {
     /// It would run on this node, which is ready.

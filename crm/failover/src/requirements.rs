@@ -1,4 +1,4 @@
-//! What a primitive needs on a node, according to its agent and parameters.
+//! A primitive's requirements on a node, according to its agent and parameters.
 
 use cib_model::{Attrs, RuleInput, is_true};
 use crm_executor::Agent;

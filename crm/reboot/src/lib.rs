@@ -158,7 +158,7 @@ impl Reboot {
         !self.was_standby && !matches!(self.phase, Phase::Checking | Phase::Recovering)
     }
 
-    /// What the node is doing or waiting for, or the failure and its remedy.
+    /// The node's current step, or the failure and its remedy.
     pub fn describe(&self, now_s: u64) -> String {
         let (node, number) = (&self.node, self.done.len() + 1);
         let title = format!("Reboot of {node} ({number} of {})", number + self.pending.len());

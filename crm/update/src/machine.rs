@@ -86,7 +86,7 @@ fn next_instance<'a>(record: &Record, all: &'a [Service]) -> Option<(&'a Service
     })
 }
 
-/// What keeps an update from switching its next instance, or from completing.
+/// The reason why an update cannot switch its next instance or complete.
 pub fn obstacle(record: &Record, services: &[Service]) -> Option<String> {
     let lack =
         |service| shortage(record, service, 0).or_else(|| missing_promotion(record, service));

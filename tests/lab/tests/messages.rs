@@ -1,4 +1,4 @@
-//! What the verbs tell an operator on a running cluster.
+//! The messages of the verbs on a running cluster.
 
 use std::time::Instant;
 

@@ -16,7 +16,7 @@ use crate::edit::{refusal, refused};
 use crate::status::view_of;
 use crate::{Cluster, advice, change, node, readiness};
 
-/// What a simulation needs to know in addition to the CIB.
+/// The inputs of a simulation in addition to the CIB.
 #[derive(Default)]
 pub(super) struct Facts {
     pub(super) info: Info,

@@ -44,7 +44,7 @@ pub struct Progress {
     pub summary: String,
     /// Why the update waits for an operator, if it does.
     pub paused: Option<String>,
-    /// What delays the next instance, if anything.
+    /// The reason why the next instance is delayed.
     pub waiting: Option<String>,
     /// Why the update is or was rolled back.
     pub failure: Option<String>,

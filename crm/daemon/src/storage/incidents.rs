@@ -39,7 +39,7 @@ enum Job {
     Finish { is_clean: bool, done: mpsc::Sender<()> },
 }
 
-/// What the thread needs from the rest of the daemon.
+/// The thread's inputs from the rest of the daemon.
 pub(crate) struct Setup {
     pub(crate) name: String,
     /// When the daemon started, which is before it joined the ring.

@@ -49,7 +49,7 @@ impl LogMessage {
     }
 }
 
-/// What a query asks for.
+/// The subject of a query.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Topic {
     Span(Span),

@@ -34,7 +34,7 @@ pub(super) struct Updates {
     asked: Option<Basis>,
 }
 
-/// What a report of the scheduler is based on.
+/// The inputs of a scheduler report.
 struct Basis {
     record: Record,
     view: u64,

@@ -53,7 +53,7 @@ impl Op {
     }
 }
 
-/// What a field sets.
+/// The setting that a field changes.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Target {
     /// The name or the parent of a new resource.

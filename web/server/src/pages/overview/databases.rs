@@ -13,7 +13,7 @@ pub(super) struct Panel {
     pub(super) tone: Severity,
     /// Address and durability.
     pub(super) about: String,
-    /// What would happen if the primary failed.
+    /// The expected outcome if the primary failed.
     pub(super) outlook: String,
     pub(super) servers: Vec<Server>,
 }
