@@ -50,6 +50,14 @@ pub fn name(node: &Node) -> &str {
     node.name.as_deref().or(node.addresses.values().next().map(String::as_str)).unwrap_or_default()
 }
 
+/// The node's name if it has an address, or else its first address.
+pub fn reachable_name(node: &Node) -> String {
+    let name = name(node);
+    let address = node.addresses.values().next();
+    let is_known = (name, 22).to_socket_addrs().is_ok_and(|mut found| found.next().is_some());
+    if is_known { name.to_owned() } else { address.cloned().unwrap_or_default() }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -27,6 +27,22 @@ pub fn list(cib: &Doc) -> Vec<(String, String)> {
     pairs.filter_map(|p| Some((p.attr("name")?.to_owned(), p.attr("value")?.to_owned()))).collect()
 }
 
+/// The unfinished procedures that are recorded among the options, each with the way to end it.
+pub fn procedures(cib: &Doc) -> Vec<(&'static str, &'static str)> {
+    let mut blocks =
+        cib_model::section(cib.root(), "crm_config").into_iter().flat_map(Node::children);
+    let is_updating = crm_update::stored::read(cib).is_some_and(|record| !record.state.has_ended());
+    let is_rebooting = crm_reboot::record::block(cib).is_some();
+    let all = [
+        (blocks.any(unconfirmed::is_holder), "an unconfirmed change", "run 'systole confirm'"),
+        (is_updating, "a rolling update", "let it finish, or run 'systole update abort'"),
+        (is_rebooting, "a rolling reboot", "let it finish, or run 'systole node reboot --cancel'"),
+    ];
+    all.into_iter()
+        .filter_map(|(is_open, what, remedy)| is_open.then_some((what, remedy)))
+        .collect()
+}
+
 /// Builds the operation that sets `NAME=VALUE` options; an empty value removes one.
 ///
 /// # Errors

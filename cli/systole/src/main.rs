@@ -66,6 +66,7 @@ fn main() -> ExitCode {
             exit(cli_verbs::report_keygen(&path, made, json))
         }
         Err(BinaryCommand::WatchDisks(disks, node)) => exit(watch_disks(&disks, node)),
+        Err(BinaryCommand::Takeover(args, json)) => exit(cli_verbs::takeover(&args, json, &PROBES)),
         Err(BinaryCommand::Doctor(args, json)) => exit(cli_verbs::doctor(&args, json, &PROBES)),
     }
 }

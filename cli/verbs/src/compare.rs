@@ -5,7 +5,7 @@
 
 mod difference;
 mod inputs;
-mod pacemaker;
+pub(crate) mod pacemaker;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -107,6 +107,16 @@ pub(crate) fn run(args: &Args, json: bool) -> anyhow::Result<i32> {
     );
     tell(&summary, json)?;
     Ok(if summary.different + summary.failed == 0 { 0 } else { DIFFERS })
+}
+
+/// The names of those of the newest `limit` inputs whose plans differ or cannot be compared.
+pub(crate) fn differing(directory: &Path, limit: usize) -> anyhow::Result<Vec<String>> {
+    let program = pacemaker::program()?;
+    let all = inputs::after(directory, None, SystemTime::now())?;
+    let paths = all.iter().rev().take(limit).map(|input| &input.path);
+    let differing =
+        paths.filter(|path| !compare(path, &program).is_ok_and(|found| found.is_empty()));
+    Ok(differing.filter_map(|path| Some(path.file_name()?.display().to_string())).collect())
 }
 
 /// Prints one line of JSON, or human-readable text.

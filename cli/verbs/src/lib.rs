@@ -75,6 +75,7 @@ mod session;
 mod settings;
 mod status;
 mod stonith;
+mod takeover;
 mod ticket;
 mod tool_tables;
 mod update;
@@ -91,6 +92,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 pub use crate::doctor::{Args as DoctorArgs, Probes, run as doctor};
 use crate::options::Options;
 use crate::session::Session;
+pub use crate::takeover::{Args as TakeoverArgs, run as takeover};
 pub use crate::tool_tables::ToolTables;
 
 /// Options of the daemon. The binary passes them on, as this crate does not link the daemon.
@@ -175,6 +177,8 @@ pub enum BinaryCommand {
     WatchDisks(Vec<PathBuf>, Option<String>),
     /// Run [`doctor`], with JSON output if the flag is set.
     Doctor(DoctorArgs, bool),
+    /// Run [`takeover`], with JSON output if the flag is set.
+    Takeover(TakeoverArgs, bool),
 }
 
 #[derive(Parser)]
@@ -238,6 +242,12 @@ enum Noun {
     /// only one plan. Nothing is changed. Pacemaker saves its inputs on the DC, so run this command there.
     /// The exit status is 1 if a plan differs or could not be compared.
     Compare(compare::Args),
+    /// Switch a running cluster from Pacemaker to Systole, or back, without restarting resources
+    ///
+    /// Checks for obstacles, saves a backup, enters maintenance mode and replaces the packages. Maintenance
+    /// mode ends once all nodes have switched and the plan is empty. Run the command on each node, or once
+    /// with --ssh. If it is interrupted, run it again.
+    Takeover(TakeoverArgs),
     /// Show connectivity between the nodes: members, links and quorum
     Membership,
     /// Manage the cluster
@@ -394,6 +404,7 @@ pub fn run(
         Noun::Remote(args) => return Err(BinaryCommand::Remote(args)),
         Noun::Keygen { out } => return Err(BinaryCommand::Keygen(out, cli.json)),
         Noun::Doctor(args) => return Err(BinaryCommand::Doctor(args, cli.json)),
+        Noun::Takeover(args) => return Err(BinaryCommand::Takeover(args, cli.json)),
         Noun::Demo(args) => demo::run(&args, tools.names).map(|()| 0),
         Noun::Completion { shell, program } => {
             manual::completion(command(), tools, &program, shell).map(|()| 0)
@@ -444,10 +455,14 @@ pub fn run(
         Noun::Import(args) => open().and_then(|mut s| import::run(&mut s, &args)),
         noun => connected(noun, &options),
     };
-    let status = result.unwrap_or_else(|error| {
-        fail(&text_of(&error), status_of(&error).unwrap_or(crm_api::exit::ERROR), cli.json)
-    });
-    Ok(admin_base::print::exit_status(status))
+    Ok(exit_status(result, cli.json))
+}
+
+/// Reports a command's error, if any, and returns its exit status.
+fn exit_status(result: anyhow::Result<i32>, json: bool) -> i32 {
+    admin_base::print::exit_status(result.unwrap_or_else(|error| {
+        fail(&text_of(&error), status_of(&error).unwrap_or(crm_api::exit::ERROR), json)
+    }))
 }
 
 /// The exit status attached to an error.
@@ -518,6 +533,7 @@ fn execute(noun: Noun, session: &mut Session) -> anyhow::Result<()> {
         | Noun::Demo(_)
         | Noun::Doctor(_)
         | Noun::Compare(_)
+        | Noun::Takeover(_)
         | Noun::Completion { .. }
         | Noun::Candidates { .. }
         | Noun::SupportBundle(_)

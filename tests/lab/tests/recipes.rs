@@ -84,8 +84,8 @@ fn look_around(cluster: &Cluster) {
     follow(include_str!("../../../manual/src/two-nodes.md"), &[0]);
     follow(trouble, &[0, 1, 3, 4, 6, 8, 9]);
     cluster.sh("node1", &format!("cp {CONF} /run")).unwrap();
-    // The third block needs Pacemaker.
-    follow(include_str!("../../../manual/src/moving.md"), &[0, 1, 3]);
+    // The other blocks need Pacemaker.
+    follow(include_str!("../../../manual/src/moving.md"), &[2, 4]);
 
     let mut past = None;
     cluster.wait("there is a plan in the history", || {

@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::Value;
 
 /// Crates without clock, socket, file, environment or randomness of their own.
-const PURE: [&str; 32] = [
+const PURE: [&str; 33] = [
     "cib-model",
     "cib-schema",
     "cib-store",
@@ -27,6 +27,7 @@ const PURE: [&str; 32] = [
     "crm-remote",
     "crm-scheduler",
     "crm-settings",
+    "crm-takeover",
     "crm-update",
     "database-replication",
     "membership-api",

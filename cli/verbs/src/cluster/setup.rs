@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Write};
-use std::net::ToSocketAddrs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -219,7 +218,7 @@ fn gather(session: &mut Session, verb: &Setup, config: &Config) -> anyhow::Resul
     let token = invitation.token.to_string();
     if verb.ssh {
         let hosts = config.nodes.iter().filter(|node| missing.contains(host::name(node)));
-        let hosts = hosts.map(reachable_name).collect();
+        let hosts = hosts.map(host::reachable_name).collect();
         let (token, force) = (token.clone(), verb.force);
         std::thread::spawn(move || log_in(hosts, &token, force, json));
     } else if json {
@@ -260,14 +259,6 @@ fn gather(session: &mut Session, verb: &Setup, config: &Config) -> anyhow::Resul
         );
     }
     Ok(())
-}
-
-/// The node's name if it has an address, or else its first address.
-fn reachable_name(node: &membership_conf::Node) -> String {
-    let name = host::name(node);
-    let address = node.addresses.values().next();
-    let is_known = (name, 22).to_socket_addrs().is_ok_and(|mut found| found.next().is_some());
-    if is_known { name.to_owned() } else { address.cloned().unwrap_or_default() }
 }
 
 /// Joins hosts over ssh, sequentially because each may prompt for a password.

@@ -15,7 +15,7 @@ const LIMIT: &str = "120";
 const TOO_LONG: i32 = 124;
 
 /// Pacemaker's `crm_simulate`.
-pub(super) fn program() -> anyhow::Result<PathBuf> {
+pub(crate) fn program() -> anyhow::Result<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let directories = std::env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]);
     let found = directories.map(|directory| directory.join(NAME)).find(|file| is_pacemakers(file));
@@ -31,7 +31,7 @@ fn is_pacemakers(file: &Path) -> bool {
 }
 
 /// Pacemaker's transition graph for an input.
-pub(super) fn graph(program: &Path, input: &str) -> anyhow::Result<Doc> {
+pub(crate) fn graph(program: &Path, input: &str) -> anyhow::Result<Doc> {
     // Owner-only: an input contains passwords.
     let private = Permissions::from_mode(0o700);
     let directory = tempfile::Builder::new().prefix("systole-").permissions(private).tempdir()?;

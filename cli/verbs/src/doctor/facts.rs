@@ -29,7 +29,7 @@ const OTHERS: [&str; 4] = ["corosync", "corosync-qdevice", "pacemakerd", "sbd"];
 /// Directories that the daemon writes to.
 const DIRECTORIES: [&str; 2] = ["/var/lib", "/var/log"];
 /// Exists if the unit uses Corosync for membership.
-const ON_COROSYNC: &str = "/usr/lib/systemd/system/systole.service.d/on-corosync.conf";
+pub(crate) const ON_COROSYNC: &str = "/usr/lib/systemd/system/systole.service.d/on-corosync.conf";
 /// The sysfs mount point.
 const SYS: &str = "/sys";
 /// Timeout for a fence device test.
@@ -201,11 +201,16 @@ fn succeeds(program: &str, words: &[&str]) -> bool {
 
 /// Running processes of another cluster manager.
 pub(crate) fn others() -> Vec<String> {
+    running(&OTHERS)
+}
+
+/// Those of the programs that have a process.
+pub(crate) fn running(programs: &[&str]) -> Vec<String> {
     let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
     let program = |process: std::fs::DirEntry| {
         let file = std::fs::read_link(process.path().join("exe")).ok()?;
         let name = file.file_name()?.to_str()?;
-        OTHERS.contains(&name).then(|| name.to_owned())
+        programs.contains(&name).then(|| name.to_owned())
     };
     let found: BTreeSet<String> = processes.filter_map(program).collect();
     found.into_iter().collect()

@@ -1,0 +1,179 @@
+//! Finds the obstacles to a switch in the collected facts.
+
+mod back;
+#[cfg(test)]
+mod tests;
+
+use admin_base::verify::{self, Verification};
+use cib_model::NoQuorumPolicy;
+use cib_xml::Node;
+use crm_takeover::record::BLOCK;
+
+use super::cluster::{is_ready, model};
+use super::facts::{Facts, agents};
+use super::findings::Finding;
+use super::findings::Severity::{self, Error, Warning};
+use super::stack::Stack;
+
+/// The packages whose removal is part of a switch.
+const REPLACED: [&str; 8] = [
+    "corosync",
+    "pacemaker",
+    "pacemaker-cli",
+    "pacemaker-cli-utils",
+    "pacemaker-common",
+    "pacemaker-remote",
+    "pacemaker-schemas",
+    "systole",
+];
+
+struct Findings<'a> {
+    node: &'a str,
+    all: Vec<Finding>,
+}
+
+impl Findings<'_> {
+    fn cluster(&mut self, severity: Severity, what: String, remedy: &str) {
+        self.all.push(Finding { severity, nodes: Vec::new(), what, remedy: remedy.to_owned() });
+    }
+
+    fn node(&mut self, severity: Severity, what: String, remedy: &str) {
+        let nodes = vec![self.node.to_owned()];
+        self.all.push(Finding { severity, nodes, what, remedy: remedy.to_owned() });
+    }
+}
+
+pub(super) fn examine(facts: &Facts) -> Vec<Finding> {
+    let mut found = Findings { node: &facts.node.name, all: Vec::new() };
+    // Nodes that have switched already are absent.
+    if !is_ready(&facts.live.cib) {
+        state(facts, &mut found);
+    }
+    match facts.target {
+        Stack::Systole => configuration(facts, &mut found),
+        Stack::Pacemaker => back::configuration(facts, &mut found),
+    }
+    host(facts, &mut found);
+    found.all
+}
+
+fn state(facts: &Facts, found: &mut Findings<'_>) {
+    for node in &facts.absent {
+        found.cluster(
+            Error,
+            format!("{node} is not online"),
+            "start it or remove it from the cluster; with a vote-only node, see 'Switch by hand' in the manual",
+        );
+    }
+    if !facts.plan.is_empty() {
+        found.cluster(
+            Error,
+            format!("Systole's plan for the current state is not empty: {}", facts.plan.join(", ")),
+            "let the cluster settle; for the reasons, run 'systole explain --file' on the output of 'cibadmin --query'",
+        );
+    }
+    for node in facts.live.online(true) {
+        found.cluster(
+            Error,
+            format!("the remote, guest or bundle node {node} cannot be probed in maintenance mode"),
+            "disable its resource for the switch",
+        );
+    }
+    if facts.node.runs_dlm {
+        let what = "DLM is running, and its locks do not survive the switch".to_owned();
+        found.node(Error, what, "disable its resource, and the resources that depend on it");
+    }
+    let policy = model(&facts.live.cib).options.no_quorum_policy();
+    if !facts.is_concurrent && (facts.node.has_watchdog || policy == NoQuorumPolicy::Fence) {
+        found.cluster(
+            Error,
+            "the last nodes to switch would lose quorum, and could fence themselves".to_owned(),
+            "use --ssh, which stops all nodes together",
+        );
+    }
+}
+
+fn configuration(facts: &Facts, found: &mut Findings<'_>) {
+    let cib = &facts.live.cib;
+    let messages = Verification::of(cib.clone()).into_messages();
+    for (severity, what) in messages.filter(|(_, what)| !what.contains(BLOCK)) {
+        match severity {
+            verify::Severity::Error => found.cluster(Error, what, "correct the configuration"),
+            verify::Severity::Warning => {
+                found.cluster(Warning, what, "make sure that you do not rely on this setting");
+            }
+        }
+    }
+    let features = cib.root().attr("crm_feature_set").unwrap_or_default();
+    if version(features) > version(cib_model::FEATURE_SET) {
+        let what = format!("the CIB has the feature set {features}, which is too new");
+        found.cluster(Error, what, "use a newer release of Systole");
+    }
+    for (id, agent) in agents(cib) {
+        if agent.class == "stonith" && !crm_fencer::is_agent_name(&agent.name) {
+            let what = format!("{id} uses the Linux-HA fence agent {}", agent.name);
+            found.cluster(Error, what, "replace it with an agent of the package fence-agents");
+        }
+    }
+    let alerts = cib_model::section(cib.root(), "alerts").into_iter().flat_map(Node::children);
+    for path in alerts.filter_map(|alert| alert.attr("path")) {
+        if path.starts_with("/usr/share/pacemaker/") && path.ends_with(".sample") {
+            let what = format!("the alert agent {path} is removed with Pacemaker's package");
+            found.cluster(Error, what, "copy it on all nodes, and change the alert's path");
+        }
+    }
+}
+
+fn host(Facts { node, transaction, target, .. }: &Facts, found: &mut Findings<'_>) {
+    match transaction {
+        Err(reason) => found.node(
+            Error,
+            format!("{target} cannot be installed: {reason}"),
+            "name the package files with --package, or update the package lists",
+        ),
+        Ok(transaction) => {
+            for name in transaction.removed.iter().filter(|name| !REPLACED.contains(&name.as_str()))
+            {
+                let what = format!("installing {target} also removes the package {name}");
+                found.node(Warning, what, "make sure that no resource needs it");
+            }
+        }
+    }
+    for reason in &node.refused {
+        let (what, remedy) = reason.split_once("; ").unwrap_or((reason, "correct corosync.conf"));
+        found.node(Error, what.to_owned(), remedy);
+    }
+    for what in &node.ineffective {
+        found.node(Warning, what.clone(), "make sure that you do not rely on this setting");
+    }
+    for agent in &node.missing_agents {
+        let severity = if agent.class == "stonith" { Error } else { Warning };
+        let what = format!("the agent {agent} is not installed");
+        found.node(severity, what, "install its package, unless this node never uses it");
+    }
+    for file in &node.unit_files {
+        let what = format!("{file} was written for {}", target.other());
+        found.node(Warning, what, &format!("remove it, or adapt it to the units of {target}"));
+    }
+    for unit in &node.dependent_units {
+        let what = format!("systemd stops {unit} together with {}", target.other());
+        found.node(Error, what, "stop it for the switch, or remove that dependency from its unit");
+    }
+    if !node.differing_plans.is_empty() {
+        found.node(
+            Warning,
+            format!(
+                "Systole does not reproduce Pacemaker's plans {}",
+                node.differing_plans.join(", ")
+            ),
+            "review the differences with 'systole compare' on that node",
+        );
+    }
+}
+
+/// The first three numbers of a feature set or a package version.
+fn version(text: &str) -> [u32; 3] {
+    let without_epoch = text.rsplit(':').next().unwrap_or(text);
+    let mut numbers = without_epoch.split(|c: char| !c.is_ascii_digit());
+    [(); 3].map(|()| numbers.next().and_then(|number| number.parse().ok()).unwrap_or(0))
+}
