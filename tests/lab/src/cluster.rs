@@ -32,7 +32,7 @@ pub fn systole() -> PathBuf {
 }
 
 /// `corosync.conf` for the hosts `names` of a lab.
-pub(crate) fn corosync_conf(names: &[String], totem: &str) -> String {
+pub fn corosync_conf(names: &[String], totem: &str) -> String {
     let mut nodes = String::new();
     for (number, name) in (1..).zip(names) {
         nodes.push_str(&format!(

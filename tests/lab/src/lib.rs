@@ -37,7 +37,7 @@ mod web;
 mod writers;
 
 pub use certificates::Certificates;
-pub use cluster::{ADD_SECOND_LINK, systole};
+pub use cluster::{ADD_SECOND_LINK, corosync_conf, systole};
 pub use database::Database;
 pub use guest::{Guest, ONE_NODE};
 pub use guests::Guests;

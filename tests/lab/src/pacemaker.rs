@@ -7,6 +7,7 @@ use anyhow::ensure;
 use nix::sys::signal::Signal;
 
 use crate::cluster::systole;
+use crate::peers::has_installed_peers;
 use crate::{Cluster, LabBuilder, UNPACKED};
 
 /// The directory in which Pacemaker looks for its own programs.
@@ -16,9 +17,12 @@ const FENCE_AGENT: &str = "/usr/sbin/fence_systole_ipmi";
 
 /// Sets up a shell's environment as if the packages were installed.
 const INSTALL: &str = r#"
-LD_LIBRARY_PATH=$(echo $UNPACKED/lib*/usr/lib/*-linux-gnu | tr ' ' :)
-PCMK_schema_directory=$UNPACKED/pacemaker-common/usr/share/pacemaker
-HA_SBIN_DIR=$UNPACKED/pacemaker-cli-utils/usr/sbin
+HA_SBIN_DIR=/usr/sbin
+if [ ! -e /usr/sbin/pacemakerd ]; then
+    LD_LIBRARY_PATH=$(echo $UNPACKED/lib*/usr/lib/*-linux-gnu | tr ' ' :)
+    PCMK_schema_directory=$UNPACKED/pacemaker-common/usr/share/pacemaker
+    HA_SBIN_DIR=$UNPACKED/pacemaker-cli-utils/usr/sbin
+fi
 PATH=$HA_SBIN_DIR:$UNPACKED/pacemaker/usr/sbin:/usr/sbin:/usr/bin:/sbin:/bin
 export LD_LIBRARY_PATH PCMK_schema_directory HA_SBIN_DIR PATH
 "#;
@@ -39,6 +43,10 @@ PCMK_logfacility=none exec pacemakerd
 impl LabBuilder {
     /// Makes Pacemaker available on the hosts.
     pub fn pacemaker(self) -> anyhow::Result<Self> {
+        let lab = self.file(FENCE_AGENT, systole()).env("UNPACKED", UNPACKED);
+        if has_installed_peers() {
+            return Ok(lab);
+        }
         for package in ["pacemaker", "pacemaker-cli-utils", "pacemaker-common", "libcib27"] {
             let directory = Path::new(UNPACKED).join(package);
             ensure!(
@@ -47,8 +55,7 @@ impl LabBuilder {
                 directory.display()
             );
         }
-        let lab = self.persistent(PROGRAMS).file(FENCE_AGENT, systole());
-        Ok(lab.env("UNPACKED", UNPACKED))
+        Ok(lab.persistent(PROGRAMS))
     }
 }
 

@@ -26,6 +26,11 @@ const LIBRARIES: [&str; 7] = [
     "libstonithd26",
 ];
 
+/// Whether Pacemaker, `crm` and `pcs` are installed instead of unpacked, as under `cargo xtask debian-13`.
+pub(crate) fn has_installed_peers() -> bool {
+    Path::new("/usr/sbin/pacemakerd").exists()
+}
+
 /// The library directories, in the format of `LD_LIBRARY_PATH`.
 pub fn libraries() -> String {
     LIBRARIES.map(|name| format!("{UNPACKED}/{name}/usr/lib/x86_64-linux-gnu")).join(":")
@@ -52,7 +57,7 @@ for directory in /usr/sbin /usr/share /usr/lib/python3 /usr/lib/x86_64-linux-gnu
     done
     mount -t overlay overlay -o "lowerdir=$layers:$directory" $directory
 done
-cp -a $UNPACKED/crmsh/etc/crm/. /etc/crm
+[ -z "$PACKAGES" ] || cp -a $UNPACKED/crmsh/etc/crm/. /etc/crm
 mkdir -p /etc/corosync/uidgid.d
 await-recovery
 exec systole daemon
@@ -61,21 +66,7 @@ exec systole daemon
 impl LabBuilder {
     /// Installs `crm` and `pcs` on the hosts, with a daemon that they detect as Pacemaker.
     pub fn peers(self) -> anyhow::Result<Self> {
-        let packages = [&PACKAGES[..], &LIBRARIES].concat();
-        for package in &packages {
-            let directory = Path::new(UNPACKED).join(package);
-            ensure!(
-                directory.is_dir(),
-                "{} is missing: 'cargo xtask test --full' unpacks {package} there",
-                directory.display()
-            );
-        }
-        // Precompile, as their installation does. Otherwise `crm` and `pcs` are compiled at each start.
-        let sources = ["crmsh", "pcs"].map(|name| format!("{UNPACKED}/{name}/usr/lib/python3"));
-        let mut compile = Command::new("/usr/bin/python3");
-        let compiled = compile.args(["-m", "compileall", "-q"]).args(sources).status();
-        let compiled = compiled.context("cannot run python3")?;
-        ensure!(compiled.success(), "crm and pcs cannot be compiled: {compiled}");
+        let packages = if has_installed_peers() { Vec::new() } else { unpacked_packages()? };
         let mut lab = DIRECTORIES.iter().fold(self, |lab, directory| lab.persistent(*directory));
         for daemon in ["based", "controld", "fenced", "schedulerd"] {
             lab = lab.link(format!("/usr/lib/pacemaker/pacemaker-{daemon}"), systole());
@@ -84,4 +75,24 @@ impl LabBuilder {
         let lab = lab.env("HOME", "/run/home");
         Ok(lab.command(["/bin/sh", "-c", BOOT]))
     }
+}
+
+/// Checks and prepares the unpacked packages, and returns their names.
+fn unpacked_packages() -> anyhow::Result<Vec<&'static str>> {
+    let packages = [&PACKAGES[..], &LIBRARIES].concat();
+    for package in &packages {
+        let directory = Path::new(UNPACKED).join(package);
+        ensure!(
+            directory.is_dir(),
+            "{} is missing: 'cargo xtask test --full' unpacks {package} there",
+            directory.display()
+        );
+    }
+    // Precompile, as their installation does. Otherwise `crm` and `pcs` are compiled at each start.
+    let sources = ["crmsh", "pcs"].map(|name| format!("{UNPACKED}/{name}/usr/lib/python3"));
+    let mut compile = Command::new("/usr/bin/python3");
+    let compiled = compile.args(["-m", "compileall", "-q"]).args(sources).status();
+    let compiled = compiled.context("cannot run python3")?;
+    ensure!(compiled.success(), "crm and pcs cannot be compiled: {compiled}");
+    Ok(packages)
 }

@@ -13,6 +13,7 @@ mod chaos;
 mod console;
 mod container;
 mod database;
+mod debian_13;
 mod demo;
 mod ending;
 mod failover_readiness;

@@ -9,7 +9,10 @@ use tests_oracle::File;
 const CLUSTERS: usize = 4;
 
 /// Runs all scenarios, and passes each file with its transcript to `judge`.
-fn play_all(daemons: Daemons, judge: impl Fn(File, String) -> Result<(), String> + Sync) {
+pub(crate) fn play_all(
+    daemons: Daemons,
+    judge: impl Fn(File, String) -> Result<(), String> + Sync,
+) {
     let files = File::all();
     let clusters = CLUSTERS.min(files.len());
     let (files, wrong) = (Mutex::new(files.into_iter().enumerate()), Mutex::new(Vec::new()));

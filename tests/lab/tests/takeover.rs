@@ -13,7 +13,7 @@ const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 const DIRECTORY: &str = "/var/lib/pacemaker/cib";
 
 /// An agent that logs its actions.
-const AGENT: &str = r#"#!/bin/sh
+pub(crate) const AGENT: &str = r#"#!/bin/sh
 id=${OCF_RESOURCE_INSTANCE%%:*}
 file=/run/active.$id
 note() {
@@ -83,7 +83,7 @@ fn attributes(element: &str, id: &str, all: &[(&str, &str)]) -> String {
 }
 
 /// A configuration as Pacemaker stores it.
-fn cib(cluster: &Cluster) -> String {
+pub(crate) fn cib(cluster: &Cluster) -> String {
     let device = |node: &String| {
         let ip = cluster.bmc_address(node).unwrap().to_string();
         let options = [

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use crate::Scenario;
 
 const RECORDING: &str = "---- Pacemaker\n";
+const NEWER: &str = "---- Pacemaker 3\n";
 const DIFFERENCE: &str = "---- Systole\n";
 
 /// Prefix of a line that names a section of the manual's page of differences.
@@ -17,6 +18,8 @@ pub struct File {
     path: PathBuf,
     script: String,
     recording: String,
+    /// The diff of Pacemaker 3's transcript.
+    newer: String,
     /// The headings under which the manual explains the difference.
     pub reasons: Vec<String>,
     difference: String,
@@ -42,6 +45,7 @@ impl File {
     fn read(path: PathBuf) -> File {
         let text = std::fs::read_to_string(&path).expect("a readable scenario");
         let (text, difference) = text.split_once(DIFFERENCE).unwrap_or((&text, ""));
+        let (text, newer) = text.split_once(NEWER).unwrap_or((text, ""));
         let (script, recording) = text.split_once(RECORDING).unwrap_or((text, ""));
         let reasons = difference.lines().filter_map(|line| line.strip_prefix(REASON));
         let difference = difference.split_inclusive('\n').filter(|line| !line.starts_with(REASON));
@@ -49,6 +53,7 @@ impl File {
             name: path.file_stem().unwrap_or_default().to_string_lossy().into_owned(),
             script: script.to_owned(),
             recording: recording.to_owned(),
+            newer: newer.to_owned(),
             reasons: reasons.map(str::to_owned).collect(),
             difference: difference.collect(),
             path,
@@ -57,6 +62,9 @@ impl File {
 
     fn write(&self) {
         let mut text = format!("{}{RECORDING}{}", self.script, self.recording);
+        if !self.newer.is_empty() {
+            text.extend([NEWER, &self.newer]);
+        }
         if !self.reasons.is_empty() {
             text += DIFFERENCE;
             text.extend(self.reasons.iter().map(|reason| format!("{REASON}{reason}\n")));
@@ -77,6 +85,25 @@ impl File {
     pub fn record(&mut self, transcript: String) {
         self.recording = transcript;
         self.write();
+    }
+
+    /// Stores the diff of Pacemaker 3's transcript.
+    pub fn record_newer(&mut self, transcript: &str) {
+        self.newer = diff(&self.recording, transcript);
+        self.write();
+    }
+
+    /// Compares Pacemaker 3's transcript with the stored one.
+    ///
+    /// # Errors
+    /// A description of the difference.
+    pub fn check_newer(&self, transcript: &str) -> Result<(), String> {
+        match diff(&self.recording, transcript) {
+            found if found == self.newer => Ok(()),
+            found => {
+                Err(format!("{}: Pacemaker 2.1 (-) and 3 (+) now differ in:\n{found}", self.name))
+            }
+        }
     }
 
     /// Stores the diff of Systole's transcript, if the file gives a reason for a difference.

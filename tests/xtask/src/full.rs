@@ -12,12 +12,14 @@ use crate::gate::{self, Missing};
 use crate::nextest::{self, Ignored};
 use crate::steps::Steps;
 use crate::{PROFILE, RELEASE, built, cargo, in_repository, output, root, run, target};
-use crate::{conformance, package, packages, previous};
+use crate::{conformance, debian_13, package, packages, previous};
 
 /// The number of new seeds for the simulator. Each runs on three or four cluster sizes.
 const FRESH_SEEDS: &str = "150";
 /// The number of mutated inputs for each fuzz target.
 const MUTATIONS: &str = "20000";
+/// The end-to-end tests that need Debian 13.
+const ONLY_DEBIAN_13: &str = "test(/^debian_13::/)";
 
 /// A part of the run that can be selected by name.
 struct Group {
@@ -119,6 +121,11 @@ const GROUPS: &[Group] = &[
         tests: Tests::Modules(&["package"]),
     },
     Group {
+        name: "debian-13",
+        contents: "takeover from Pacemaker 3 and its calls of agents, Ansible, pcs, crmsh and Podman",
+        tests: Tests::Installed(on_debian_13),
+    },
+    Group {
         name: "upgrade",
         contents: "a cluster of the previous release, node by node",
         tests: Tests::Installed(|| previous::upgrade_from(previous::LAST_RELEASE)),
@@ -189,7 +196,7 @@ impl Group {
             Tests::Modules(modules) => end_to_end(&in_modules(modules)),
             Tests::OtherModules => {
                 let taken = in_modules(&listed_modules());
-                end_to_end(&format!("not ({taken} | test(={}))", previous::TEST))
+                end_to_end(&format!("not ({taken} | {ONLY_DEBIAN_13} | test(={}))", previous::TEST))
             }
         }
     }
@@ -209,6 +216,12 @@ fn in_modules(modules: &[&str]) -> String {
 
 fn end_to_end(filter: &str) -> anyhow::Result<()> {
     run(&mut nextest::end_to_end("full", filter, &built(RELEASE)))
+}
+
+fn on_debian_13() -> anyhow::Result<()> {
+    let shared = debian_13::SHARED_TESTS.map(|name| format!(" | test(={name})")).concat();
+    let filter = format!("{ONLY_DEBIAN_13}{shared}");
+    debian_13::run_inside(&nextest::end_to_end("full", &filter, &built(RELEASE)))
 }
 
 fn components() -> anyhow::Result<()> {

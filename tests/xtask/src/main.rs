@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 mod conformance;
+mod debian_13;
 mod full;
 mod gate;
 mod libraries;
@@ -31,6 +32,7 @@ usage: cargo xtask COMMAND
   quick                   the gate without the steps that need root
   chaos --minutes N       random faults on real daemons
   chaos --database N      N faults on a PostgreSQL database with writers
+  debian-13 COMMAND...    runs a command with the programs of Debian 13; needs mmdebstrap
   previous [COMMIT]       upgrades a cluster of the last release, or of that commit, to this version
   ratchet                 adds newly passing conformance cases to the lists
   libraries               makes Corosync's client libraries
@@ -53,6 +55,9 @@ fn main() -> ExitCode {
         ["quick"] => gate::test(Missing::SkipRoot),
         ["ratchet"] => ratchet(),
         ["chaos", ..] => chaos(rest),
+        ["debian-13", program, ref words @ ..] => {
+            debian_13::run_inside(Command::new(program).args(words))
+        }
         ["previous"] => upgrade(previous::LAST_RELEASE),
         ["previous", commit] if !commit.starts_with('-') => upgrade(commit),
         ["libraries", ..] => libraries::make(rest),

@@ -13,6 +13,13 @@ pub(crate) struct Packages {
     fetched: &'static [(&'static str, &'static str)],
 }
 
+impl Packages {
+    /// The names of the packages that are installed.
+    pub(crate) fn names(&self) -> Vec<&'static str> {
+        self.installed.iter().map(|(name, _)| *name).collect()
+    }
+}
+
 /// The packages for the gate.
 pub(crate) const GATE: Packages = Packages { installed: FOR_GATE, unpacked: &[], fetched: &[] };
 /// Additional packages for `--full`.
@@ -179,7 +186,7 @@ const UNPACKED: &[&str] = &[
 const FETCHED: &[(&str, &str)] =
     &[("openapi-python-client", "0.29.1"), ("opentelemetry-proto", "1.46.2")];
 /// The directory in which they are unpacked for the lab, one subdirectory per package.
-const UNPACKED_IN: &str = "/var/cache/systole-tests";
+pub(crate) const UNPACKED_IN: &str = "/var/cache/systole-tests";
 
 /// Fails with the reason if tests that need root and packages cannot run here.
 pub(crate) fn can_install() -> Result<(), String> {

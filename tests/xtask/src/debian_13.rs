@@ -1,0 +1,67 @@
+//! Runs commands with the programs of Debian 13, on a machine with another release.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::anyhow;
+
+use crate::packages::{self, UNPACKED_IN};
+use crate::{in_repository, run};
+
+/// Installed in addition to the packages of the gate.
+const PACKAGES: &str = "ansible-core ca-certificates crmsh dbus dpkg-dev gcc git iputils-arping iputils-ping \
+    libc6-dev openssh-server pcs python3-apt sbd systemd-sysv";
+/// Installed, and also kept in the cache of apt, because lab hosts have no network.
+const STACK: &str = "corosync pacemaker pacemaker-cli-utils pacemaker-common";
+
+/// Replaces the system's directories with those in `$0`. The checkout and the toolchain stay in place.
+const ENTER: &str = r#"set -e
+cp --remove-destination /etc/hosts /etc/resolv.conf "$0/etc"
+mount --bind /usr/local "$0/usr/local"
+for directory in /etc /usr /var; do
+    mount --rbind "$0$directory" $directory
+done
+exec "$@"
+"#;
+
+/// The end-to-end tests of other groups that also run on Debian 13, for pcs, crmsh, Podman and systemd.
+pub(crate) const SHARED_TESTS: [&str; 6] = [
+    "container::a_bundle_has_health_checks_and_secrets",
+    "container::a_container_is_failed_over_with_its_address",
+    "demo::an_ordinary_user_can_try_it",
+    "peers::crm_works",
+    "peers::pcs_works",
+    "systemd::units_are_started_watched_moved_and_stopped",
+];
+
+fn system() -> PathBuf {
+    Path::new(UNPACKED_IN).join("debian-13")
+}
+
+/// Creates the system if necessary, and runs the command in it.
+pub(crate) fn run_inside(command: &Command) -> anyhow::Result<()> {
+    packages::can_install().map_err(|reason| anyhow!(reason))?;
+    if !system().exists() {
+        create()?;
+    }
+    let mut outer = in_repository("unshare");
+    outer.args(["--mount", "sh", "-c", ENTER]).arg(system());
+    outer.arg(command.get_program()).args(command.get_args());
+    run(outer.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?)))))
+}
+
+fn create() -> anyhow::Result<()> {
+    println!("Installing Debian 13 in {}", system().display());
+    // An incomplete system must not have the final name.
+    let new = system().with_extension("new");
+    run(Command::new("rm").args(["-rf", "--one-file-system"]).arg(&new))?;
+    std::fs::create_dir_all(&new)?;
+    let mut make = Command::new("mmdebstrap");
+    make.args(["--mode=unshare", "--quiet", "--variant=apt", "--skip=cleanup/apt"]);
+    make.arg(format!("--include={PACKAGES} {STACK} {}", packages::GATE.names().join(" ")));
+    make.arg(format!(
+        "--chrooted-customize-hook=apt-get install -qy --download-only --reinstall {STACK}"
+    ));
+    run(make.arg("trixie").arg(&new))?;
+    Ok(std::fs::rename(new, system())?)
+}
