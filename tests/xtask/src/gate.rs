@@ -9,9 +9,9 @@ use anyhow::bail;
 
 use crate::conformance::{self, Suite};
 use crate::nextest::{self, Ignored};
-use crate::packages;
 use crate::steps::Steps;
 use crate::{PROFILE, built, cargo, in_repository, root, run};
+use crate::{deny, packages};
 
 /// The simulator's fixed seeds.
 pub(crate) const SEEDS: &str = "tests/sim/seeds.txt";
@@ -73,6 +73,7 @@ pub(crate) fn test(missing: Missing) -> anyhow::Result<()> {
         nextest::install()
     });
     steps.run("format", || run(&mut cargo(&["fmt", "--all", "--check"])));
+    steps.run("dependencies", deny::policy);
     steps.run("clippy", clippy);
     if !prepared || !steps.run("build", nextest::build) {
         return steps.finish();

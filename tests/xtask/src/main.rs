@@ -2,7 +2,9 @@
 
 #![forbid(unsafe_code)]
 
+mod conda;
 mod conformance;
+mod deny;
 mod full;
 mod gate;
 mod libraries;
@@ -29,6 +31,7 @@ usage: cargo xtask COMMAND
   test --full --resume    the groups that have not passed yet
   test --full --list      lists the groups
   quick                   the gate without the steps that need root
+  advisories [--no-fetch] checks the dependencies against the RustSec database
   chaos --minutes N       random faults on real daemons
   chaos --database N      N faults on a PostgreSQL database with writers
   previous [COMMIT]       upgrades a cluster of the last release, or of that commit, to this version
@@ -51,6 +54,8 @@ fn main() -> ExitCode {
         ["test", "--no-skip"] => gate::test(Missing::Fail),
         ["test", ref options @ ..] if options.contains(&"--full") => full_test(options),
         ["quick"] => gate::test(Missing::SkipRoot),
+        ["advisories"] => deny::advisories(true),
+        ["advisories", "--no-fetch"] => deny::advisories(false),
         ["ratchet"] => ratchet(),
         ["chaos", ..] => chaos(rest),
         ["previous"] => upgrade(previous::LAST_RELEASE),

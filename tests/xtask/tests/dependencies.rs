@@ -75,45 +75,16 @@ const DRIVERS: [&str; 8] = [
     "membership-witness",
 ];
 
-/// Licences that are compatible with this project's.
-const LICENCES: [&str; 9] = [
-    "Apache-2.0",
-    "BSD-3-Clause",
-    "GPL-2.0-or-later",
-    "ISC",
-    "MIT",
-    "Unicode-3.0",
-    "Unlicense",
-    // As permissive as MIT; foldhash has no other.
-    "Zlib",
-    "bzip2-1.0.6",
-];
-
-/// Crates that are built in two versions because dependencies need the older one: postcard uses two
-/// of embedded-io, ring needs getrandom, zerocopy syn.
-const TWICE: [&str; 3] = ["embedded-io", "getrandom", "syn"];
-
-fn metadata(more: &[&str]) -> Vec<Value> {
+/// The packages of the workspace.
+fn packages() -> Vec<Value> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let output = Command::new(cargo)
-        .args(["metadata", "--format-version", "1", "--offline"])
-        .args(more)
+        .args(["metadata", "--format-version", "1", "--offline", "--no-deps"])
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .output()
         .expect("cargo can be run");
     let metadata: Value = serde_json::from_slice(&output.stdout).expect("cargo prints JSON");
     metadata["packages"].as_array().expect("there are packages").clone()
-}
-
-/// The packages of the workspace.
-fn packages() -> Vec<Value> {
-    metadata(&["--no-deps"])
-}
-
-/// The packages of the workspace and all their dependencies.
-fn all_packages() -> Vec<Value> {
-    let platform = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
-    metadata(&["--filter-platform", &platform])
 }
 
 /// Normal dependencies of each crate of the workspace.
@@ -285,38 +256,6 @@ fn only_an_explicit_feature_of_the_simulator_enables_mutants() {
             assert_eq!(enables.to_string().contains("mutants"), is_the_switch, "{name}/{feature}");
         }
     }
-}
-
-/// Whether the licence can be satisfied with allowed ones only. Expressions that are more complex
-/// than `(A OR B) AND C` may be refused wrongly.
-fn is_allowed(expression: &str) -> bool {
-    let plain = expression.replace(['(', ')'], "").replace('/', " OR ");
-    let allowed = |name: &str| LICENCES.contains(&name.trim());
-    plain.split(" AND ").all(|part| part.split(" OR ").any(allowed))
-}
-
-#[test]
-fn dependencies_have_compatible_licences_and_come_from_the_registry() {
-    assert!(is_allowed("(X OR MIT) AND ISC") && !is_allowed("MIT AND X") && !is_allowed(""));
-    const REGISTRY: &str = "registry+https://github.com/rust-lang/crates.io-index";
-    for package in all_packages() {
-        let licence = package["license"].as_str().unwrap_or_default();
-        assert!(is_allowed(licence), "{}: licence \"{licence}\"", package["name"]);
-        let source = package["source"].as_str().unwrap_or(REGISTRY);
-        assert_eq!(source, REGISTRY, "{}", package["name"]);
-    }
-}
-
-#[test]
-fn only_listed_crates_are_built_in_two_versions() {
-    let mut versions: BTreeMap<String, u32> = BTreeMap::new();
-    for package in all_packages() {
-        let name = package["name"].as_str().expect("a name");
-        *versions.entry(name.to_owned()).or_default() += 1;
-    }
-    let twice: Vec<&str> =
-        versions.iter().filter(|(_, count)| **count > 1).map(|(name, _)| name.as_str()).collect();
-    assert_eq!(twice, TWICE);
 }
 
 /// Crates that make system calls for which no safe interface is sufficient.
