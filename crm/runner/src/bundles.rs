@@ -66,29 +66,30 @@ pub(crate) fn with_executor(
         ));
     }
     let is_default = |(name, value): &(String, String)| name == "run_cmd" && value == EXECUTOR;
-    let (program, loader) = match program() {
+    let (program, glibc) = match program() {
         Ok(files) => files,
         // The image must then contain whatever the bundle's own command needs.
         Err(_) if !params.iter().any(is_default) => return Ok(params),
         Err(reason) => return Err(reason),
     };
-    let name = loader.file_name().unwrap_or_default().to_string_lossy();
-    write_scripts(Path::new(SCRIPTS), &name)
+    write_scripts(Path::new(SCRIPTS), &glibc.loader_inside())
         .map_err(|error| format!("cannot write to {SCRIPTS}: {error}"))?;
-    Ok(with_mounts(params, &program, loader.parent().unwrap_or(Path::new("/"))))
+    Ok(with_mounts(params, &program, &glibc))
 }
 
 /// Adds the mounts of the host's files, and starts the executor unless the bundle has its own command.
 fn with_mounts(
     mut params: Vec<(String, String)>,
     program: &Path,
-    libraries: &Path,
+    glibc: &Glibc,
 ) -> Vec<(String, String)> {
-    let mounts = [(Path::new(SCRIPTS), "bin"), (libraries, "lib"), (program, "program")];
+    let mounts = [(Path::new(SCRIPTS), "bin"), (&glibc.libraries, "lib"), (program, "program")];
+    let mounts = mounts.into_iter().chain(glibc.loader_mount());
     let mounts = mounts.map(|(host, name)| format!(" -v {}:{INSIDE}/{name}:ro", host.display()));
+    let mounts: String = mounts.collect();
     for (name, value) in &mut params {
         match name.as_str() {
-            "run_opts" => value.push_str(&mounts.concat()),
+            "run_opts" => value.push_str(&mounts),
             "run_cmd" if value == EXECUTOR => *value = format!("{INSIDE}/bin/start"),
             _ => {}
         }
@@ -103,32 +104,64 @@ pub(crate) fn own_program() -> PathBuf {
     if is_inside { Path::new(INSIDE).join("bin/systole") } else { "/proc/self/exe".into() }
 }
 
-/// The paths of this program and of its loader, which is in the library directory.
-fn program() -> Result<(PathBuf, PathBuf), String> {
+/// The paths of this program and of its C library.
+fn program() -> Result<(PathBuf, Glibc), String> {
     let program = std::env::current_exe()
         .map_err(|error| format!("cannot locate the daemon's executable: {error}"))?;
-    // After an upgrade, the new binary is at the same path.
-    let text = program.to_string_lossy();
-    let program = PathBuf::from(text.strip_suffix(" (deleted)").unwrap_or(&text));
+    let program = current_file(&program.to_string_lossy()).to_owned();
     let maps = fs::read_to_string("/proc/self/maps")
         .map_err(|error| format!("cannot read /proc/self/maps: {error}"))?;
-    let loader = loader(&maps).filter(|loader| loader.with_file_name(GNUTLS).exists());
-    let loader = loader.ok_or_else(|| {
+    let glibc = Glibc::in_maps(&maps).filter(|glibc| glibc.libraries.join(GNUTLS).exists());
+    let glibc = glibc.ok_or_else(|| {
         format!(
             "{GNUTLS} is not in this node's system library directory, so no resource can run in the \
              container unless its image has pacemaker-remoted and the bundle sets \
              run-command=pacemaker-remoted"
         )
     })?;
-    Ok((program, loader))
+    Ok((program, glibc))
 }
 
-/// The dynamic loader among the files that a process has mapped.
-fn loader(maps: &str) -> Option<PathBuf> {
-    let files = maps.lines().filter_map(|line| Some(Path::new(&line[line.find('/')?..])));
-    let is_loader =
-        |file: &&Path| file.file_name().is_some_and(|n| n.to_string_lossy().starts_with("ld-"));
-    files.filter(is_loader).map(Path::to_owned).next()
+/// The file for a path from `/proc`. After an upgrade, the new file is at the path of the deleted one.
+fn current_file(path: &str) -> &Path {
+    Path::new(path.strip_suffix(" (deleted)").unwrap_or(path))
+}
+
+/// The host's dynamic loader and system library directory.
+struct Glibc {
+    loader: PathBuf,
+    libraries: PathBuf,
+}
+
+impl Glibc {
+    /// Finds both among the files that a process has mapped.
+    fn in_maps(maps: &str) -> Option<Glibc> {
+        let find = |prefixes: [&str; 2]| {
+            let mut files =
+                maps.lines().filter_map(|line| Some(current_file(&line[line.find('/')?..])));
+            files.find(|file| {
+                let name = file.file_name().unwrap_or_default().to_string_lossy();
+                prefixes.iter().any(|prefix| name.starts_with(prefix))
+            })
+        };
+        Some(Glibc {
+            loader: find(["ld-", "ld64.so."])?.to_owned(),
+            libraries: find(["libc.so.", "libc-2."])?.parent()?.to_owned(),
+        })
+    }
+
+    /// An additional mount if the loader is outside the library directory. Mounting only the file would
+    /// combine the old loader with the new libraries after an upgrade of glibc.
+    fn loader_mount(&self) -> Option<(&Path, &'static str)> {
+        let directory = self.loader.parent().filter(|directory| *directory != self.libraries);
+        directory.map(|directory| (directory, "loader"))
+    }
+
+    /// The loader's path in the container.
+    fn loader_inside(&self) -> String {
+        let mount = self.loader_mount().map_or("lib", |(_, name)| name);
+        format!("{INSIDE}/{mount}/{}", self.loader.file_name().unwrap_or_default().display())
+    }
 }
 
 /// Writes the container's entry point and a wrapper script for each command name.
@@ -140,7 +173,7 @@ fn write_scripts(directory: &Path, loader: &str) -> std::io::Result<()> {
          HA_SBIN_DIR=${{tool%/*}}\nexport PATH HA_SBIN_DIR\nexec pacemaker-remoted\n"
     );
     let run = format!(
-        "#!/bin/sh\nexec {INSIDE}/lib/{loader} --library-path {INSIDE}/lib --argv0 \"$0\" \
+        "#!/bin/sh\nexec {loader} --library-path {INSIDE}/lib --argv0 \"$0\" \
          {INSIDE}/program \"$@\"\n"
     );
     for (name, text) in [("start", start), ("run", run)] {
@@ -196,7 +229,11 @@ mod tests {
         let with_mounts = |command: &str| {
             let params = [("run_opts", "-e A=1"), ("run_cmd", command)];
             let params = params.map(|(name, value)| (name.to_owned(), value.to_owned()));
-            with_mounts(params.into(), Path::new("/usr/sbin/systole"), Path::new("/usr/lib"))
+            with_mounts(
+                params.into(),
+                Path::new("/usr/sbin/systole"),
+                &glibc("/lib/ld-2.so", "/lib/libc.so.6"),
+            )
         };
         let (usual, own) = (with_mounts(EXECUTOR), with_mounts("/srv/prepare"));
         assert_eq!(
@@ -210,8 +247,8 @@ mod tests {
     #[test]
     fn the_scripts_run_this_program_by_any_of_its_names() {
         let directory = tempfile::tempdir().unwrap();
-        write_scripts(directory.path(), "ld.so").unwrap();
-        write_scripts(directory.path(), "ld.so").unwrap();
+        write_scripts(directory.path(), "/opt/systole/lib/ld.so").unwrap();
+        write_scripts(directory.path(), "/opt/systole/lib/ld.so").unwrap();
         let text = fs::read_to_string(directory.path().join("crm_attribute")).unwrap();
         assert!(text.contains("/opt/systole/lib/ld.so --library-path"), "{text}");
         for name in ["start", "run"] {
@@ -220,11 +257,41 @@ mod tests {
         }
     }
 
+    fn glibc(loader: &str, libc: &str) -> Glibc {
+        let maps = format!(
+            "55d0-55d1 r--p 0 08:01 1    /usr/sbin/systole\n7f00-7f01 rw-p 0 00:00 0\n\
+             7f02-7f03 r--p 0 08:01 2    {libc}\n7f04-7f05 r--p 0 08:01 3    {loader}\n"
+        );
+        Glibc::in_maps(&maps).unwrap()
+    }
+
     #[test]
-    fn the_loader_is_found_among_the_mapped_files() {
-        let maps = "55d0-55d1 r--p 0 08:01 1    /usr/sbin/systole\n7f00-7f01 rw-p 0 00:00 0\n\
-            7f02-7f03 r--p 0 08:01 2    /usr/lib/x86_64-linux-gnu/ld-linux-x86-64.so.2\n";
-        let loader = loader(maps);
-        assert_eq!(loader, Some("/usr/lib/x86_64-linux-gnu/ld-linux-x86-64.so.2".into()));
+    fn the_loader_of_each_architecture_is_found_even_after_an_upgrade() {
+        for name in ["ld-linux-x86-64.so.2", "ld-linux-aarch64.so.1", "ld64.so.1", "ld64.so.2"] {
+            for suffix in ["", " (deleted)"] {
+                let [loader, libc] = [name, "libc.so.6"].map(|n| format!("/usr/lib64/{n}{suffix}"));
+                let glibc = glibc(&loader, &libc);
+                assert_eq!(glibc.loader_inside(), format!("/opt/systole/lib/{name}"));
+                assert_eq!(glibc.libraries, Path::new("/usr/lib64"));
+            }
+        }
+    }
+
+    #[test]
+    fn a_loader_outside_the_library_directory_is_mounted_too() {
+        let glibc = glibc("/usr/lib/ld64.so.1", "/usr/lib64/libc.so.6");
+        assert_eq!(glibc.loader_inside(), "/opt/systole/loader/ld64.so.1");
+        let params = vec![("run_opts".to_owned(), String::new())];
+        let (_, options) = &with_mounts(params, Path::new("/usr/sbin/systole"), &glibc)[0];
+        assert!(options.contains(" -v /usr/lib64:/opt/systole/lib:ro"), "{options}");
+        assert!(options.contains(" -v /usr/lib:/opt/systole/loader:ro"), "{options}");
+    }
+
+    #[test]
+    fn the_loader_of_this_process_is_found() {
+        let glibc = Glibc::in_maps(&fs::read_to_string("/proc/self/maps").unwrap()).unwrap();
+        assert!(glibc.libraries.join("libc.so.6").exists());
+        let version = Command::new(glibc.loader).arg("--version").output().unwrap();
+        assert!(version.stdout.starts_with(b"ld.so "), "{version:?}");
     }
 }
