@@ -30,7 +30,7 @@ pub(crate) struct Args {
 #[derive(clap::Args)]
 struct TimeoutArgs {
     /// create: seconds after which the watchdog resets a host
-    #[arg(short = '1', long, global = true, default_value_t = 5)]
+    #[arg(short = '1', long, global = true, default_value_t = Timeouts::default().watchdog_s)]
     watchdog_timeout: u32,
     /// create: seconds that a node waits when it allocates a slot
     #[arg(short = '2', long, global = true, default_value_t = 2)]

@@ -35,7 +35,9 @@ pub struct Timeouts {
 
 impl Default for Timeouts {
     fn default() -> Timeouts {
-        Timeouts { watchdog_s: 5, allocate_s: 2, loop_s: 1, msgwait_s: 10 }
+        // As in distributions' sbd: the watchdog of s390x, diag288, has a minimum of 15 s.
+        let watchdog_s = if cfg!(target_arch = "s390x") { 15 } else { 5 };
+        Timeouts { watchdog_s, allocate_s: 2, loop_s: 1, msgwait_s: 2 * watchdog_s }
     }
 }
 

@@ -369,7 +369,16 @@ mod tests {
 
     fn settings(disks: usize) -> Settings {
         let disks = (1..=disks).map(|number| format!("disk{number}")).collect();
-        Settings::new(disks, &Timeouts::default()).unwrap()
+        let timeouts = Timeouts { watchdog_s: 5, msgwait_s: 10, ..Timeouts::default() };
+        Settings::new(disks, &timeouts).unwrap()
+    }
+
+    #[test]
+    fn the_default_timeouts_fit_the_watchdog_of_this_architecture() {
+        let timeouts = Timeouts::default();
+        let expected = if std::env::consts::ARCH == "s390x" { (15, 30) } else { (5, 10) };
+        assert_eq!((timeouts.watchdog_s, timeouts.msgwait_s), expected);
+        assert!(Settings::new(vec!["disk".to_owned()], &timeouts).is_ok());
     }
 
     fn mail(message: Message) -> Mail {

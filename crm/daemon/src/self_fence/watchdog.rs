@@ -14,14 +14,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use crm_node::Exit;
 use crm_settings::environment::Environment;
+use fence_agents_sbd::Timeouts;
 use membership_transport::SilenceLimit;
 use nix::sys::stat;
 use tracing::{error, info, warn};
 
 use crate::self_fence::host::{self, TimeoutAction};
 
-/// The default timeout.
-const TIMEOUT: Duration = Duration::from_secs(5);
 /// The shortest timeout: the daemon feeds the device about once a second.
 const TIMEOUT_MIN: Duration = Duration::from_secs(3);
 /// Maximum time beyond the token timeout until an isolated node stops feeding its watchdog.
@@ -152,7 +151,7 @@ impl Device {
             (None, Some(text)) => Duration::from_secs(text.trim().parse().with_context(|| {
                 format!("SBD_WATCHDOG_TIMEOUT is '{text}': expected a number of seconds")
             })?),
-            (None, None) => TIMEOUT,
+            (None, None) => Duration::from_secs(Timeouts::default().watchdog_s.into()),
         };
         if timeout < TIMEOUT_MIN {
             bail!(
@@ -424,7 +423,7 @@ mod tests {
         Some(Watchdog::Armed(Armed {
             device: File::create(device).unwrap(),
             name: "a file".to_owned(),
-            timeout: TIMEOUT,
+            timeout: Duration::from_secs(5),
             flushes: false,
             fed: Instant::now(),
             is_logged: false,
