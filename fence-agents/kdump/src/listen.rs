@@ -14,13 +14,13 @@ use nix::sys::socket::{
 
 use crate::options::{Family, Options};
 
-/// The message: magic number and version, in native byte order.
+/// The message: magic number and version, in the sender's byte order.
 const MESSAGE: [u32; 2] = [0x1b30_2a40, 1];
 /// Retry interval while another program holds the port.
 const PORT_RETRY: Duration = Duration::from_millis(100);
 
 fn is_message(bytes: &[u8]) -> bool {
-    *bytes == MESSAGE.map(u32::to_ne_bytes).concat()
+    [u32::to_le_bytes, u32::to_be_bytes].iter().any(|order| *bytes == MESSAGE.map(order).concat())
 }
 
 /// The addresses from which the node may send.

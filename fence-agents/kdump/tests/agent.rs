@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
-/// The message that `fence_kdump_send` sends.
+/// The message that `fence_kdump_send` sends on a little-endian host.
 const MESSAGE: [u8; 8] = [0x40, 0x2a, 0x30, 0x1b, 1, 0, 0, 0];
 /// Where the tests unpack the package fence-agents.
 const SENDER: &str =
@@ -58,8 +58,10 @@ fn wait_until_listening(child: &mut Child, node: [u8; 4], port: u16) {
 #[test]
 fn accepts_messages_only_from_the_target() {
     let longer = [&MESSAGE[..], &[0]].concat();
+    let big_endian = [0x1b, 0x30, 0x2a, 0x40, 0, 0, 0, 1];
     for (from, message, expected) in [
         ("127.0.0.3", &MESSAGE[..], (0, "Success: 127.0.0.3 is writing a crash dump")),
+        ("127.0.0.3", &big_endian, (0, "Success: 127.0.0.3 is writing a crash dump")),
         ("127.0.0.4", &MESSAGE, (1, "arrived from 127.0.0.4, which is not a known address")),
         ("127.0.0.3", &MESSAGE[..7], (1, "no crash dump notification from 127.0.0.3 within 0.5 s")),
         ("127.0.0.3", &longer, (1, "no crash dump notification from 127.0.0.3 within 0.5 s")),
