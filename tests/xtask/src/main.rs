@@ -2,8 +2,10 @@
 
 #![forbid(unsafe_code)]
 
+mod conda;
 mod conformance;
 mod debian_13;
+mod deny;
 mod full;
 mod gate;
 mod libraries;
@@ -30,6 +32,7 @@ usage: cargo xtask COMMAND
   test --full --resume    the groups that have not passed yet
   test --full --list      lists the groups
   quick                   the gate without the steps that need root
+  advisories [--no-fetch] checks the dependencies against the RustSec database
   chaos --minutes N       random faults on real daemons
   chaos --database N      N faults on a PostgreSQL database with writers
   debian-13 COMMAND...    runs a command with the programs of Debian 13; needs mmdebstrap
@@ -53,6 +56,8 @@ fn main() -> ExitCode {
         ["test", "--no-skip"] => gate::test(Missing::Fail),
         ["test", ref options @ ..] if options.contains(&"--full") => full_test(options),
         ["quick"] => gate::test(Missing::SkipRoot),
+        ["advisories"] => deny::advisories(true),
+        ["advisories", "--no-fetch"] => deny::advisories(false),
         ["ratchet"] => ratchet(),
         ["chaos", ..] => chaos(rest),
         ["debian-13", program, ref words @ ..] => {
