@@ -53,7 +53,7 @@ pub(super) struct NodeFacts {
 pub(super) fn ensure_supported_host() -> anyhow::Result<()> {
     if !nix::unistd::geteuid().is_root() {
         return Err(refusal(
-            exit::INSUFFICIENT_PRIV,
+            exit::INSUFFICIENT_PRIVILEGES,
             "run this command as root, on a cluster node",
         ));
     }
