@@ -126,6 +126,8 @@ pub(crate) struct Dc {
     /// Whether that reason is an action that keeps failing.
     is_retrying: bool,
     fail_counts: FailCounts,
+    /// The nodes and resources whose failures a plan has cleared since the last complete transition.
+    cleared: BTreeSet<(String, String)>,
     pub(crate) effects: VecDeque<Effect>,
 }
 
@@ -174,6 +176,7 @@ impl Dc {
             blocked: None,
             is_retrying: false,
             fail_counts: FailCounts::default(),
+            cleared: BTreeSet::new(),
             effects: VecDeque::new(),
         }
     }
@@ -540,6 +543,8 @@ impl Dc {
                 let to = action.on_node.as_deref().and_then(|name| cluster.carrier(name));
                 if let (Some(to), Some(resource)) = (to, &action.resource) {
                     let (remote, resource) = (remote_of(cluster, action), resource.id.to_string());
+                    self.cleared
+                        .extend(action.on_node.iter().map(|n| (n.to_string(), resource.clone())));
                     self.broadcast(Message::ForgetFailure { to, remote, resource });
                 }
                 return self.completed(action.id);
@@ -736,6 +741,12 @@ impl Dc {
             self.fences.try_again(now, cluster.options.fencing_attempts);
             self.want(&unexpected(&report));
         }
+        // A failed start bans its node until the stop replaces it in the history, even if it has been cleared.
+        if operation.action == "stop"
+            && self.cleared.remove(&(node.to_owned(), operation.resource.clone()))
+        {
+            self.want(&format!("{what} finished"));
+        }
         if let Some(text) = again {
             self.log(Level::Warning, text);
         }
@@ -808,6 +819,7 @@ impl Dc {
         }
         if execution.aborted.is_none() {
             self.note_end(cluster, &execution);
+            self.cleared.clear();
         }
         let stuck = execution.stuck();
         let number = execution.transition.id;

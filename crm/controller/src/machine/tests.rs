@@ -455,6 +455,30 @@ fn a_probe_that_finds_its_resource_running_has_not_failed() {
 }
 
 #[test]
+fn the_stop_after_a_cleared_failure_causes_a_plan() {
+    for is_cleared in [false, true] {
+        let mut test = Test::new(1);
+        let plan = test.plans();
+        let Input::Planned { result: Ok(mut transition), .. } = stopping(plan) else {
+            unreachable!("it is a plan")
+        };
+        let mut clear = transition.synapses[0].clone();
+        clear.action.id += 1;
+        (clear.action.kind, clear.action.operation) =
+            (ActionKind::Cluster, "clear_failcount".into());
+        transition.synapses.extend(is_cleared.then_some(clear));
+        let effects = test.handle(Input::Planned { plan, result: Ok(transition), input: None });
+        let stop = effects.into_iter().find_map(|effect| match effect {
+            Effect::Broadcast(Message::Execute { operation, .. }) => Some(operation),
+            _ => None,
+        });
+        test.hear(2, has_ended("n2", stop.expect("it is carried out")));
+        test.controller.handle_timeout(NOW + Duration::from_secs(1));
+        assert_eq!(test.plans(), plan + u32::from(is_cleared));
+    }
+}
+
+#[test]
 fn repeatedly_failing_stop_is_retried_with_backoff() {
     let mut test = Test::new(1);
     let mut now = NOW;
