@@ -51,11 +51,19 @@ type NotifyNodes = extern "C" fn(u64, u64, RingId, u32, *mut u32);
 
 /// `votequorum_callbacks_t`.
 #[repr(C)]
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub struct Callbacks {
     quorum: Option<NotifyQuorum>,
     expected: Option<NotifyExpected>,
     nodes: Option<NotifyNodes>,
+}
+
+/// `votequorum_model_v1_data_t`, without the last callback, which reports a quorum device's extra information.
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct ModelV1 {
+    model: u32,
+    callbacks: Callbacks,
 }
 
 struct Votes {
@@ -67,18 +75,24 @@ struct Votes {
 
 static ALL: Handles<Votes> = Handles::new();
 
+fn open(handle: &Out<u64>, callbacks: Callbacks) -> Result<(), Error> {
+    if handle.is_null() {
+        return Err(CS::InvalidParam.into());
+    }
+    let channel = Channel::open(Library::Votequorum, OpaquePtr(std::ptr::null_mut()))?;
+    handle.put(ALL.add(Votes { channel, callbacks, context: AtomicU64::new(0) }))
+}
+
 /// See votequorum_initialize(3).
 #[unsafe(no_mangle)]
 pub extern "C" fn votequorum_initialize(handle: Out<u64>, callbacks: In<Callbacks>) -> u32 {
-    guard(|| {
-        if handle.is_null() {
-            return Err(CS::InvalidParam.into());
-        }
-        let none = Callbacks { quorum: None, expected: None, nodes: None };
-        let callbacks = callbacks.get().unwrap_or(none);
-        let channel = Channel::open(Library::Votequorum, OpaquePtr(std::ptr::null_mut()))?;
-        handle.put(ALL.add(Votes { channel, callbacks, context: AtomicU64::new(0) }))
-    })
+    guard(|| open(&handle, callbacks.get().unwrap_or_default()))
+}
+
+/// Like `votequorum_initialize`. As in Corosync, the model number is not checked.
+#[unsafe(no_mangle)]
+pub extern "C" fn votequorum_model_initialize(handle: Out<u64>, model: In<ModelV1>) -> u32 {
+    guard(|| open(&handle, model.get().map(|model| model.callbacks).unwrap_or_default()))
 }
 
 /// See votequorum_finalize(3).
@@ -263,4 +277,21 @@ pub extern "C" fn votequorum_qdevice_poll(
 #[unsafe(no_mangle)]
 pub extern "C" fn votequorum_qdevice_master_wins(handle: u64, name: Text, allow: c_uint) -> u32 {
     guard(|| call(handle, &name, DeviceCall::MasterWins(allow != 0)))
+}
+
+/// Members do not exchange extra information about quorum devices.
+#[unsafe(no_mangle)]
+pub extern "C" fn votequorum_set_qdevice_extra_info(handle: u64, _size: u32, _info: In<u8>) -> u32 {
+    guard(|| ALL.get(handle).and(Err(CS::NotSupported.into())))
+}
+
+/// Not supported, like `votequorum_set_qdevice_extra_info`.
+#[unsafe(no_mangle)]
+pub extern "C" fn votequorum_get_qdevice_extra_info(
+    handle: u64,
+    _node: c_uint,
+    _size: Out<u32>,
+    _info: Out<u8>,
+) -> u32 {
+    guard(|| ALL.get(handle).and(Err(CS::NotSupported.into())))
 }

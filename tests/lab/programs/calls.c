@@ -201,6 +201,38 @@ static void on_voters(votequorum_handle_t h, uint64_t context, votequorum_ring_i
 	told.of_votes = ring.seq;
 }
 
+/* The headers of Corosync 3.1.10 and earlier lack these. */
+#ifndef VOTEQUORUM_QDEVICE_EXTRA_NODEINFO_MAXSIZE
+typedef struct {
+	int model;
+	votequorum_quorum_notification_fn_t quorum;
+	votequorum_expectedvotes_notification_fn_t expected;
+	votequorum_nodelist_notification_fn_t nodes;
+	void (*extra_info)(void);
+} votequorum_model_v1_data_t;
+cs_error_t votequorum_model_initialize(votequorum_handle_t *, const votequorum_model_v1_data_t *);
+cs_error_t votequorum_get_qdevice_extra_info(votequorum_handle_t, unsigned, uint32_t *, void *);
+cs_error_t votequorum_set_qdevice_extra_info(votequorum_handle_t, uint32_t, const void *);
+#endif
+
+static void votes_with_model(void)
+{
+	votequorum_model_v1_data_t model = { 1, on_votes, on_expected, on_voters, NULL };
+	votequorum_handle_t h;
+	char extra[4096];
+	uint32_t size;
+
+	OK(votequorum_model_initialize(&h, &model));
+	told.quorate = 0;
+	told.of_votes = 0;
+	OK(votequorum_trackstart(h, 7, CS_TRACK_CHANGES));
+	AWAIT(votequorum, h, told.quorate);
+	CHECK(told.of_votes == told.of_groups);
+	CHECK(votequorum_set_qdevice_extra_info(h, 1, "x") == CS_ERR_NOT_SUPPORTED);
+	CHECK(votequorum_get_qdevice_extra_info(h, 1, &size, extra) == CS_ERR_NOT_SUPPORTED);
+	OK(votequorum_finalize(h));
+}
+
 static void votes(void)
 {
 	votequorum_callbacks_t callbacks = { on_votes, on_expected, on_voters };
@@ -354,6 +386,7 @@ int main(void)
 	groups();
 	end_in_callback();
 	quorum();
+	votes_with_model();
 	votes();
 	keys();
 	control();

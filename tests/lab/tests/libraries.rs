@@ -66,8 +66,14 @@ fn the_libraries_have_the_names_functions_and_versions_of_those_of_debian() {
         "libquorum.so.5",
         "libvotequorum.so.8",
     ] {
-        let theirs = interface(&Path::new("/usr/lib/x86_64-linux-gnu").join(name));
+        let mut theirs = interface(&Path::new("/usr/lib/x86_64-linux-gnu").join(name));
         assert!(theirs.len() > 3 && theirs[0].contains(name), "{name}: {theirs:?}");
+        if name == "libvotequorum.so.8" {
+            // Corosync added these after 3.1.10.
+            let later = ["get_qdevice_extra_info", "model_initialize", "set_qdevice_extra_info"];
+            theirs.extend(later.map(|f| format!(" T votequorum_{f}@@COROSYNC_VOTEQUORUM_1.1")));
+            theirs[1..].sort();
+        }
         assert_eq!(interface(&directory.path().join(name)), theirs, "{name}");
     }
 }

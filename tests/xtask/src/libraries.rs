@@ -18,11 +18,9 @@ struct Library {
     name: &'static str,
     /// The major version in the soname.
     number: u32,
-    /// The symbol version of the library's original functions.
-    version: &'static str,
-    /// The functions with that version.
-    versioned: &'static [&'static str],
-    /// Functions added later, which are unversioned.
+    /// Symbol versions, each with its functions.
+    versions: &'static [(&'static str, &'static [&'static str])],
+    /// Unversioned functions. They also satisfy programs that ask for one of the versions.
     others: &'static [&'static str],
 }
 
@@ -30,17 +28,19 @@ const LIBRARIES: [Library; 6] = [
     Library {
         name: "cfg",
         number: 7,
-        version: "COROSYNC_CFG_0.82",
-        versioned: &[
-            "corosync_cfg_dispatch",
-            "corosync_cfg_fd_get",
-            "corosync_cfg_finalize",
-            "corosync_cfg_initialize",
-            "corosync_cfg_node_status_get",
-            "corosync_cfg_ring_status_get",
-            "corosync_cfg_trackstart",
-            "corosync_cfg_trackstop",
-        ],
+        versions: &[(
+            "COROSYNC_CFG_0.82",
+            &[
+                "corosync_cfg_dispatch",
+                "corosync_cfg_fd_get",
+                "corosync_cfg_finalize",
+                "corosync_cfg_initialize",
+                "corosync_cfg_node_status_get",
+                "corosync_cfg_ring_status_get",
+                "corosync_cfg_trackstart",
+                "corosync_cfg_trackstop",
+            ],
+        )],
         others: &[
             "corosync_cfg_get_node_addrs",
             "corosync_cfg_kill_node",
@@ -54,8 +54,7 @@ const LIBRARIES: [Library; 6] = [
     Library {
         name: "cmap",
         number: 4,
-        version: "COROSYNC_CMAP_1.0",
-        versioned: &["cmap_initialize"],
+        versions: &[("COROSYNC_CMAP_1.0", &["cmap_initialize"])],
         others: &[
             "cmap_context_get",
             "cmap_context_set",
@@ -100,28 +99,29 @@ const LIBRARIES: [Library; 6] = [
     Library {
         name: "corosync_common",
         number: 4,
-        version: "",
-        versioned: &[],
+        versions: &[],
         others: &["cs_strerror", "hdb_error_to_cs", "qb_to_cs_error"],
     },
     Library {
         name: "cpg",
         number: 4,
-        version: "COROSYNC_CPG_1.0",
-        versioned: &[
-            "cpg_context_get",
-            "cpg_context_set",
-            "cpg_dispatch",
-            "cpg_fd_get",
-            "cpg_finalize",
-            "cpg_initialize",
-            "cpg_join",
-            "cpg_leave",
-            "cpg_mcast_joined",
-            "cpg_membership_get",
-            "cpg_zcb_alloc",
-            "cpg_zcb_free",
-        ],
+        versions: &[(
+            "COROSYNC_CPG_1.0",
+            &[
+                "cpg_context_get",
+                "cpg_context_set",
+                "cpg_dispatch",
+                "cpg_fd_get",
+                "cpg_finalize",
+                "cpg_initialize",
+                "cpg_join",
+                "cpg_leave",
+                "cpg_mcast_joined",
+                "cpg_membership_get",
+                "cpg_zcb_alloc",
+                "cpg_zcb_free",
+            ],
+        )],
         others: &[
             "cpg_flow_control_state_get",
             "cpg_iteration_finalize",
@@ -136,13 +136,10 @@ const LIBRARIES: [Library; 6] = [
     Library {
         name: "quorum",
         number: 5,
-        version: "COROSYNC_QUORUM_1.0",
-        versioned: &[
-            "quorum_dispatch",
-            "quorum_finalize",
-            "quorum_getquorate",
-            "quorum_initialize",
-        ],
+        versions: &[(
+            "COROSYNC_QUORUM_1.0",
+            &["quorum_dispatch", "quorum_finalize", "quorum_getquorate", "quorum_initialize"],
+        )],
         others: &[
             "quorum_context_get",
             "quorum_context_set",
@@ -155,20 +152,32 @@ const LIBRARIES: [Library; 6] = [
     Library {
         name: "votequorum",
         number: 8,
-        version: "COROSYNC_VOTEQUORUM_1.0",
-        versioned: &[
-            "votequorum_context_get",
-            "votequorum_context_set",
-            "votequorum_finalize",
-            "votequorum_getinfo",
-            "votequorum_initialize",
-            "votequorum_qdevice_poll",
-            "votequorum_qdevice_register",
-            "votequorum_qdevice_unregister",
-            "votequorum_setexpected",
-            "votequorum_setvotes",
-            "votequorum_trackstart",
-            "votequorum_trackstop",
+        versions: &[
+            (
+                "COROSYNC_VOTEQUORUM_1.0",
+                &[
+                    "votequorum_context_get",
+                    "votequorum_context_set",
+                    "votequorum_finalize",
+                    "votequorum_getinfo",
+                    "votequorum_initialize",
+                    "votequorum_qdevice_poll",
+                    "votequorum_qdevice_register",
+                    "votequorum_qdevice_unregister",
+                    "votequorum_setexpected",
+                    "votequorum_setvotes",
+                    "votequorum_trackstart",
+                    "votequorum_trackstop",
+                ],
+            ),
+            (
+                "COROSYNC_VOTEQUORUM_1.1",
+                &[
+                    "votequorum_get_qdevice_extra_info",
+                    "votequorum_model_initialize",
+                    "votequorum_set_qdevice_extra_info",
+                ],
+            ),
         ],
         others: &[
             "votequorum_dispatch",
@@ -223,7 +232,7 @@ fn is_newest(file: &Path, others: &[&Path]) -> anyhow::Result<bool> {
 
 impl Library {
     fn functions(&self) -> impl Iterator<Item = &str> {
-        self.versioned.iter().chain(self.others).copied()
+        self.versions.iter().flat_map(|(_, functions)| *functions).chain(self.others).copied()
     }
 
     /// Writes the library to the directory `to`, reusing the copy in `kept` if it was linked from this
@@ -263,9 +272,12 @@ impl Library {
         let mut link = Command::new("cc");
         link.args(["-shared", "-s", "-o"]).arg(to.join(name)).arg(&object);
         link.arg(format!("-Wl,-soname,{name},--gc-sections,-z,relro,-z,now,-z,nodelete"));
-        if !self.versioned.is_empty() {
-            let names = self.versioned.join("; ");
-            fs::write(&versions, format!("{} {{ {names}; }};\n", self.version))?;
+        if !self.versions.is_empty() {
+            let nodes = self
+                .versions
+                .iter()
+                .map(|(version, names)| format!("{version} {{ {}; }};\n", names.join("; ")));
+            fs::write(&versions, nodes.collect::<Vec<_>>().concat())?;
             link.arg(format!("-Wl,--version-script={}", versions.display()));
         }
         quiet(&mut link)?;
@@ -307,8 +319,10 @@ mod tests {
         let mut surface = tests_surface::Surface::default();
         for library in &LIBRARIES {
             let soname = format!("lib{}.so.{}", library.name, library.number);
-            for function in library.versioned {
-                surface.add(&format!("{soname} {function}"), library.version);
+            for (version, functions) in library.versions {
+                for function in *functions {
+                    surface.add(&format!("{soname} {function}"), *version);
+                }
             }
             for function in library.others {
                 surface.add(&format!("{soname} {function}"), "unversioned");
