@@ -321,7 +321,7 @@ mod tests {
             let soname = format!("lib{}.so.{}", library.name, library.number);
             for (version, functions) in library.versions {
                 for function in *functions {
-                    surface.add(&format!("{soname} {function}"), version);
+                    surface.add(&format!("{soname} {function}"), *version);
                 }
             }
             for function in library.others {
