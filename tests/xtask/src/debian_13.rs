@@ -41,16 +41,17 @@ fn system() -> PathBuf {
 /// Creates the system if necessary, and runs the command in it.
 pub(crate) fn run_inside(command: &Command) -> anyhow::Result<()> {
     packages::can_install().map_err(|reason| anyhow!(reason))?;
-    if !system().exists() {
-        create()?;
-    }
+    install()?;
     let mut outer = in_repository("unshare");
     outer.args(["--mount", "sh", "-c", ENTER]).arg(system());
     outer.arg(command.get_program()).args(command.get_args());
     run(outer.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?)))))
 }
 
-fn create() -> anyhow::Result<()> {
+pub(crate) fn install() -> anyhow::Result<()> {
+    if system().exists() {
+        return Ok(());
+    }
     println!("Installing Debian 13 in {}", system().display());
     // An incomplete system must not have the final name.
     let new = system().with_extension("new");

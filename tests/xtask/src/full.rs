@@ -183,6 +183,7 @@ pub(crate) fn prepare(needs_release: bool) -> anyhow::Result<()> {
         packages::install(&packages::GATE)?;
         packages::install(&packages::FULL)?;
         packages::install_postgresql_18()?;
+        debian_13::install()?;
         package::build()?;
     }
     nextest::install()?;

@@ -114,6 +114,10 @@ fn configuration(facts: &Facts, found: &mut Findings<'_>) {
             let what = format!("{id} uses the Linux-HA fence agent {}", agent.name);
             found.cluster(Error, what, "replace it with an agent of the package fence-agents");
         }
+        if agent.name == "ClusterMon" {
+            let what = format!("{id} runs Pacemaker's crm_mon, which cannot connect to Systole");
+            found.cluster(Warning, what, "restart it after the switch");
+        }
     }
     let alerts = cib_model::section(cib.root(), "alerts").into_iter().flat_map(Node::children);
     for path in alerts.filter_map(|alert| alert.attr("path")) {
