@@ -20,7 +20,7 @@ note() {
     echo "$1 $id" >>/run/ledger
 }
 score() {
-    [ "$id" != db ] || "$HA_SBIN_DIR/crm_attribute" --promotion -v 10 -l reboot >/dev/null 2>&1
+    [ "$id" != db ] || "${HA_SBIN_DIR:-/usr/sbin}/crm_attribute" --promotion -v 10 -l reboot >/dev/null 2>&1
 }
 case $1 in
 meta-data)

@@ -34,10 +34,7 @@ impl Hosts {
                 .unwrap();
         }
         let lab = Lab::builder(name, count).packages().unit("network-online.target", "[Unit]\n");
-        let lab = lab
-            .env("HOME", "/run/home")
-            .env("PATH", "/usr/sbin:/usr/bin")
-            .env("HA_SBIN_DIR", "/usr/sbin");
+        let lab = lab.env("HOME", "/run/home").env("PATH", "/usr/sbin:/usr/bin");
         let hosts = Hosts { cluster: crate::package::boot(lab.build().unwrap()), shared };
         hosts.run("node1", "ssh-keygen -q -N '' -f id");
         hosts.on_all(

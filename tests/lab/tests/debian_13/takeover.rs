@@ -53,6 +53,7 @@ impl Site {
              cp site /etc/systemd/system/site.service
              cp -p corosync.conf authkey /etc/corosync
              install -o hacluster -g haclient -m 600 cib.xml /var/lib/pacemaker/cib
+             systemctl disable sbd
              systemctl start pacemaker",
         );
         hosts.run("node1", "systemctl enable corosync pacemaker");
