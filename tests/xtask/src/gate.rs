@@ -17,8 +17,9 @@ use crate::{PROFILE, built, cargo, in_repository, root, run};
 pub(crate) const SEEDS: &str = "tests/sim/seeds.txt";
 
 /// The shell scripts that are linted.
-const SCRIPTS: [&str; 6] = [
+const SCRIPTS: [&str; 7] = [
     ".ci/run",
+    "cli/systole/package/selinux.sh",
     "crm/stored/fixtures/record.sh",
     "tests/chaos/agents/fabric.sh",
     "tests/lab/guests/drbd.sh",

@@ -35,6 +35,7 @@ usage: cargo xtask COMMAND
   ratchet                 adds newly passing conformance cases to the lists
   libraries               makes Corosync's client libraries
   package                 makes the .deb and .rpm packages
+  package source          makes a source tarball with vendored crates, and its RPM spec
   manual                  makes web pages of the operator's manual, with mdBook";
 
 /// The build profile for tests.
