@@ -1,6 +1,12 @@
 //! The packages on hosts with systemd: installed in place of Corosync, used by `crm` and `pcs`, upgraded
 //! while an address is running, removed and purged. Also a cluster that `pcs` creates on them.
 
+mod glibc;
+mod rpm;
+mod selinux;
+mod source;
+mod stubs;
+
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,12 +19,12 @@ const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 /// Checks the files that belong to the cluster, not to the package.
 const KEPT: &str = "test -s /etc/corosync/corosync.conf && test -s /var/lib/pacemaker/cib/cib.xml";
 
-/// Builds Debian and RPM packages of the program under test, with this version.
-fn pack(version: &str, to: &Path) {
+/// Runs `cargo xtask package` with these arguments for the program under test.
+fn pack(words: &[&str], version: &str, to: &Path) {
     let program = systole();
     let profile = program.parent().unwrap();
     let mut xtask = Command::new(profile.join("tests-xtask"));
-    xtask.args(["package", "--version", version, "--profile"]);
+    xtask.arg("package").args(words).args(["--version", version, "--profile"]);
     xtask.arg(profile.file_name().unwrap()).arg("--to").arg(to);
     let done = xtask.env("CARGO_TARGET_DIR", profile.parent().unwrap()).output();
     let done = done.expect("tests-xtask has been built with the program");
@@ -41,12 +47,22 @@ fn packages() -> &'static Path {
         std::thread::scope(|scope| {
             for version in ["1.0", "1.1"] {
                 let to = &to;
-                scope.spawn(move || pack(version, to));
+                scope.spawn(move || pack(&[], version, to));
             }
         });
         std::fs::write(made_by, run.unwrap_or_default()).unwrap();
         to
     })
+}
+
+/// Runs a script on this machine, with these arguments. Each of its commands must succeed.
+fn shell(directory: &Path, script: &str, arguments: &[&Path]) -> String {
+    let mut sh = Command::new("sh");
+    let done =
+        sh.args(["-ec", script, "sh"]).args(arguments).current_dir(directory).output().unwrap();
+    let stdout = String::from_utf8_lossy(&done.stdout).into_owned();
+    assert!(done.status.success(), "{script}\n{stdout}{}", String::from_utf8_lossy(&done.stderr));
+    stdout
 }
 
 /// Powers the hosts on and waits until systemd has booted.
@@ -263,45 +279,6 @@ fn a_bare_debian_runs_a_node_and_is_as_before_once_the_package_is_purged() {
     let directories =
         "/etc/corosync /etc/pacemaker /var/lib/pacemaker /var/log/pacemaker /run/systole";
     assert_eq!(run(&format!("ls -d {directories} 2>/dev/null; true")), "", "directories are left");
-}
-
-/// This uses Debian's `rpm`, which does not know the host's installed packages.
-#[test]
-fn the_rpm_does_not_disturb_a_running_node_until_it_is_removed() {
-    let lab = Lab::builder("rpm", 1).packages().build().expect("a lab (root, systemd, dbus)");
-    let cluster = boot(lab);
-    let rpm = |words: &str| {
-        // Debian keeps the RPM database in the user's home directory, which is shared with this machine.
-        let directory = packages().display();
-        let script = format!("cd {directory} && rpm --dbpath /run/rpm --nodeps {words}");
-        cluster.sh("node1", &script).unwrap();
-    };
-    rpm("--install systole-1.0-1.*.rpm");
-    cluster.sh("node1", "systemctl is-active systole").unwrap_err();
-    // The host could also be a remote node.
-    let remote = "systemctl start pacemaker_remote && systemctl stop systole-remote";
-    cluster.sh("node1", remote).unwrap();
-    // With --json, there is no prompt for a fence device, even on a terminal.
-    let setup = "echo none | script --quiet --command 'systole --json cluster setup lab node1=10.77.0.1' \
-                 /dev/null; systole status";
-    let said = cluster.sh("node1", setup).unwrap();
-    assert!(said.contains("\"info\"") && !said.contains("How can"), "{said}");
-    cluster.must("node1", "property set stonith-enabled=false");
-    cluster.must("node1", &format!("resource create vip ocf:systole:vip ip={VIP} --wait=60"));
-    let has_vip = || cluster.sh("node1", &format!("ip addr show eth0 | grep {VIP}/")).is_ok();
-    assert!(has_vip());
-
-    let before = daemon(&cluster, "node1");
-    rpm("--upgrade systole-1.1-1.*.rpm");
-    assert_eq!(daemon(&cluster, "node1"), before);
-    cluster.sh("node1", "systole --version && systemctl is-enabled systole").unwrap();
-    assert!(has_vip());
-
-    rpm("--erase systole");
-    assert!(!has_vip(), "the node has left the cluster");
-    let left = "test -s /etc/corosync/corosync.conf && test ! -e /usr/sbin/systole && \
-                test ! -h /etc/systemd/system/multi-user.target.wants/systole.service";
-    cluster.sh("node1", left).unwrap();
 }
 
 /// Corosync is Debian's, with its own unit.
