@@ -20,7 +20,7 @@ const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 const KEPT: &str = "test -s /etc/corosync/corosync.conf && test -s /var/lib/pacemaker/cib/cib.xml";
 
 /// Runs `cargo xtask package` with these arguments for the program under test.
-fn pack(words: &[&str], version: &str, to: &Path) {
+pub(crate) fn pack(words: &[&str], version: &str, to: &Path) {
     let program = systole();
     let profile = program.parent().unwrap();
     let mut xtask = Command::new(profile.join("tests-xtask"));
@@ -66,7 +66,7 @@ fn shell(directory: &Path, script: &str, arguments: &[&Path]) -> String {
 }
 
 /// Powers the hosts on and waits until systemd has booted.
-fn boot(lab: Lab) -> Cluster {
+pub(crate) fn boot(lab: Lab) -> Cluster {
     let cluster = Cluster::of(lab);
     cluster.power_on_nodes().unwrap();
     let booted = |node: &String| cluster.sh(node, "systemctl is-active default.target").is_ok();

@@ -182,7 +182,7 @@ pub(crate) fn prepare(needs_release: bool) -> anyhow::Result<()> {
         packages::can_install().map_err(|reason| anyhow!(reason))?;
         packages::install(&packages::GATE)?;
         packages::install(&packages::FULL)?;
-        packages::install_postgresql_18()?;
+        packages::install_from_conda()?;
         debian_13::install()?;
         package::build()?;
     }

@@ -87,12 +87,18 @@ pub(crate) fn test(missing: Missing) -> anyhow::Result<()> {
     }
     match as_root {
         Ok(()) => {
-            steps.run("shellcheck", || run(in_repository("shellcheck").args(SCRIPTS)));
+            steps.run("shellcheck", shellcheck);
             steps.run("smoke tests", smoke_tests);
         }
         Err(reason) => ["shellcheck", "smoke tests"].iter().for_each(|s| steps.skip(s, &reason)),
     }
     steps.finish()
+}
+
+fn shellcheck() -> anyhow::Result<()> {
+    let agents = std::fs::read_dir(root().join("cli/systole/package/agents"))?;
+    let agents: Vec<_> = agents.map(|entry| Ok(entry?.path())).collect::<std::io::Result<_>>()?;
+    run(in_repository("shellcheck").arg("-x").args(SCRIPTS).args(agents))
 }
 
 fn clippy() -> anyhow::Result<()> {

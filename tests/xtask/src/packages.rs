@@ -51,14 +51,17 @@ const FOR_FULL: &[(&str, &str)] = &[
     ("bind9", "/usr/sbin/named"),
     ("bind9-host", "/usr/bin/host"),
     ("bird2", "/usr/sbin/bird"),
+    ("checkpolicy", "/usr/bin/checkpolicy"),
     ("chromium", "/usr/bin/chromium"),
     ("chromium-driver", "/usr/bin/chromedriver"),
     ("corosync", "/usr/sbin/corosync"),
     ("corosync-notifyd", "/usr/sbin/corosync-notifyd"),
     ("corosync-qdevice", "/usr/sbin/corosync-qdevice"),
     ("corosync-qnetd", "/usr/bin/corosync-qnetd"),
+    ("createrepo-c", "/usr/bin/createrepo_c"),
     ("dbus", "/usr/bin/dbus-daemon"),
     ("dmsetup", "/usr/sbin/dmsetup"),
+    ("dnf", "/usr/bin/dnf"),
     ("docker.io", "/usr/sbin/dockerd"),
     ("dpkg-dev", "/usr/bin/dpkg-shlibdeps"),
     ("fish", "/usr/bin/fish"),
@@ -78,6 +81,7 @@ const FOR_FULL: &[(&str, &str)] = &[
     ("mmdebstrap", "/usr/bin/mmdebstrap"),
     ("nginx-light", "/usr/sbin/nginx"),
     ("pacemaker-resource-agents", "/usr/lib/ocf/resource.d/pacemaker/ping"),
+    ("policycoreutils", "/usr/sbin/semodule"),
     ("postgresql-15", "/usr/lib/postgresql/15/bin/initdb"),
     ("psmisc", "/usr/bin/killall"),
     ("puma", "/usr/bin/puma"),
@@ -105,6 +109,7 @@ const FOR_FULL: &[(&str, &str)] = &[
     ("ruby-childprocess", "/usr/share/doc/ruby-childprocess"),
     ("ruby-ethon", "/usr/share/doc/ruby-ethon"),
     ("ruby-sinatra", "/usr/share/doc/ruby-sinatra"),
+    ("selinux-utils", "/usr/sbin/selabel_lookup"),
     ("sg3-utils", "/usr/bin/sg_persist"),
     ("slapd", "/usr/sbin/slapd"),
     ("systemd", "/lib/systemd/systemd"),
@@ -217,26 +222,21 @@ pub(crate) fn install(packages: &Packages) -> anyhow::Result<()> {
     packages.fetched.iter().copied().filter(|(package, _)| is_new(package)).try_for_each(fetch)
 }
 
-/// Installs the newest supported PostgreSQL, which Debian 12 lacks, from conda-forge.
-pub(crate) fn install_postgresql_18() -> anyhow::Result<()> {
-    let prefix = Path::new(UNPACKED_IN).join("postgresql-18");
-    if prefix.join("bin/postgres").exists() {
-        return Ok(());
-    }
-    println!("Installing PostgreSQL 18 in {}", prefix.display());
-    let mut create = Command::new("micromamba");
-    create.args([
-        "create",
-        "--yes",
-        "--quiet",
-        "--channel",
-        "conda-forge",
-        "postgresql=18",
-        "--prefix",
-    ]);
-    let status = create.arg(&prefix).stdin(Stdio::null()).status();
-    if !status.context("cannot run micromamba: install it, for PostgreSQL 18")?.success() {
-        bail!("installing PostgreSQL 18 in {} failed", prefix.display());
+/// Installs the newest supported PostgreSQL and RHEL 9's glibc, which Debian 12 lacks, from conda-forge.
+pub(crate) fn install_from_conda() -> anyhow::Result<()> {
+    for (directory, file, packages) in [
+        ("postgresql-18", "bin/postgres", &["postgresql=18"][..]),
+        (
+            "glibc-2.34",
+            "x86_64-conda-linux-gnu/sysroot/lib64",
+            &["sysroot_linux-64=2.34", "libgcc"],
+        ),
+    ] {
+        let prefix = Path::new(UNPACKED_IN).join(directory);
+        if !prefix.join(file).exists() {
+            println!("Installing {}", prefix.display());
+            crate::conda::install(&prefix, packages)?;
+        }
     }
     Ok(())
 }
