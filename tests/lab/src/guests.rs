@@ -29,10 +29,13 @@ for n in 0 1; do
     for link in eth$n guest$n; do ip link set $link master both$n up; done
 done
 chmod +x /var/lib/lab/init
+# Each system call switches between two processes, which is several times faster on one processor.
+cpu=$(/usr/bin/python3 -c "import os; cpus = sorted(os.sched_getaffinity(0)); print(cpus[0x${mac##*:} % len(cpus)])")
 crashes() { grep -ac 'in SIGSEGV handler' /proc/$$/fd/1 || true; }
 while :; do
     seen=$(crashes)
-    unshare -p -f -m --mount-proc --kill-child linux.uml mem=256M root=/dev/root rootfstype=hostfs rootflags=/ \
+    taskset -c $cpu unshare -p -f -m --mount-proc --kill-child \
+        linux.uml mem=256M root=/dev/root rootfstype=hostfs rootflags=/ \
         rw con=null con0=fd:0,fd:1 quiet "eth0=tuntap,guest0,$mac" eth1=tuntap,guest1 \
         init=/var/lib/lab/init "host=$(hostname)" \
         "address=${address%/*}" "PATH=$PATH" "HA_SBIN_DIR=$HA_SBIN_DIR" $GUEST_ARGUMENTS </dev/null &
