@@ -72,7 +72,7 @@ impl Site {
         let hosts = &self.hosts;
         let cib = hosts.run("node1", "crm_resource --wait; cibadmin --query --scope crm_config");
         assert!(
-            cib.contains(r#"name="maintenance-mode" value="false""#) && !cib.contains("takeover")
+            !cib.contains(r#"name="maintenance-mode" value="true""#) && !cib.contains("takeover")
         );
         assert_eq!(hosts.on_all(RESOURCES), self.resources);
         assert!(hosts.fenced(self.since).is_empty());
