@@ -11,6 +11,7 @@ mod log;
 mod names;
 mod observed;
 mod ping;
+mod probes;
 mod readiness;
 mod remote;
 mod removal;
@@ -104,6 +105,8 @@ pub struct Node {
     /// A plan that the controller has requested.
     plan_wanted: Option<u32>,
     config_seen: bool,
+    /// Read from the configuration when needed.
+    monitor_timeouts: Option<probes::MonitorTimeouts>,
     /// This node is in sync with the view but has not reported it yet; see [`Node::report_synced`].
     sync_unreported: bool,
     /// See [`cib_model::Fencing::has_rules`].
@@ -178,6 +181,7 @@ impl Node {
             own_sent: 0,
             plan_wanted: None,
             config_seen: false,
+            monitor_timeouts: None,
             sync_unreported: false,
             devices_have_rules: false,
             configured_until: None,
@@ -736,6 +740,7 @@ impl Node {
     /// Passes the configuration to the machines that cache part of it.
     fn configure(&mut self, now: Instant) {
         self.config_seen = true;
+        self.monitor_timeouts = None;
         self.configured_until = None;
         let at = self.local_time(now);
         let root = self.store.doc().root();
@@ -758,6 +763,7 @@ impl Node {
 
     /// Like [`Node::configure`], but for a single change.
     fn reconfigure(&mut self, now: Instant, patch: &cib_xml::Doc) {
+        self.monitor_timeouts = None;
         let root = self.store.doc().root();
         if cib_model::preserves_devices_and_alerts(patch.root(), root) {
             if cib_model::preserves_options(patch.root(), root) {

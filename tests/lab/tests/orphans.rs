@@ -11,6 +11,7 @@ action=${1:-$(sed -n 's/^action=//p')}
 case $action in meta*) echo '<resource-agent name="slow"><parameters/><actions/></resource-agent>'; exit ;; esac
 ! alive /run/child || echo "$action" >>/run/overlaps
 echo "$action" >>/run/calls
+echo "$action $OCF_RESKEY_CRM_meta_timeout" >>/run/timeouts
 if [ "$(cat /run/hang 2>/dev/null)" = "$action" ]; then
     rm /run/hang
     timeout 600 sh -c 'echo $$ >/run/child; exec sleep 600'
@@ -183,4 +184,19 @@ fn a_child_that_cannot_be_killed_fails_the_probe_and_the_stop() {
     cluster.must("node1", "resource cleanup db");
     assert_killed_first(&cluster, "node1");
     cluster.wait("it is started", || cluster.sh("node1", "test -s /run/service").is_ok());
+}
+
+#[test]
+fn the_probe_of_a_restarted_daemon_has_the_configured_timeout() {
+    let cluster = start(lab("probe-timeout"));
+    cluster.must("node1", CREATE);
+    cluster.settle();
+    cluster.kill_daemon("node1");
+    cluster.start_daemon("node1");
+    cluster.wait_formed();
+    cluster.settle();
+    assert_eq!(
+        cluster.sh("node1", "grep monitor /run/timeouts | uniq").unwrap(),
+        "monitor 100000\n"
+    );
 }

@@ -330,8 +330,14 @@ impl Node {
             E::ClearAttributes { node, prefix } => {
                 self.send(Message::Attributes(crm_attributes::Message::Clear { node, prefix }));
             }
-            E::Execute(input) => self.executor.handle(now, input),
-            E::ExecuteRemotely { node, input } => self.remotes.handle(now, &node, input),
+            E::Execute(input) => {
+                let input = self.with_probe_timeout(now, input);
+                self.executor.handle(now, input);
+            }
+            E::ExecuteRemotely { node, input } => {
+                let input = self.with_probe_timeout(now, input);
+                self.remotes.handle(now, &node, input);
+            }
             E::Connected { node, started, calls } => self.remotes.connect(node, started, calls),
             E::Disconnected { node } => self.remotes.disconnect(&node),
             E::RemoteReturned { node } => {

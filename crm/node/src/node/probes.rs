@@ -1,0 +1,84 @@
+//! Timeouts of the probes that a node starts without a plan, after a daemon restart or a new remote connection.
+//!
+//! With the default timeout, a healthy resource with a slow monitor would be restarted.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cib_model::{Attrs, Model, OpDef, ResourceDef, RuleInput, timeout_ms};
+use crm_executor::Input;
+use membership_base::Instant;
+
+use super::Node;
+
+/// The longest timeout of each resource's monitors, in milliseconds.
+pub(super) type MonitorTimeouts = BTreeMap<String, u64>;
+
+/// The key for resources without a definition: deleted ones, and the containers and addresses of bundles.
+const OTHERS: &str = "";
+
+impl Node {
+    pub(super) fn with_probe_timeout(&mut self, now: Instant, mut input: Input) -> Input {
+        // The operations of a plan always have parameters.
+        if let Input::Execute(probe) = &mut input
+            && probe.action == "monitor"
+            && probe.params.is_empty()
+        {
+            let (at, cib) = (self.local_time(now), self.store.doc());
+            let read = || monitor_timeouts(&Model::from_doc(&Arc::new(cib.clone()), at));
+            let id = probe.resource.rsplit_once(':').map_or(&*probe.resource, |(id, _)| id);
+            let known = self.monitor_timeouts.get_or_insert_with(read);
+            let configured = known.get(id).or(known.get(OTHERS));
+            probe.timeout_ms = probe.timeout_ms.max(configured.copied().unwrap_or(0));
+            probe.params.push(("CRM_meta_timeout".to_owned(), probe.timeout_ms.to_string()));
+        }
+        input
+    }
+}
+
+fn monitor_timeouts(model: &Model) -> MonitorTimeouts {
+    let mut found = MonitorTimeouts::new();
+    let others = Arc::new(ResourceDef::primitive(OTHERS, "ocf", "", ""));
+    let mut open: Vec<&Arc<ResourceDef>> = model.resources.iter().chain([&others]).collect();
+    while let Some(def) = open.pop() {
+        open.extend(&def.children);
+        let input = RuleInput {
+            now: Some(model.now),
+            agent: (def.class.as_deref(), def.provider.as_deref(), def.agent.as_deref()),
+            op: Some(("monitor", 0)),
+            ..RuleInput::default()
+        };
+        let timeout = |op: Option<&OpDef>| {
+            let mut meta = Attrs::new();
+            op.iter().for_each(|op| op.meta.unpack(&input, &mut meta, &mut None));
+            model.op_defaults.unpack(&input, &mut meta, &mut None);
+            timeout_ms(op.and_then(|op| op.timeout.as_deref()).or(meta.get("timeout")))
+        };
+        let monitors = def.ops.iter().filter(|op| *op.name == *"monitor");
+        let longest = monitors.map(Some).map(timeout).max().unwrap_or_else(|| timeout(None));
+        found.insert(def.id.to_string(), longest.unsigned_abs().into());
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use cib_model::Time;
+    use cib_xml::Doc;
+
+    use super::*;
+
+    #[test]
+    fn timeouts_come_from_monitors_templates_and_defaults() {
+        let cib = "<cib><configuration><resources><template id='t' class='lsb' type='x'><operations>
+            <op id='o1' name='monitor' interval='5' timeout='90'/><op id='o2' name='start' interval='0' timeout='1h'/>
+            </operations></template><clone id='c'><primitive id='slow' template='t'/></clone>
+            <bundle id='b'><podman image='i'/><network control-port='1'/><primitive id='inner' template='t'/></bundle>
+            <primitive id='plain' class='lsb' type='x'/></resources><op_defaults><meta_attributes id='d'>
+            <nvpair id='p' name='timeout' value='2min'/></meta_attributes></op_defaults></configuration></cib>";
+        let model = Model::from_doc(&Arc::new(Doc::parse(cib).unwrap()), Time::from_epoch(0));
+        let found = monitor_timeouts(&model);
+        let timeouts = ["slow", "inner", "plain", OTHERS].map(|id| found.get(id).copied());
+        assert_eq!(timeouts, [90_000, 90_000, 120_000, 120_000].map(Some));
+    }
+}
