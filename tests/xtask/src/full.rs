@@ -1,6 +1,6 @@
 //! `cargo xtask test --full`: all tests, in groups. Those that run programs use the release build.
 //!
-//! Nothing is skipped: a test that lacks root, a package or the conformance suites fails.
+//! A test that lacks root, a package or the conformance suites fails. Only `architectures` skips tests.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use crate::gate::{self, Missing};
 use crate::nextest::{self, Ignored};
 use crate::steps::Steps;
 use crate::{PROFILE, RELEASE, built, cargo, in_repository, output, root, run, target};
-use crate::{conformance, debian_13, package, packages, previous};
+use crate::{architectures, conformance, debian_13, package, packages, previous};
 
 /// The number of new seeds for the simulator. Each runs on three or four cluster sizes.
 const FRESH_SEEDS: &str = "150";
@@ -55,6 +55,11 @@ const GROUPS: &[Group] = &[
         name: "mutants",
         contents: "deliberate defects that the simulator must detect",
         tests: Tests::Plain(mutants),
+    },
+    Group {
+        name: "architectures",
+        contents: "wire and disk formats on emulated s390x and aarch64",
+        tests: Tests::Plain(architectures::test),
     },
     Group {
         name: "conformance",
@@ -138,7 +143,7 @@ const GROUPS: &[Group] = &[
 ];
 
 pub(crate) fn list() {
-    GROUPS.iter().for_each(|group| println!("{:13}{}", group.name, group.contents));
+    GROUPS.iter().for_each(|group| println!("{:15}{}", group.name, group.contents));
 }
 
 /// Runs the named groups, or all. With `resume`, skips the groups that have passed since the last fresh run.

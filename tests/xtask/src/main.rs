@@ -2,9 +2,11 @@
 
 #![forbid(unsafe_code)]
 
+mod architectures;
 mod conda;
 mod conformance;
 mod debian_13;
+mod cross;
 mod deny;
 mod full;
 mod gate;

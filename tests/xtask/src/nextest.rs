@@ -21,7 +21,7 @@ fn own_copy() -> PathBuf {
     target().join("tools/bin/cargo-nextest")
 }
 
-fn nextest() -> Command {
+pub(crate) fn nextest() -> Command {
     let mut command = match own_copy() {
         program if program.exists() => crate::in_repository(&program),
         _ => cargo(&[]),
