@@ -248,7 +248,9 @@ fn is_device(cib: &Doc, resource: Node<'_>) -> bool {
 /// Builds a fence device from `stonith create` arguments.
 pub(crate) fn device(id: &str, agent: &str, mut words: Vec<String>) -> anyhow::Result<Doc> {
     let agent = named_device(agent);
-    if !words.iter().any(|word| word.starts_with("provides=")) && unfences(&agent) {
+    if !words.iter().any(|word| word.starts_with("provides="))
+        && unfences(&agent, named(&agent)?.metadata())?
+    {
         words.extend(["meta", "provides=unfencing"].map(str::to_owned));
     }
     primitive(id, &agent, &words, false)
@@ -261,10 +263,18 @@ fn named_device(agent: &str) -> String {
 
 /// Whether this agent must unfence nodes before they run resources. The policy engine only learns this from
 /// the configuration.
-fn unfences(agent: &str) -> bool {
-    let metadata = named(agent).ok().and_then(|agent| agent.metadata().ok());
-    let agent = metadata.as_deref().and_then(FenceAgent::from_metadata);
-    agent.is_some_and(|agent| agent.unfences)
+fn unfences(agent: &str, metadata: Result<String, String>) -> anyhow::Result<bool> {
+    match metadata {
+        Ok(text) => Ok(FenceAgent::from_metadata(&text).is_some_and(|agent| agent.unfences)),
+        // Without unfencing, these report a successful fence while the node can still write.
+        Err(_) if agent.ends_with("_scsi") || agent.ends_with("_mpath") => Ok(true),
+        Err(reason) if reason.ends_with("timed out") => bail!(
+            "{reason}, so it is unknown whether the device needs 'meta provides=unfencing'; try again, or \
+             use 'systole resource create'"
+        ),
+        // Simple agents have no metadata.
+        Err(_) => Ok(false),
+    }
 }
 
 fn history(session: &mut Session) -> anyhow::Result<()> {
@@ -282,4 +292,17 @@ fn history(session: &mut Session) -> anyhow::Result<()> {
         )
     });
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_agent_does_not_lose_its_unfencing() {
+        let failing = |agent, reason: &str| unfences(agent, Err(reason.to_owned()));
+        assert!(failing("stonith:fence_scsi", "the agent timed out").unwrap());
+        assert!(failing("stonith:fence_brocade", "the agent timed out").is_err());
+        assert!(!failing("stonith:fence_own", "the agent printed no metadata").unwrap());
+    }
 }
