@@ -58,10 +58,12 @@ impl Guest {
         // The guest hangs after a reboot if its console is a pipe.
         let console = directory.join("console");
         // A separate PID namespace ensures that no process is left behind.
-        let process = Command::new("timeout")
+        let process = Command::new("taskset")
+            // A guest's system calls are several times faster on one processor.
+            .args(["-c", &nix::sched::sched_getcpu()?.to_string(), "timeout"])
             .args(["-s", "KILL", MOST_S, "unshare", "-p", "-f", "-m", "--mount-proc"])
             .args(["--kill-child", "linux.uml", "root=/dev/root", "rootfstype=hostfs"])
-            .args(["rootflags=/", "rw", "con=null", "con0=fd:0,fd:1", "quiet"])
+            .args(["rootflags=/", "rw", "con=null", "con0=fd:0,fd:1", "quiet", "selinux=0"])
             .arg(format!("mem={memory}"))
             .arg(format!("init={}", init.display()))
             .arg(format!("directory={}", directory.display()))

@@ -5,8 +5,8 @@
 mod architectures;
 mod conda;
 mod conformance;
-mod debian_13;
 mod cross;
+mod debian_13;
 mod deny;
 mod full;
 mod gate;
