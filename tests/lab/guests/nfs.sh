@@ -25,6 +25,8 @@ if [ $$ = 1 ] && [ ! -e /inside ]; then
     cp "$directory/corosync.conf" etc/corosync
     # What the packages do when they are installed.
     touch etc/exports
+    # With this file and no policy, systemd cannot start some services.
+    rm -f etc/selinux/config
     cp usr/share/nfs-common/conffiles/*.conf etc
     echo "statd:x:5010:65534::/var/lib/nfs:/usr/sbin/nologin" >>etc/passwd
     echo "_rpc:x:5011:65534::/run/rpcbind:/usr/sbin/nologin" >>etc/passwd

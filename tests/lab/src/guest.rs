@@ -63,7 +63,7 @@ impl Guest {
             .args(["-c", &nix::sched::sched_getcpu()?.to_string(), "timeout"])
             .args(["-s", "KILL", MOST_S, "unshare", "-p", "-f", "-m", "--mount-proc"])
             .args(["--kill-child", "linux.uml", "root=/dev/root", "rootfstype=hostfs"])
-            .args(["rootflags=/", "rw", "con=null", "con0=fd:0,fd:1", "quiet", "selinux=0"])
+            .args(["rootflags=/", "rw", "con=null", "con0=fd:0,fd:1", "quiet"])
             .arg(format!("mem={memory}"))
             .arg(format!("init={}", init.display()))
             .arg(format!("directory={}", directory.display()))
