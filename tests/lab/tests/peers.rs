@@ -154,11 +154,16 @@ fn crm_works() {
     peers.all(&["crm resource stop p5"]);
     peers.wait_stopped("p5");
     peers.all(&["crm configure delete p5"]);
-    peers.all(&["printf '%s\\n' 'schema pacemaker-3.10' 'primitive s2 ocf:systole:stateful' 'ms \
-         ms2 s2 meta master-max=1' commit | crm configure"]);
-    peers.says("cibadmin -Q --xpath //master", "ms2");
-    peers.all(&["crm configure upgrade force"]);
-    peers.says("crm configure show ms2", "promotable=true");
+    // crmsh 5 no longer has the command `ms`.
+    if peers.ok("crm --version").contains("crm 4.") {
+        peers.all(&[
+            "printf '%s\\n' 'schema pacemaker-3.10' 'primitive s2 ocf:systole:stateful' 'ms \
+         ms2 s2 meta master-max=1' commit | crm configure",
+        ]);
+        peers.says("cibadmin -Q --xpath //master", "ms2");
+        peers.all(&["crm configure upgrade force"]);
+        peers.says("crm configure show ms2", "promotable=true");
+    }
     peers.ok("crm configure graph dot /run/graph.dot && grep -q digraph /run/graph.dot");
 
     // In a file only: without a container engine the stops fail, and the nodes would be fenced.
@@ -171,7 +176,11 @@ fn crm_works() {
         "CIB_file=/run/b.xml crm configure primitive unit systemd:dbus",
         "CIB_file=/run/b.xml crm configure verify",
     ]);
-    peers.says("CIB_file=/run/b.xml crm configure show b1", "docker image=x replicas=2");
+    // crmsh 5 wraps the lines.
+    peers.says(
+        "CIB_file=/run/b.xml crm configure show b1 | tr -s '\\\\\\n\\t' ' '",
+        "docker image=x replicas=2",
+    );
     peers.says("CIB_file=/run/b.xml crm_mon -1 -r", "Container bundle set: b1 [x]");
     peers.all(&["CIB_file=/run/b.xml crm configure delete b1"]);
 
