@@ -1,4 +1,4 @@
-//! The group `architectures` of the full run: wire and disk formats under qemu-user.
+//! The group `architectures` of the full run: unit tests, and wire and disk formats, under qemu-user.
 
 use std::process::Command;
 
@@ -41,7 +41,7 @@ pub(crate) fn test() -> anyhow::Result<()> {
     for architecture in &ARCHITECTURES {
         steps.run(architecture.name, || run(&mut architecture.apply_to(&tests())?));
     }
-    steps.skip("other tests", "only the integration tests of formats are built");
+    steps.skip("integration tests", "only those of formats are built");
     SKIPPED.iter().for_each(|(name, reason, _)| steps.skip(name, reason));
     steps.finish()
 }
@@ -50,7 +50,7 @@ fn tests() -> Command {
     let skipped: Vec<&str> = SKIPPED.iter().flat_map(|(.., filters)| *filters).copied().collect();
     let mut command = nextest::nextest();
     command.args(["run", "--cargo-profile", PROFILE, "--profile", PROFILE]);
-    command.args(nextest::WORKSPACE).args(["--exclude", "tests-*"]);
+    command.args(nextest::WORKSPACE).args(["--exclude", "tests-*", "--lib", "--bins"]);
     command.args(FORMATS.iter().flat_map(|name| ["--test", name]));
     command.args(["--no-tests", "fail", "-E", &format!("not ({})", skipped.join(" | "))]);
     command

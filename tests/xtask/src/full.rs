@@ -58,7 +58,7 @@ const GROUPS: &[Group] = &[
     },
     Group {
         name: "architectures",
-        contents: "wire and disk formats on emulated s390x and aarch64",
+        contents: "unit tests, and wire and disk formats, on emulated s390x and aarch64",
         tests: Tests::Plain(architectures::test),
     },
     Group {
