@@ -104,6 +104,9 @@ impl World {
         let Some(daemon) = &mut self.host(id).daemon else { return };
         let view = View { id: number, ..told.clone() };
         let before = std::mem::replace(&mut daemon.delivering, view.clone());
+        if daemon.node.awaits_names() {
+            daemon.absences.held_until(now);
+        }
         daemon.absences.view(now, &before.members, &view.members);
         daemon.view = view.clone();
         let incarnation = daemon.incarnation;
@@ -132,8 +135,14 @@ impl World {
             return;
         }
         let Some(daemon) = &mut self.host(id).daemon else { return };
+        if daemon.node.awaits_names() {
+            daemon.absences.held_until(now);
+        }
         daemon.node.handle(now, Input::Delivered(delivered));
         let node = &daemon.node;
+        if node.dc().is_some() && !node.awaits_names() {
+            daemon.greeted_by.clone_from(&view.members);
+        }
         let is_replica = !node.awaits_names() && !node.only_votes() && !node.is_in_emergency();
         let agreed = node.attributes().agreed().filter(|_| is_replica);
         if let Some(agreed) = agreed {

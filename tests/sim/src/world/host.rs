@@ -28,14 +28,18 @@ pub(crate) const TIME_LIMIT: Duration = Duration::from_millis(3650);
 pub(crate) struct Absences {
     missing: BTreeMap<NodeId, Instant>,
     joined: BTreeMap<NodeId, Instant>,
+    /// The nodes that joined in the latest view.
+    newcomers: Vec<NodeId>,
 }
 
 impl Absences {
     pub(crate) fn view(&mut self, now: Instant, before: &[NodeId], members: &[NodeId]) {
+        self.newcomers.clear();
         for node in members.iter().filter(|node| !before.contains(node)) {
             // A transitional view may exclude a node for zero time.
             if self.missing.remove(node) != Some(now) {
                 self.joined.insert(*node, now);
+                self.newcomers.push(*node);
             }
         }
         for node in before.iter().filter(|node| !members.contains(node)) {
@@ -43,6 +47,11 @@ impl Absences {
                 self.missing.insert(*node, now);
             }
         }
+    }
+
+    /// The daemon has held back the latest view until now, because members had not announced their names.
+    pub(crate) fn held_until(&mut self, now: Instant) {
+        self.joined.extend(self.newcomers.iter().map(|node| (*node, now)));
     }
 
     pub(crate) fn since(&self, node: NodeId) -> Option<Instant> {
@@ -69,6 +78,8 @@ pub(crate) struct Daemon {
     /// The view in which messages are delivered, which may be a transitional one.
     pub(crate) delivering: View,
     pub(crate) absences: Absences,
+    /// The members of the last view in which the daemon received all join messages and elected a DC.
+    pub(crate) greeted_by: Vec<NodeId>,
     /// Distinguishes this daemon from earlier ones, so that their late events are dropped.
     pub(crate) incarnation: u64,
     /// Inputs caused by effects; they are handled first.
@@ -248,6 +259,7 @@ impl Host {
             view: View::default(),
             delivering: View::default(),
             absences: Absences::default(),
+            greeted_by: Vec::new(),
             incarnation: incarnation.0,
             own: VecDeque::new(),
             compared: None,

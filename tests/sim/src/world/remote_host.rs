@@ -11,7 +11,7 @@ use crm_api::Request;
 use crm_attributes::Update;
 use crm_executor::{Operation, Outcome, RunId, Status, code};
 use crm_node::Input;
-use membership_base::{Instant, NodeId, View};
+use membership_base::{Instant, NodeId};
 
 use super::resources::{CLONED, MACHINE, PROMOTED, runs_once};
 use super::{What, World, ms, operator};
@@ -315,12 +315,14 @@ impl World {
         self.begin_call(resource);
     }
 
-    /// A member's daemon exits. If no daemon that shared its view is left, the start parameters of the remote
-    /// resources are lost, and the configured ones are used.
+    /// A member's daemon exits. If no daemon is left that shared its view and has its join message, the start
+    /// parameters of the remote resources are lost, and the configured ones are used.
     pub(super) fn forget_at_far(&mut self, lost: NodeId) {
-        let knows = |view: &View| view.members.contains(&lost);
+        let knows = |daemon: &super::host::Daemon| {
+            daemon.view.members.contains(&lost) && daemon.greeted_by.contains(&lost)
+        };
         let mut others = self.hosts.values().filter(|host| host.id != lost);
-        let is_known = others.any(|host| host.daemon.as_ref().is_some_and(|d| knows(&d.view)));
+        let is_known = others.any(|host| host.daemon.as_ref().is_some_and(knows));
         if !is_known {
             self.far.at.clear();
         }
