@@ -8,6 +8,9 @@ const RECORDING: &str = "---- Pacemaker\n";
 const NEWER: &str = "---- Pacemaker 3\n";
 const DIFFERENCE: &str = "---- Systole\n";
 
+/// Prefixes of variables, as a transcript shows them when they are missing.
+const REMOVED_IN_3: [&str; 3] = ["-CRM_notify_", "-HA_quorum_type", "-PCMK_quorum_type"];
+
 /// Prefix of a line that names a section of the manual's page of differences.
 const REASON: &str = "see: ";
 
@@ -89,8 +92,15 @@ impl File {
 
     /// Stores the diff of Pacemaker 3's transcript.
     pub fn record_newer(&mut self, transcript: &str) {
-        self.newer = diff(&self.recording, transcript);
+        self.newer = self.newer_diff(transcript);
         self.write();
+    }
+
+    /// Leaves out the variables that Pacemaker 3 has removed, which every call would list as missing.
+    fn newer_diff(&self, transcript: &str) -> String {
+        let is_kept = |word: &&str| !REMOVED_IN_3.iter().any(|name| word.starts_with(name));
+        let without = |line: &str| line.split(' ').filter(is_kept).collect::<Vec<_>>().join(" ");
+        diff(&self.recording, &transcript.lines().map(without).collect::<Vec<_>>().join("\n"))
     }
 
     /// Compares Pacemaker 3's transcript with the stored one.
@@ -98,7 +108,7 @@ impl File {
     /// # Errors
     /// A description of the difference.
     pub fn check_newer(&self, transcript: &str) -> Result<(), String> {
-        match diff(&self.recording, transcript) {
+        match self.newer_diff(transcript) {
             found if found == self.newer => Ok(()),
             found => {
                 Err(format!("{}: Pacemaker 2.1 (-) and 3 (+) now differ in:\n{found}", self.name))
