@@ -59,8 +59,6 @@ for directory in /usr/sbin /usr/share /usr/lib/python3 /usr/lib/x86_64-linux-gnu
 done
 [ -z "$PACKAGES" ] || cp -a $UNPACKED/crmsh/etc/crm/. /etc/crm
 mkdir -p /etc/corosync/uidgid.d
-await-recovery
-exec systole daemon
 "#;
 
 impl LabBuilder {
@@ -73,7 +71,13 @@ impl LabBuilder {
         }
         let lab = lab.env("UNPACKED", UNPACKED).env("PACKAGES", packages.join(" "));
         let lab = lab.env("HOME", "/run/home");
-        Ok(lab.command(["/bin/sh", "-c", BOOT]))
+        Ok(lab.command(["/bin/sh", "-c", &format!("{BOOT}await-recovery\nexec systole daemon\n")]))
+    }
+
+    /// Like `peers`, with the daemon as a unit. crmsh 5 asks systemd whether Pacemaker is running.
+    pub fn peers_with_systemd(self) -> anyhow::Result<Self> {
+        let lab = self.peers()?.systemd_after(BOOT);
+        Ok(lab.link("/etc/systemd/system/pacemaker.service", "systole.service"))
     }
 }
 

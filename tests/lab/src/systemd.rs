@@ -83,12 +83,17 @@ const SYSTOLE: &str = include_str!("../../../cli/systole/systemd/systole.service
 impl LabBuilder {
     /// Runs systemd as PID 1 of the hosts, and the cluster daemon as a unit.
     pub fn systemd(self) -> Self {
+        self.systemd_after("")
+    }
+
+    /// Like `systemd`, with a script that runs before it.
+    pub(crate) fn systemd_after(self, script: &str) -> Self {
         let daemon = format!(
             "[Service]\nEnvironmentFile=/run/environment\nStandardOutput=append:/run/console\n\
              StandardError=append:/run/console\nExecStart=\nExecStart={} daemon\n",
             systole().display()
         );
-        self.only_systemd()
+        self.boot(&format!("{script}{BOOT}"))
             .unit("systole.service", SYSTOLE)
             .unit("systole.service.d/lab.conf", &daemon)
             .link(format!("{UNITS}/multi-user.target.wants/systole.service"), "../systole.service")

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use tests_lab::{BMC_PASSWORD, BMC_USER, Cluster, UNPACKED};
+use tests_lab::{BMC_PASSWORD, BMC_USER, Cluster, LabBuilder, UNPACKED};
 
 /// The programs start slowly, and some commands wait for the cluster.
 const LONG: Duration = Duration::from_secs(180);
@@ -27,8 +27,11 @@ struct Peers {
 
 impl Peers {
     fn start(name: &str) -> Self {
-        let lab = Cluster::lab(name, 3).peers().unwrap().build();
-        let cluster = Cluster::start_lab(lab.expect("a lab (root, openipmi)"));
+        Self::in_lab(Cluster::lab(name, 3).peers().unwrap())
+    }
+
+    fn in_lab(lab: LabBuilder) -> Self {
+        let cluster = Cluster::start_lab(lab.build().expect("a lab (root, openipmi)"));
         cluster.make_fence_devices();
         cluster.settle();
         Self { cluster }
@@ -104,7 +107,7 @@ impl Peers {
 
 #[test]
 fn crm_works() {
-    let peers = Peers::start("crm");
+    let peers = Peers::in_lab(Cluster::lab("crm", 3).peers_with_systemd().unwrap());
     peers.says("crm status", "Online: [ node1 node2 node3 ]");
     peers.all(&[
         "crm configure property no-quorum-policy=stop",

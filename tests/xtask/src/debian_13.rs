@@ -16,7 +16,10 @@ const STACK: &str = "corosync pacemaker pacemaker-cli-utils pacemaker-common";
 
 /// Replaces the system's directories with those in `$0`. The checkout and the toolchain stay in place.
 const ENTER: &str = r#"set -e
-cp --remove-destination /etc/hosts /etc/resolv.conf "$0/etc"
+# Replacing a file would unmount what the hosts of a concurrent test have mounted over it.
+for file in /etc/hosts /etc/resolv.conf /etc/ssl/certs/ca-certificates.crt; do
+    cmp -s $file "$0$file" || cp --remove-destination $file "$0$file"
+done
 mount --bind /usr/local "$0/usr/local"
 for directory in /etc /usr /var; do
     mount --rbind "$0$directory" $directory
