@@ -18,6 +18,7 @@ pub fn of(cib: &Doc) -> Vec<String> {
         Verification::of(cib.clone()).into_messages().map(|(_, text)| text).collect();
     let (model, _) = model_of(cib.clone());
     found.extend(unfenceable(cib, &model));
+    found.extend(without_unfencing(&model));
     found.extend(short_start_timeouts(&model));
     found.extend(pasted(cib));
     found
@@ -100,6 +101,27 @@ pub(crate) fn uncovered(cib: &Doc, model: &Model) -> Vec<String> {
     names.filter(|name| !devices.is_empty() && !devices.iter().any(|d| means(d, name))).collect()
 }
 
+/// Whether a fence agent removes a SCSI reservation key, which only unfencing registers.
+pub fn uses_reservations(agent: &str) -> bool {
+    agent.ends_with("_scsi") || agent.ends_with("_mpath")
+}
+
+fn without_unfencing(model: &Model) -> Vec<String> {
+    let needs_it = |def: &&ResourceDef| {
+        def.class.as_deref() == Some("stonith")
+            && def.agent.as_deref().is_some_and(uses_reservations)
+            && !model.unfencing
+    };
+    let warning = |def: &ResourceDef| {
+        format!(
+            "fence device {id} registers no reservation keys, so a fenced node can still write; \
+             run 'systole stonith update {id} meta provides=unfencing'",
+            id = def.id
+        )
+    };
+    primitives(model).into_iter().filter(needs_it).map(warning).collect()
+}
+
 /// Warns about names and values with probably unintended characters.
 fn pasted(cib: &Doc) -> Vec<String> {
     let warning = |pair: Node<'_>| {
@@ -172,6 +194,7 @@ mod tests {
         let doc = Arc::new(Doc::parse(&xml).unwrap());
         let mut all = unfenceable(&doc, &Model::from_doc(&doc, Time::from_epoch(0)));
         all.extend(short_start_timeouts(&Model::from_doc(&doc, Time::from_epoch(0))));
+        all.extend(without_unfencing(&Model::from_doc(&doc, Time::from_epoch(0))));
         all
     }
 
@@ -194,6 +217,18 @@ mod tests {
         assert!(advice(&device(""), "").is_empty());
         let listener = device("").replace("fence_ipmilan", "fence_kdump");
         assert_eq!(advice(&listener, "").len(), 2, "it only helps those that write a crash dump");
+    }
+
+    #[test]
+    fn warns_about_reservations_without_unfencing() {
+        let meta = "<meta_attributes id='m'><nvpair id='p' name='provides' value='unfencing'/>\
+                    </meta_attributes></primitive>";
+        for agent in ["fence_scsi", "fence_mpath"] {
+            let config = device("").replace("fence_ipmilan", agent);
+            let told = advice(&config, "");
+            assert!(told.concat().ends_with("update f meta provides=unfencing'"), "{told:?}");
+            assert!(advice(&config.replace("</primitive>", meta), "").is_empty());
+        }
     }
 
     #[test]

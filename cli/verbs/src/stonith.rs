@@ -4,7 +4,7 @@ use std::io::IsTerminal;
 
 use admin_ops::agents::named;
 use admin_ops::resource::{self, find, primitive};
-use admin_ops::{edit, fence_preview, fencing, node, object, time};
+use admin_ops::{advice, edit, fence_preview, fencing, node, object, time};
 use anyhow::{bail, ensure};
 use cib_model::FenceAgent;
 use cib_xml::{Doc, Node, quoted};
@@ -267,7 +267,7 @@ fn unfences(agent: &str, metadata: Result<String, String>) -> anyhow::Result<boo
     match metadata {
         Ok(text) => Ok(FenceAgent::from_metadata(&text).is_some_and(|agent| agent.unfences)),
         // Without unfencing, these report a successful fence while the node can still write.
-        Err(_) if agent.ends_with("_scsi") || agent.ends_with("_mpath") => Ok(true),
+        Err(_) if advice::uses_reservations(agent) => Ok(true),
         Err(reason) if reason.ends_with("timed out") => bail!(
             "{reason}, so it is unknown whether the device needs 'meta provides=unfencing'; try again, or \
              use 'systole resource create'"
