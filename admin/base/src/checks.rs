@@ -62,6 +62,7 @@ pub fn problems(before: &Doc, after: &Doc, agents: &dyn Agents) -> Vec<String> {
     found.extend(of_elements(after, changed_elements(before, after), agents));
     crate::addresses::add_new_problems(&mut found, before, after);
     found.extend(crate::fence_targets::newly_shared(before, after));
+    found.extend(crate::takeover::abandoned(before, after));
     found.extend(added(&values::unusable(before), values::unusable(after)));
     let loops = orders::loops(after);
     if !loops.is_empty() {

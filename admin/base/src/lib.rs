@@ -38,6 +38,7 @@ pub mod qdevice;
 pub mod report;
 pub mod secrets;
 pub mod simulation;
+pub mod takeover;
 pub mod tickets;
 pub mod timeouts;
 pub mod verify;

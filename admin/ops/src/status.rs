@@ -186,6 +186,7 @@ pub fn of(cluster: &mut Cluster) -> anyhow::Result<Status> {
     let away = outage::present(cluster, &info)?;
     let waiting = waiting(&cib, Date::now().epoch());
     let update = crm_update::stored::status_line(&cib);
+    let takeover = admin_base::takeover::attention(&cib);
     let blocked = blocked(&cib, &info);
     let reboot = crm_reboot::record::read(&cib).transpose();
     let (model, now) = model_of(cib);
@@ -210,6 +211,10 @@ pub fn of(cluster: &mut Cluster) -> anyhow::Result<Status> {
     if !cluster.is_live() {
         // A CIB file has no membership state, so report only configuration problems.
         shown.attention = problems(&view);
+    }
+    if let Some(takeover) = takeover {
+        shown.attention.retain(|text| text != attention::IN_MAINTENANCE);
+        shown.attention.insert(0, takeover);
     }
     shown.attention.extend(powerless.iter().filter_map(|record| left_off(record, &view, &away)));
     shown.attention.extend(blocked);
@@ -381,6 +386,22 @@ fn node_state(node: &NodeView) -> String {
     words.join(", ")
 }
 
+/// Notes about the nodes that a fail count excludes although no failure is listed, as after a takeover.
+fn fail_counts(view: &Overview, rsc: &RscView) -> Vec<String> {
+    let is_listed = |node: usize, id: &str| {
+        let keys = view.failed.iter().filter(|f| f.node == node).filter_map(|f| f.op.key());
+        keys.filter_map(|key| key.strip_prefix(id)).any(|rest| rest.starts_with('_'))
+    };
+    let excluded = view.history.iter().filter(|history| {
+        history.resources.iter().any(|entry| {
+            (1..=entry.fail_count).contains(&rsc.ban_after)
+                && view.resources[entry.rsc].id == rsc.id
+                && !is_listed(history.node, &entry.id)
+        })
+    });
+    excluded.map(|h| format!("kept off {} by its fail count", view.nodes[h.node].name)).collect()
+}
+
 /// Notes about unusual conditions of a resource.
 pub(crate) fn notes(view: &Overview, rsc: &RscView) -> Vec<String> {
     let mut notes = Vec::new();
@@ -459,7 +480,7 @@ fn resource(view: &Overview, rsc: &RscView) -> Resource {
         // Ignore a pending probe if the resource is already known to run elsewhere.
         _ => rsc.nodes.is_empty().then_some("Checking"),
     });
-    let mut notes = [notes(view, rsc), moves_and_bans(view, rsc)].concat();
+    let mut notes = [notes(view, rsc), moves_and_bans(view, rsc), fail_counts(view, rsc)].concat();
     let mut held: Vec<String> =
         holds(view, rsc, Date::now().time()).iter().map(Hold::terms).collect();
     // All instances of a clone may be held at once.
@@ -607,6 +628,21 @@ mod tests {
         assert_eq!((&*told.state, told.since_s), ("Started", Some(1000)));
         let view = after(DB, &["start", "stop"]);
         assert_eq!(resource(&view, &view.resources[view.top[0]]).since_s, None);
+    }
+
+    #[test]
+    fn status_notes_a_fail_count_without_a_failure() {
+        let told = |count: &str| {
+            let attributes = format!(
+                "</lrm><transient_attributes id='1'><instance_attributes id='s'><nvpair id='f' \
+                 name='fail-count-db#start_0' value='{count}'/></instance_attributes></transient_attributes>"
+            );
+            let view =
+                view_of(Doc::parse(&cib(DB, &["stop"]).replace("</lrm>", &attributes)).unwrap());
+            resource(&view, &view.resources[view.top[0]]).notes
+        };
+        assert_eq!(told("INFINITY"), ["kept off a by its fail count"]);
+        assert_eq!(told("1"), [""; 0]);
     }
 
     #[test]

@@ -113,7 +113,8 @@ fn take_over(args: &Args, json: bool, probes: &Probes) -> anyhow::Result<i32> {
         let value = stage.to_possible_value().expect("no stage is skipped");
         peers.run(value.get_name(), || here(stage))
     };
-    let found = findings::merged(everywhere(Stage::Check)?);
+    let mut found = findings::merged(everywhere(Stage::Check)?);
+    found.extend((args.check && cluster::is_unfinished()).then(checks::unfinished));
     if !json {
         found.iter().for_each(|finding| outln!("{finding}"));
     }

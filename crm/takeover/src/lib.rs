@@ -7,7 +7,7 @@
 //! 1. A node's old stack stops only after maintenance mode is on its disk. Two partial clusters may then
 //!    coexist, because neither starts, stops or fences anything.
 //! 2. Maintenance mode ends only when all nodes are online in one cluster, have been probed and have their
-//!    attributes back, and the plan is empty or the operator has accepted it.
+//!    attributes and tickets back, and the plan is empty or the operator has accepted it.
 
 #![forbid(unsafe_code)]
 
@@ -25,6 +25,8 @@ pub struct Observation {
     pub new_is_started: bool,
     /// Whether the CIB on disk has maintenance mode and the saved attributes.
     pub disk_is_ready: bool,
+    /// Whether this run of the command has repeated the failed probes.
+    pub has_probed_again: bool,
     /// `None` if no daemon answers.
     pub cluster: Option<Cluster>,
 }
@@ -33,10 +35,15 @@ pub struct Observation {
 pub struct Cluster {
     pub in_maintenance: bool,
     pub record: Option<record::Record>,
+    /// Whether all nodes have joined, even if one is due to be fenced.
+    pub is_complete: bool,
     /// The absent nodes, missing probes or running actions to wait for.
     pub unsettled: Option<String>,
     /// Saved attributes that have not been restored.
     pub missing_attributes: Vec<record::Attribute>,
+    pub missing_tickets: record::Tickets,
+    /// The failed resources, each with its node.
+    pub failed: Vec<(String, String)>,
     /// The disruptive actions that the end of maintenance mode would cause.
     pub plan: Vec<String>,
 }
@@ -53,7 +60,10 @@ pub enum Action {
     StopMembership,
     Install,
     Start,
+    RestoreTickets,
     RestoreAttributes,
+    /// Some agents fail their probe if an attribute is missing.
+    ProbeAgain,
     LeaveMaintenance,
     DeleteRecord,
 }
@@ -88,8 +98,8 @@ pub fn next(seen: &Observation, accepts_plan: bool) -> Step {
         };
     }
     match &seen.cluster {
-        Some(cluster) => after_start(cluster, accepts_plan),
-        None => Step::Wait(Action::RestoreAttributes, NO_ANSWER.to_owned()),
+        Some(cluster) => after_start(cluster, seen.has_probed_again, accepts_plan),
+        None => Step::Wait(Action::RestoreTickets, NO_ANSWER.to_owned()),
     }
 }
 
@@ -111,14 +121,19 @@ fn before_stop(cluster: &Cluster, disk_is_ready: bool) -> Step {
     }
 }
 
-fn after_start(cluster: &Cluster, accepts_plan: bool) -> Step {
+fn after_start(cluster: &Cluster, has_probed_again: bool, accepts_plan: bool) -> Step {
     let Some(record) = &cluster.record else { return Step::Done };
     if !cluster.in_maintenance {
         Step::Act(Action::DeleteRecord)
+    } else if cluster.is_complete && !cluster.missing_tickets.is_empty() {
+        // With `loss-policy=fence`, a node is unclean and gets no more probes until then.
+        Step::Act(Action::RestoreTickets)
     } else if let Some(reason) = &cluster.unsettled {
         Step::Wait(Action::RestoreAttributes, reason.clone())
     } else if !cluster.missing_attributes.is_empty() {
         Step::Act(Action::RestoreAttributes)
+    } else if !cluster.failed.is_empty() && !has_probed_again {
+        Step::Act(Action::ProbeAgain)
     } else if !cluster.plan.is_empty() && !accepts_plan {
         Step::PlanNotEmpty(cluster.plan.clone())
     } else if record.was_in_maintenance {

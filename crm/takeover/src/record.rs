@@ -1,7 +1,7 @@
 //! The record of a switch in the CIB's configuration, which both stacks replicate and store.
 //!
-//! It carries the transient node attributes across the restart of the daemons. Without its promotion scores,
-//! for example, the new stack would demote every database.
+//! It carries the transient node attributes and the tickets across the restart of the daemons. Without its
+//! promotion scores, for example, the new stack would demote every database.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,15 +12,19 @@ use serde::{Deserialize, Serialize};
 pub const BLOCK: &str = "systole-takeover";
 const WAS_IN_MAINTENANCE: &str = "systole-takeover-was-in-maintenance";
 const NODES: &str = "systole-takeover-nodes";
+const TICKETS: &str = "systole-takeover-tickets";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
     pub was_in_maintenance: bool,
     /// `None` until the attributes have been saved.
     pub nodes: Option<Nodes>,
+    pub tickets: Tickets,
 }
 
 pub type Nodes = BTreeMap<String, NodeState>;
+/// The attributes of each ticket that has a state.
+pub type Tickets = BTreeMap<String, BTreeMap<String, String>>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeState {
@@ -48,6 +52,7 @@ impl Record {
         Ok(Some(Record {
             was_in_maintenance: value(WAS_IN_MAINTENANCE) == Some("true"),
             nodes: value(NODES).map(serde_json::from_str).transpose()?,
+            tickets: serde_json::from_str(value(TICKETS).unwrap_or("{}"))?,
         }))
     }
 
@@ -56,7 +61,8 @@ impl Record {
         doc.set_attr(doc.root_id(), "id", BLOCK);
         let nodes = self.nodes.as_ref().map(|nodes| (NODES, serde_json::json!(nodes).to_string()));
         let flag = (WAS_IN_MAINTENANCE, self.was_in_maintenance.to_string());
-        for (name, value) in [flag].into_iter().chain(nodes) {
+        let tickets = (TICKETS, serde_json::json!(self.tickets).to_string());
+        for (name, value) in [flag, tickets].into_iter().chain(nodes) {
             doc.append_with(
                 doc.root_id(),
                 "nvpair",
@@ -64,6 +70,17 @@ impl Record {
             );
         }
         doc
+    }
+
+    /// The saved attributes of tickets that are unset now. A revocation since the restart therefore stays.
+    pub fn missing_tickets(&self, now: &Tickets) -> Tickets {
+        let mut missing = self.tickets.clone();
+        missing.retain(|id, saved| {
+            let may_restore = !is_leased(saved);
+            saved.retain(|name, _| !now.get(id).is_some_and(|now| now.contains_key(name)));
+            may_restore && !saved.is_empty()
+        });
+        missing
     }
 
     /// The saved attributes that are unset now. A value that a probe has set is newer, and stays.
@@ -81,6 +98,17 @@ impl Record {
         }
         missing
     }
+}
+
+/// Whether `booth` manages the ticket with these attributes. Its lease may pass to another site at any time.
+pub fn is_leased(ticket: &BTreeMap<String, String>) -> bool {
+    ticket.contains_key("expires")
+}
+
+/// Whether the nodes with this CIB may be running different stacks.
+pub fn is_unfinished(cib: &Doc, now: cib_model::Time) -> bool {
+    matches!(Record::read(cib), Ok(Some(Record { nodes: Some(_), .. })))
+        && cib_model::cluster_options(cib.root(), now).flag("maintenance-mode")
 }
 
 /// A node's transient attributes, except for those that describe its daemon.
@@ -125,7 +153,20 @@ mod tests {
             ("note", "&lt;\"&#10;"),
             ("shutdown", "0"),
         ];
-        Record { was_in_maintenance: true, nodes: Some(nodes(&pairs, &["db"])) }
+        let tickets =
+            tickets(r#"{"a": {"granted": "true"}, "b": {"granted": "true", "expires": "9"}}"#);
+        Record { was_in_maintenance: true, nodes: Some(nodes(&pairs, &["db"])), tickets }
+    }
+
+    fn tickets(json: &str) -> Tickets {
+        serde_json::from_str(json).unwrap()
+    }
+
+    #[test]
+    fn revoked_and_leased_tickets_are_not_granted_again() {
+        let missing = |now| saved().missing_tickets(&tickets(now));
+        assert_eq!(missing("{}"), tickets(r#"{"a": {"granted": "true"}}"#));
+        assert_eq!(missing(r#"{"a": {"granted": "false"}}"#), Tickets::new());
     }
 
     #[test]

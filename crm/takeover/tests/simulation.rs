@@ -22,6 +22,11 @@ struct Node {
     disk: Cib,
     needs_probe: bool,
     lacks_attributes: bool,
+    /// The ticket has `loss-policy=fence`, so the cluster does not settle without it.
+    lacks_ticket: bool,
+    /// One agent fails its probe without the attributes.
+    has_failed_probe: bool,
+    has_probed_again: bool,
 }
 
 #[derive(Debug)]
@@ -44,27 +49,37 @@ impl World {
         World { nodes: vec![node; size], to_systole: true, has_failed_resource: false }
     }
 
+    fn is_complete(&self) -> bool {
+        self.nodes.iter().all(|node| node.runs && node.has_systole == self.nodes[0].has_systole)
+    }
+
     fn is_whole(&self) -> bool {
-        let stack = self.nodes[0].has_systole;
-        self.nodes.iter().all(|node| node.runs && node.has_systole == stack && !node.needs_probe)
+        self.is_complete() && !self.nodes.iter().any(|node| node.needs_probe || node.lacks_ticket)
     }
 
     fn observe(&self, at: usize) -> Observation {
         let node = &self.nodes[at];
         let is_new = node.has_systole == self.to_systole;
         let lacking = self.nodes.iter().filter(|node| node.lacks_attributes);
+        let without_ticket = self.nodes.iter().filter(|node| node.lacks_ticket);
+        let has_failure =
+            self.has_failed_resource || self.nodes.iter().any(|node| node.has_failed_probe);
         Observation {
             old_manager_runs: !is_new && node.runs,
             old_membership_runs: !is_new && node.membership_runs,
             new_is_installed: is_new && !node.is_half_installed,
             new_is_started: is_new && node.runs,
             disk_is_ready: node.disk.is_ready(),
+            has_probed_again: node.has_probed_again,
             cluster: node.runs.then(|| Cluster {
                 in_maintenance: node.cib.in_maintenance,
                 record: node.cib.record.clone(),
                 unsettled: (!self.is_whole()).then(String::new),
                 missing_attributes: lacking.map(|_| Attribute::default()).collect(),
-                plan: self.has_failed_resource.then(String::new).into_iter().collect(),
+                is_complete: self.is_complete(),
+                missing_tickets: without_ticket.map(|_| Default::default()).collect(),
+                failed: has_failure.then(Default::default).into_iter().collect(),
+                plan: has_failure.then(String::new).into_iter().collect(),
             }),
         }
     }
@@ -74,7 +89,7 @@ impl World {
         let was_in_maintenance = node.cib.in_maintenance;
         match action {
             Action::CreateRecord => {
-                node.cib.record = Some(Record { was_in_maintenance, nodes: None })
+                node.cib.record = Some(Record { was_in_maintenance, ..Record::default() })
             }
             Action::DiscardRecord | Action::DeleteRecord => node.cib.record = None,
             Action::EnterMaintenance => node.cib.in_maintenance = true,
@@ -90,14 +105,20 @@ impl World {
             Action::Start => {
                 assert!(!node.is_half_installed);
                 (node.runs, node.membership_runs, node.cib) = (true, true, node.disk.clone());
-                (node.needs_probe, node.lacks_attributes) = (true, true);
+                (node.needs_probe, node.lacks_attributes, node.lacks_ticket) = (true, true, true);
+                node.has_probed_again = false;
+            }
+            Action::RestoreTickets => self.nodes.iter_mut().for_each(|n| n.lacks_ticket = false),
+            Action::ProbeAgain => {
+                node.has_probed_again = true;
+                self.nodes.iter_mut().for_each(|n| n.needs_probe |= n.has_failed_probe);
             }
             Action::RestoreAttributes => {
                 self.nodes.iter_mut().for_each(|n| n.lacks_attributes = false)
             }
             Action::LeaveMaintenance => node.cib.in_maintenance = false,
         }
-        let changes_cib = !(Action::StopManager..=Action::RestoreAttributes).contains(&action);
+        let changes_cib = !(Action::StopManager..=Action::ProbeAgain).contains(&action);
         self.nodes[at].cib.epoch += u64::from(changes_cib);
         self.replicate();
         if self.nodes.iter().any(|node| node.runs && !node.cib.in_maintenance) {
@@ -126,7 +147,9 @@ impl World {
             let node = &mut self.nodes[at];
             match rng.below(8) {
                 0 if node.runs => node.disk = node.cib.clone(),
-                1 => node.needs_probe = false,
+                1 if node.needs_probe => {
+                    (node.needs_probe, node.has_failed_probe) = (false, node.lacks_attributes)
+                }
                 2 if has_fault => self.to_systole ^= true,
                 // At other times, a crash is an ordinary failure that the cluster handles.
                 3 if has_fault && node.disk.is_ready() && node.cib.is_ready() => node.runs = false,

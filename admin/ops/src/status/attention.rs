@@ -13,6 +13,9 @@ use crm_scheduler::reachability::{self, Unreachable};
 use super::{Fencing, Node, RETRIED, VOTES_ONLY};
 use crate::time;
 
+pub(super) const IN_MAINTENANCE: &str = "The whole cluster is in maintenance: resources are not monitored \
+    or recovered. To resume, run 'systole property set maintenance-mode=false'.";
+
 /// Urgent problems, each with its remedy. `voters` are the vote-only nodes.
 pub(super) fn attention(
     info: &Info,
@@ -53,11 +56,7 @@ pub(super) fn attention(
         _ => {}
     }
     if view.in_maintenance {
-        out.push(
-            "The whole cluster is in maintenance: resources are not monitored or recovered. To resume, run \
-             'systole property set maintenance-mode=false'."
-                .to_owned(),
-        );
+        out.push(IN_MAINTENANCE.to_owned());
     }
     for node in view.nodes.iter().filter(|n| n.unclean) {
         let name = &node.name;

@@ -7,7 +7,7 @@ mod tests;
 use admin_base::verify::{self, Verification};
 use cib_model::NoQuorumPolicy;
 use cib_xml::Node;
-use crm_takeover::record::BLOCK;
+use crm_takeover::record::{BLOCK, is_leased};
 
 use super::cluster::{is_ready, model};
 use super::facts::{Facts, agents};
@@ -57,6 +57,15 @@ pub(super) fn examine(facts: &Facts) -> Vec<Finding> {
     found.all
 }
 
+pub(super) fn unfinished() -> Finding {
+    Finding {
+        severity: Warning,
+        nodes: Vec::new(),
+        what: "a switch is unfinished, so no resource is monitored or recovered".to_owned(),
+        remedy: "run the command without --check".to_owned(),
+    }
+}
+
 fn state(facts: &Facts, found: &mut Findings<'_>) {
     for node in &facts.absent {
         found.cluster(
@@ -78,6 +87,18 @@ fn state(facts: &Facts, found: &mut Findings<'_>) {
             format!("the remote, guest or bundle node {node} cannot be probed in maintenance mode"),
             "disable its resource for the switch",
         );
+    }
+    for ticket in admin_base::tickets::all(&facts.live.cib) {
+        if ticket.is_granted() && is_leased(&ticket.attributes) {
+            found.cluster(
+                Error,
+                format!(
+                    "booth could move the ticket {} while its resources cannot be stopped",
+                    ticket.id
+                ),
+                "grant the ticket to another site for the switch",
+            );
+        }
     }
     if facts.node.runs_dlm {
         let what = "DLM is running, and its locks do not survive the switch".to_owned();
@@ -132,8 +153,8 @@ fn host(Facts { node, transaction, target, .. }: &Facts, found: &mut Findings<'_
     match transaction {
         Err(reason) => found.node(
             Error,
-            format!("{target} cannot be installed: {reason}"),
-            "name the package files with --package, or update the package lists",
+            format!("{target} cannot be installed: {}", reason.replace('\n', " ")),
+            "name each required package file with --package, or update the package lists",
         ),
         Ok(transaction) => {
             for name in transaction.removed.iter().filter(|name| !REPLACED.contains(&name.as_str()))

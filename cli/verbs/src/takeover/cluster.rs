@@ -11,7 +11,7 @@ use cib_xml::{Doc, Node};
 use crm_scheduler::{PlanFlags, schedule};
 use crm_takeover::Cluster;
 use crm_takeover::plan::Actions;
-use crm_takeover::record::{self, Attribute, BLOCK, NodeState, Nodes, Record};
+use crm_takeover::record::{self, Attribute, BLOCK, NodeState, Nodes, Record, Tickets};
 
 use super::files;
 use super::program::{command, output, run};
@@ -46,11 +46,14 @@ impl Live {
             .filter_map(|node| node.attr("name"))
     }
 
+    fn state_of(&self, node: &membership_conf::Node) -> Option<Node<'_>> {
+        self.status.root().child("nodes")?.find_id(&node.id.to_string())
+    }
+
     /// The nodes of `corosync.conf` that are not online.
     pub(super) fn absent(&self, config: &membership_conf::Config) -> Vec<String> {
-        let known = self.status.root().child("nodes");
         let is_online = |node: &membership_conf::Node| {
-            let name = known.and_then(|known| known.find_id(&node.id.to_string())?.attr("name"));
+            let name = self.state_of(node).and_then(|state| state.attr("name"));
             self.online(false).any(|online| Some(online) == name)
         };
         let absent = config.nodes.iter().filter(|node| !is_online(node));
@@ -63,13 +66,24 @@ impl Live {
         all.filter(|element| element.name() == "resource" && is(*element, "active"))
     }
 
+    fn failed(&self) -> Vec<(String, String)> {
+        let failed = self.active().filter(|resource| is(*resource, "failed"));
+        let places = failed.flat_map(|r| r.children_named("node").map(move |node| (r, node)));
+        places.filter_map(|(r, node)| Some((id_of(r)?, node.attr("name")?.to_owned()))).collect()
+    }
+
+    pub(super) fn tickets(&self) -> Tickets {
+        let all = admin_base::tickets::all(&self.cib).into_iter();
+        all.filter(|ticket| !ticket.attributes.is_empty()).map(|t| (t.id, t.attributes)).collect()
+    }
+
     pub(super) fn nodes(&self) -> Nodes {
         let state = |name: &str| {
             let resources = self
                 .active()
                 .filter(|r| r.children_named("node").any(|node| node.attr("name") == Some(name)))
                 .filter(|r| !r.attr("resource_agent").is_some_and(|a| a.starts_with("stonith:")))
-                .filter_map(|r| Some(r.attr("id")?.split(':').next()?.to_owned()));
+                .filter_map(id_of);
             NodeState {
                 attributes: record::attributes(&self.cib, name),
                 resources: resources.collect(),
@@ -98,7 +112,16 @@ impl Live {
     /// Summarizes the cluster, which runs `stack`.
     pub(super) fn observe(&self, stack: Stack) -> anyhow::Result<Cluster> {
         let record = read_record(&self.cib)?;
+        let has_joined = |node: &membership_conf::Node| {
+            self.state_of(node).is_some_and(|s| is(s, "online") && !is(s, "pending"))
+        };
         let mut cluster = Cluster {
+            is_complete: files::config()?.nodes.iter().all(has_joined),
+            missing_tickets: record
+                .iter()
+                .flat_map(|r| r.missing_tickets(&self.tickets()))
+                .collect(),
+            failed: self.failed(),
             in_maintenance: in_maintenance(&self.cib),
             missing_attributes: record.iter().flat_map(|r| r.missing_in(&self.nodes())).collect(),
             record,
@@ -138,6 +161,11 @@ impl Live {
     }
 }
 
+/// The id of a `resource` element, without an instance number.
+fn id_of(resource: Node<'_>) -> Option<String> {
+    resource.attr("id")?.split(':').next().map(str::to_owned)
+}
+
 fn is(element: Node<'_>, flag: &str) -> bool {
     element.attr(flag) == Some("true")
 }
@@ -156,12 +184,16 @@ fn read_record(cib: &Doc) -> anyhow::Result<Option<Record>> {
 
 /// Whether a node with this CIB may switch.
 pub(super) fn is_ready(cib: &Doc) -> bool {
-    in_maintenance(cib) && matches!(Record::read(cib), Ok(Some(Record { nodes: Some(_), .. })))
+    record::is_unfinished(cib, Date::now().time())
 }
 
 pub(super) fn disk_is_ready() -> bool {
     let path = Path::new(files::CIB);
     crate::cib::read(path).is_ok_and(|text| Doc::parse(&text).is_ok_and(|cib| is_ready(&cib)))
+}
+
+pub(super) fn is_unfinished() -> bool {
+    Live::query().map_or_else(|_| disk_is_ready(), |live| is_ready(&live.cib))
 }
 
 pub(super) fn set_maintenance(is_on: bool) -> anyhow::Result<()> {
@@ -178,4 +210,20 @@ pub(super) fn change_record(verb: &str, record: &Record) -> anyhow::Result<()> {
 pub(super) fn restore(Attribute { node, name, value }: &Attribute) -> anyhow::Result<()> {
     let args = [format!("--node={node}"), format!("--name={name}"), format!("--update={value}")];
     output(command("attrd_updater", &[]).args(args), "").map(drop)
+}
+
+pub(super) fn restore_tickets(tickets: &Tickets) -> anyhow::Result<()> {
+    let mut status = Doc::new("status");
+    let parent = status.append_with(status.root_id(), "tickets", &[]);
+    for (id, attributes) in tickets {
+        let state = status.append_with(parent, "ticket_state", &[("id", id)]);
+        attributes.iter().for_each(|(name, value)| status.set_attr(state, name, value));
+    }
+    let mut cibadmin = command("cibadmin", &["--modify", "--scope=status", "--xml-pipe"]);
+    output(&mut cibadmin, &status.to_compact_xml()).map(drop)
+}
+
+/// Unlike a refresh, a cleanup probes nothing if another node's command has already cleared the failure.
+pub(super) fn probe_again((resource, node): &(String, String)) -> anyhow::Result<()> {
+    run("crm_resource", &["--cleanup", "--resource", resource, "--node", node]).map(drop)
 }

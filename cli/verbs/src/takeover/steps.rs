@@ -45,7 +45,7 @@ impl Switch {
     }
 
     pub(super) fn ensure_resumable(&self) -> anyhow::Result<()> {
-        let is_stopped = next(&self.observe()?.0, false) == Step::NotRunning;
+        let is_stopped = next(&self.observe(false)?.0, false) == Step::NotRunning;
         if is_stopped { Err(not_running()) } else { Ok(()) }
     }
 
@@ -62,9 +62,10 @@ impl Switch {
     /// Executes all steps up to and including `last`.
     pub(super) fn advance(&self, last: Action) -> anyhow::Result<()> {
         let (mut previous, mut attempts, mut waited) = (Step::Done, 0, Duration::ZERO);
+        let mut has_probed_again = false;
         loop {
             let began = Instant::now();
-            let (seen, live) = self.observe()?;
+            let (seen, live) = self.observe(has_probed_again)?;
             let step = next(&seen, self.accepts_plan);
             attempts = if step == previous { attempts + 1 } else { 1 };
             let text = match &step {
@@ -95,6 +96,7 @@ impl Switch {
                     "{text}: this had no effect; see the logs, and run the command again"
                 );
                 let done = self.act(action, seen.cluster.unwrap_or_default(), live);
+                has_probed_again |= action == Action::ProbeAgain && done.is_ok();
                 if attempts >= ATTEMPTS {
                     done.context(text)?;
                 }
@@ -103,7 +105,10 @@ impl Switch {
         }
     }
 
-    fn observe(&self) -> anyhow::Result<(Observation, anyhow::Result<Live>)> {
+    fn observe(
+        &self,
+        has_probed_again: bool,
+    ) -> anyhow::Result<(Observation, anyhow::Result<Live>)> {
         let old = self.target.other();
         let (old_runs, new_runs) = (old.manager_runs()?, self.target.manager_runs()?);
         let running = (old_runs || new_runs).then_some(()).context("no daemon is running");
@@ -115,6 +120,7 @@ impl Switch {
             new_is_installed: !old_runs && self.packages.are_installed(),
             new_is_started: new_runs && files::at_boot()?.is_none(),
             disk_is_ready: cluster::disk_is_ready(),
+            has_probed_again,
             cluster: live.as_ref().ok().map(|live| live.observe(stack)).transpose()?,
         };
         Ok((seen, live))
@@ -122,13 +128,14 @@ impl Switch {
 
     fn act(&self, action: Action, seen: Cluster, live: anyhow::Result<Live>) -> anyhow::Result<()> {
         let old = self.target.other();
-        let new_record = Record { was_in_maintenance: seen.in_maintenance, nodes: None };
+        let new_record = Record { was_in_maintenance: seen.in_maintenance, ..Record::default() };
         let record = seen.record.unwrap_or(new_record);
         match action {
             Action::CreateRecord => cluster::change_record("--create", &record),
             Action::EnterMaintenance => cluster::set_maintenance(true),
             Action::SaveAttributes => {
-                cluster::change_record("--modify", &Record { nodes: Some(live?.nodes()), ..record })
+                let (nodes, tickets) = live.map(|live| (Some(live.nodes()), live.tickets()))?;
+                cluster::change_record("--modify", &Record { nodes, tickets, ..record })
             }
             Action::StopManager => old.stop_manager(),
             Action::StopMembership => old.stop_membership(),
@@ -144,8 +151,15 @@ impl Switch {
                 self.target.start(files::at_boot()?, files::has_witness())?;
                 files::set_at_boot(None)
             }
+            Action::RestoreTickets => cluster::restore_tickets(&seen.missing_tickets),
             Action::RestoreAttributes => {
                 seen.missing_attributes.iter().try_for_each(cluster::restore)
+            }
+            Action::ProbeAgain => {
+                seen.failed.iter().try_for_each(cluster::probe_again)?;
+                // Pacemaker answers before it has removed the failure from the CIB.
+                std::thread::sleep(POLL);
+                Ok(())
             }
             Action::LeaveMaintenance => cluster::set_maintenance(false),
             Action::DiscardRecord | Action::DeleteRecord => {
@@ -159,12 +173,14 @@ impl Switch {
             Action::DiscardRecord => "Discarding an abandoned switch".to_owned(),
             Action::CreateRecord => "Recording the switch in the CIB".to_owned(),
             Action::EnterMaintenance => "Entering maintenance mode".to_owned(),
-            Action::SaveAttributes => "Saving the node attributes".to_owned(),
+            Action::SaveAttributes => "Saving the node attributes and tickets".to_owned(),
             Action::StopManager => format!("Stopping {}", self.target.other()),
             Action::StopMembership => "Stopping Corosync".to_owned(),
             Action::Install => format!("Installing {}", self.target),
             Action::Start => format!("Starting {}", self.target),
+            Action::RestoreTickets => "Restoring the tickets".to_owned(),
             Action::RestoreAttributes => "Restoring the node attributes".to_owned(),
+            Action::ProbeAgain => "Probing the failed resources again".to_owned(),
             Action::LeaveMaintenance => "Leaving maintenance mode".to_owned(),
             Action::DeleteRecord => "Removing the record of the switch".to_owned(),
         }
@@ -181,8 +197,10 @@ fn not_running() -> anyhow::Error {
 fn plan_not_empty(actions: &[String]) -> anyhow::Error {
     let reason = format!(
         "all nodes have switched, but the cluster stays in maintenance mode, because it would then run:\n  {}\n\
-         Fix the cause and run the command again, or add --accept-plan",
-        actions.join("\n  ")
+         See 'crm_mon -1rf' and fix the cause. Then run '{} takeover' with the same options, or add \
+         --accept-plan",
+        actions.join("\n  "),
+        files::PROGRAM
     );
     refusal(UNSAFE, reason)
 }

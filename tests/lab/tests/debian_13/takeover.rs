@@ -62,7 +62,14 @@ impl Site {
             hosts.sh("node1", is_started).is_ok()
                 && hosts.nodes().iter().all(|node| hosts.sh(node, "test -e /run/active.db").is_ok())
         });
-        hosts.run("node1", "crm_resource --wait");
+        // Both depend on the status section, which a restart of all daemons erases.
+        hosts.run(
+            "node1",
+            "crm_ticket --ticket site --grant --force
+             pcs constraint ticket add site app loss-policy=fence
+             pcs resource create flag ocf:pacemaker:attribute
+             crm_resource --wait",
+        );
         hosts.spawn(CLIENT, &["sh", "-c", LOAD]).unwrap();
         Site { resources: hosts.on_all(RESOURCES), hosts, since: Instant::now() }
     }
@@ -75,6 +82,7 @@ impl Site {
             !cib.contains(r#"name="maintenance-mode" value="true""#) && !cib.contains("takeover")
         );
         assert_eq!(hosts.on_all(RESOURCES), self.resources);
+        assert_eq!(hosts.run("node1", "crm_ticket --ticket site --get-attr granted"), "true\n");
         assert!(hosts.fenced(self.since).is_empty());
         let states = hosts
             .on_all("systemctl show --value --property=Id,ActiveState,UnitFileState pacemaker");
@@ -164,6 +172,12 @@ fn a_switch_node_by_node_is_interrupted_reversed_and_resumed() {
     site.assert_managed_by("pacemaker");
 
     hosts.run("node2", &format!("{forward} --no-wait"));
+    let status =
+        "until systole status | grep 'is unfinished'; do sleep 1; done; systole status || true";
+    assert!(!hosts.run("node2", status).contains("maintenance-mode=false"));
+    assert!(hosts.exits(190, "node2", "systole takeover --check").contains("unfinished"));
+    let said = hosts.run("node2", "! systole property set maintenance-mode=false");
+    assert!(said.contains("abandons an unfinished switch"));
     // A resource fails while the cluster does not manage it.
     hosts.run("node1", "mv /run/active.agent /run/failed");
     assert!(hosts.exits(107, "node1", &forward).contains("agent_start_0 on node1"));

@@ -90,3 +90,14 @@ fn state_that_would_not_survive_is_an_error() {
     facts.node.dependent_units.push("app.service".to_owned());
     assert_finds(&facts, &["b is not online", "r_stop_0", "node far", "DLM", "app.service"]);
 }
+
+#[test]
+fn a_ticket_that_booth_has_granted_is_an_error() {
+    let mut facts = plain(Stack::Systole, "");
+    let status = "<status><tickets><ticket_state id='manual' granted='true'/>\
+                  <ticket_state id='here' granted='true' expires='9'/>\
+                  <ticket_state id='there' granted='false' expires='9'/></tickets></status>";
+    facts.live.cib =
+        Doc::parse(&facts.live.cib.to_compact_xml().replace("<status/>", status)).unwrap();
+    assert_finds(&facts, &["ERROR: booth could move the ticket here"]);
+}

@@ -1,0 +1,47 @@
+//! Protects an unfinished `systole takeover`, during which the nodes may form two clusters.
+
+use cib_xml::Doc;
+use crm_takeover::record::is_unfinished;
+
+use crate::dates::Date;
+
+/// The line for the status.
+pub fn attention(cib: &Doc) -> Option<String> {
+    let text = "A switch between Pacemaker and Systole is unfinished: resources are not monitored or \
+                recovered, and nodes that run Pacemaker appear to be lost. Do not end maintenance mode; \
+                run 'systole takeover' again.";
+    is_unfinished(cib, Date::now().time()).then(|| text.to_owned())
+}
+
+/// The problem with a change that ends the switch.
+pub(crate) fn abandoned(before: &Doc, after: &Doc) -> Option<String> {
+    let text = "this change abandons an unfinished switch between Pacemaker and Systole, so resources could \
+                run twice; run 'systole takeover' again instead";
+    let now = Date::now().time();
+    (is_unfinished(before, now) && !is_unfinished(after, now)).then(|| text.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use crm_takeover::record::{Nodes, Record};
+
+    use super::*;
+
+    fn cib(in_maintenance: bool, nodes: Option<Nodes>) -> Doc {
+        let record = Record { nodes, ..Record::default() }.to_doc().to_compact_xml();
+        let xml = format!(
+            "<cib><configuration><crm_config><cluster_property_set id='o'>\
+             <nvpair id='m' name='maintenance-mode' value='{in_maintenance}'/>\
+             </cluster_property_set>{record}</crm_config></configuration></cib>"
+        );
+        Doc::parse(&xml).unwrap()
+    }
+
+    #[test]
+    fn maintenance_mode_is_protected_once_a_node_may_have_switched() {
+        let switching = cib(true, Some(Nodes::new()));
+        assert!(abandoned(&switching, &cib(false, Some(Nodes::new()))).is_some());
+        assert!(abandoned(&switching, &switching).is_none());
+        assert!(abandoned(&cib(true, None), &cib(false, None)).is_none());
+    }
+}
