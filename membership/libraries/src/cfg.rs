@@ -321,6 +321,7 @@ mod tests {
         assert_eq!(size_of::<LinkStatus>(), 520);
         assert_eq!(size_of::<NodeStatus>(), 16 + 8 * 520);
         let address = Address::new("10.0.0.1".parse().unwrap());
-        assert_eq!((address.length, &address.bytes[..8]), (16, &[2, 0, 0, 0, 10, 0, 0, 1][..]));
+        assert_eq!(address.bytes[..2], 2_u16.to_ne_bytes());
+        assert_eq!((address.length, &address.bytes[2..8]), (16, &[0, 0, 10, 0, 0, 1][..]));
     }
 }

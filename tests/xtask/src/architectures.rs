@@ -15,39 +15,30 @@ const PROFILE: &str = "emulated";
 /// IPMI and kdump; `stored` runs `systole` on the state directories of earlier releases.
 const FORMATS: [&str; 4] = ["agent", "disks", "stored", "wire"];
 
-/// Tests that are left out: a name for the summary, the reason, and nextest filters.
-const SKIPPED: &[(&str, &str, &[&str])] = &[
-    (
-        "/proc/net",
-        "the kernel writes addresses in the host's byte order",
-        &["test(=detects_dump_while_waiting_for_another_node)"],
-    ),
-    (
-        "random inputs",
-        "too slow under emulation",
-        &["(package(membership-qdevice) & test(=decoding_never_panics))"],
-    ),
-    (
-        "Redfish",
-        "it has no binary format, and TLS is slow under emulation",
-        &["(package(fence-agents-redfish) & binary(=agent))"],
-    ),
-];
+/// Tests that are left out: each line `# NAME: REASON` is followed by nextest filters.
+const SKIPPED: &str = include_str!("architectures.txt");
+
+/// The number of cases for each property test.
+const CASES: &str = "8";
 
 pub(crate) fn test() -> anyhow::Result<()> {
     packages::can_install().map_err(|reason| anyhow!(reason))?;
     packages::install(&packages::FULL)?;
     let mut steps = Steps::new();
     for architecture in &ARCHITECTURES {
-        steps.run(architecture.name, || run(&mut architecture.apply_to(&tests())?));
+        steps.run(architecture.name, || {
+            run(architecture.apply_to(&tests())?.env("PROPTEST_CASES", CASES))
+        });
     }
     steps.skip("integration tests", "only those of formats are built");
-    SKIPPED.iter().for_each(|(name, reason, _)| steps.skip(name, reason));
+    let reasons = SKIPPED.lines().filter_map(|line| line.strip_prefix("# ")?.split_once(": "));
+    reasons.for_each(|(name, reason)| steps.skip(name, reason));
     steps.finish()
 }
 
 fn tests() -> Command {
-    let skipped: Vec<&str> = SKIPPED.iter().flat_map(|(.., filters)| *filters).copied().collect();
+    let filters = SKIPPED.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let skipped: Vec<String> = filters.map(|filter| format!("({filter})")).collect();
     let mut command = nextest::nextest();
     command.args(["run", "--cargo-profile", PROFILE, "--profile", PROFILE]);
     command.args(nextest::WORKSPACE).args(["--exclude", "tests-*", "--lib", "--bins"]);
