@@ -179,8 +179,9 @@ impl LabBuilder {
         for program in systemd::PROGRAMS.iter().filter(|_| self.systemd) {
             ensure!(Path::new(program).exists(), "{program} is missing (packages systemd, dbus)");
         }
+        // No hyphen before the random part: crmsh takes "-S" in the path of a program for an option.
         let directory =
-            tempfile::Builder::new().prefix(&format!("lab-{}-", self.name)).tempdir()?;
+            tempfile::Builder::new().prefix(&format!("lab-{}_", self.name)).tempdir()?;
         let tools = directory.path().join("tools");
         std::fs::create_dir(&tools)?;
         for (name, program) in &self.tools {
