@@ -23,8 +23,10 @@ use tempfile::TempDir;
 /// The value that `record.sh` stores.
 const SECRET: &str = "correct horse";
 
-/// The binary is mounted first, because it may itself be below `/var/lib`.
+/// The binary is mounted first, because it may itself be below `/var/lib`. The machine's enabled units are
+/// hidden, because with `sbd.service` the daemon would arm the real watchdog.
 const SANDBOX: &str = "mount -n --bind \"$0\" run/bin/systole && mount -n --bind lib /var/lib && \
+                       { [ ! -d /etc/systemd ] || mount -n -t tmpfs none /etc/systemd; } && \
                        mount -n --rbind run /run && exec /run/bin/systole \"$@\"";
 
 fn fixtures() -> PathBuf {
