@@ -243,7 +243,7 @@ impl Daemon {
                 }
                 Effect::Run { run, operation, keep } => self.run(run, operation, keep),
                 Effect::Keep { resource, with } => {
-                    if let Err(error) = self.started.keep(&resource, with) {
+                    if let Err(error) = self.started.force(&resource, with) {
                         error!(
                             "the recorded start parameters of {resource} are out of date: {error}"
                         );

@@ -14,6 +14,9 @@ use membership_base::{Guarantee, NodeId};
 
 use crate::{AlertCall, AlertCallId, Effect, Input, Query, ReadinessJob, SecretJob};
 
+/// The number of records that drivers reserve space for; see [`Driver::force_start_params`].
+pub const RESERVED_RECORDS: usize = 32;
+
 /// The daemon's exit reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Exit {
@@ -65,6 +68,18 @@ pub trait Driver {
         resource: &str,
         with: Option<StartedWith>,
     ) -> Result<(), String>;
+    /// Like [`Driver::save_start_params`], for what the node cannot refuse: an inbound migration, or the result of
+    /// a probe or reload. Should succeed for [`RESERVED_RECORDS`] records even if the file system is full.
+    ///
+    /// # Errors
+    /// If the record cannot be written or removed.
+    fn force_start_params(
+        &mut self,
+        resource: &str,
+        with: Option<StartedWith>,
+    ) -> Result<(), String> {
+        self.save_start_params(resource, with)
+    }
     /// Stores the node's transient attributes until a graceful shutdown or a reboot.
     fn save_attributes(&mut self, attributes: Vec<crm_attributes::Update>);
     /// Runs a resource agent, then sends [`Input::AgentFinished`].
@@ -153,7 +168,7 @@ pub fn execute(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
             return run_agent(driver, run, operation, keep);
         }
         Effect::KeepStarted { resource, with } => {
-            if let Err(error) = driver.save_start_params(&resource, with) {
+            if let Err(error) = driver.force_start_params(&resource, with) {
                 let text =
                     format!("the recorded start parameters of {resource} are out of date: {error}");
                 driver.log(Level::Error, text);

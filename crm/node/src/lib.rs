@@ -43,7 +43,7 @@ pub use authorization::Authorization;
 pub use crm_alerts::{Call as AlertCall, CallId as AlertCallId};
 pub use crm_controller::Load;
 pub use crm_fencer::AgentFailure;
-pub use driver::{Driver, Exit, execute, unrecorded_start};
+pub use driver::{Driver, Exit, RESERVED_RECORDS, execute, unrecorded_start};
 pub use node::Node;
 pub use query::{Answer, Query};
 pub use secret_job::{SecretFiles, SecretJob, fill_in_secrets};

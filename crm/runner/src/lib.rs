@@ -16,6 +16,7 @@ pub mod orphans;
 pub mod process;
 pub mod procfs;
 pub mod readiness;
+mod reserve;
 pub mod resource;
 mod secrets;
 mod service_logs;

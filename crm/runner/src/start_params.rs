@@ -17,6 +17,7 @@ use tracing::error;
 
 use crate::fs::{if_exists, replace_json};
 use crate::procfs::boot_id;
+use crate::reserve::Reserve;
 
 /// The maximum length of a file name.
 const NAME_MAX: usize = 255;
@@ -40,6 +41,7 @@ pub struct StartParams {
     host: String,
     incarnation: Option<Incarnation>,
     left_by: Option<Incarnation>,
+    reserve: Reserve,
 }
 
 impl StartParams {
@@ -53,7 +55,9 @@ impl StartParams {
         incarnation: Option<Incarnation>,
     ) -> io::Result<(StartParams, BTreeMap<String, StartedWith>)> {
         DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
-        let mut files = StartParams { directory, host: boot_id()?, incarnation, left_by: None };
+        let reserve = Reserve::new(directory.with_extension("reserve"));
+        let mut files =
+            StartParams { directory, host: boot_id()?, incarnation, left_by: None, reserve };
         let (mut started, mut left_by) = (BTreeMap::new(), None::<Incarnation>);
         for entry in fs::read_dir(&files.directory)? {
             let path = entry?.path();
@@ -105,9 +109,26 @@ impl StartParams {
     pub fn keep(&self, resource: &str, with: Option<StartedWith>) -> io::Result<()> {
         let path = self.directory.join(file_name(resource)?);
         let Some(with) = with else { return if_exists(fs::remove_file(&path)).map(drop) };
+        replace_json(&path, &self.directory.join(UNFINISHED), &self.record(resource, with))?;
+        self.reserve.refill();
+        Ok(())
+    }
+
+    /// Like [`StartParams::keep`], but uses reserved space if necessary. See
+    /// [`crm_node::Driver::force_start_params`].
+    ///
+    /// # Errors
+    /// If the record cannot be removed, or does not fit into the reserved space either.
+    pub fn force(&self, resource: &str, with: Option<StartedWith>) -> io::Result<()> {
+        let kept = self.keep(resource, with.clone());
+        let Some(with) = with.filter(|_| kept.is_err()) else { return kept };
+        let record = serde_json::to_vec(&self.record(resource, with))?;
+        self.reserve.replace(&self.directory.join(file_name(resource)?), &record).or(kept)
+    }
+
+    fn record(&self, resource: &str, with: StartedWith) -> Record {
         let (host, resource) = (self.host.clone(), resource.to_owned());
-        let record = Record { host, incarnation: self.incarnation, resource, with };
-        replace_json(&path, &self.directory.join(UNFINISHED), &record)
+        Record { host, incarnation: self.incarnation, resource, with }
     }
 }
 
@@ -157,9 +178,30 @@ mod tests {
     }
 
     #[test]
+    fn forced_records_use_a_bounded_reserve_that_is_refilled() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("started");
+        let (files, _) = StartParams::open(path.clone(), None).unwrap();
+        for round in ["a", "b"] {
+            std::os::unix::fs::symlink("/dev/full", path.join(UNFINISHED)).unwrap();
+            files.keep("start", Some(with("1"))).unwrap_err();
+            for n in 0..crm_node::RESERVED_RECORDS {
+                files.force(&format!("{round}{n}"), Some(with(round))).unwrap();
+            }
+            let error = files.force("more", Some(with("1"))).unwrap_err();
+            assert_eq!(error.kind(), io::ErrorKind::StorageFull);
+            fs::remove_file(path.join(UNFINISHED)).unwrap();
+            files.keep("start", Some(with("1"))).unwrap();
+        }
+        let (_, started) = StartParams::open(path, None).unwrap();
+        assert_eq!(started.len(), 2 * crm_node::RESERVED_RECORDS + 1);
+        assert_eq!(started["b0"], with("b"));
+    }
+
+    #[test]
     fn records_of_an_earlier_boot_are_dropped_and_corrupt_ones_tolerated() {
         let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().to_owned();
+        let path = directory.path().join("started");
         let (mut files, _) = StartParams::open(path.clone(), None).unwrap();
         files.keep("new", Some(with("1"))).unwrap();
         files.host = "an earlier one".into();
@@ -174,7 +216,7 @@ mod tests {
     fn a_daemon_knows_which_earlier_one_has_left_something_running() {
         let directory = tempfile::tempdir().unwrap();
         let open = |incarnation| {
-            StartParams::open(directory.path().to_owned(), Some(Incarnation(incarnation)))
+            StartParams::open(directory.path().join("started"), Some(Incarnation(incarnation)))
         };
         for (incarnation, left_by, resource) in
             [(3, None, "vip"), (4, Some(3), "db"), (5, Some(3), "vip")]
@@ -208,9 +250,10 @@ mod tests {
         let recorded = include_str!("../../stored/fixtures/0.1.0/started/db");
         let recorded = recorded.replace("BOOT", &boot_id().unwrap());
         let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("db");
+        let path = dir.path().join("started/db");
+        fs::create_dir(dir.path().join("started")).unwrap();
         fs::write(&path, &recorded).unwrap();
-        let (mut files, mut started) = StartParams::open(dir.path().to_owned(), None).unwrap();
+        let (mut files, mut started) = StartParams::open(dir.path().join("started"), None).unwrap();
         assert!(files.left_by().is_some());
         files.incarnation = files.left_by();
         fs::remove_file(&path).unwrap();

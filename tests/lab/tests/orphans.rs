@@ -200,3 +200,30 @@ fn the_probe_of_a_restarted_daemon_has_the_configured_timeout() {
         "monitor 100000\n"
     );
 }
+
+/// A probe finds the resource while the runtime directory is full. Only the record tells the next daemon about it.
+#[test]
+fn a_resource_found_while_the_runtime_directory_is_full_is_stopped_by_the_next_daemon() {
+    let boot = format!(
+        "chmod 755 {AGENTS}/slow; mkdir -p /run/systole; mount -t tmpfs -o size=8m,mode=755 small /run/systole
+        systole daemon; exec sleep 1000"
+    );
+    let cluster = start(lab("full-run").command(["sh", "-c", &boot]));
+    cluster.must("node1", "property set stop-orphan-resources=false");
+    cluster.spawn("node1", &["sh", "-c", "echo $$ >/run/service; exec sleep 6000"]).unwrap();
+    let runs = || cluster.sh("node1", "pgrep -xf 'sleep 6000'").is_ok();
+    cluster.wait("the service runs", runs);
+    cluster.sh("node1", "cat /dev/zero >/run/systole/fill").expect_err("it fills up");
+    cluster.must("node1", CREATE);
+    cluster.settle();
+    cluster.sh("node1", "cibadmin --delete --xml-text '<primitive id=\"db\"/>'").unwrap();
+    cluster.settle();
+    assert!(runs());
+
+    cluster.kill_daemon("node1");
+    cluster.sh("node1", "rm /run/systole/fill").unwrap();
+    cluster.start_daemon("node1");
+    cluster.wait_formed();
+    cluster.must("node1", "property set stop-orphan-resources=true");
+    cluster.wait("the service is stopped", || !runs());
+}

@@ -78,6 +78,15 @@ impl Driver for Daemon {
         self.started.keep(resource, with).map_err(|error| format!("{directory}: {error}"))
     }
 
+    fn force_start_params(
+        &mut self,
+        resource: &str,
+        with: Option<StartedWith>,
+    ) -> Result<(), String> {
+        let directory = self.started.directory().display();
+        self.started.force(resource, with).map_err(|error| format!("{directory}: {error}"))
+    }
+
     fn save_attributes(&mut self, attributes: Vec<crm_attributes::Update>) {
         self.attribute_file.keep(attributes);
     }

@@ -142,6 +142,8 @@ pub(crate) struct Host {
     pub(crate) unfenced: bool,
     /// The started resources, for the next daemon. Cleared by a power loss.
     pub(crate) started: BTreeMap<String, StartedWith>,
+    /// How many more records can be forced into `started` while the disk is full.
+    pub(crate) reserve: usize,
     /// The node's transient attributes, for the next daemon after a crash.
     pub(crate) attributes: Vec<crm_attributes::Update>,
     /// The parameter with which each resource was last started here.
@@ -181,6 +183,7 @@ impl Host {
             wake_at: None,
             unfenced: false,
             started: BTreeMap::new(),
+            reserve: 0,
             attributes: Vec::new(),
             at: BTreeMap::new(),
             recurring: BTreeMap::new(),
@@ -247,6 +250,7 @@ impl Host {
         })
         .with_attributes(self.attributes.clone());
         let node = if self.readiness.is_some() { node.with_readiness_checks() } else { node };
+        self.reserve = crm_node::RESERVED_RECORDS;
         self.fed_at = watchdog.map(|_| now);
         self.daemon = Some(Daemon {
             member: None,

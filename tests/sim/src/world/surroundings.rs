@@ -135,10 +135,29 @@ impl Driver for Surroundings<'_> {
         let host = self.world.host(self.id);
         match with {
             Some(_) if host.disk.full => return Err("no space left on device".to_owned()),
-            Some(with) => _ = host.started.insert(resource.to_owned(), with),
+            Some(with) => {
+                host.started.insert(resource.to_owned(), with);
+                host.reserve = crm_node::RESERVED_RECORDS;
+            }
             None => _ = host.started.remove(resource),
         }
         Ok(())
+    }
+
+    fn force_start_params(
+        &mut self,
+        resource: &str,
+        with: Option<StartedWith>,
+    ) -> Result<(), String> {
+        let host = self.world.host(self.id);
+        match with {
+            Some(with) if host.disk.full && host.reserve > 0 => {
+                host.reserve -= 1;
+                host.started.insert(resource.to_owned(), with);
+                Ok(())
+            }
+            with => self.save_start_params(resource, with),
+        }
     }
 
     fn save_attributes(&mut self, attributes: Vec<crm_attributes::Update>) {
