@@ -96,6 +96,8 @@ pub struct Executor {
     /// promote the resource.
     unended: BTreeMap<RunId, String>,
     pub(crate) ending: Option<EmergencyStop>,
+    /// See [`Executor::set_stop_timeouts`].
+    stop_timeouts: BTreeMap<String, u64>,
 }
 
 impl Executor {

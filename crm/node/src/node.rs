@@ -11,12 +11,12 @@ mod log;
 mod names;
 mod observed;
 mod ping;
-mod probes;
 mod readiness;
 mod remote;
 mod removal;
 mod saved_attributes;
 mod self_fence;
+mod timeouts;
 mod unconfirmed;
 mod update;
 mod voting;
@@ -106,7 +106,7 @@ pub struct Node {
     plan_wanted: Option<u32>,
     config_seen: bool,
     /// Read from the configuration when needed.
-    monitor_timeouts: Option<probes::MonitorTimeouts>,
+    monitor_timeouts: Option<timeouts::Timeouts>,
     /// This node is in sync with the view but has not reported it yet; see [`Node::report_synced`].
     sync_unreported: bool,
     /// See [`cib_model::Fencing::has_rules`].

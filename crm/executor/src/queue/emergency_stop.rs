@@ -3,16 +3,14 @@
 //! No DC is available to order the stops, so all begin at once. Stops that fail because of another resource
 //! (such as a file system still in use by a database) are retried in a second and a third round.
 
-use std::time::Duration;
-
 use membership_base::Instant;
 
 use crate::started::StartedWith;
 use crate::{Effect, Executor, Operation};
 
 const ROUNDS: u32 = 3;
-/// Timeout of each stop. The configured timeouts are no longer known.
-const STOP_TIMEOUT: Duration = Duration::from_secs(60);
+/// The minimum timeout of a stop. Unordered stops may have to wait for each other.
+const STOP_TIMEOUT_MS: u64 = 60_000;
 
 /// Progress of the emergency stop.
 #[derive(Clone, Debug)]
@@ -24,6 +22,12 @@ pub(crate) struct EmergencyStop {
 }
 
 impl Executor {
+    /// Sets the configured stop timeouts of the started resources, for an [`crate::Input::StopAll`] that follows.
+    pub fn set_stop_timeouts(&mut self, timeout_ms: impl Fn(&str) -> u64) {
+        let all = self.started.iter().map(|(id, _)| (id.to_owned(), timeout_ms(id)));
+        self.stop_timeouts = all.collect();
+    }
+
     /// Kills running agents and from then on executes only the stops of started resources.
     pub(crate) fn stop_all(&mut self, now: Instant, added: Vec<(String, String)>) {
         if self.ending.is_some() {
@@ -59,7 +63,10 @@ impl Executor {
     fn begin_round(&mut self, now: Instant, round: u32) {
         let Some(ending) = &mut self.ending else { return };
         ending.round = Some(round);
-        let stops = self.started.iter().map(|(resource, with)| stop(resource, with, &ending.added));
+        let stops = self.started.iter().map(|(resource, with)| {
+            let configured = self.stop_timeouts.get(resource).copied().unwrap_or(0);
+            stop(resource, with, &ending.added, configured.max(STOP_TIMEOUT_MS))
+        });
         let stops: Vec<Operation> = stops.collect();
         for operation in stops {
             self.calls += 1;
@@ -69,8 +76,12 @@ impl Executor {
     }
 }
 
-fn stop(resource: &str, with: &StartedWith, added: &[(String, String)]) -> Operation {
-    let timeout_ms = u64::try_from(STOP_TIMEOUT.as_millis()).unwrap_or(u64::MAX);
+fn stop(
+    resource: &str,
+    with: &StartedWith,
+    added: &[(String, String)],
+    timeout_ms: u64,
+) -> Operation {
     let timeout = ("CRM_meta_timeout".to_owned(), timeout_ms.to_string());
     Operation {
         resource: resource.to_owned(),
@@ -95,7 +106,7 @@ mod tests {
         let agent = Agent { class: "ocf".into(), provider: None, name: "x".into() };
         let params = vec![("at".into(), resource.into())];
         let with = StartedWith { agent, params, inbound: false };
-        Operation { action: action.into(), timeout_ms: 1000, ..stop(resource, &with, &[]) }
+        Operation { action: action.into(), ..stop(resource, &with, &[], 1000) }
     }
 
     fn drain(executor: &mut Executor) -> Vec<Effect> {

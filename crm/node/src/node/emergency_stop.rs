@@ -29,6 +29,8 @@ impl Node {
             ("CRM_meta_on_node".to_owned(), self.name().to_owned()),
             ("CRM_meta_on_node_uuid".to_owned(), self.setup.local.to_string()),
         ];
+        let timeouts = self.timeouts(now, "stop");
+        self.executor.set_stop_timeouts(|resource| timeouts.of(resource));
         self.executor.handle(now, crm_executor::Input::StopAll { added });
     }
 

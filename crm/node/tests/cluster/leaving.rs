@@ -29,3 +29,24 @@ fn every_member_reports_a_blocked_shutdown() {
         assert_eq!(info.detained, [("n3".to_owned(), "db is blocked".to_owned())]);
     }
 }
+
+#[test]
+fn an_emergency_stop_has_the_configured_timeout_but_at_least_a_minute() {
+    for (configured, expected) in [("10min", 600_000), ("5s", 60_000)] {
+        let mut cluster = started();
+        let resource = format!(
+            "<primitive id='r' class='lsb' type='x'><operations><op id='o' name='stop' interval='0' \
+             timeout='{configured}'/></operations></primitive>"
+        );
+        cluster.load(1, &resource);
+        cluster.run(1000);
+        let now = cluster.now();
+        let node = cluster.nodes.get_mut(&NodeId(1)).expect("it runs r");
+        node.handle(now, Input::Fail { reason: "the ring is stuck".into() });
+        let stop = std::iter::from_fn(|| node.poll_effect()).find_map(|effect| match effect {
+            Effect::RunAgent { operation, .. } => Some((operation.action, operation.timeout_ms)),
+            _ => None,
+        });
+        assert_eq!(stop, Some(("stop".to_owned(), expected)));
+    }
+}

@@ -1,6 +1,7 @@
-//! Timeouts of the probes that a node starts without a plan, after a daemon restart or a new remote connection.
+//! Timeouts of the operations that a node starts without a plan: probes after a daemon restart or a new remote
+//! connection, and emergency stops.
 //!
-//! With the default timeout, a healthy resource with a slow monitor would be restarted.
+//! With the default timeouts, a healthy resource with a slow monitor would be restarted, and a slow stop killed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,33 +12,43 @@ use membership_base::Instant;
 
 use super::Node;
 
-/// The longest timeout of each resource's monitors, in milliseconds.
-pub(super) type MonitorTimeouts = BTreeMap<String, u64>;
+/// Each resource's longest timeout for one action, in milliseconds.
+pub(super) struct Timeouts(BTreeMap<String, u64>);
+
+impl Timeouts {
+    pub(super) fn of(&self, resource: &str) -> u64 {
+        let id = resource.rsplit_once(':').map_or(resource, |(id, _)| id);
+        self.0.get(id).or(self.0.get(OTHERS)).copied().unwrap_or(0)
+    }
+}
 
 /// The key for resources without a definition: deleted ones, and the containers and addresses of bundles.
 const OTHERS: &str = "";
 
 impl Node {
+    pub(super) fn timeouts(&self, now: Instant, action: &str) -> Timeouts {
+        let cib = Arc::new(self.store.doc().clone());
+        configured(&Model::from_doc(&cib, self.local_time(now)), action)
+    }
+
     pub(super) fn with_probe_timeout(&mut self, now: Instant, mut input: Input) -> Input {
         // The operations of a plan always have parameters.
         if let Input::Execute(probe) = &mut input
             && probe.action == "monitor"
             && probe.params.is_empty()
         {
-            let (at, cib) = (self.local_time(now), self.store.doc());
-            let read = || monitor_timeouts(&Model::from_doc(&Arc::new(cib.clone()), at));
-            let id = probe.resource.rsplit_once(':').map_or(&*probe.resource, |(id, _)| id);
-            let known = self.monitor_timeouts.get_or_insert_with(read);
-            let configured = known.get(id).or(known.get(OTHERS));
-            probe.timeout_ms = probe.timeout_ms.max(configured.copied().unwrap_or(0));
+            let known =
+                self.monitor_timeouts.take().unwrap_or_else(|| self.timeouts(now, "monitor"));
+            probe.timeout_ms = probe.timeout_ms.max(known.of(&probe.resource));
+            self.monitor_timeouts = Some(known);
             probe.params.push(("CRM_meta_timeout".to_owned(), probe.timeout_ms.to_string()));
         }
         input
     }
 }
 
-fn monitor_timeouts(model: &Model) -> MonitorTimeouts {
-    let mut found = MonitorTimeouts::new();
+fn configured(model: &Model, action: &str) -> Timeouts {
+    let mut found = BTreeMap::new();
     let others = Arc::new(ResourceDef::primitive(OTHERS, "ocf", "", ""));
     let mut open: Vec<&Arc<ResourceDef>> = model.resources.iter().chain([&others]).collect();
     while let Some(def) = open.pop() {
@@ -45,7 +56,7 @@ fn monitor_timeouts(model: &Model) -> MonitorTimeouts {
         let input = RuleInput {
             now: Some(model.now),
             agent: (def.class.as_deref(), def.provider.as_deref(), def.agent.as_deref()),
-            op: Some(("monitor", 0)),
+            op: Some((action, 0)),
             ..RuleInput::default()
         };
         let timeout = |op: Option<&OpDef>| {
@@ -54,11 +65,11 @@ fn monitor_timeouts(model: &Model) -> MonitorTimeouts {
             model.op_defaults.unpack(&input, &mut meta, &mut None);
             timeout_ms(op.and_then(|op| op.timeout.as_deref()).or(meta.get("timeout")))
         };
-        let monitors = def.ops.iter().filter(|op| *op.name == *"monitor");
-        let longest = monitors.map(Some).map(timeout).max().unwrap_or_else(|| timeout(None));
+        let ops = def.ops.iter().filter(|op| *op.name == *action);
+        let longest = ops.map(Some).map(timeout).max().unwrap_or_else(|| timeout(None));
         found.insert(def.id.to_string(), longest.unsigned_abs().into());
     }
-    found
+    Timeouts(found)
 }
 
 #[cfg(test)]
@@ -77,8 +88,8 @@ mod tests {
             <primitive id='plain' class='lsb' type='x'/></resources><op_defaults><meta_attributes id='d'>
             <nvpair id='p' name='timeout' value='2min'/></meta_attributes></op_defaults></configuration></cib>";
         let model = Model::from_doc(&Arc::new(Doc::parse(cib).unwrap()), Time::from_epoch(0));
-        let found = monitor_timeouts(&model);
-        let timeouts = ["slow", "inner", "plain", OTHERS].map(|id| found.get(id).copied());
-        assert_eq!(timeouts, [90_000, 90_000, 120_000, 120_000].map(Some));
+        let found = configured(&model, "monitor");
+        let timeouts = ["slow:1", "inner", "plain", "deleted"].map(|id| found.of(id));
+        assert_eq!(timeouts, [90_000, 90_000, 120_000, 120_000]);
     }
 }
