@@ -369,6 +369,7 @@ fn failed_before(fencing: &[(Record, u64)], pending: &Record) -> Option<String> 
 fn node_state(node: &NodeView) -> String {
     let mut words = Vec::new();
     words.push(match (node.online, node.unclean, node.pending) {
+        (true, true, _) => "UNCLEAN: online, but must be fenced",
         (_, true, _) => "UNCLEAN: lost, and not confirmed to be down",
         (_, _, true) => "joining",
         (true, ..) => "online",
@@ -816,6 +817,13 @@ mod tests {
         ];
         let failures = |target| failed_in_a_row(all.into_iter().rev(), target);
         assert_eq!((failures("b"), failures("c")), (2, 1));
+    }
+
+    #[test]
+    fn an_online_node_that_must_be_fenced_is_not_called_lost() {
+        let failed_stop = cib(DB, &["stop"]).replace("rc-code=\"0\"", "rc-code=\"1\"");
+        let view = view_of(Doc::parse(&failed_stop).unwrap());
+        assert_eq!(node_state(&view.nodes[0]), "UNCLEAN: online, but must be fenced");
     }
 
     #[test]

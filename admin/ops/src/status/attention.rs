@@ -70,14 +70,15 @@ pub(super) fn attention(
         }
         let failed = fencing.iter().find(|f| f.target == **name);
         let again = failed.map_or(RETRIED, Fencing::again);
+        let state = if node.online { "is unclean" } else { "was lost" };
         match failed.and_then(|f| f.reason.as_ref()) {
             Some(reason) => out.push(format!(
-                "Node {name} was lost and could not be fenced: {reason}. Its resources will not be \
+                "Node {name} {state} and could not be fenced: {reason}. Its resources will not be \
                  recovered until fencing succeeds; {again}. If you have verified that the node is \
                  down: systole stonith confirm {name} --i-have-checked"
             )),
             None => out.push(format!(
-                "Node {name} was lost; its resources will be recovered once it has been fenced."
+                "Node {name} {state}; its resources will be recovered once it has been fenced."
             )),
         }
     }

@@ -164,7 +164,10 @@ fn of_state(plan: &Ordered, node: NodeIx) -> Vec<Fact> {
     let mut add = |text: &str, change: Option<Change>| {
         facts.push(Fact { node: Some(node), score: None, text: text.to_owned(), change });
     };
-    if n.unclean {
+    // The plan marks a lost remote node as online if it can be reconnected.
+    if n.unclean && n.online && !plan.is_remote_kind(node) {
+        add("the node must be fenced; its resources are recovered after that", None);
+    } else if n.unclean {
         let text = if plan.can_fence(node) {
             "the node was lost; its resources are recovered once it has been fenced"
         } else {
