@@ -43,7 +43,7 @@ use cib_xml::Doc;
 use self::actions::Scheduled;
 use self::assignment::Assigned;
 use self::constraints::Constrained;
-use self::ordering::Ordered;
+use self::ordering::{Futile, Ordered};
 use self::status::Status;
 
 pub use base::{ActionIx, NodeIx, RscIx};
@@ -63,24 +63,43 @@ pub fn schedule(cib: &Arc<Doc>, now: Time, flags: PlanFlags, transition_id: u32)
 
 /// As [`schedule`], for a model that has already been read.
 pub fn schedule_model(model: Arc<Model>, now: Time, flags: PlanFlags, transition_id: u32) -> Plan {
-    let plan_without = |migrations: &[RscIx]| {
-        let mut status = Status::new(model.clone(), now, flags);
-        status.abandon_migrations(migrations);
-        Plan::new(order(status), transition_id)
-    };
-    let plan = plan_without(&[]);
-    let stuck = plan.ordered().stuck_migrations(&plan.transition);
-    if stuck.is_empty() { plan } else { plan_without(&stuck) }
+    schedule_present(overview::Present::new(model, now, flags), transition_id)
 }
+
+/// Limits the passes of one plan. Most plans need one.
+const PASSES_MAX: usize = 8;
 
 /// As [`schedule`], for a CIB that has already been interpreted.
 pub fn schedule_present(present: overview::Present, transition_id: u32) -> Plan {
-    Plan::new(order(present.0), transition_id)
+    let overview::Present { status, now, flags } = present;
+    let model = status.model.clone();
+    let (mut futile, mut stuck) = (Futile::default(), Vec::new());
+    let mut plan = Plan::new(order(status, futile.clone()), transition_id);
+    for _ in 1..PASSES_MAX {
+        let found = plan.ordered().find_futile();
+        // Needless restarts are removed first, because they can block a migration.
+        if found.is_subset(&futile) {
+            let mut more = plan.ordered().stuck_migrations(&plan.transition);
+            more.retain(|rsc| !stuck.contains(rsc));
+            if more.is_empty() {
+                break;
+            }
+            stuck.extend(more);
+            // A restart instead of a migration can make a futile action effective.
+            futile.clear();
+        } else {
+            futile.extend(found);
+        }
+        let mut status = Status::new(model.clone(), now, flags);
+        status.abandon_migrations(&stuck);
+        plan = Plan::new(order(status, futile.clone()), transition_id);
+    }
+    plan
 }
 
-fn order(status: Status) -> Ordered {
+fn order(status: Status, futile: Futile) -> Ordered {
     let constrained = Constrained::new(status);
     let assigned = Assigned::new(constrained);
     let scheduled = Scheduled::new(assigned);
-    Ordered::new(scheduled)
+    Ordered::new(scheduled, futile)
 }

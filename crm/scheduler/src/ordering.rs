@@ -1,9 +1,11 @@
 //! Resolves orderings to relations between actions, then applies the relations until a fixed point.
 
 mod blocked;
+mod futile;
 mod inputs;
 mod probes;
 mod relations;
+mod settle;
 mod update;
 mod variants;
 
@@ -15,6 +17,7 @@ use crate::actions::Scheduled;
 use crate::base::{ActionFlags, ActionIx, OrderFlags, RscIx, Sym, builds_on, task};
 use crate::constraints::Ordering;
 
+pub(crate) use futile::Futile;
 pub(crate) use inputs::is_wanted;
 
 /// The actions are related, and have the flags that follow from their relations.
@@ -26,6 +29,8 @@ pub(crate) struct Ordered {
     part_flags: FxHashMap<ActionIx, PartFlags>,
     /// The mandatory orders between stops and demotions of different resources.
     pub(crate) down_orders: Vec<(Task, Task)>,
+    /// As found by an earlier pass.
+    futile: Futile,
 }
 
 /// A resource, and the name of one of its actions.
@@ -34,10 +39,10 @@ pub(crate) type Task = (RscIx, Sym);
 builds_on!(Ordered, scheduled: Scheduled);
 
 impl Ordered {
-    pub(crate) fn new(scheduled: Scheduled) -> Ordered {
+    pub(crate) fn new(scheduled: Scheduled, futile: Futile) -> Ordered {
         let down_orders = scheduled.orderings.iter().filter_map(down_order).collect();
         let part_flags = FxHashMap::default();
-        let mut ordered = Ordered { scheduled, depth: 0, part_flags, down_orders };
+        let mut ordered = Ordered { scheduled, depth: 0, part_flags, down_orders, futile };
         ordered.apply_orderings();
         ordered
     }

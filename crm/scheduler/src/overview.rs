@@ -302,17 +302,21 @@ pub fn overview(model: Arc<Model>, now: Time) -> Overview {
 }
 
 /// An interpreted CIB without constraints. It can be displayed, and planned for.
-pub struct Present(pub(crate) Status);
+pub struct Present {
+    pub(crate) status: Status,
+    pub(crate) now: Time,
+    pub(crate) flags: PlanFlags,
+}
 
 impl Present {
     /// Interprets a CIB.
     pub fn new(model: Arc<Model>, now: Time, flags: PlanFlags) -> Present {
-        Present(Status::new(model, now, flags))
+        Present { status: Status::new(model, now, flags), now, flags }
     }
 
     /// The current state.
     pub fn overview(&mut self) -> Overview {
-        view(&mut self.0)
+        view(&mut self.status)
     }
 }
 

@@ -707,3 +707,78 @@ fn a_guest_node_is_probed_before_it_disconnects() {
     assert!(comes_after(&plan, "g_stop_0 a", "db_monitor_0 g"), "{plan:?}");
     assert!(comes_after(&plan, "db_start_0 a", "db_monitor_0 g"), "{plan:?}");
 }
+
+/// `fs` can only start on `a`, where `disk` is promoted.
+const PARTLY_BLOCKED: &str = "node a\nnode b\nprimitive disk\nclone disks disk promotable=true\n\
+    attr a master-disk=9\nrunning disk a Promoted\nrunning disk b\n\
+    primitive fs\nclone all fs interleave=true\nrunning fs a\n\
+    order one disks all first-action=promote then-action=start\n\
+    primitive app\nrunning app a\nlocation l app a 100\n";
+
+fn restarts(cluster: &str, resource: &str) -> bool {
+    running(cluster).iter().any(|(action, _)| *action == format!("{resource}_stop_0 a"))
+}
+
+#[test]
+fn an_instance_that_cannot_start_does_not_restart_the_dependents_of_its_clone() {
+    for dependent in [
+        "order two all app",
+        "group g app\norder two all g",
+        "clone c app clone-max=1\norder two all c",
+        // The needless restart of `mid` hides that it has a blocked instance too.
+        "primitive mid\nclone mids mid interleave=true\nrunning mid a\nprimitive p\nrunning p a\n\
+         location lp p a 100\norder two all p\norder three p mids\norder four all mids\norder five mids app",
+    ] {
+        for notify in ["true", "false"] {
+            let cluster = format!("{PARTLY_BLOCKED}{dependent}")
+                .replace("interleave=true", &format!("interleave=true notify={notify}"));
+            assert!(!restarts(&cluster, "app"), "{cluster}");
+            assert!(restarts(&format!("{cluster}\nfailed disk a monitor 7"), "app"), "{cluster}");
+        }
+    }
+}
+
+#[test]
+fn a_dry_run_makes_the_same_plan_as_the_cluster() {
+    let doc = small::cib(&format!("{PARTLY_BLOCKED}order two all app")).into();
+    let (now, flags) = (Time::from_epoch(small::NOW), PlanFlags::for_live_cluster());
+    let model = cib_model::Model::from_doc(&doc, now).into();
+    let present = crm_scheduler::overview::Present::new(model, now, flags);
+    let dry = crm_scheduler::schedule_present(present, 1).transition;
+    assert_eq!(dry.synapses, schedule(&doc, now, flags, 1).transition.synapses);
+}
+
+#[test]
+fn stops_stay_ordered_through_an_inactive_resource() {
+    let plan = running(
+        "node a\nprimitive fs target-role=Stopped\nprimitive db\nprimitive app\nrunning fs a\n\
+         running app a\norder one fs db\norder two db app",
+    );
+    assert!(comes_after(&plan, "fs_stop_0 a", "app_stop_0 a"), "{plan:?}");
+}
+
+#[test]
+fn a_promotion_is_announced_after_its_dependents_have_stopped() {
+    let plan = running(
+        "node a\nprimitive db\nclone ms db promotable=true notify=true\nattr a master-db=9\nrunning db a\n\
+         primitive app\nrunning app a\norder one ms app first-action=promote then-action=start",
+    );
+    assert!(comes_after(&plan, "db_pre_notify_promote_0 a", "app_stop_0 a"), "{plan:?}");
+}
+
+#[test]
+fn an_ordering_that_restarts_a_promoted_instance_stops_its_dependents_first() {
+    let parts = ["primitive net", "primitive disk\nclone ms disk promotable=true", "primitive fs"];
+    for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
+        for notify in ["true", "false"] {
+            let resources = order.map(|at| parts[at]).join("\n");
+            let resources = resources.replace("=true", &format!("=true notify={notify}"));
+            let plan = running(&format!(
+                "node a\n{resources}\nattr a master-disk=9\nrunning net a\nfailed net a monitor 7\n\
+                 running disk a Promoted\nrunning fs a\norder one net ms\n\
+                 order two ms fs first-action=promote then-action=start"
+            ));
+            assert!(comes_after(&plan, "disk_demote_0 a", "fs_stop_0 a"), "{resources}: {plan:?}");
+        }
+    }
+}

@@ -194,6 +194,8 @@ impl Assigned {
             match self[action].task {
                 task::STOP => self[action].clear(ActionFlags::OPTIONAL),
                 task::START => self[action].clear(ActionFlags::RUNNABLE),
+                // A demotion waits for the cancellation of the monitor, and the stop for the demotion.
+                task::CANCEL if self.config.production_mode => {}
                 _ => {
                     let a = &self[action];
                     if a.recurs() && a.meta.get("op_target_rc") != Some("7") {

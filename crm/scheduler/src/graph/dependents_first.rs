@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::Role;
-use crm_graph::{ActionKind, Synapse};
+use crm_graph::{Action, ActionKind, Synapse};
 
 use super::Graph;
 use crate::base::{ActionFlags, ActionIx, RscIx, Sym, Variant, task};
@@ -36,10 +36,16 @@ impl Graph<'_> {
             // A stop that will never run must not block additional actions.
             let doable = doable.get_or_insert_with(|| self.transition.doable());
             stops.retain(|stop| doable.contains(stop));
+            let mut later = BTreeSet::new();
             for (rsc, down) in followers(&orders, *first) {
-                let up = if down == task::DEMOTE { task::PROMOTE } else { task::START };
-                for start in self.operations((rsc, up)) {
-                    self.order_unless_cyclic(&stops, start);
+                later.insert((rsc, if down == task::DEMOTE { task::PROMOTE } else { task::START }));
+                // The inactive resource has no stop that would order the stops of its own dependencies.
+                let beyond = self.down_orders.iter().filter(|(first, _)| *first == (rsc, down));
+                later.extend(beyond.map(|(_, then)| *then));
+            }
+            for then in later {
+                for action in [self.operations(then), self.announcements(then)].concat() {
+                    self.order_unless_cyclic(&stops, action);
                 }
             }
         }
@@ -85,6 +91,21 @@ impl Graph<'_> {
                 && action.rsc.is_some_and(is_inside)
         };
         self.transition.synapses.iter().filter(is_meant).map(|s| s.action.id).collect()
+    }
+
+    /// The numbers of the pre-notifications about a resource's starts or promotions.
+    fn announcements(&self, (rsc, name): Task) -> Vec<u32> {
+        if !matches!(name, task::START | task::PROMOTE) {
+            return Vec::new();
+        }
+        let notifications = self.operations((rsc, task::NOTIFY));
+        let is_meant = |action: &&Action| {
+            notifications.contains(&action.id)
+                && action.attribute("CRM_meta_notify_type") == Some("pre")
+                && action.attribute("CRM_meta_notify_operation") == Some(self.names.text(name))
+        };
+        let actions = self.transition.synapses.iter().map(|synapse| &synapse.action);
+        actions.filter(is_meant).map(|action| action.id).collect()
     }
 
     pub(super) fn order_unless_cyclic(&mut self, firsts: &[u32], then: u32) {

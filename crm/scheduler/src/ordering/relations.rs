@@ -26,8 +26,12 @@ impl Ordered {
         orderings.append(&mut self.orderings);
         self.order_probes(&orderings);
         drop(orderings);
+        let initial = self.config.production_mode.then(|| self.decisive_flags());
         for at in (0..self.actions.len()).rev() {
             self.update_for_orderings(ActionIx(at as u32));
+        }
+        if let Some(initial) = initial {
+            self.settle(initial);
         }
         self.disable_invalid_orderings();
     }

@@ -202,7 +202,10 @@ impl Ordered {
             if !flags.contains(kind) {
                 continue;
             }
-            let given = first_flags & given;
+            let mut given = first_flags & given;
+            if kind == OrderFlags::FIRST_IMPLIES_THEN && self.is_futile_for(first, then) {
+                given |= ActionFlags::OPTIONAL;
+            }
             let owner = if kind == OrderFlags::THEN_IMPLIES_FIRST { first_rsc } else { then_rsc };
             let Some(owner) = owner else {
                 changed.add(self.update_unowned(first, then, first_flags, kind));

@@ -83,7 +83,7 @@ impl Ordered {
     }
 
     /// The task of the instances that corresponds to an action of their clone or bundle.
-    fn instance_task(&self, action: ActionIx, rsc: RscIx) -> Sym {
+    pub(super) fn instance_task(&self, action: ActionIx, rsc: RscIx) -> Sym {
         let a = &self[action];
         let Some(instance) = self[rsc].children.first() else { return task::NONE };
         let mut name = a.task;

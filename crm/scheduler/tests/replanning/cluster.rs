@@ -124,7 +124,8 @@ impl Cluster {
                 local: *local,
                 nodes: names.clone(),
                 cluster_name: String::new(),
-                incarnation: Incarnation(1),
+                // Each run numbers its transitions from 1, so its DC must differ from those in the history.
+                incarnation: Incarnation(1 + u64::from(latest_call(doc))),
                 wall_ms,
                 left_running: BTreeMap::new(),
                 grace_period: Duration::ZERO,

@@ -140,10 +140,7 @@ impl Cluster {
     fn add_constraint(&mut self, number: u64) {
         let then = 1 + self.below(self.resources.len() - 1);
         let first = self.below(then);
-        // An interleaved clone after a promotion wants starts that no plan can make, and each plan then restarts
-        // what depends on that clone.
-        let is_promotable = self.resources[first].kind == Kind::Promotable
-            && !self.resources[then].meta.contains("interleave=true");
+        let is_promotable = self.resources[first].kind == Kind::Promotable;
         let mut text = String::new();
         if then > 1 && self.rng.chance(200) {
             let reference = |at: usize| format!("<resource_ref id=\"r{at}\"/>");

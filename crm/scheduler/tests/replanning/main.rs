@@ -34,7 +34,7 @@ fn runs() -> u64 {
 }
 
 /// Generated clusters that have failed.
-const REGRESSIONS: [u64; 6] = [259, 264, 276, 286, 309, 314];
+const REGRESSIONS: [u64; 13] = [63, 259, 264, 276, 286, 309, 314, 359, 896, 1076, 1423, 1688, 1785];
 
 /// Conformance cases that are left out, each with the reason.
 const EXCEPTIONS: [(&str, &str); 7] = [
@@ -44,7 +44,10 @@ const EXCEPTIONS: [(&str, &str); 7] = [
     ),
     ("colo_unpromoted_w_native", "the same"),
     ("force-anon-clone-max", "instances that are forced to be anonymous change their names"),
-    ("load-stopped-loop", "open: a clone instance stops while a dependent's stop is pending"),
+    (
+        "load-stopped-loop",
+        "open: a migration begins before another one has freed capacity on its target",
+    ),
     ("on_fail_demote4", "two unrelated stops are only ordered through a fence that has ended"),
     ("params-6", "a dependent's restart is dropped once the start that implies it has begun"),
     ("quorum-2", "a frozen partition does not start a resource that it has stopped for a move"),
