@@ -28,6 +28,7 @@ impl Graph<'_> {
             orders.entry((rsc, task::DEMOTE)).or_default().push((rsc, task::STOP));
         }
         let mut doable = None;
+        let mut awaited: BTreeMap<Task, BTreeSet<u32>> = BTreeMap::new();
         for first in &active {
             let mut stops = self.operations(*first);
             if stops.is_empty() {
@@ -36,17 +37,26 @@ impl Graph<'_> {
             // A stop that will never run must not block additional actions.
             let doable = doable.get_or_insert_with(|| self.transition.doable());
             stops.retain(|stop| doable.contains(stop));
-            let mut later = BTreeSet::new();
-            for (rsc, down) in followers(&orders, *first) {
-                later.insert((rsc, if down == task::DEMOTE { task::PROMOTE } else { task::START }));
-                // The inactive resource has no stop that would order the stops of its own dependencies.
-                let beyond = self.down_orders.iter().filter(|(first, _)| *first == (rsc, down));
-                later.extend(beyond.map(|(_, then)| *then));
+            for inactive in followers(&orders, *first) {
+                awaited.entry(inactive).or_default().extend(&stops);
             }
-            for then in later {
-                for action in [self.operations(then), self.announcements(then)].concat() {
-                    self.order_unless_cyclic(&stops, action);
-                }
+        }
+        // Collected first, because each check for cycles traverses the graph.
+        let mut waiting: BTreeMap<Task, BTreeSet<u32>> = BTreeMap::new();
+        for (&(rsc, down), stops) in &awaited {
+            let up = if down == task::DEMOTE { task::PROMOTE } else { task::START };
+            waiting.insert((rsc, up), stops.clone());
+        }
+        // An inactive resource has no stop that would order the stops of its own dependencies.
+        for (first, then) in &self.down_orders {
+            if let Some(stops) = awaited.get(first) {
+                waiting.entry(*then).or_default().extend(stops);
+            }
+        }
+        for (then, stops) in waiting {
+            let stops = Vec::from_iter(stops);
+            for action in [self.operations(then), self.announcements(then)].concat() {
+                self.order_unless_cyclic(&stops, action);
             }
         }
     }
