@@ -213,6 +213,9 @@ fn a_resource_found_while_the_runtime_directory_is_full_is_stopped_by_the_next_d
     cluster.spawn("node1", &["sh", "-c", "echo $$ >/run/service; exec sleep 6000"]).unwrap();
     let runs = || cluster.sh("node1", "pgrep -xf 'sleep 6000'").is_ok();
     cluster.wait("the service runs", runs);
+    // The daemon deletes this file when it cannot update it, which must not free any space.
+    let pin = "ln /run/systole/attributes.json /run/systole/pinned";
+    cluster.wait("the attributes are saved", || cluster.sh("node1", pin).is_ok());
     cluster.sh("node1", "cat /dev/zero >/run/systole/fill").expect_err("it fills up");
     cluster.must("node1", CREATE);
     cluster.settle();
