@@ -367,7 +367,8 @@ impl<'a> Round<'a> {
                     format!("a change took {change:?} longer on another host during a pause");
                 report.slow.push(text);
             }
-            if back > RETURN_MAX {
+            // A fenced host returns after its boot time. Unjustified fences are reported above.
+            if back > RETURN_MAX && report.fences == 0 {
                 report.slow.push(format!("a paused host was back after {back:?}"));
             }
         }
