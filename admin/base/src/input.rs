@@ -16,13 +16,13 @@ const FILE_MAX: u64 = 1 << 30;
 ///
 /// # Errors
 /// If the file cannot be read.
-pub fn read_file(path: &Path) -> Result<String, text_files::Error> {
+pub fn read_file(path: &Path) -> Result<String, common_fs::Error> {
     let name = path.display().to_string();
-    let mut file = BufReader::new(text_files::open(path, FILE_MAX)?);
+    let mut file = BufReader::new(common_fs::open(path, FILE_MAX)?);
     // If this fails, the read below fails too.
     match file.fill_buf().is_ok_and(|start| start.starts_with(b"BZh")) {
-        true => text_files::read_from(&name, BzDecoder::new(file), FILE_MAX),
-        false => text_files::read_from(&name, file, FILE_MAX),
+        true => common_fs::read_from(&name, BzDecoder::new(file), FILE_MAX),
+        false => common_fs::read_from(&name, file, FILE_MAX),
     }
 }
 
@@ -30,9 +30,9 @@ pub fn read_file(path: &Path) -> Result<String, text_files::Error> {
 ///
 /// # Errors
 /// If it cannot be read.
-pub fn read(path: &Path) -> Result<String, text_files::Error> {
+pub fn read(path: &Path) -> Result<String, common_fs::Error> {
     match path.as_os_str() == "-" {
-        true => text_files::read_from("standard input", std::io::stdin(), FILE_MAX),
+        true => common_fs::read_from("standard input", std::io::stdin(), FILE_MAX),
         false => read_file(path),
     }
 }
@@ -56,7 +56,7 @@ pub fn read_text(path: &str) -> Result<String, ToolError> {
 /// # Errors
 /// If it has a DOCTYPE that cannot be stripped.
 pub fn argument(text: &str) -> Result<String, ToolError> {
-    text_base::without_doctype(text.trim_start_matches('\u{feff}').to_owned())
+    common_text::without_doctype(text.trim_start_matches('\u{feff}').to_owned())
         .map_err(|e| ToolError::new(exit::DATAERR, format!("Couldn't parse input XML: {e}")))
 }
 

@@ -12,9 +12,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use cib_model::SECRET_NAMES;
 use cib_xml::{Doc, Style};
+use common_fs::SETTINGS_MAX;
 use crm_settings::environment::{self, Environment};
 use regex::Regex;
-use text_files::SETTINGS_MAX;
 
 use crate::connect::connect;
 use crate::dates::Date;
@@ -209,7 +209,7 @@ impl Report<'_> {
             put("cib.xml", &doc.root().to_xml(Style::Pretty))?;
         }
         put("sysinfo.txt", &format!("cib.xml is from {source}\n{}", sysinfo()))?;
-        match text_files::read_lossy(CONFIG, SETTINGS_MAX) {
+        match common_fs::read_lossy(CONFIG, SETTINGS_MAX) {
             Ok(text) => put("corosync.conf", &text)?,
             Err(error) if error.is_missing() => {}
             Err(error) => put("corosync.conf", &format!("# {error}\n"))?,
@@ -306,7 +306,7 @@ impl Report<'_> {
 /// The locally configured log files, each with its name in the report.
 fn configured_logs(warn: &mut dyn FnMut(&str)) -> Vec<(String, PathBuf)> {
     // Fall back to the defaults: a report is needed most when something is broken.
-    let mut read = |file| match text_files::read_lossy(file, SETTINGS_MAX) {
+    let mut read = |file| match common_fs::read_lossy(file, SETTINGS_MAX) {
         Err(error) if !error.is_missing() => {
             warn(&format!("warning: {error}; log files configured in it are not collected"));
             String::new()

@@ -14,7 +14,7 @@ const STATE_DIR: &str = "/var/lib/pacemaker";
 const SECRETS_DIR: &str = "/var/lib/pacemaker/lrm/secrets";
 
 fn check_format() -> Result<(), ToolError> {
-    let checked = crm_stored::STATE.check(Path::new(STATE_DIR));
+    let checked = common_fs::format::STATE.check(Path::new(STATE_DIR));
     checked.map_err(|error| ToolError::new(exit::OSFILE, error.to_string()))
 }
 

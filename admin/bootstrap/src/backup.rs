@@ -130,7 +130,7 @@ impl Restore {
                 false => Ok(()),
             }
         };
-        if !text_files::read(file).is_ok_and(|text| text == backup.corosync_conf) {
+        if !common_fs::read(file).is_ok_and(|text| text == backup.corosync_conf) {
             write(file, files::belongs_to_a_cluster(file))?;
         }
         let private = backup.private.clone().unwrap_or_default();

@@ -44,7 +44,7 @@ pub fn belongs_to_a_cluster(file: &Path) -> bool {
 
 pub fn read(file: &Path) -> anyhow::Result<(String, Config)> {
     let shown = file.display().to_string();
-    let text = text_files::read(file).map_err(|error| {
+    let text = common_fs::read(file).map_err(|error| {
         refusal(exit::DATAERR, error.or_create("create it with 'systole cluster setup'"))
     })?;
     let config = parse_named(&shown, &text)?;
@@ -82,7 +82,7 @@ pub fn new_key() -> anyhow::Result<[u8; KEY_BYTES]> {
 
 /// Path of the key for remote nodes, from `PCMK_authkey_location`.
 pub fn remote_key_file() -> anyhow::Result<PathBuf> {
-    let environment = Environment::from_files(text_files::read_optional)?;
+    let environment = Environment::from_files(common_fs::read_optional)?;
     Ok(environment.get("PCMK_authkey_location").unwrap_or("/etc/pacemaker/authkey").into())
 }
 
@@ -117,7 +117,7 @@ fn replace_files(
 ) -> anyhow::Result<Config> {
     let config = parse_named("the cluster's corosync.conf", conf)?;
     if let Some(state_dir) = cib.and_then(Path::parent) {
-        crm_stored::STATE.check(state_dir)?;
+        common_fs::format::STATE.check(state_dir)?;
     }
     let path = key_of(file, &config);
     let was_in_it = key.is_some() && std::fs::read(&path).ok().as_deref() == key;
@@ -190,7 +190,7 @@ mod tests {
             names
         };
         // Data in a newer format is not moved, and the key is unchanged.
-        let marker = root.join(crm_stored::STATE.marker);
+        let marker = root.join(common_fs::format::STATE.marker);
         fs::write(&marker, "99\n").unwrap();
         let refused = replace_files(&file, Some(&cib), &conf, Some(b"new"), |_| ());
         assert!(refused.is_err_and(|error| error.to_string().contains("format version 99")));

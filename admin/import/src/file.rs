@@ -8,7 +8,7 @@ const FILE_MAX: u64 = 4 << 20;
 /// Reads a file, normalizing line endings to LF; `-` is standard input.
 pub(super) fn read(path: &Path) -> anyhow::Result<String> {
     Ok(match path == Path::new("-") {
-        true => text_files::read_from("standard input", std::io::stdin(), FILE_MAX)?,
-        false => text_files::read_at_most(path, FILE_MAX)?,
+        true => common_fs::read_from("standard input", std::io::stdin(), FILE_MAX)?,
+        false => common_fs::read_at_most(path, FILE_MAX)?,
     })
 }

@@ -1,6 +1,6 @@
 //! Repairs commands pasted from a web page or a terminal, preserving line numbers.
 
-use text_base::{Lookalike, lookalike};
+use common_text::{Lookalike, lookalike};
 
 /// Typographic forms of `"`.
 const DOUBLE: [char; 4] = ['“', '”', '„', '″'];

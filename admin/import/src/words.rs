@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, bail, ensure};
-pub(super) use text_words::Dialect;
+pub(super) use common_text::words::Dialect;
 
 /// Maximum number of words per statement.
 pub(super) const WORDS_MAX: usize = 10_000;
@@ -122,7 +122,8 @@ pub(super) fn shown(word: &str) -> String {
 
 /// Splits a statement into words.
 pub(super) fn split(text: &str, dialect: Dialect) -> anyhow::Result<Vec<String>> {
-    let words = text_words::split(text, dialect).context("a quotation mark is not closed")?;
+    let words =
+        common_text::words::split(text, dialect).context("a quotation mark is not closed")?;
     ensure!(words.len() <= WORDS_MAX, "the statement has more than {WORDS_MAX} words");
     Ok(words)
 }

@@ -8,7 +8,7 @@ use admin_base::messages::added;
 use admin_base::verify::Verification;
 use cib_model::{Block, Model, NodeType, ResourceDef, text::timeout_ms};
 use cib_xml::{Doc, Node};
-use text_base::Lookalike;
+use common_text::Lookalike;
 
 use crate::model_of;
 

@@ -52,7 +52,7 @@ fn failing(readiness: &Readiness) -> Option<Finding> {
 /// # Errors
 /// If the file is unreadable or invalid.
 pub fn read_conf(path: &Path) -> anyhow::Result<Config> {
-    let text = text_files::read(path)?;
+    let text = common_fs::read(path)?;
     Ok(membership_conf::parse_named(&path.display().to_string(), &text)?)
 }
 

@@ -156,8 +156,7 @@ impl Backup {
     /// Warnings about the parts that an unprivileged process cannot restore.
     pub fn needs_root(&self) -> Vec<String> {
         let has_secrets = Doc::parse(&self.cib).is_ok_and(|cib| !secrets_in(&cib).is_empty());
-        let is_same =
-            text_files::read(Path::new(CONF)).is_ok_and(|text| text == self.corosync_conf);
+        let is_same = common_fs::read(Path::new(CONF)).is_ok_and(|text| text == self.corosync_conf);
         let parts = [
             (!is_same, "corosync.conf differs and is"),
             (has_secrets, "The values of secrets are"),
@@ -176,7 +175,7 @@ impl Backup {
 /// # Errors
 /// If the file in the default location is invalid, or describes another cluster.
 pub fn running_conf(info: &Info) -> anyhow::Result<(String, membership_conf::Config)> {
-    let text = text_files::read(Path::new(CONF))?;
+    let text = common_fs::read(Path::new(CONF))?;
     let config = membership_conf::parse_named(CONF, &text)?;
     anyhow::ensure!(
         config.totem.cluster_name == info.cluster,

@@ -158,7 +158,7 @@ fn describe(patch: &Doc, reverse: Option<&Doc>, cib: Option<&Doc>) -> Vec<String
         }
     }
     lines.dedup();
-    lines.iter().map(|line| text_base::single_line(line).into_owned()).collect()
+    lines.iter().map(|line| common_text::single_line(line).into_owned()).collect()
 }
 
 /// The entries that an element consists of, members before their parent; none if it is a part of an entry.

@@ -15,7 +15,7 @@ pub fn without_effect(cib: &Doc) -> Vec<String> {
 
 /// Ineffective settings in this node's files only, plus any unreadable files.
 pub fn without_effect_here() -> Vec<String> {
-    let mut found = match text_files::read_optional(CONF) {
+    let mut found = match common_fs::read_optional(CONF) {
         Ok(None) => Vec::new(),
         Ok(Some(text)) => match membership_conf::parse_named(CONF, &text) {
             Ok(conf) => conf.warnings.iter().map(|warning| format!("{CONF}, {warning}")).collect(),
@@ -23,7 +23,7 @@ pub fn without_effect_here() -> Vec<String> {
         },
         Err(error) => vec![error.to_string()],
     };
-    match Environment::from_files(text_files::read_optional) {
+    match Environment::from_files(common_fs::read_optional) {
         Ok(environment) => found.extend(environment.without_effect()),
         Err(error) => found.push(error.to_string()),
     }

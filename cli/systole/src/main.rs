@@ -32,7 +32,7 @@ fn main() -> ExitCode {
     let words: Vec<String> =
         args.iter().skip(1).map(|a| a.to_string_lossy().into_owned()).collect();
     if let Some(agent) = resource_agents_agents::name_from_path(&path) {
-        return exit(resource_agents_agents::run(agent, &words));
+        return exit(resource_agent(agent, &words));
     }
     let called = path.file_name().map(|n| n.to_string_lossy().into_owned()).unwrap_or_default();
     if let Some(status) = by_name(&called, &words) {
@@ -50,7 +50,7 @@ fn main() -> ExitCode {
         }
         if first == "agent" {
             let name = rest.first().map_or("", String::as_str);
-            return exit(resource_agents_agents::run(name, rest.get(1..).unwrap_or_default()));
+            return exit(resource_agent(name, rest.get(1..).unwrap_or_default()));
         }
         if let Some(status) = by_name(first, rest) {
             return exit(status);
@@ -69,6 +69,10 @@ fn main() -> ExitCode {
         Err(BinaryCommand::Takeover(args, json)) => exit(cli_verbs::takeover(&args, json, &PROBES)),
         Err(BinaryCommand::Doctor(args, json)) => exit(cli_verbs::doctor(&args, json, &PROBES)),
     }
+}
+
+fn resource_agent(name: &str, words: &[String]) -> i32 {
+    resource_agents_agents::run(name, words, &[database_postgresql::AGENT])
 }
 
 /// Machine checks that need system calls or daemon code.

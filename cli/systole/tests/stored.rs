@@ -1,4 +1,4 @@
-//! State directories recorded from earlier releases (`crm/stored/fixtures`) open with nothing lost,
+//! State directories recorded from earlier releases (`tests/fixtures`) open with nothing lost,
 //! what is written stays readable by release 0.1.0, and unknown formats are refused.
 //!
 //! Programs run in unprivileged user and mount namespaces, where a temporary directory provides
@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 
 use cib_store::disk::{self, Change, Tail};
 use cib_xml::{Doc, Style};
+use common_fs::format::{RUN, STATE};
 use crm_daemon::CibFiles;
-use crm_stored::{RUN, STATE};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -30,7 +30,7 @@ const SANDBOX: &str = "mount -n --bind \"$0\" run/bin/systole && mount -n --bind
                        mount -n --rbind run /run && exec /run/bin/systole \"$@\"";
 
 fn fixtures() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crm/stored/fixtures")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures")
 }
 
 fn releases() -> Vec<PathBuf> {

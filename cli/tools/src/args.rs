@@ -231,7 +231,7 @@ pub fn quoted(name: &str, args: &[String]) -> String {
     let mut out = name.to_string();
     for arg in args {
         out.push(' ');
-        let words = text_words::split(arg, text_words::Dialect::Parameter);
+        let words = common_text::words::split(arg, common_text::words::Dialect::Parameter);
         if words.is_some_and(|words| words.len() == 1) && !arg.starts_with('#') {
             out.push_str(arg);
         } else {

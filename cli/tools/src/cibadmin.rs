@@ -326,7 +326,7 @@ fn write_access(
     let prefix = if has_prefix { format!("pcmk-access-{kind}:") } else { String::new() };
     let mut tag = tag_of(node, &prefix);
     match style {
-        "color" => tag = text_base::escaped(&tag).into_owned(),
+        "color" => tag = common_text::escaped(&tag).into_owned(),
         "namespace" if parent.is_none() => tag.extend(["writable", "readable", "denied"].map(|kind| {
             format!(" xmlns:pcmk-access-{kind}=\"http://clusterlabs.org/ns/pacemaker/access/{kind}\"")
         })),

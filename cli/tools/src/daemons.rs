@@ -186,7 +186,7 @@ pub(crate) fn corosync(given: &ParsedArgs, out: &mut Out) -> i32 {
 }
 
 fn test_config(path: &str, out: &mut Out) -> i32 {
-    let read = text_files::read(path).map_err(|error| error.to_string());
+    let read = common_fs::read(path).map_err(|error| error.to_string());
     let parse = |text: String| {
         membership_conf::parse_named(path, &text).map_err(|errors| errors.to_string())
     };

@@ -10,7 +10,7 @@ use admin_base::error::ToolError;
 use admin_base::exit::exit_text;
 use admin_base::print::for_stdout;
 use cib_xml::{escape_text, open_tag};
-use text_base::{escaped, single_line};
+use common_text::{escaped, single_line};
 
 use crate::args::{ParsedArgs, quoted};
 use crate::html::Page;

@@ -6,7 +6,7 @@ use admin_base::checks::Installed;
 use admin_ops::ErrorKind;
 use admin_ops::database::{self, Instance, New, Status};
 use admin_ops::edit::pair;
-use text_base::single_line;
+use common_text::single_line;
 
 use crate::outcome::CHANGES_PENDING;
 use crate::session::Session;

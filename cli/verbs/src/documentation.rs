@@ -83,7 +83,7 @@ fn anchor(heading: &str) -> String {
 
 /// The commands of a shell script, each as its words.
 fn commands(text: &str) -> Vec<Vec<String>> {
-    text_words::script(text, text_words::Dialect::Shell).commands
+    common_text::words::script(text, common_text::words::Dialect::Shell).commands
 }
 
 /// Agents of other packages, as far as they are installed. Those that are built in cannot be asked:

@@ -57,7 +57,7 @@ enum Verb {
 }
 
 pub(crate) fn run(args: Args, json: bool, force: bool) -> anyhow::Result<i32> {
-    crm_stored::STATE.check(&args.state_dir)?;
+    common_fs::format::STATE.check(&args.state_dir)?;
     let record = Record::of(&args.state_dir);
     match args.verb.unwrap_or_else(|| Verb::List(list::Args::default())) {
         Verb::List(args) => list::run(&record, &context(), &args, json)?,

@@ -467,7 +467,7 @@ fn exit_status(result: anyhow::Result<i32>, json: bool) -> i32 {
 
 /// The exit status attached to an error.
 fn status_of(error: &anyhow::Error) -> Option<i32> {
-    let unreadable = || error.is::<text_files::Error>().then_some(crm_api::exit::DATAERR);
+    let unreadable = || error.is::<common_fs::Error>().then_some(crm_api::exit::DATAERR);
     admin_ops::error::exit_status(error).or_else(unreadable)
 }
 
@@ -613,7 +613,7 @@ fn print_pairs(json: bool, pairs: Vec<(String, String)>) {
     }
     let pairs: Vec<Pair> = pairs.into_iter().map(|(name, value)| Pair { name, value }).collect();
     let line = |pair: &Pair| format!("{}={}", pair.name, pair.value);
-    print_list(json, &pairs, |pair| text_base::single_line(&line(pair)).into_owned());
+    print_list(json, &pairs, |pair| common_text::single_line(&line(pair)).into_owned());
 }
 
 fn print_json(value: &impl serde::Serialize) {

@@ -22,11 +22,11 @@ use std::os::fd::AsFd as _;
 use std::sync::{Arc, Mutex, OnceLock, RwLock};
 use std::time::{Duration, Instant};
 
+use common_text::{shortened, single_line};
 use crm_api::{LogLine, NodeLog};
 use crm_settings::environment::Environment;
 use membership_conf::{Logging, Timestamp};
 use nix::syslog::{Facility, LogFlags, Priority, Severity, openlog, syslog};
-use text_base::{shortened, single_line};
 use tracing::{Event, Level, Metadata, Subscriber, info, warn};
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::Writer;

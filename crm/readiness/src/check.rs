@@ -108,7 +108,7 @@ impl Verdict {
     pub(crate) fn shortened(mut self) -> Verdict {
         if let Verdict::Failed(reason) | Verdict::Unknown(reason) = &mut self {
             *reason =
-                text_base::shortened(&text_base::single_line(reason), REASON_MAX).into_owned();
+                common_text::shortened(&common_text::single_line(reason), REASON_MAX).into_owned();
         }
         self
     }

@@ -7,8 +7,8 @@ use crm_settings::environment::{Environment, VARIABLES};
 ///
 /// # Errors
 /// If a file exists and cannot be read: it may configure SBD, on which the other nodes rely.
-pub fn read() -> Result<Environment, text_files::Error> {
-    let mut environment = Environment::from_files(text_files::read_optional)?;
+pub fn read() -> Result<Environment, common_fs::Error> {
+    let mut environment = Environment::from_files(common_fs::read_optional)?;
     for variable in VARIABLES {
         if let Ok(value) = std::env::var(variable.name) {
             environment.set(variable.name, &value);

@@ -8,12 +8,12 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use cib_model::EXIT_REASON_MAX;
+use common_text::shortened;
 use crm_executor::Operation;
 use crm_fencer::{AGENT_DIRS, BUILT_IN, Cause, Device, complaint, is_agent_name, lacks_sbd_disks};
 use crm_node::AgentFailure;
 use crm_settings::environment::{Environment, VARIABLES};
 use fence_agents_sbd::disks_named;
-use text_base::shortened;
 use tokio::process::Command;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until};

@@ -326,7 +326,7 @@ fn cannot_be_executed(error: &std::io::Error) -> bool {
 /// The agent's last exit reason (OCF 1.1, "Exit reasons").
 fn exit_reason(stderr: &str) -> String {
     let reason = environment::exit_reason(stderr).unwrap_or_default();
-    text_base::shortened(reason, cib_model::EXIT_REASON_MAX).into_owned()
+    common_text::shortened(reason, cib_model::EXIT_REASON_MAX).into_owned()
 }
 
 async fn lsb(operation: &Operation, secrets: &[String], kill: oneshot::Receiver<()>) -> Outcome {

@@ -43,7 +43,7 @@ impl Secrets {
 impl SecretFiles for Secrets {
     fn read(&self, place: &Place) -> Result<(u64, Secret), String> {
         // Remote nodes and standalone executors read secrets without claiming the directory.
-        crm_stored::STATE.check(&self.state_dir).map_err(|error| error.to_string())?;
+        common_fs::format::STATE.check(&self.state_dir).map_err(|error| error.to_string())?;
         let (path, sign_path) = place.files(&self.directory);
         let missing = |path: &Path, error: io::Error| {
             format!(
@@ -139,7 +139,7 @@ mod tests {
         let (mut secrets, change) = (Secrets::new(dir.path()), change(Some("thistle")));
         secrets.write(1, &change).unwrap();
         assert!(secrets.read(&change.place).is_ok());
-        fs::write(dir.path().join(crm_stored::STATE.marker), "99\n").unwrap();
+        fs::write(dir.path().join(common_fs::format::STATE.marker), "99\n").unwrap();
         assert!(secrets.read(&change.place).is_err_and(|text| text.contains("format version 99")));
     }
 

@@ -9,10 +9,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use cib_model::{Time, base_name};
+use common_text::{shortened, single_line};
 use crm_api::LogLine;
 use crm_executor::environment::{INHERITED, NATIVE_PROVIDER};
 use crm_executor::{Operation, Outcome, code};
-use text_base::{shortened, single_line};
 use tokio::process::Command;
 
 use crate::{bundles, process, stderr};

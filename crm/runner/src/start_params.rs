@@ -247,7 +247,7 @@ mod tests {
 
     #[test]
     fn records_of_release_0_1_0_are_loaded_and_written_unchanged() {
-        let recorded = include_str!("../../stored/fixtures/0.1.0/started/db");
+        let recorded = include_str!("../../../tests/fixtures/0.1.0/started/db");
         let recorded = recorded.replace("BOOT", &boot_id().unwrap());
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("started/db");

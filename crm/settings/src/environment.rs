@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use cib_model::parse_bool;
-use text_base::Lookalike;
-pub use text_environment::FILES;
+use common_text::Lookalike;
+pub use common_text::environment::FILES;
 
 /// One known variable.
 pub struct Variable {
@@ -247,7 +247,7 @@ impl Environment {
 
     /// Applies the assignments in a file.
     pub fn read(&mut self, text: &str) {
-        text_environment::assignments(text).for_each(|(name, value)| self.set(name, value));
+        common_text::environment::assignments(text).for_each(|(name, value)| self.set(name, value));
     }
 
     /// Sets a variable. One without a name or a value counts as not set.

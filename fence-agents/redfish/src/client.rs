@@ -78,7 +78,7 @@ impl Client {
         let password = std::str::from_utf8(password)
             .map_err(|_| "the password is not valid UTF-8, which Redfish requires".to_owned())?;
         let mut tls = TlsConfig::builder()
-            .unversioned_rustls_crypto_provider(tls_base::provider())
+            .unversioned_rustls_crypto_provider(common_tls::provider())
             .disable_verification(options.insecure);
         if !options.insecure {
             tls = tls.root_certs(RootCerts::new_with_certs(&trusted()));

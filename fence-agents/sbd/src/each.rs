@@ -6,7 +6,7 @@ use std::sync::mpsc::channel;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use text_environment::{FILES, assignments};
+use common_text::environment::{FILES, assignments};
 
 use crate::disk::Error;
 
@@ -25,10 +25,10 @@ pub fn disks_named(list: &str) -> Vec<PathBuf> {
 ///
 /// # Errors
 /// If one of them cannot be read.
-pub fn configured_disks() -> Result<Vec<PathBuf>, text_files::Error> {
+pub fn configured_disks() -> Result<Vec<PathBuf>, common_fs::Error> {
     let mut text = String::new();
     for file in FILES {
-        text.extend([text_files::read_optional(file)?.unwrap_or_default(), "\n".to_owned()]);
+        text.extend([common_fs::read_optional(file)?.unwrap_or_default(), "\n".to_owned()]);
     }
     let last = assignments(&text).filter(|(name, _)| *name == "SBD_DEVICE").last();
     Ok(disks_named(last.map_or("", |(_, list)| list)))

@@ -133,7 +133,7 @@ fn look_up(
 /// Reads the entries from all files in a directory.
 fn read_access_dir(directory: &Path) -> Vec<AccessEntry> {
     let files = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
-    let read = |path: PathBuf| match text_files::read(path) {
+    let read = |path: PathBuf| match common_fs::read(path) {
         Ok(text) => parse_access_entries(&text),
         Err(error) => {
             warn!("{error}; the users listed in this file cannot connect");

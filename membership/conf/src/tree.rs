@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use text_base::{Lookalike, shortened, single_line};
+use common_text::{Lookalike, shortened, single_line};
 
 /// Maximum section nesting depth.
 const DEPTH_MAX: usize = 8;

@@ -394,7 +394,7 @@ impl Driver {
 
     fn configure(&mut self) {
         let path = self.config_file.display().to_string();
-        let text = text_files::read(&self.config_file).map_err(|error| error.to_string());
+        let text = common_fs::read(&self.config_file).map_err(|error| error.to_string());
         let read = text.and_then(|text| {
             membership_conf::parse_named(&path, &text).map_err(|error| error.to_string())
         });

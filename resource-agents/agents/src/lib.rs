@@ -1,4 +1,5 @@
-//! The native OCF agents: vip, container, process, postgresql, dummy, stateful.
+//! The native OCF agents: vip, container, process, dummy, stateful. The public modules are shared with the
+//! agent `postgresql`, which is in `database/postgresql`.
 //!
 //! Each call of an agent is a separate process with the interface of the OCF Resource Agent API
 //! 1.1: the action is the first argument, parameters are `OCF_RESKEY_*` variables, the result is
@@ -17,12 +18,11 @@
 
 mod container;
 mod dummy;
-mod metadata;
-mod ocf;
-mod postgresql;
+pub mod metadata;
+pub mod ocf;
 mod process;
-mod process_tree;
-mod statefile;
+pub mod process_tree;
+pub mod statefile;
 mod stateful;
 mod vip;
 
@@ -39,86 +39,94 @@ use ocf::{Context, Failure};
 /// The provider of the agents: `ocf:systole:NAME`.
 pub const PROVIDER: &str = "systole";
 
+/// The agents of the provider, which are installed as `resource.d/systole/NAME`.
+const NAMES: [&str; 6] = ["vip", "container", "dummy", "postgresql", "process", "stateful"];
+
 /// One agent.
-struct Agent {
-    metadata: &'static Metadata,
-    /// Executes an action listed in the metadata.
-    act: fn(&Context, &str) -> Result<(), Failure>,
+pub struct Agent {
+    pub metadata: &'static Metadata,
+    /// Actions that only Systole itself calls, and that the metadata does not list.
+    pub internal: &'static [&'static str],
+    /// Executes an action.
+    pub act: fn(&Context, &str) -> Result<(), Failure>,
 }
 
-/// The agents in this executable.
+/// The agents in this crate.
 const AGENTS: &[Agent] = &[
-    Agent { metadata: &vip::METADATA, act: vip::act },
-    Agent { metadata: &container::METADATA, act: container::act },
-    Agent { metadata: &dummy::METADATA, act: dummy::act },
-    Agent { metadata: &postgresql::METADATA, act: postgresql::act },
-    Agent { metadata: &process::METADATA, act: process::act },
-    Agent { metadata: &stateful::METADATA, act: stateful::act },
+    Agent { metadata: &vip::METADATA, internal: &[], act: vip::act },
+    Agent {
+        metadata: &container::METADATA,
+        internal: &[container::image::PULL],
+        act: container::act,
+    },
+    Agent { metadata: &dummy::METADATA, internal: &[], act: dummy::act },
+    Agent { metadata: &process::METADATA, internal: &[], act: process::act },
+    Agent { metadata: &stateful::METADATA, internal: &[], act: stateful::act },
 ];
 
-fn find(name: &str) -> Option<&'static Agent> {
-    AGENTS.iter().find(|agent| agent.metadata.name == name)
-}
-
-/// Names of the agents, which are installed as `resource.d/systole/NAME`.
+/// Names of all agents of the provider.
 pub fn names() -> impl Iterator<Item = &'static str> {
-    AGENTS.iter().map(|agent| agent.metadata.name)
+    NAMES.into_iter()
 }
 
 /// The agent to run if the executable was started as `path`. Only paths in the provider's directory count, so
 /// an unrelated program called `dummy` does not match.
 pub fn name_from_path(path: &Path) -> Option<&'static str> {
-    let name = path.file_name()?.to_str()?;
-    let directory = path.parent()?.file_name()?;
-    (directory == PROVIDER).then(|| find(name))?.map(|agent| agent.metadata.name)
+    if path.parent()?.file_name()? != PROVIDER {
+        return None;
+    }
+    let called = path.file_name()?;
+    names().find(|name| called == *name)
 }
 
-/// Runs the agent `name` with `args` (the action first) in this process's environment, and
-/// returns the OCF exit code.
-pub fn run(name: &str, args: &[String]) -> i32 {
+/// Runs the agent `name`, of this crate or of `others`, with `args` (the action first) in this process's
+/// environment. Returns the OCF exit code.
+pub fn run(name: &str, args: &[String], others: &[Agent]) -> i32 {
+    let Some(agent) = AGENTS.iter().chain(others).find(|agent| agent.metadata.name == name) else {
+        eprintln!("ocf-exit-reason:Unknown agent {name}");
+        return ExitCode::NotInstalled.code();
+    };
+
     let environment: BTreeMap<String, String> = std::env::vars_os()
         .filter_map(|(key, value)| Some((key.into_string().ok()?, value.into_string().ok()?)))
         .collect();
-    run_with(name, args, environment).code()
+    agent.run(args.first().map_or("", String::as_str), environment).code()
 }
 
-fn run_with(name: &str, args: &[String], environment: BTreeMap<String, String>) -> ExitCode {
-    let Some(agent) = find(name) else {
-        eprintln!("ocf-exit-reason:Unknown agent {name}");
-        return ExitCode::NotInstalled;
-    };
-    let action = args.first().map_or("", String::as_str);
-    match action {
-        "meta-data" | "metadata" => {
-            print(&agent.metadata.to_xml());
-            return ExitCode::Success;
-        }
-        "usage" | "help" | "--help" | "-h" => {
-            print(&format!("{}\n", agent.metadata.usage()));
-            return ExitCode::Success;
-        }
-        _ if name == postgresql::METADATA.name && postgresql::INTERNAL.contains(&action) => {}
-        _ if name == container::METADATA.name && action == container::image::PULL => {}
-        _ if !agent.metadata.supports(action) => {
-            eprintln!("{}", agent.metadata.usage());
-            return ExitCode::Unimplemented;
-        }
-        _ => {}
-    }
-    let context = Context::new(environment, action, agent.metadata);
-    match (agent.act)(&context, action) {
-        Ok(()) => ExitCode::Success,
-        Err(failure) => {
-            if let Some(reason) = &failure.reason {
-                eprintln!("ocf-exit-reason:{}", reason.replace('\n', " "));
+impl Agent {
+    /// Runs one action, and prints its exit reason.
+    pub fn run(&self, action: &str, environment: BTreeMap<String, String>) -> ExitCode {
+        match action {
+            "meta-data" | "metadata" => {
+                print(&self.metadata.to_xml());
+                return ExitCode::Success;
             }
-            failure.code
+            "usage" | "help" | "--help" | "-h" => {
+                print(&format!("{}\n", self.metadata.usage()));
+                return ExitCode::Success;
+            }
+            _ if self.metadata.supports(action) || self.internal.contains(&action) => {}
+            _ => {
+                eprintln!("{}", self.metadata.usage());
+                return ExitCode::Unimplemented;
+            }
+        }
+
+        let context = Context::new(environment, action, self.metadata);
+        match (self.act)(&context, action) {
+            Ok(()) => ExitCode::Success,
+            Err(failure) => {
+                if let Some(reason) = &failure.reason {
+                    eprintln!("ocf-exit-reason:{}", reason.replace('\n', " "));
+                }
+                failure.code
+            }
         }
     }
 }
 
 /// Prints `text`, ignoring a closed pipe.
-fn print(text: &str) {
+pub fn print(text: &str) {
     use std::io::Write;
     let _ = std::io::stdout().write_all(text.as_bytes());
 }

@@ -6,7 +6,7 @@ use cib_xml::{escaped_attribute, escaped_text};
 
 /// Type of a parameter's value as the metadata names it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     Text,
     Integer,
     Boolean,
@@ -23,21 +23,21 @@ impl Kind {
 }
 
 /// One parameter.
-pub(crate) struct Parameter {
-    pub(crate) name: &'static str,
-    pub(crate) kind: Kind,
-    pub(crate) default: Option<&'static str>,
-    pub(crate) required: bool,
-    pub(crate) unique: bool,
+pub struct Parameter {
+    pub name: &'static str,
+    pub kind: Kind,
+    pub default: Option<&'static str>,
+    pub required: bool,
+    pub unique: bool,
     /// Changes take effect by the `reload-agent` action, without a restart.
-    pub(crate) reloadable: bool,
-    pub(crate) short: &'static str,
-    pub(crate) long: &'static str,
+    pub reloadable: bool,
+    pub short: &'static str,
+    pub long: &'static str,
 }
 
 impl Parameter {
     /// A parameter that is neither required nor unique nor reloadable.
-    pub(crate) const fn new(
+    pub const fn new(
         name: &'static str,
         kind: Kind,
         default: Option<&'static str>,
@@ -47,51 +47,47 @@ impl Parameter {
         Self { name, kind, default, required: false, unique: false, reloadable: false, short, long }
     }
 
-    pub(crate) const fn required(mut self) -> Self {
+    pub const fn required(mut self) -> Self {
         self.required = true;
         self
     }
 
-    pub(crate) const fn unique(mut self) -> Self {
+    pub const fn unique(mut self) -> Self {
         self.unique = true;
         self
     }
 
-    pub(crate) const fn reloadable(mut self) -> Self {
+    pub const fn reloadable(mut self) -> Self {
         self.reloadable = true;
         self
     }
 }
 
 /// A supported action with the suggested timeout and, for monitors, interval.
-pub(crate) struct Action {
-    pub(crate) name: &'static str,
-    pub(crate) timeout_s: u32,
-    pub(crate) interval_s: Option<u32>,
-    pub(crate) role: Option<&'static str>,
+pub struct Action {
+    pub name: &'static str,
+    pub timeout_s: u32,
+    pub interval_s: Option<u32>,
+    pub role: Option<&'static str>,
 }
 
 impl Action {
-    pub(crate) const fn new(name: &'static str, timeout_s: u32) -> Self {
+    pub const fn new(name: &'static str, timeout_s: u32) -> Self {
         Self { name, timeout_s, interval_s: None, role: None }
     }
 
-    pub(crate) const fn monitor(
-        timeout_s: u32,
-        interval_s: u32,
-        role: Option<&'static str>,
-    ) -> Self {
+    pub const fn monitor(timeout_s: u32, interval_s: u32, role: Option<&'static str>) -> Self {
         Self { name: "monitor", timeout_s, interval_s: Some(interval_s), role }
     }
 }
 
 /// The description of an agent.
-pub(crate) struct Metadata {
-    pub(crate) name: &'static str,
-    pub(crate) short: &'static str,
-    pub(crate) long: &'static str,
-    pub(crate) parameters: &'static [Parameter],
-    pub(crate) actions: &'static [Action],
+pub struct Metadata {
+    pub name: &'static str,
+    pub short: &'static str,
+    pub long: &'static str,
+    pub parameters: &'static [Parameter],
+    pub actions: &'static [Action],
 }
 
 /// The document type of OCF 1.0, extended by the attributes that OCF 1.1 added, so that validators
@@ -103,24 +99,24 @@ const DOCUMENT_TYPE: &str = r#"<!DOCTYPE resource-agent SYSTEM "ra-api-1.dtd" [
 
 impl Metadata {
     /// Finds a parameter's description.
-    pub(crate) fn parameter(&self, name: &str) -> Option<&Parameter> {
+    pub fn parameter(&self, name: &str) -> Option<&Parameter> {
         self.parameters.iter().find(|parameter| parameter.name == name)
     }
 
     /// Whether the agent supports the action.
-    pub(crate) fn supports(&self, action: &str) -> bool {
+    pub fn supports(&self, action: &str) -> bool {
         self.actions.iter().any(|known| known.name == action)
     }
 
     /// The line that is printed if the agent is called without a valid action.
-    pub(crate) fn usage(&self) -> String {
+    pub fn usage(&self) -> String {
         let mut names: Vec<&str> = self.actions.iter().map(|action| action.name).collect();
         names.dedup();
         format!("usage: {} ({})", self.name, names.join("|"))
     }
 
     /// The document the `meta-data` action prints.
-    pub(crate) fn to_xml(&self) -> String {
+    pub fn to_xml(&self) -> String {
         let mut xml = format!(
             "<?xml version=\"1.0\"?>\n{DOCUMENT_TYPE}\n<resource-agent name=\"{}\" \
              version=\"{}\">\n<version>1.1</version>\n",

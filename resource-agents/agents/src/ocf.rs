@@ -47,42 +47,42 @@ impl ExitCode {
 
 /// The result of an action that did not succeed.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Failure {
-    pub(crate) code: ExitCode,
-    pub(crate) reason: Option<String>,
+pub struct Failure {
+    pub code: ExitCode,
+    pub reason: Option<String>,
 }
 
 impl Failure {
-    pub(crate) fn new(code: ExitCode, reason: impl Display) -> Self {
+    pub fn new(code: ExitCode, reason: impl Display) -> Self {
         Self { code, reason: Some(reason.to_string()) }
     }
 
     /// A generic failure; retrying may help.
-    pub(crate) fn generic(reason: impl Display) -> Self {
+    pub fn generic(reason: impl Display) -> Self {
         Self::new(ExitCode::Generic, reason)
     }
 
     /// A result that is not an error and needs no reason, such as "not running".
-    pub(crate) fn answer(code: ExitCode) -> Self {
+    pub fn answer(code: ExitCode) -> Self {
         Self { code, reason: None }
     }
 }
 
 /// Reports the resource's main process. The daemon watches it and triggers a monitor as soon as it exits.
-pub(crate) fn name_process(pid: i32) {
+pub fn name_process(pid: i32) {
     // Ignore a closed pipe.
     let _ = writeln!(std::io::stdout(), "pid={pid}");
 }
 
 /// The environment of an action. Parameters have the defaults given in the metadata.
-pub(crate) struct Context {
+pub struct Context {
     environment: BTreeMap<String, String>,
     metadata: &'static Metadata,
     action: String,
 }
 
 impl Context {
-    pub(crate) fn new(
+    pub fn new(
         environment: BTreeMap<String, String>,
         action: &str,
         metadata: &'static Metadata,
@@ -91,12 +91,12 @@ impl Context {
     }
 
     /// An environment variable; an empty one counts as not set.
-    pub(crate) fn variable(&self, name: &str) -> Option<&str> {
+    pub fn variable(&self, name: &str) -> Option<&str> {
         self.environment.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
     /// A parameter's value, or its default from the metadata.
-    pub(crate) fn parameter(&self, name: &str) -> Option<&str> {
+    pub fn parameter(&self, name: &str) -> Option<&str> {
         debug_assert!(self.metadata.parameter(name).is_some(), "undeclared parameter {name}");
         self.variable(&format!("OCF_RESKEY_{name}")).or_else(|| {
             self.metadata.parameter(name).and_then(|p| p.default).filter(|text| !text.is_empty())
@@ -104,14 +104,14 @@ impl Context {
     }
 
     /// A parameter that must be set.
-    pub(crate) fn required(&self, name: &str) -> Result<&str, Failure> {
+    pub fn required(&self, name: &str) -> Result<&str, Failure> {
         self.parameter(name).ok_or_else(|| {
             Failure::new(ExitCode::Configured, format!("Required parameter {name} is not set"))
         })
     }
 
     /// A parsed parameter. An invalid value is a configuration error whose message names the expected `kind`.
-    pub(crate) fn parsed<T: FromStr>(&self, name: &str, kind: &str) -> Result<Option<T>, Failure> {
+    pub fn parsed<T: FromStr>(&self, name: &str, kind: &str) -> Result<Option<T>, Failure> {
         let Some(text) = self.parameter(name) else { return Ok(None) };
         text.trim()
             .parse()
@@ -120,14 +120,14 @@ impl Context {
     }
 
     /// Like `parsed`, but falls back to the default, because `monitor` and `stop` accept invalid parameters.
-    pub(crate) fn parsed_or_default<T: FromStr>(&self, name: &str) -> Option<T> {
+    pub fn parsed_or_default<T: FromStr>(&self, name: &str) -> Option<T> {
         let given = self.parameter(name).and_then(|text| text.trim().parse().ok());
         let default = || self.metadata.parameter(name)?.default?.parse().ok();
         given.or_else(default)
     }
 
     /// A boolean parameter, in any of the usual spellings.
-    pub(crate) fn flag(&self, name: &str) -> Result<bool, Failure> {
+    pub fn flag(&self, name: &str) -> Result<bool, Failure> {
         let text = self.parameter(name).unwrap_or("false");
         cib_model::parse_bool(text.trim()).ok_or_else(|| {
             Failure::new(
@@ -138,40 +138,40 @@ impl Context {
     }
 
     /// Name of the resource, with the clone number if it has one.
-    pub(crate) fn instance(&self) -> &str {
+    pub fn instance(&self) -> &str {
         self.variable("OCF_RESOURCE_INSTANCE").unwrap_or("undefined")
     }
 
     /// Whether this is a probe. The host may then lack everything that the resource needs.
-    pub(crate) fn is_probe(&self) -> bool {
+    pub fn is_probe(&self) -> bool {
         self.action == "monitor"
             && self.variable("OCF_RESKEY_CRM_meta_interval").is_none_or(|text| text == "0")
     }
 
     /// The name of this node in the cluster, if the cluster has passed it.
-    pub(crate) fn node(&self) -> Option<&str> {
+    pub fn node(&self) -> Option<&str> {
         self.variable("OCF_RESKEY_CRM_meta_on_node")
     }
 
     /// The action's timeout.
-    pub(crate) fn timeout(&self) -> Duration {
+    pub fn timeout(&self) -> Duration {
         let text = self.variable("OCF_RESKEY_CRM_meta_timeout");
         let milliseconds = text.and_then(|text| text.parse().ok()).unwrap_or(20_000);
         Duration::from_millis(milliseconds)
     }
 
     /// How thorough `validate-all` and `monitor` should be (`OCF_CHECK_LEVEL`).
-    pub(crate) fn check_level(&self) -> u32 {
+    pub fn check_level(&self) -> u32 {
         self.variable("OCF_CHECK_LEVEL").and_then(|text| text.parse().ok()).unwrap_or(0)
     }
 
     /// The directory for state that must not survive a reboot.
-    pub(crate) fn state_dir(&self) -> PathBuf {
+    pub fn state_dir(&self) -> PathBuf {
         PathBuf::from(self.variable("HA_RSCTMP").unwrap_or("/run/resource-agents"))
     }
 
     /// The whole environment, sorted by name.
-    pub(crate) fn environment(&self) -> &BTreeMap<String, String> {
+    pub fn environment(&self) -> &BTreeMap<String, String> {
         &self.environment
     }
 }

@@ -6,17 +6,17 @@ use std::{fs, io};
 
 /// Fields of `/proc/PID/stat` (proc(5)).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Process {
+pub struct Process {
     pid: i32,
     parent: i32,
     session: i32,
     /// In clock ticks since the boot. Process ids are reused, so this is part of the identity.
-    pub(crate) started: u64,
+    pub started: u64,
     is_alive: bool,
 }
 
 impl Process {
-    pub(crate) fn read(pid: i32) -> Option<Process> {
+    pub fn read(pid: i32) -> Option<Process> {
         // The name of the program may be in any encoding.
         let stat = fs::read(format!("/proc/{pid}/stat")).ok()?;
         Process::parse(pid, &String::from_utf8_lossy(&stat))
@@ -36,7 +36,7 @@ impl Process {
         })
     }
 
-    pub(crate) fn all() -> io::Result<Vec<Process>> {
+    pub fn all() -> io::Result<Vec<Process>> {
         let mut all = Vec::new();
         for entry in fs::read_dir("/proc")? {
             let pid = entry?.file_name().to_str().and_then(|name| name.parse().ok());
@@ -47,11 +47,11 @@ impl Process {
 }
 
 /// Identifies this boot of the host; empty if that is not possible.
-pub(crate) fn boot_id() -> String {
+pub fn boot_id() -> String {
     fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
 }
 
-pub(crate) struct ProcessTree {
+pub struct ProcessTree {
     leader: i32,
     started: u64,
     /// Members seen earlier. One in another session stays a member when its parent exits.
@@ -59,12 +59,12 @@ pub(crate) struct ProcessTree {
 }
 
 impl ProcessTree {
-    pub(crate) fn new(leader: i32, started: u64) -> ProcessTree {
+    pub fn new(leader: i32, started: u64) -> ProcessTree {
         ProcessTree { leader, started, known: BTreeSet::new() }
     }
 
     /// Reads `PID STARTED [BOOT]`. `None` if it is not such a record, or one of an earlier boot.
-    pub(crate) fn from_record(text: &str, boot: &str) -> Option<ProcessTree> {
+    pub fn from_record(text: &str, boot: &str) -> Option<ProcessTree> {
         let mut words = text.split_whitespace();
         let leader = words.next()?.parse().ok().filter(|pid| *pid > 1)?;
         let started = words.next()?.parse().ok()?;
@@ -72,13 +72,13 @@ impl ProcessTree {
         is_current.then(|| ProcessTree::new(leader, started))
     }
 
-    pub(crate) fn living_leader(&self) -> Option<i32> {
+    pub fn living_leader(&self) -> Option<i32> {
         let leader = Process::read(self.leader)?;
         (leader.is_alive && leader.started == self.started).then_some(leader.pid)
     }
 
     /// The members among `all` that are still running.
-    pub(crate) fn living(&mut self, all: &[Process]) -> Vec<i32> {
+    pub fn living(&mut self, all: &[Process]) -> Vec<i32> {
         // The kernel reuses the leader's pid only after the last member of its session has exited.
         let is_reused = all.iter().any(|p| p.pid == self.leader && p.started != self.started);
         let is_member = |p: &&Process| {

@@ -9,14 +9,14 @@ use crate::ocf::{Context, ExitCode, Failure};
 /// State files contain a few words; the rest of a larger file is ignored.
 const CONTENT_BYTES_MAX: usize = 4096;
 
-pub(crate) struct StateFile {
+pub struct StateFile {
     path: PathBuf,
 }
 
 impl StateFile {
     /// The file named by the `state` parameter, or one in the state directory named after the agent and the
     /// resource.
-    pub(crate) fn of(context: &Context, agent: &str) -> Result<Self, Failure> {
+    pub fn of(context: &Context, agent: &str) -> Result<Self, Failure> {
         if let Some(path) = context.parameter("state") {
             let path = PathBuf::from(path);
             if !path.is_absolute() {
@@ -29,21 +29,21 @@ impl StateFile {
     }
 
     /// A file in the state directory.
-    pub(crate) fn named(context: &Context, name: &str) -> Self {
+    pub fn named(context: &Context, name: &str) -> Self {
         Self { path: context.state_dir().join(format!("{}.state", name.replace('/', "_"))) }
     }
 
     /// Like `of`, for `monitor` and `stop`; `None` if a start would have rejected the parameters.
-    pub(crate) fn possible(context: &Context, agent: &str) -> Option<Self> {
+    pub fn possible(context: &Context, agent: &str) -> Option<Self> {
         Self::of(context, agent).ok()
     }
 
-    pub(crate) fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         &self.path
     }
 
     /// The state; `None` if the file does not exist.
-    pub(crate) fn read(&self) -> Result<Option<String>, Failure> {
+    pub fn read(&self) -> Result<Option<String>, Failure> {
         match fs::read(&self.path) {
             Ok(mut bytes) => {
                 bytes.truncate(CONTENT_BYTES_MAX);
@@ -55,7 +55,7 @@ impl StateFile {
     }
 
     /// Replaces the state atomically.
-    pub(crate) fn write(&self, state: &str) -> Result<(), Failure> {
+    pub fn write(&self, state: &str) -> Result<(), Failure> {
         let directory = self.path.parent().unwrap_or(Path::new("/"));
         fs::create_dir_all(directory)
             .map_err(|error| self.failed("create the directory of", &error))?;
@@ -75,7 +75,7 @@ impl StateFile {
     }
 
     /// Removes the file, if it exists.
-    pub(crate) fn remove(&self) -> Result<(), Failure> {
+    pub fn remove(&self) -> Result<(), Failure> {
         match fs::remove_file(&self.path) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(self.failed("remove", &error)),
             _ => Ok(()),

@@ -8,7 +8,8 @@ use super::*;
 fn check(agent: &str, action: &str, variables: &[(&str, &str)], expected: ExitCode) {
     let environment: BTreeMap<String, String> =
         variables.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
-    assert_eq!(run_with(agent, &[action.into()], environment), expected, "{agent} {action}");
+    let found = AGENTS.iter().find(|known| known.metadata.name == agent).unwrap();
+    assert_eq!(found.run(action, environment), expected, "{agent} {action}");
 }
 
 #[test]
@@ -23,7 +24,7 @@ fn agent_name_requires_provider_directory() {
 
 #[test]
 fn unknown_actions_are_unimplemented() {
-    for agent in names() {
+    for agent in AGENTS.iter().map(|agent| agent.metadata.name) {
         check(agent, "fly", &[], ExitCode::Unimplemented);
         check(agent, "", &[], ExitCode::Unimplemented);
     }
@@ -48,11 +49,6 @@ fn wrong_parameters_are_configuration_errors() {
     check("dummy", "validate-all", &[("OCF_RESKEY_op_sleep", "long")], c);
     check("dummy", "validate-all", &[("OCF_RESKEY_state", "relative")], c);
     check("stateful", "validate-all", &[("OCF_RESKEY_promoted_score", "x")], c);
-    let password = ("OCF_RESKEY_password", "secret");
-    check("postgresql", "validate-all", &[], c);
-    check("postgresql", "validate-all", &[password, ("OCF_RESKEY_durability", "high")], c);
-    check("postgresql", "validate-all", &[password, ("OCF_RESKEY_data_dir", "relative")], c);
-    check("postgresql", "start", &[password], c);
     check("container", "validate-all", &[], c);
     let image = ("OCF_RESKEY_image", "bb:1");
     check("container", "validate-all", &[image, ("OCF_RESKEY_name", "-rf")], c);
@@ -65,9 +61,7 @@ fn wrong_parameters_are_configuration_errors() {
 #[test]
 fn probes_and_stops_accept_invalid_parameters() {
     let state = ("OCF_RESKEY_state", "relative");
-    let cases: [(&str, &[(&str, &str)]); 19] = [
-        ("postgresql", &[]),
-        ("postgresql", &[("OCF_RESKEY_user", "no-such-user"), ("OCF_RESKEY_port", "x")]),
+    let cases: [(&str, &[(&str, &str)]); 17] = [
         ("vip", &[]),
         ("vip", &[("OCF_RESKEY_ip", "10.77.99.1/16")]),
         ("vip", &[("OCF_RESKEY_ip", "192.0.2.77"), ("OCF_RESKEY_nic", "nowhere0")]),

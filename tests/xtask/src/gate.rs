@@ -20,7 +20,7 @@ pub(crate) const SEEDS: &str = "tests/sim/seeds.txt";
 const SCRIPTS: [&str; 7] = [
     ".ci/run",
     "cli/systole/package/selinux.sh",
-    "crm/stored/fixtures/record.sh",
+    "tests/fixtures/record.sh",
     "tests/chaos/agents/fabric.sh",
     "tests/lab/guests/drbd.sh",
     "tests/oracle/agents/alert",

@@ -7,11 +7,12 @@ use std::process::Command;
 use serde_json::Value;
 
 /// Crates without clock, socket, file, environment or randomness of their own.
-const PURE: [&str; 33] = [
+const PURE: [&str; 31] = [
     "cib-model",
     "cib-schema",
     "cib-store",
     "cib-xml",
+    "common-text",
     "crm-alerts",
     "crm-api",
     "crm-attributes",
@@ -38,9 +39,6 @@ const PURE: [&str; 33] = [
     "membership-quorum",
     "membership-synchrony",
     "membership-totem",
-    "text-base",
-    "text-environment",
-    "text-words",
 ];
 
 /// External crates that pure crates may use: data and computation only.
@@ -137,8 +135,19 @@ fn cib_does_not_depend_on_crm() {
 }
 
 #[test]
-fn fence_agents_do_not_depend_on_crm() {
-    check("rule 9", |name, used| !name.starts_with("fence-agents-") || !used.starts_with("crm-"));
+fn agents_do_not_depend_on_crm() {
+    check("rule 9", |name, used| {
+        let is_agent = name.starts_with("fence-agents-") || name.starts_with("resource-agents-");
+        !is_agent || !used.starts_with("crm-")
+    });
+}
+
+#[test]
+fn common_crates_depend_on_no_other_layer() {
+    let workspace = dependencies();
+    check("rule 12", |name, used| {
+        !name.starts_with("common-") || used.starts_with("common-") || !workspace.contains_key(used)
+    });
 }
 
 /// `cib-model` reads and writes CIBs for them.
@@ -170,6 +179,7 @@ fn agents_and_tools_do_not_link_the_daemon() {
         let outside = name.starts_with("admin-")
             || name.starts_with("cli-")
             || name.starts_with("web-")
+            || name.starts_with("database-")
             || name.starts_with("fence-agents-")
             || name.starts_with("resource-agents-");
         name == "cli-systole" || !outside || !DRIVERS.contains(&used)
@@ -190,11 +200,8 @@ fn the_administration_layer_does_not_depend_on_a_front_end() {
 }
 
 #[test]
-fn agents_do_not_depend_on_the_settings_of_the_cluster() {
-    check("rule 11", |name, used| {
-        let is_agent = name.starts_with("fence-agents-") || name.starts_with("resource-agents-");
-        !is_agent || used != "crm-settings"
-    });
+fn the_database_does_not_depend_on_the_settings_of_the_cluster() {
+    check("rule 11", |name, used| !name.starts_with("database-") || used != "crm-settings");
 }
 
 /// So that the privileged daemon has no HTTP stack, and the demo is built quickly.
@@ -260,13 +267,14 @@ fn only_an_explicit_feature_of_the_simulator_enables_mutants() {
 }
 
 /// Crates that make system calls for which no safe interface is sufficient.
-const UNSAFE: [&str; 13] = [
+const UNSAFE: [&str; 14] = [
     "cli-hosts",
     "cli-systole",
     "cli-tools",
     "crm-daemon",
     "crm-runner",
     "crm-tls",
+    "database-postgresql",
     "fence-agents-scsi",
     "membership-corosync",
     // C programs pass pointers to it.

@@ -56,7 +56,7 @@ impl Clusters {
     pub(crate) fn read(path: Option<&Path>) -> anyhow::Result<Clusters> {
         let Some(path) = path else { return Ok(Clusters::default()) };
         let failed = || format!("cannot use the list of clusters in {}", path.display());
-        let entries = list::parse(&text_files::read(path).with_context(failed)?);
+        let entries = list::parse(&common_fs::read(path).with_context(failed)?);
         let all = entries.with_context(failed)?.into_iter();
         Ok(Clusters(all.map(|entry| RemoteCluster { entry, known: Mutex::default() }).collect()))
     }

@@ -10,7 +10,7 @@ use std::path::Path;
 pub(crate) fn write(path: &Path, mode: u32, text: &str) -> io::Result<()> {
     let directory = path.parent().unwrap_or(Path::new("."));
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-    crm_stored::WEB.claim(directory).map_err(io::Error::other)?;
+    common_fs::format::WEB.claim(directory).map_err(io::Error::other)?;
     let new = path.with_extension("new");
     match fs::remove_file(&new) {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),

@@ -129,7 +129,7 @@ fn manage_tokens(settings: &settings::Settings, verb: Verb) -> anyhow::Result<()
 }
 
 fn serve(settings: settings::Settings) -> anyhow::Result<()> {
-    crm_stored::WEB.check(&settings.state_dir)?;
+    common_fs::format::WEB.check(&settings.state_dir)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()

@@ -19,7 +19,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// An HTTP agent that trusts these certificates and those signed by them.
 pub(crate) fn agent(trusted: &[Certificate<'static>]) -> Agent {
     let tls = TlsConfig::builder()
-        .unversioned_rustls_crypto_provider(tls_base::provider())
+        .unversioned_rustls_crypto_provider(common_tls::provider())
         .root_certs(RootCerts::new_with_certs(trusted));
     let config = Agent::config_builder()
         .tls_config(tls.build())

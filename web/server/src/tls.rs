@@ -45,7 +45,7 @@ fn own(directory: &Path) -> anyhow::Result<Files> {
     if files.certificate.exists() {
         return Ok(files);
     }
-    let made = crm_certificate::make(&names(), Date::now().epoch()).map_err(|_| {
+    let made = common_tls::certificate::make(&names(), Date::now().epoch()).map_err(|_| {
         anyhow!(
             "cannot generate a certificate: the system random number generator is \
             unavailable"
@@ -53,11 +53,11 @@ fn own(directory: &Path) -> anyhow::Result<Files> {
     })?;
     let write = || {
         // Write the certificate last, so that its presence implies the key's.
-        files::write(&files.key, 0o600, &crm_certificate::pem("PRIVATE KEY", &made.key))?;
+        files::write(&files.key, 0o600, &common_tls::certificate::pem("PRIVATE KEY", &made.key))?;
         files::write(
             &files.certificate,
             0o644,
-            &crm_certificate::pem("CERTIFICATE", &made.certificate),
+            &common_tls::certificate::pem("CERTIFICATE", &made.certificate),
         )
     };
     write().with_context(|| {
@@ -93,7 +93,7 @@ impl Files {
         let key = PrivateKeyDer::from_pem_file(&self.key)
             .with_context(|| format!("cannot use the key {}", self.key.display()))?;
         let mut config =
-            tls_base::server_config(WebPkiClientVerifier::no_client_auth(), chain, key)
+            common_tls::server_config(WebPkiClientVerifier::no_client_auth(), chain, key)
                 .with_context(|| format!("cannot use the certificate {at} with its key"))?;
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
         Ok(TlsAcceptor::from(Arc::new(config)))
@@ -101,7 +101,7 @@ impl Files {
 
     /// The server's certificate, followed by any intermediate ones.
     fn chain(&self) -> anyhow::Result<Vec<CertificateDer<'static>>> {
-        let chain = tls_base::read_pem(&self.certificate).map_err(|reason| anyhow!(reason));
+        let chain = common_tls::read_pem(&self.certificate).map_err(|reason| anyhow!(reason));
         chain.with_context(|| format!("cannot use the certificate {}", self.certificate.display()))
     }
 

@@ -72,7 +72,7 @@ impl Tokens {
 
     /// All tokens, including expired ones.
     pub(crate) fn all(&self) -> anyhow::Result<Vec<Token>> {
-        crm_stored::WEB.check(self.directory())?;
+        common_fs::format::WEB.check(self.directory())?;
         let text = match fs::read(&self.path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
             text => text.with_context(|| format!("cannot read {}", self.path.display()))?,

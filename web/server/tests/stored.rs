@@ -1,4 +1,4 @@
-//! Tokens recorded from earlier releases (`crm/stored/fixtures`) stay valid, and unknown formats are
+//! Tokens recorded from earlier releases (`tests/fixtures`) stay valid, and unknown formats are
 //! refused.
 
 #![allow(clippy::unwrap_used)]
@@ -9,14 +9,14 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use crm_stored::WEB;
+use common_fs::format::WEB;
 use serde_json::Value;
 use tempfile::TempDir;
 
 const SERVE: &str = "--listen 127.0.0.1:0 --tls off";
 
 fn fixtures() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crm/stored/fixtures")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures")
 }
 
 /// A copy of a recorded directory, and its `tokens.json`. The token's expiry is moved to the year

@@ -108,8 +108,10 @@ mod tests {
     fn a_script_reaches_the_shell_unchanged() {
         let script = r#"test 'a b' = "\c" || exit 1"#;
         let all = parameters(&format!("test: {script}")).unwrap();
-        let words =
-            text_words::split(&all[0]["health_cmd=".len()..], text_words::Dialect::Parameter);
+        let words = common_text::words::split(
+            &all[0]["health_cmd=".len()..],
+            common_text::words::Dialect::Parameter,
+        );
         assert_eq!(words.unwrap(), ["/bin/sh", "-c", script]);
     }
 

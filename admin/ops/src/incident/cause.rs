@@ -1,8 +1,8 @@
 //! Names the cause of a failure, as far as the evidence goes.
 
+use common_text::single_line;
 use crm_history::Reason;
 use crm_history::incident::{Operation, UncleanExit};
-use text_base::single_line;
 
 use super::cases::NodeFault;
 use super::{Cause, duration};

@@ -1,7 +1,7 @@
 //! Describes an incident: its summary, its timeline, and where the time went.
 
 use admin_base::dates::Date;
-use text_base::single_line;
+use common_text::single_line;
 
 use super::cases::{Case, NodeFault};
 use super::{Incident, Interruption, Phase, Role, State, Step, cause, duration};

@@ -1,7 +1,7 @@
 //! Tokenizer for the configuration text.
 
 use anyhow::{bail, ensure};
-use text_base::{Lookalike, lookalike};
+use common_text::{Lookalike, lookalike};
 
 /// An entry with its starting line; 0 if it does not come from a text.
 pub(super) struct Entry {

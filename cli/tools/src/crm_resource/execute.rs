@@ -10,10 +10,10 @@ use admin_base::dates::Date;
 use admin_base::error::ToolError;
 use admin_base::exit;
 use cib_model::ResourceKind;
+use common_text::{escaped, shortened};
 use crm_executor::Status;
 use crm_executor::environment::EXIT_REASON_PREFIX;
 use crm_scheduler::overview::RscView;
-use text_base::{escaped, shortened};
 
 use super::{CommandContext, agent_name, usage};
 use crate::args::ParsedArgs;

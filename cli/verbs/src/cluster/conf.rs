@@ -88,7 +88,7 @@ pub(super) fn change_file(
     let (text, config) = read(file)?;
     let text = edit(&text, &config)?;
     let new = parse_named(&file.display().to_string(), &text)?;
-    write(file, text_files::encode_for(file, &text))?;
+    write(file, common_fs::encode_for(file, &text))?;
     if json {
         // Compute the changes as seen by a remaining node. None of these edits requires a restart.
         let me = new.nodes.first().map(|node| node.id).unwrap_or_default();

@@ -74,7 +74,7 @@ impl FromStr for Device {
 }
 
 fn split(text: &str) -> anyhow::Result<Vec<String>> {
-    let mut script = text_words::script(text, text_words::Dialect::Shell);
+    let mut script = common_text::words::script(text, common_text::words::Dialect::Shell);
     ensure!(script.is_complete, "a quotation mark is missing in: {text}");
     ensure!(script.commands.len() < 2, "quote the characters |&;<>() and # in: {text}");
     Ok(script.commands.pop().unwrap_or_default())

@@ -40,7 +40,7 @@ pub(super) fn gather(conf: &Path, cib: Option<&Path>, probes: &Probes) -> Facts 
     let has_daemon = session.is_ok();
     // May fail for lack of permission, or because the daemon has a different version.
     let info = session.and_then(|mut session| session.info());
-    let (environment, unreadable) = match Environment::from_files(text_files::read_optional) {
+    let (environment, unreadable) = match Environment::from_files(common_fs::read_optional) {
         Ok(environment) => (environment, None),
         Err(error) => (Environment::default(), Some(error.to_string())),
     };
@@ -79,7 +79,7 @@ pub(super) fn gather(conf: &Path, cib: Option<&Path>, probes: &Probes) -> Facts 
 fn read(conf: &Path) -> Result<Config, String> {
     let shown = conf.display().to_string();
     let remedy = "run 'systole cluster setup' or 'systole cluster join'";
-    let text = text_files::read(conf).map_err(|error| error.or_create(remedy))?;
+    let text = common_fs::read(conf).map_err(|error| error.or_create(remedy))?;
     membership_conf::parse_named(&shown, &text).map_err(|errors| errors.to_string())
 }
 

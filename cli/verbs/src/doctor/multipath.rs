@@ -39,7 +39,7 @@ pub(super) fn has_key(etc: &Path) -> bool {
         let setting = line.split(['#', '!']).next().unwrap_or_default();
         setting.split_whitespace().any(|word| word == "reservation_key")
     };
-    let read = |file| text_files::read_lossy(file, text_files::SETTINGS_MAX).ok();
+    let read = |file| common_fs::read_lossy(file, common_fs::SETTINGS_MAX).ok();
     files.filter_map(read).any(|text| text.lines().any(is_key))
 }
 

@@ -8,8 +8,8 @@ use admin_ops::history::{Context, effects, headline};
 use admin_ops::time;
 use anyhow::{Context as _, bail};
 use cib_xml::Doc;
+use common_text::shortened;
 use crm_history::{Change, Entry, Outcome, Transition};
-use text_base::shortened;
 
 use crate::history::record::Record;
 use crate::history::show::to_json;

@@ -70,7 +70,7 @@ pub(super) fn back_up(live_cib: &str) -> anyhow::Result<String> {
 }
 
 pub(super) fn at_boot() -> anyhow::Result<Option<bool>> {
-    Ok(text_files::read_optional(AT_BOOT)?.map(|text| text.trim() == "true"))
+    Ok(common_fs::read_optional(AT_BOOT)?.map(|text| text.trim() == "true"))
 }
 
 pub(super) fn set_at_boot(at_boot: Option<bool>) -> anyhow::Result<()> {

@@ -2,9 +2,9 @@
 
 use std::fmt;
 
+use common_text::single_line;
 use crm_api::exit;
 use serde::{Deserialize, Serialize};
-use text_base::single_line;
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Report {

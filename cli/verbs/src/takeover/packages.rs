@@ -141,7 +141,7 @@ fn logged(inner: &Command) -> anyhow::Result<()> {
 
 fn source(word: &str) -> anyhow::Result<String> {
     if word.contains('/') || word.ends_with(".deb") || word.ends_with(".rpm") {
-        text_files::open(Path::new(word), u64::MAX)?;
+        common_fs::open(Path::new(word), u64::MAX)?;
         return Ok(std::path::absolute(word)?.display().to_string());
     }
     // apt takes a trailing hyphen as a request to remove the package.

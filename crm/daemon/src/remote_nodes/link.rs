@@ -384,7 +384,7 @@ impl Link {
         };
         let masked = |text: &str| kept(stderr::masked(&hidden, text));
         let (reason, output) = (masked(&outcome.reason), masked(&outcome.output));
-        let reason = text_base::shortened(&reason, cib_model::EXIT_REASON_MAX).into_owned();
+        let reason = common_text::shortened(&reason, cib_model::EXIT_REASON_MAX).into_owned();
         let (node, outcome) = (self.node.clone(), Outcome { reason, output, ..outcome });
         inputs.send(Input::RemoteFinished { node, run, outcome }).await;
     }

@@ -33,7 +33,7 @@ impl Prepared {
     /// Reads `corosync.conf`, identifies this node in it, and begins a new incarnation of the node.
     pub(crate) fn read(options: &Options) -> anyhow::Result<Prepared> {
         let path = options.config.display().to_string();
-        let text = text_files::read(&options.config).map_err(|error| {
+        let text = common_fs::read(&options.config).map_err(|error| {
             anyhow::anyhow!(
                 error.or_create("create the file, or specify another one with --config")
             )

@@ -8,9 +8,9 @@ use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use common_text::{shortened, single_line};
 use crm_history::incident::{LINE_BYTES_MAX, LINES_MAX, UncleanExit};
 use crm_runner::fs::if_exists;
-use text_base::{shortened, single_line};
 
 use crate::storage::history::open_for_append;
 

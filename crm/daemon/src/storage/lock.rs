@@ -9,7 +9,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use anyhow::{Context, bail};
-use crm_stored::{RUN, STATE};
+use common_fs::format::{RUN, STATE};
 
 use crate::Options;
 

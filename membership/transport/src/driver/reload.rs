@@ -117,7 +117,7 @@ impl Reader {
         let name = self.file.display().to_string();
         let found = match text {
             Some(text) => text.to_owned(),
-            None => text_files::read(&self.file).map_err(|e| e.to_string())?,
+            None => common_fs::read(&self.file).map_err(|e| e.to_string())?,
         };
         let config = parse_named(&name, &found).map_err(|errors| errors.to_string())?;
         let mut changes = changes(&self.running, &config, self.me).map_err(|fixed| {
@@ -166,7 +166,7 @@ impl Reader {
         let mut new_files = Vec::new();
         if let Some(text) = &proposal.text {
             let mode = std::fs::metadata(&self.file).map_or(0o644, |old| old.mode() & 0o777);
-            let bytes = text_files::encode_for(&self.file, text);
+            let bytes = common_fs::encode_for(&self.file, text);
             new_files.push(NewFile::write(&self.file, &bytes, mode)?);
         }
         if let Some(key) = key {
@@ -352,7 +352,7 @@ impl Driver {
         let Ok(reader) = self.reader() else { return };
         self.spawn_read(move || {
             let read = || {
-                let text = text_files::read(&reader.file).map_err(|e| e.to_string())?;
+                let text = common_fs::read(&reader.file).map_err(|e| e.to_string())?;
                 let read = reader.read(Some(&text), None)?;
                 let aligns = read.changes.is_empty();
                 let text = Some(text).filter(|_| aligns);

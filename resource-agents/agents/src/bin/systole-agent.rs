@@ -13,5 +13,5 @@ fn main() {
         }
         None => args.remove(0),
     };
-    std::process::exit(resource_agents_agents::run(&name, &args));
+    std::process::exit(resource_agents_agents::run(&name, &args, &[]));
 }

@@ -20,7 +20,7 @@ pub(super) struct Command {
 /// Splits at blanks, like a shell: quotes keep words together, a backslash escapes the next
 /// character. `None` if a quote is unterminated.
 pub(super) fn split(text: &str) -> Option<Vec<String>> {
-    text_words::split(text, text_words::Dialect::Parameter)
+    common_text::words::split(text, common_text::words::Dialect::Parameter)
 }
 
 impl Command {

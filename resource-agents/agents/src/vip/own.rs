@@ -82,7 +82,7 @@ pub(super) fn reason(
 
 /// Remote nodes and containers have no such file. The daemon reports one that is invalid.
 pub(super) fn in_corosync_conf(ip: IpAddr, resolve: bool) -> Option<String> {
-    let text = text_files::read(Path::new(COROSYNC_CONF)).ok()?;
+    let text = common_fs::read(Path::new(COROSYNC_CONF)).ok()?;
     let config = membership_conf::parse(&text).ok()?;
     let deadline = Instant::now() + RESOLVE_TIMEOUT;
     ring_address(&config, ip, |name| if resolve { cached(name, deadline) } else { Vec::new() })

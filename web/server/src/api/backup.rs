@@ -25,7 +25,7 @@ pub(crate) async fn download(caller: Caller) -> Result<impl IntoResponse, Proble
     request_body = Backup, params(WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn restore(writer: Writer, body: Bytes) -> ChangeResponse {
     writer.caller.ensure_full_access().await?;
-    let backup = Backup::parse(&text_base::decode(body.to_vec()).map_err(anyhow::Error::from)?)?;
+    let backup = Backup::parse(&common_text::decode(body.to_vec()).map_err(anyhow::Error::from)?)?;
     let warnings = backup.needs_root();
     let restored = writer
         .restore(false, move |cluster, cib| backup.configuration(cib, &cluster.info()?, false));

@@ -46,7 +46,7 @@ pub(crate) async fn replace(
     writer
         .restore(resets_agent_state, move |_, cib| {
             let mut after =
-                replace::with_file(cib, &Doc::parse(&text_base::decode(body.to_vec())?)?)?;
+                replace::with_file(cib, &Doc::parse(&common_text::decode(body.to_vec())?)?)?;
             admin_ops::update::keep_digests(cib, &mut after);
             Ok(after)
         })

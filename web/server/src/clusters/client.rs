@@ -23,7 +23,7 @@ impl Client {
     /// Reads the token and the certificates, which may have been replaced since the last request.
     pub(super) fn new(entry: &Entry) -> anyhow::Result<Client> {
         let path = entry.token_file.display();
-        let token = text_files::read(&entry.token_file).map_err(|error| error.cause);
+        let token = common_fs::read(&entry.token_file).map_err(|error| error.cause);
         let token = token.with_context(|| format!("cannot read the token in {path}"))?;
         let trusted = entry.ca_file.as_deref().map(requests::certificates).transpose()?;
         let agent = requests::agent(&trusted.unwrap_or_default());

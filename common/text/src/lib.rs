@@ -1,0 +1,19 @@
+//! Text from users: [`decode()`] turns the bytes of a file into text, [`lookalike()`] names characters that
+//! were pasted from a document, and [`escaped`] makes text safe for terminals and logs.
+
+#![forbid(unsafe_code)]
+
+mod charset;
+mod decode;
+pub mod environment;
+mod error;
+mod escape;
+mod lookalike;
+pub mod words;
+mod xml;
+
+pub use decode::{decode, encode_like};
+pub use error::DecodeError;
+pub use escape::{escaped, shortened, single_line};
+pub use lookalike::{Lookalike, lookalike};
+pub use xml::without_doctype;

@@ -1,0 +1,144 @@
+//! The parameters of an instance.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use database_replication::{Durability, Policy, Record, Rejoin, list};
+use nix::unistd::User;
+
+use resource_agents_agents::ocf::{Context, ExitCode, Failure};
+
+/// The files of an instance. They can be found even if other parameters are invalid.
+#[derive(Clone)]
+pub(super) struct Place {
+    /// The id of the primitive.
+    pub(super) id: String,
+    pub(super) user: User,
+    /// The agent's own files: generated settings, state, logs and saved WAL.
+    pub(super) home: PathBuf,
+    pub(super) data: PathBuf,
+}
+
+/// The id of the primitive, without the number of a clone instance.
+pub(super) fn id(context: &Context) -> &str {
+    context.instance().split(':').next().unwrap_or_default()
+}
+
+fn invalid(reason: String) -> Failure {
+    Failure::new(ExitCode::Configured, reason)
+}
+
+pub(super) fn path(context: &Context, name: &str) -> Result<Option<PathBuf>, Failure> {
+    match context.parameter(name) {
+        Some(text) if !text.starts_with('/') || text.contains(char::is_control) => {
+            Err(invalid(format!("{name}={text} is not an absolute path")))
+        }
+        text => Ok(text.map(|text| PathBuf::from(text).components().collect())),
+    }
+}
+
+impl Place {
+    pub(super) fn of(context: &Context) -> Result<Place, Failure> {
+        let (id, name) = (id(context).replace('/', "_"), context.required("user")?);
+        let data = path(context, "data_dir")?;
+        let user = User::from_name(name).ok().flatten().ok_or_else(|| {
+            let reason = format!("the user {name} does not exist: install PostgreSQL on this node");
+            Failure::new(ExitCode::NotInstalled, reason)
+        })?;
+        if user.uid.is_root() {
+            return Err(invalid(format!("user={name} is root, but PostgreSQL cannot run as root")));
+        }
+        let home = user.dir.join("systole").join(&id);
+        Ok(Place { data: data.unwrap_or_else(|| home.join("data")), id, user, home })
+    }
+}
+
+/// All parameters. Does not implement `Debug`, because of the password.
+#[derive(Clone)]
+pub(super) struct Config {
+    pub(super) place: Place,
+    pub(super) policy: Policy,
+    pub(super) password: String,
+    pub(super) bin_dir: Option<PathBuf>,
+    pub(super) version: Option<u32>,
+    pub(super) port: u16,
+    pub(super) socket_dir: PathBuf,
+    pub(super) config_file: Option<PathBuf>,
+    /// Unparsed, because an error in it is only reported and must not stop a running database.
+    pub(super) settings: String,
+    pub(super) hba: Vec<String>,
+    pub(super) keep_diverged: Duration,
+    pub(super) response_timeout: Duration,
+    pub(super) address: Option<String>,
+    pub(super) copy_command: Option<String>,
+    pub(super) initdb_options: Vec<String>,
+}
+
+impl Config {
+    pub(super) fn of(context: &Context) -> Result<Config, Failure> {
+        let positive = |name: &str| match context.parsed::<u32>(name, "a positive number")? {
+            Some(0) | None => Err(invalid(format!("{name}=0 is not a positive number"))),
+            Some(number) => Ok(number),
+        };
+        let text = |name: &str| context.parameter(name).map(str::to_owned);
+        let instances = context.variable("OCF_RESKEY_CRM_meta_clone_max");
+        let instances = instances.and_then(|text| text.parse().ok()).unwrap_or(1);
+        let durability = context.parsed("durability", "strict, degrade or async")?;
+        let policy = Policy {
+            id: id(context).to_owned(),
+            initial_primary: text("initial_primary"),
+            instances,
+            durability: durability.unwrap_or(Durability::default_for(instances)),
+            copies: positive("copies")?,
+            max_lag: context.parsed("max_lag", "a number of bytes")?.unwrap_or_default(),
+            rejoin: context.parsed("rejoin", "rewind, copy or manual")?.unwrap_or(Rejoin::Rewind),
+            restart_within: Duration::from_secs(positive("restart_within")?.into()),
+        };
+        let password = context.required("password")?.to_owned();
+        if password.contains(char::is_control) {
+            return Err(invalid("the password has a control character".to_owned()));
+        }
+        if let Some(node) = context.node().filter(|node| !Record::accepts_name(node)) {
+            let reason = format!("the node name '{node}' has a space, comma or quote");
+            return Err(Failure::new(ExitCode::Arguments, reason));
+        }
+        let days: u32 = context.parsed("keep_diverged", "a number of days")?.unwrap_or_default();
+        let port = context.parsed("port", "a port number")?.filter(|port| *port != 0);
+        let hba = list::split(context.parameter("hba").unwrap_or_default());
+        let options = context.parameter("initdb_options").unwrap_or_default();
+        Ok(Config {
+            policy,
+            password,
+            bin_dir: path(context, "bin_dir")?,
+            version: context.parsed("version", "a major version")?,
+            port: port.ok_or_else(|| invalid("port=0 is not a port number".to_owned()))?,
+            socket_dir: path(context, "socket_dir")?.unwrap_or_default(),
+            config_file: path(context, "config_file")?,
+            settings: text("settings").unwrap_or_default(),
+            hba: hba.into_iter().map(str::to_owned).collect(),
+            keep_diverged: Duration::from_secs(u64::from(days) * 86_400),
+            response_timeout: Duration::from_secs(positive("response_timeout")?.into()),
+            address: text("replication_address"),
+            copy_command: text("copy_command"),
+            initdb_options: options.split_whitespace().map(str::to_owned).collect(),
+            place: Place::of(context)?,
+        })
+    }
+
+    pub(super) fn socket(&self) -> PathBuf {
+        self.socket_dir.join(format!(".s.PGSQL.{}", self.port))
+    }
+
+    /// The user's `postgresql.conf`. For `/var/lib/postgresql/15/main`, Debian keeps it in
+    /// `/etc/postgresql/15/main`.
+    pub(super) fn base_file(&self) -> PathBuf {
+        let own = self.place.data.join("postgresql.conf");
+        let debian = self.place.data.strip_prefix("/var/lib/postgresql").ok();
+        let debian =
+            debian.map(|rest| PathBuf::from("/etc/postgresql").join(rest).join("postgresql.conf"));
+        self.config_file
+            .clone()
+            .or(debian.filter(|file| !own.exists() && file.exists()))
+            .unwrap_or(own)
+    }
+}

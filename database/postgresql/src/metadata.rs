@@ -1,0 +1,181 @@
+//! The parameters and actions of the agent.
+
+use resource_agents_agents::metadata::{Action, Kind, Metadata, Parameter};
+
+const fn text(
+    name: &'static str,
+    default: Option<&'static str>,
+    short: &'static str,
+    long: &'static str,
+) -> Parameter {
+    Parameter::new(name, Kind::Text, default, short, long)
+}
+
+const fn number(
+    name: &'static str,
+    default: &'static str,
+    short: &'static str,
+    long: &'static str,
+) -> Parameter {
+    Parameter::new(name, Kind::Integer, Some(default), short, long)
+}
+
+pub(crate) const METADATA: Metadata = Metadata {
+    name: "postgresql",
+    short: "A replicated PostgreSQL server",
+    long: "Runs PostgreSQL 15 or later in a promotable clone. It creates the database, copies standbys, \
+           manages replication slots and synchronous commit, promotes without losing an acknowledged \
+           commit, and rewinds a former primary. 'systole database create' sets it up.",
+    parameters: &[
+        text(
+            "password",
+            None,
+            "Password for replication",
+            "The password of the role systole_replication, which the agent creates. Keep it as a \
+             secret with cibsecret.",
+        )
+        .required()
+        .reloadable(),
+        text(
+            "initial_primary",
+            None,
+            "Node that creates the database",
+            "This node creates the database, or its existing data is adopted. It has no effect once \
+             the database exists.",
+        )
+        .reloadable(),
+        text(
+            "data_dir",
+            None,
+            "Data directory",
+            "By default systole/RESOURCE/data in the home directory of the user.",
+        )
+        .unique(),
+        text(
+            "bin_dir",
+            None,
+            "Directory of PostgreSQL's programs",
+            "By default, the directory for the data's major version, else for the parameter version, else \
+             for the newest version installed.",
+        ),
+        Parameter::new(
+            "version",
+            Kind::Integer,
+            None,
+            "Major version",
+            "Selects among several installed versions while a node has no data.",
+        )
+        .reloadable(),
+        number("port", "5432", "TCP port", "The port of the server on every node."),
+        text("user", Some("postgres"), "System user", "Runs the server, and is its superuser."),
+        text(
+            "socket_dir",
+            Some("/var/run/postgresql"),
+            "Directory of the Unix socket",
+            "It is created if it is missing.",
+        ),
+        text(
+            "config_file",
+            None,
+            "Base configuration file",
+            "The server's postgresql.conf, with pg_hba.conf beside it. By default the one in the data \
+             directory, or Debian's in /etc/postgresql. The agent does not change either file.",
+        ),
+        text(
+            "settings",
+            None,
+            "Server settings",
+            "NAME=VALUE items for postgresql.conf, separated by semicolons. They override the base \
+             configuration file.",
+        )
+        .reloadable(),
+        text(
+            "hba",
+            None,
+            "Client authentication",
+            "Lines for pg_hba.conf, separated by semicolons. They come before those of the base file.",
+        )
+        .reloadable(),
+        text(
+            "durability",
+            None,
+            "Behaviour with too few standbys",
+            "strict: commits wait for a standby. degrade: commits continue without one, and there is \
+             no failover meanwhile. async: commits never wait, and a failover may lose some. By default \
+             strict with three or more instances, otherwise degrade.",
+        )
+        .reloadable(),
+        number("copies", "1", "Standbys for a commit", "How many standbys a commit waits for.")
+            .reloadable(),
+        number(
+            "max_lag",
+            "1048576",
+            "Lag of an asynchronous candidate",
+            "With durability=async, a standby that is more bytes behind is not promoted.",
+        )
+        .reloadable(),
+        text(
+            "rejoin",
+            Some("rewind"),
+            "Repair of diverged data",
+            "rewind: use pg_rewind, and copy if that fails. copy: always copy. manual: wait for \
+             'systole database rebuild'.",
+        )
+        .reloadable(),
+        number(
+            "keep_diverged",
+            "7",
+            "Days to keep diverged WAL",
+            "WAL that a rewind or copy discards is saved for this many days; 0 saves none.",
+        )
+        .reloadable(),
+        number(
+            "restart_within",
+            "10",
+            "Seconds for a recovery in place",
+            "A crashed primary that takes longer to recover fails over.",
+        )
+        .reloadable(),
+        number(
+            "response_timeout",
+            "15",
+            "Seconds until a server counts as hung",
+            "A server that accepts no connection for this long is killed, and storage that completes no \
+             write fails the instance. A server that is still being scheduled gets six times as long.",
+        )
+        .reloadable(),
+        text(
+            "replication_address",
+            None,
+            "This node's address for replication",
+            "By default its first address in corosync.conf. Set it for each node with a rule.",
+        )
+        .reloadable(),
+        text(
+            "copy_command",
+            None,
+            "Command that creates a standby's data",
+            "Shell command that runs as the server's user in place of pg_basebackup. PGDATA is the empty \
+             directory to fill; PGHOST, PGPORT, PGUSER and PGPASSFILE identify the primary.",
+        )
+        .reloadable(),
+        text(
+            "initdb_options",
+            Some("--encoding=UTF8 --locale=C.UTF-8"),
+            "Options for initdb",
+            "Space-separated options. Checksums are always enabled.",
+        )
+        .reloadable(),
+    ],
+    actions: &[
+        Action::new("start", 60),
+        Action::new("stop", 120),
+        Action::monitor(30, 2, Some("Promoted")),
+        Action::monitor(30, 5, Some("Unpromoted")),
+        Action::new("promote", 300),
+        Action::new("demote", 120),
+        Action::new("reload-agent", 60),
+        Action::new("validate-all", 20),
+        Action::new("meta-data", 5),
+    ],
+};

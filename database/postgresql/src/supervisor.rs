@@ -1,0 +1,517 @@
+//! An instance's long-running supervisor. Its loop observes the state, steps the member and executes the
+//! decision.
+
+mod effects;
+mod setup;
+
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, anyhow, bail};
+use database_replication::{Data, Decision, Details, Health, Job, Local, Member, Position, Report};
+use database_replication::{Role, Server, Shared, State};
+
+use super::cluster::Cluster;
+use super::config::Config;
+use super::control::{self, Order, Status};
+use super::directory::{Directory, space};
+use super::installation::Installation;
+use super::journal::Journal;
+use super::maintenance::{self, Checked};
+use super::observe::{Known, Observer, QUERY_TIME};
+use super::server::Postmaster;
+use super::settings::{self, Replication};
+use super::sql::Connection;
+use super::watchdog::Watchdog;
+use super::{METADATA, jobs};
+use resource_agents_agents::ocf::Context;
+
+/// The time between steps. It grows once the member is steady, and once nothing has changed for [`BUSY_TIME`].
+const PAUSES: [Duration; 3] =
+    [Duration::from_millis(10), Duration::from_millis(100), Duration::from_millis(500)];
+const BUSY_TIME: Duration = Duration::from_secs(2);
+const UPKEEP_EVERY: Duration = Duration::from_secs(1);
+/// Settings are checked this often, and in each maintenance run for some time after a reload.
+const CHECK_EVERY: Duration = Duration::from_secs(10);
+/// The loop counts as hung after an iteration this long. It may have to wait for an adopted server to shut
+/// down.
+const LOOP_TIME: Duration = Duration::from_secs(120);
+/// How long a manual change is reported.
+const NOTICE_TIME: Duration = Duration::from_secs(600);
+/// With less free space a server is not promoted, and drops the slots of absent members.
+const ROOM_MIN: u64 = 64 << 20;
+/// Warn if free space is below both a tenth of the disk and this size.
+const ROOM_LOW: u64 = 5 << 30;
+const PROMOTED_BY_HAND: &str = "it was promoted by hand, and is being converted back to a standby";
+
+enum Event {
+    Wake,
+    /// A command and its sequence number.
+    Order(Order, u64),
+    Written(anyhow::Result<()>),
+    JobEnded(anyhow::Result<()>),
+    ServerEnded(String),
+}
+
+/// The state that actions see.
+struct Shown {
+    status: Status,
+    at: Instant,
+    /// Sequence number of the last requested role change. The status is stale until the loop has processed
+    /// it.
+    ordered: u64,
+    is_primary: bool,
+}
+
+fn lock(shown: &Mutex<Shown>) -> MutexGuard<'_, Shown> {
+    shown.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+struct Supervisor {
+    config: Config,
+    installation: Installation,
+    node: String,
+    journal: Journal,
+    events: SyncSender<Event>,
+    shown: Arc<Mutex<Shown>>,
+    /// See [`Shown::ordered`].
+    taken: u64,
+    began: Instant,
+    member: Member,
+    cluster: Cluster,
+    directory: Directory,
+    watchdog: Watchdog,
+    postmaster: Option<Postmaster>,
+    sql: Option<Connection>,
+    observer: Observer,
+    replication: Replication,
+    upstream: Option<String>,
+    job: Option<(Job, Arc<AtomicU8>)>,
+    /// The end of the WAL when the server last responded.
+    end: Option<Position>,
+    checked: Checked,
+    settings_error: Option<String>,
+    has_role: bool,
+    upkeep_at: Option<Instant>,
+    checked_at: Option<Instant>,
+    reloaded_at: Instant,
+    /// The last failure of the driver itself, until a step succeeds.
+    error: Option<(String, Instant)>,
+    /// A manual change that was reverted.
+    notice: Option<(String, Instant)>,
+    last: Report,
+    changed_at: Instant,
+    is_stopping: bool,
+}
+
+fn context_of(environment: std::collections::BTreeMap<String, String>) -> Context {
+    Context::new(environment, "start", &METADATA)
+}
+
+fn config_of(context: &Context) -> anyhow::Result<Config> {
+    Config::of(context).map_err(|failure| anyhow!(failure.reason.unwrap_or_default()))
+}
+
+/// Runs until asked to stop. Reads the parameters from standard input.
+pub(super) fn run() -> anyhow::Result<()> {
+    let Order::Configure(environment) = control::receive(std::io::stdin())? else {
+        bail!("the supervisor is started by the action 'start'");
+    };
+    let context = context_of(environment);
+    let config = config_of(&context)?;
+    let node = context.node().context("the node has no name")?.to_owned();
+    let listener = setup::prepare(&context, &config)?;
+    let (events, inbox) = sync_channel(64);
+    let (journal, wake) = (Journal::of(&config.place), events.clone());
+    let shown =
+        Shown { status: Status::Starting, at: Instant::now(), ordered: 0, is_primary: false };
+    let mut supervisor = Supervisor {
+        installation: Installation::find(&config)?,
+        member: Member::new(&node, config.policy.clone()),
+        // A full queue wakes the loop as well.
+        cluster: Cluster::open(&config.place.id, move || _ = wake.try_send(Event::Wake))?,
+        directory: Directory::open(&config.place)?,
+        watchdog: Watchdog::start(&config, journal.clone())?,
+        shown: Arc::new(Mutex::new(shown)),
+        config,
+        node,
+        journal,
+        events,
+        taken: 0,
+        began: Instant::now(),
+        postmaster: None,
+        sql: None,
+        observer: Observer::default(),
+        replication: Replication::default(),
+        upstream: None,
+        job: None,
+        end: None,
+        checked: Checked::default(),
+        settings_error: None,
+        has_role: false,
+        upkeep_at: None,
+        checked_at: None,
+        reloaded_at: Instant::now(),
+        error: None,
+        notice: None,
+        last: Report::default(),
+        changed_at: Instant::now(),
+        is_stopping: false,
+    };
+    let (shown, events, watchdog) =
+        (Arc::clone(&supervisor.shown), supervisor.events.clone(), supervisor.watchdog.clone());
+    std::thread::Builder::new().spawn(move || {
+        control::serve(&listener, |order| answer(order, &shown, &events, &watchdog))
+    })?;
+    supervisor.journal.note("instance starting");
+    supervisor.apply_settings();
+    supervisor.run(&inbox);
+    Ok(())
+}
+
+fn answer(
+    order: Order,
+    shown: &Mutex<Shown>,
+    events: &SyncSender<Event>,
+    watchdog: &Watchdog,
+) -> Status {
+    let mut shown = lock(shown);
+    if matches!(order, Order::Promote | Order::Demote) {
+        (shown.status, shown.ordered) = (Status::Changing, shown.ordered + 1);
+        shown.is_primary |= matches!(order, Order::Promote);
+    }
+    let (status, number, is_primary) = (shown.status.clone(), shown.ordered, shown.is_primary);
+    let is_stuck = shown.at.elapsed() >= LOOP_TIME;
+    drop(shown);
+    if !matches!(order, Order::Status) {
+        // Send from another thread, because the queue may be full and this thread must not block.
+        let events = events.clone();
+        std::thread::spawn(move || events.send(Event::Order(order, number)).is_ok());
+    }
+    let fault = watchdog.fault().or_else(|| is_stuck.then(|| "the supervisor is hung".to_owned()));
+    fault.map_or(status, |reason| Status::Failed { reason, is_primary })
+}
+
+impl Supervisor {
+    fn now(&self) -> Duration {
+        self.began.elapsed()
+    }
+
+    fn run(&mut self, inbox: &Receiver<Event>) {
+        let mut pause = Duration::ZERO;
+        while !(self.is_stopping && self.postmaster.is_none()) {
+            let first = inbox.recv_timeout(pause).ok();
+            first.into_iter().chain(inbox.try_iter().take(64)).for_each(|event| self.handle(event));
+            lock(&self.shown).at = Instant::now();
+            if self.is_stopping {
+                pause = PAUSES[1];
+                self.postmaster
+                    .iter_mut()
+                    .filter(|server| !server.is_stopping())
+                    .for_each(Postmaster::stop);
+                continue;
+            }
+            pause = self.step().unwrap_or_else(|error| {
+                self.failed(&error);
+                PAUSES[1]
+            });
+        }
+        setup::withdraw(&self.config);
+        self.journal.note("instance stopped");
+    }
+
+    fn failed(&mut self, error: &anyhow::Error) {
+        let text = format!("{error:#}");
+        if self.error.as_ref().is_none_or(|(known, _)| *known != text) {
+            self.journal.note(&text);
+        }
+        self.error = Some((text, Instant::now()));
+    }
+
+    fn handle(&mut self, event: Event) {
+        let now = self.now();
+        match event {
+            Event::Wake | Event::Order(Order::Status, _) => return,
+            Event::Order(order @ (Order::Promote | Order::Demote), number) => {
+                let role =
+                    if matches!(order, Order::Promote) { Role::Primary } else { Role::Standby };
+                self.journal.note(&format!("the cluster assigned the role {role:?}"));
+                self.member.set_role(now, role);
+                self.taken = number;
+            }
+            Event::Order(Order::Configure(environment), _) => {
+                match config_of(&context_of(environment)) {
+                    Ok(config) => {
+                        self.member.configure(config.policy.clone());
+                        self.watchdog.configure(&config);
+                        (self.config, self.has_role) = (config, false);
+                        self.apply_settings();
+                    }
+                    Err(error) => self.failed(&error),
+                }
+            }
+            Event::Order(Order::Stop, _) => self.is_stopping = true,
+            Event::Written(result) => {
+                result.iter().for_each(|()| self.journal.note("record written"));
+                if let Err(error) = &result {
+                    self.journal.note(&format!("cannot write the record: {error:#}"));
+                }
+                self.cluster.forget();
+                self.member.write_ended(now, result.is_ok());
+            }
+            Event::JobEnded(result) => {
+                let Some((job, _)) = self.job.take() else { return };
+                let result = result.map_err(|error| format!("{error:#}"));
+                self.journal.note(&format!(
+                    "{job:?} finished: {}",
+                    result.as_ref().map_or_else(|e| e.as_str(), |()| "done")
+                ));
+                if job != Job::Checkpoint {
+                    self.end = self.end.filter(|_| result.is_err());
+                    self.directory.reopen().unwrap_or_else(|error| self.failed(&error));
+                }
+                self.member.job_ended(now, &job, result);
+            }
+            Event::ServerEnded(reason) => {
+                let was_asked = self.postmaster.take().is_some_and(|server| server.is_stopping());
+                self.journal.note(&format!(
+                    "the server exited: {}",
+                    if was_asked { "as requested" } else { &reason }
+                ));
+                (self.sql, self.upstream) = (None, None);
+                self.watchdog.watch(None);
+                self.directory.reopen().unwrap_or_else(|error| self.failed(&error));
+                self.member.server_ended(now, reason);
+            }
+        }
+        self.changed_at = Instant::now();
+    }
+
+    /// Returns the time until the next step.
+    fn step(&mut self) -> anyhow::Result<Duration> {
+        let record = self.cluster.record.clone();
+        let shared = self.cluster.read().inspect_err(|error| self.failed(error)).ok();
+        if record != self.cluster.record {
+            self.changed_at = Instant::now();
+        }
+        if let Some(request) = shared.as_ref().and_then(|_| self.cluster.take_request().ok()?) {
+            self.journal.note(&format!("operator request: {}", request.name()));
+            self.member.request(self.now(), request);
+        }
+        let local = self.observe();
+        let decision = self.member.step(self.now(), &local, shared.as_ref());
+        let Decision { action, mut report, score, health, is_steady } = decision;
+        self.complete(&mut report);
+        if (report.state, &report.problem) != (self.last.state, &self.last.problem) {
+            let problem =
+                report.problem.as_ref().map(|text| format!(": {text}")).unwrap_or_default();
+            self.journal.note(&format!("{}{problem}", report.state.name()));
+            self.changed_at = Instant::now();
+        }
+        self.last = report.clone();
+        let has_acted = action.is_some();
+        let done = action.map_or(Ok(()), |action| self.carry_out(action, shared.as_ref()));
+        // Standbys connect as soon as they learn of a new primary.
+        self.maintenance(&local, shared.as_ref(), report.state)
+            .unwrap_or_else(|error| self.failed(&error));
+        let is_published = shared.as_ref().is_some_and(|shared| {
+            let is_missing = !shared.reports.contains_key(&self.node);
+            self.cluster
+                .publish(&report, score, is_missing)
+                .inspect_err(|error| self.failed(error))
+                .is_ok()
+        });
+        self.show(health, is_published);
+        done?;
+        let is_calm = self.changed_at.elapsed() >= BUSY_TIME;
+        Ok(if has_acted {
+            PAUSES[0] / 10
+        } else {
+            PAUSES[usize::from(is_steady) + usize::from(is_calm)]
+        })
+    }
+
+    fn show(&self, health: Health, is_published: bool) {
+        let mut shown = lock(&self.shown);
+        // An election must not begin without the report of an instance that counts as started.
+        let is_unknown = shown.status == Status::Starting && !is_published;
+        if shown.ordered != self.taken || (is_unknown && self.error.is_none()) {
+            return;
+        }
+        shown.is_primary &= health != Health::Is(Role::Standby);
+        shown.status = match health {
+            _ if is_unknown => {
+                let reason = self.error.clone().map(|(text, _)| text).unwrap_or_default();
+                Status::Failed { reason, is_primary: false }
+            }
+            Health::Is(Role::Standby) => Status::Standby,
+            Health::Is(Role::Primary) => Status::Primary,
+            Health::Changing => Status::Changing,
+            Health::Failed(reason) => Status::Failed { reason, is_primary: true },
+        };
+    }
+
+    fn observe(&mut self) -> Local {
+        let job = self.job.as_ref().map(|(job, _)| job.clone());
+        let data = match &job {
+            Some(Job::Initialize | Job::Repair(..)) => Data::Unusable,
+            // Data that cannot be read must not be replaced.
+            _ => self.directory.observe(&self.installation).unwrap_or_else(|error| {
+                self.failed(&error);
+                Data::Foreign
+            }),
+        };
+        // The server may be stopped because of this before it is ever seen as a primary.
+        if matches!(&data, Data::Present(files) if files.is_tainted) {
+            self.notice(PROMOTED_BY_HAND);
+        }
+        let server = match &self.postmaster {
+            None => Server::Down,
+            Some(postmaster) if postmaster.is_stopping() => Server::Stopping(postmaster.role),
+            Some(Postmaster { role, .. }) => {
+                let starting = Server::Starting(*role);
+                self.ask_server().unwrap_or(starting)
+            }
+        };
+        self.end = server.log().map(|log| log.position).or(self.end);
+        let free = space(&self.config.place.data.join("pg_wal")).map_or(u64::MAX, |(free, _)| free);
+        let (upstream, stored) = (self.upstream.clone(), self.directory.stored());
+        Local { data, server, upstream, job, stored, has_room: free >= ROOM_MIN }
+    }
+
+    fn ask_server(&mut self) -> Option<Server> {
+        // Keep the connection open, in case clients use up all connection slots.
+        let sql = self.sql.take().filter(|sql| !sql.is_closed());
+        let sql = sql.or_else(|| {
+            self.is_ready().then(|| Connection::open(&self.config, QUERY_TIME).ok())?
+        })?;
+        let known = Known {
+            installation: &self.installation,
+            data: &self.config.place.data,
+            segment_bytes: self.directory.control().segment_bytes(),
+            quorum: &self.replication.quorum,
+            has_upstream: self.upstream.is_some(),
+            nodes: &self.cluster.nodes,
+        };
+        let server = self.observer.observe(&sql, &known).ok();
+        self.sql = Some(sql);
+        let role = server.as_ref()?.role()?;
+        self.postmaster.iter_mut().for_each(|postmaster| postmaster.role = role);
+        if role == Role::Primary && !self.replication.is_primary {
+            self.notice(PROMOTED_BY_HAND);
+        }
+        let consistent =
+            self.directory.update(|marker| (marker.is_copied, marker.is_rewound) = (false, false));
+        consistent.unwrap_or_else(|error| self.failed(&error));
+        server
+    }
+
+    /// A refused connection would cost a process and a line in the server's log.
+    fn is_ready(&self) -> bool {
+        super::processes::lock_line::<String>(&self.config.place.data, 7)
+            .is_some_and(|status| status == "ready")
+    }
+
+    fn notice(&mut self, text: &str) {
+        if self.notice.as_ref().is_none_or(|(last, at)| last != text || at.elapsed() >= CHECK_EVERY)
+        {
+            self.journal.note(text);
+        }
+        self.notice = Some((text.to_owned(), Instant::now()));
+    }
+
+    /// Adds the driver's facts and problems.
+    fn complete(&self, report: &mut Report) {
+        let postmaster = self.postmaster.as_ref();
+        let mut pending_restart =
+            postmaster.map(|server| server.raised.clone()).unwrap_or_default();
+        pending_restart.extend(self.checked.pending_restart.iter().cloned());
+        pending_restart.sort();
+        pending_restart.dedup();
+        let progress = self.job.as_ref().filter(|_| report.state == State::Copying);
+        // Tools treat the settings as applied, so the server must have had time to process them.
+        let is_checked = postmaster.is_none()
+            || self.checked_at.is_some_and(|at| at >= self.reloaded_at + PAUSES[1]);
+        report.details = Details {
+            host: self.config.address.clone().unwrap_or_else(|| self.cluster.address.clone()),
+            port: self.config.port,
+            progress: progress.map(|(_, percent)| percent.load(Ordering::Relaxed)),
+            settings: if is_checked {
+                self.config.settings.clone()
+            } else {
+                self.last.details.settings.clone()
+            },
+            settings_error: self.settings_error.clone(),
+            pending_restart,
+            started_ms: postmaster.map_or(0, |server| server.started_ms),
+        };
+        let recent = |entry: &Option<(String, Instant)>, time: Duration| {
+            entry.clone().filter(|(_, at)| at.elapsed() < time).map(|(text, _)| text)
+        };
+        let error = recent(&self.error, 2 * UPKEEP_EVERY).filter(|_| report.problem.is_some());
+        let invalid = self
+            .settings_error
+            .as_ref()
+            .map(|error| format!("its settings are not applied: {error}"));
+        let low = space(&self.config.place.data.join("pg_wal"))
+            .filter(|(free, total)| *free < (total / 10).clamp(ROOM_MIN, ROOM_LOW));
+        let low = low.map(|_| {
+            "its disk is nearly full: free some space, or the server will stop".to_owned()
+        });
+        let problems = [
+            low,
+            report.problem.take(),
+            error,
+            invalid,
+            self.checked.problem.clone(),
+            recent(&self.notice, NOTICE_TIME),
+        ];
+        let problems: Vec<String> = problems.into_iter().flatten().collect();
+        report.problem = Some(problems.join("; ")).filter(|text| !text.is_empty());
+    }
+
+    fn maintenance(
+        &mut self,
+        local: &Local,
+        shared: Option<&Shared>,
+        state: State,
+    ) -> anyhow::Result<()> {
+        let is_running = local.server.log().is_some()
+            && self.postmaster.as_ref().is_some_and(|p| !p.is_stopping());
+        let needs_role = state == State::Primary && !self.has_role;
+        let is_recent = self.reloaded_at.elapsed() < UPKEEP_EVERY;
+        let every = if is_recent { PAUSES[1] } else { UPKEEP_EVERY };
+        if !is_running || (!needs_role && self.upkeep_at.is_some_and(|at| at.elapsed() < every)) {
+            return Ok(());
+        }
+        self.upkeep_at = Some(Instant::now());
+        let removed = settings::clean_auto_file(&self.config.place.data)?;
+        if !removed.is_empty() {
+            self.notice(&format!(
+                "{} was set with ALTER SYSTEM, which has been undone",
+                removed.join(", ")
+            ));
+        }
+        self.write_settings(!removed.is_empty())?;
+        let Some(sql) = &self.sql else { return Ok(()) };
+        if needs_role {
+            maintenance::ensure_role(sql, &self.config)
+                .context("cannot create the role for replication")?;
+            self.has_role = true;
+        }
+        if self
+            .checked_at
+            .is_none_or(|at| at < self.reloaded_at + UPKEEP_EVERY || at.elapsed() >= CHECK_EVERY)
+        {
+            self.checked = maintenance::check_settings(sql, &self.config)?;
+            (self.checked_at, self.replication.is_logical) =
+                (Some(Instant::now()), self.checked.is_logical);
+            jobs::expire_diverged(&self.config);
+        }
+        let Some(Shared { reports, .. }) = shared else { return Ok(()) };
+        maintenance::maintain_slots(sql, &self.node, &self.cluster.nodes, reports, local.has_room)
+            .context("cannot update the replication slots")
+    }
+}

@@ -1,0 +1,149 @@
+//! Executes the member's actions.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use anyhow::Context;
+use database_replication::{Action, Job, Quorum, Report, Role, Shared};
+
+use super::{Event, Supervisor, setup};
+use crate::jobs::Work;
+use crate::maintenance::Checked;
+use crate::observe::{Observer, QUERY_TIME};
+use crate::server::Postmaster;
+use crate::{cluster, settings};
+
+impl Supervisor {
+    pub(super) fn carry_out(
+        &mut self,
+        action: Action,
+        shared: Option<&Shared>,
+    ) -> anyhow::Result<()> {
+        self.changed_at = Instant::now();
+        let report = |node: &str| {
+            shared.and_then(|shared| shared.reports.get(node)).cloned().unwrap_or_default()
+        };
+        match action {
+            Action::Write(record) => {
+                self.journal.note(&format!("writing the record: {record}"));
+                let (id, events) = (self.config.place.id.clone(), self.events.clone());
+                let old = self.cluster.record.as_ref().map(|(_, text)| text.clone());
+                std::thread::spawn(move || {
+                    events.send(Event::Written(cluster::swap(&id, old.as_deref(), &record))).is_ok()
+                });
+            }
+            Action::Store(record) => {
+                self.directory.update(|marker| marker.record = Some(record.to_string()))?
+            }
+            Action::Start(role) => {
+                self.journal.note(&format!("starting the server as {role:?}"));
+                if let Err(error) = self.start_server(role) {
+                    self.handle(Event::ServerEnded(format!("{error:#}")));
+                }
+            }
+            Action::Stop => {
+                self.journal.note("stopping the server");
+                self.postmaster.iter_mut().for_each(Postmaster::stop);
+            }
+            Action::Follow(node) => {
+                self.journal.note(&format!("following {}", node.as_deref().unwrap_or("no node")));
+                let slot = settings::slot(&self.node);
+                let conninfo =
+                    |node: &String| settings::conninfo(&self.config, &report(node).details, &slot);
+                self.replication.upstream =
+                    node.as_ref().map(|node| (conninfo(node), slot.clone()));
+                self.write_settings(false)?;
+                self.upstream = node;
+            }
+            Action::Promote(timeline) => {
+                self.journal.note(&format!("promoting the server onto timeline {timeline}"));
+                // The member fails the promotion when the server exits.
+                self.promote(timeline)
+                    .inspect_err(|_| self.postmaster.iter().for_each(Postmaster::kill))?;
+            }
+            Action::Enforce(quorum) => {
+                if quorum != self.replication.quorum {
+                    self.journal.note(&format!(
+                        "synchronous_standby_names = '{}'",
+                        settings::standby_names(&quorum)
+                    ));
+                }
+                self.replication.quorum = quorum;
+                self.write_settings(false)?;
+            }
+            Action::Begin(job) => {
+                self.journal.note(&format!("{job:?} begins"));
+                let source = match &job {
+                    Job::Repair(_, node) => report(node),
+                    _ => Report::default(),
+                };
+                self.begin(job, source);
+            }
+        }
+        Ok(())
+    }
+
+    fn start_server(&mut self, role: Role) -> anyhow::Result<()> {
+        if role == Role::Standby {
+            self.replication =
+                settings::Replication { quorum: Quorum::closed(), ..Default::default() };
+        }
+        settings::clean_auto_file(&self.config.place.data)?;
+        setup::integrate(&self.config, self.installation.version, &self.journal);
+        self.write_settings(false)?;
+        let events = self.events.clone();
+        let ended = move |reason| _ = events.send(Event::ServerEnded(reason));
+        let postmaster =
+            Postmaster::start(&self.config, &self.installation, &mut self.directory, role, ended)?;
+        self.watchdog.watch(Some(postmaster.pid));
+        (self.postmaster, self.observer, self.checked) =
+            (Some(postmaster), Observer::default(), Checked::default());
+        (self.upkeep_at, self.checked_at) = (None, None);
+        Ok(())
+    }
+
+    fn promote(&mut self, timeline: u32) -> anyhow::Result<()> {
+        self.directory.update(|marker| (marker.is_primary, marker.is_tainted) = (true, false))?;
+        self.directory.wal()?.skip_to(self.end.unwrap_or_default().timeline, timeline)?;
+        self.replication.is_primary = true;
+        let sql = self.sql.as_ref().context("the server is not responding")?;
+        sql.query("select pg_promote(false)", QUERY_TIME).context("cannot promote the server")?;
+        Ok(())
+    }
+
+    fn begin(&mut self, job: Job, source: Report) {
+        let work = Work {
+            config: self.config.clone(),
+            installation: self.installation.clone(),
+            journal: self.journal.clone(),
+            node: self.node.clone(),
+            source,
+            end: self.end,
+            progress: Arc::default(),
+        };
+        self.job = Some((job.clone(), Arc::clone(&work.progress)));
+        // A repair needs the password file.
+        let (written, events) = (self.write_settings(false), self.events.clone());
+        std::thread::spawn(move || {
+            events.send(Event::JobEnded(written.and_then(|()| work.run(&job)))).is_ok()
+        });
+    }
+
+    /// Applies the `settings` parameter.
+    pub(super) fn apply_settings(&mut self) {
+        let written = settings::write_own(&self.config, &self.installation);
+        self.settings_error = written.err().map(|error| format!("{error:#}"));
+        self.write_settings(true).unwrap_or_else(|error| self.failed(&error));
+        self.reloaded_at = Instant::now();
+    }
+
+    /// Reloads the server if a file changed or `must_reload` is set.
+    pub(super) fn write_settings(&mut self, must_reload: bool) -> anyhow::Result<()> {
+        if settings::write(&self.config, self.installation.version, &self.replication)?
+            || must_reload
+        {
+            self.postmaster.iter().for_each(Postmaster::reload);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,99 @@
+//! Prepares the host for an instance.
+
+use std::fs::{self, DirBuilder};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt, lchown};
+use std::os::unix::net::UnixListener;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use nix::sys::stat::{Mode, umask};
+
+use crate::config::Config;
+use crate::journal::Journal;
+use crate::{control, processes};
+use resource_agents_agents::ocf::Context;
+
+/// Prefix of the line that the agent maintains in `~/.postgresqlrc`.
+const RC_COMMENT: &str =
+    "# Written by Systole, so that psql finds its database. Remove this line to keep changes.\n";
+
+/// Performs the privileged setup and switches to the server's user. Returns the control socket, which only
+/// root can use.
+pub(super) fn prepare(context: &Context, config: &Config) -> anyhow::Result<UnixListener> {
+    let (place, socket) = (&config.place, control::path(context));
+    // Child programs inherit the umask.
+    umask(Mode::from_bits_truncate(0o077));
+    // A process started as /proc/self/exe would otherwise have a meaningless name.
+    nix::sys::prctl::set_name(c"systole")?;
+    let _ = fs::remove_file(&socket);
+    let listener = UnixListener::bind(&socket)
+        .with_context(|| format!("cannot create {}", socket.display()))?;
+    for (directory, mode) in [(&config.socket_dir, 0o2775), (&place.user.dir, 0o700)] {
+        create_for_user(config, directory, mode)?;
+    }
+    // Root must not follow symlinks in the user's directories.
+    if !place.data.starts_with(&place.user.dir) {
+        create_for_user(config, &place.data, 0o700)?;
+    }
+    processes::become_user(&place.user)?;
+    let logs = place.home.join("log");
+    fs::create_dir_all(&logs).with_context(|| format!("cannot create {}", logs.display()))?;
+    Ok(listener)
+}
+
+fn create_for_user(config: &Config, directory: &Path, mode: u32) -> anyhow::Result<()> {
+    let user = &config.place.user;
+    let create = || -> std::io::Result<()> {
+        let missing: Vec<&Path> = directory.ancestors().take_while(|path| !path.exists()).collect();
+        for path in missing.into_iter().rev() {
+            DirBuilder::new().mode(0o700).create(path)?;
+            fs::set_permissions(
+                path,
+                fs::Permissions::from_mode(if path == directory { mode } else { 0o755 }),
+            )?;
+            if path == directory {
+                lchown(path, Some(user.uid.as_raw()), Some(user.gid.as_raw()))?;
+            }
+        }
+        Ok(())
+    };
+    create().with_context(|| format!("cannot create {}", directory.display()))
+}
+
+/// The path of `.postgresqlrc`, and the header that marks it as this database's.
+fn rc_file(config: &Config) -> (PathBuf, String) {
+    (config.place.user.dir.join(".postgresqlrc"), format!("{RC_COMMENT}# {}\n", config.place.id))
+}
+
+/// Lets `psql` find Debian's own instance again.
+pub(super) fn withdraw(config: &Config) {
+    let (rc, header) = rc_file(config);
+    if fs::read_to_string(&rc).is_ok_and(|text| text.starts_with(&header)) {
+        let _ = fs::remove_file(rc);
+    }
+}
+
+/// Makes Debian's tools cooperate: `psql` finds this server, and an adopted instance is not started at boot.
+pub(super) fn integrate(config: &Config, version: u32, journal: &Journal) {
+    let (rc, header) = rc_file(config);
+    // The wrapper only uses the version to choose the client.
+    let installed = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
+    let installed = installed.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
+    let client = installed.max_by_key(|found| (*found == version, *found));
+    let is_ours = fs::read_to_string(&rc).map_or(!rc.exists(), |text| text.starts_with(&header));
+    let mut results = Vec::new();
+    if let Some(client) = client.filter(|_| is_ours) {
+        results.push(fs::write(
+            &rc,
+            format!("{header}{client} {}:{} *\n", config.socket_dir.display(), config.port),
+        ));
+    }
+    let start = config.base_file().with_file_name("start.conf");
+    if fs::read_to_string(&start).is_ok_and(|text| text.lines().any(|line| line.trim() == "auto")) {
+        journal.note(&format!("setting {} to 'manual'", start.display()));
+        results.push(fs::write(&start, "# Systole starts this instance.\nmanual\n"));
+    }
+    for error in results.into_iter().filter_map(Result::err) {
+        journal.note(&format!("cannot configure Debian's tools: {error}"));
+    }
+}
