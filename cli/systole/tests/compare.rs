@@ -2,8 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
-#[path = "support/schema.rs"]
-mod schema;
+use crate::support::schema;
 
 use std::fs::{self, File, Permissions};
 use std::io::{BufRead, BufReader};

@@ -1,9 +1,7 @@
 //! Executing a plan leaves nothing to do. Checked on random clusters with `crm_simulate`.
 
-#[path = "../../../crm/scheduler/tests/support/random.rs"]
-mod random;
-#[path = "../../../crm/scheduler/tests/support/small.rs"]
-mod small;
+use crate::support::random;
+use crate::support::small;
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::symlink;

@@ -1,7 +1,6 @@
 //! Disruption checks on small clusters.
 
-#[path = "support/small.rs"]
-mod small;
+use crate::support::small;
 
 use std::sync::Arc;
 

@@ -4,8 +4,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "golden files")]
 
-#[path = "support/small.rs"]
-mod small;
+use crate::support::small;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

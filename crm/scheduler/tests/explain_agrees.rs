@@ -4,10 +4,8 @@
 
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test that reads files")]
 
-#[path = "support/random.rs"]
-mod random;
-#[path = "support/small.rs"]
-mod small;
+use crate::support::random;
+use crate::support::small;
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -2,8 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
-#[path = "support/small.rs"]
-mod small;
+use crate::support::small;
 
 use cib_model::Time;
 use cib_xml::Doc;

@@ -1,9 +1,7 @@
 //! Properties of every plan, tested on random clusters.
 
-#[path = "support/random.rs"]
-mod random;
-#[path = "support/small.rs"]
-mod small;
+use crate::support::random;
+use crate::support::small;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -16,10 +16,8 @@
 
 #![allow(clippy::disallowed_methods, reason = "golden files")]
 
-#[path = "support/plan.rs"]
-mod plan;
-#[path = "support/small.rs"]
-mod small;
+use crate::support::plan;
+use crate::support::small;
 
 use std::path::{Path, PathBuf};
 

@@ -1,7 +1,6 @@
 //! Problems that a cluster cannot repair automatically.
 
-#[path = "support/small.rs"]
-mod small;
+use crate::support::small;
 
 use cib_model::{Time, UnresolvedProblem};
 use crm_scheduler::overview::unresolved_problems;

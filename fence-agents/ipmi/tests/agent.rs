@@ -2,7 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a failing test panics")]
 
-mod common;
+use crate::common;
 
 use common::{Switch, agent, bmc, lines};
 use fence_agents_ipmi::{BmcFault, CipherSuite};

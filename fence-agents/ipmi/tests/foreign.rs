@@ -3,7 +3,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a failing test panics")]
 
-mod common;
+use crate::common;
 
 use std::net::UdpSocket;
 use std::path::{Path, PathBuf};

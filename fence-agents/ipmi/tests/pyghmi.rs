@@ -3,7 +3,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a failing test panics")]
 
-mod common;
+use crate::common;
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};

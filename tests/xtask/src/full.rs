@@ -250,7 +250,7 @@ fn fresh_seeds() -> anyhow::Result<()> {
     run(database.args(["--seeds", "2000", "--from", &seed.to_string()]))?;
     let ring_seeds = format!("{seed}-{}", seed + 60);
     println!("Property tests with PROPTEST_RNG_SEED={seed} SEEDS={ring_seeds}");
-    let filter = "package(membership-totem) | binary(=random) | binary(=plans)";
+    let filter = "package(membership-totem) | test(/^(random|plans)::/)";
     let mut properties = nextest::unit_tests(filter, Ignored::Skip);
     run(properties.env("PROPTEST_RNG_SEED", seed.to_string()).env("SEEDS", ring_seeds))?;
     simulated

@@ -43,7 +43,7 @@ const SMOKE: [&str; 10] = [
 
 /// The ignored unit tests that read the conformance suites.
 const NEEDS_SUITES: &str =
-    "(package(admin-ops) & binary(=text)) | (package(crm-scheduler) & binary(=replanning))";
+    "(package(admin-ops) & binary(=text)) | (package(crm-scheduler) & test(/^replanning::/))";
 
 /// The policy for steps that cannot run on this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -334,3 +334,24 @@ fn only_listed_crates_may_use_unsafe_code() {
         }
     }
 }
+
+/// With `autotests = false`, Cargo ignores a file that `tests/main.rs` does not name.
+#[test]
+fn each_crate_has_one_integration_program_with_all_test_files() {
+    for package in packages() {
+        let name = package["name"].as_str().expect("a name");
+        let targets = package["targets"].as_array().expect("a list");
+        let programs = targets.iter().filter(|target| target["kind"][0] == "test").count();
+        assert!(programs <= 1, "{name}: make the test files modules of tests/main.rs");
+
+        let tests = directory(name).join("tests");
+        let Ok(main) = std::fs::read_to_string(tests.join("main.rs")) else { continue };
+        for entry in std::fs::read_dir(tests).expect("it can be listed") {
+            let file = entry.expect("it can be listed").file_name();
+            if let Some(module) = file.to_string_lossy().strip_suffix(".rs") {
+                let is_listed = module == "main" || main.contains(&format!("mod {module};"));
+                assert!(is_listed, "{name}: add 'mod {module};' to tests/main.rs");
+            }
+        }
+    }
+}

@@ -1,6 +1,6 @@
 //! Scripts and files for crmsh.
 
-use crate::random::Random;
+use crate::importers::random::Random;
 
 const NAMES: [(&str, &str); 7] = [
     (

@@ -1,7 +1,7 @@
 //! Generates pcs scripts. The name pool is small, so commands repeat, collide and refer to existing objects.
 //! Some are invalid, and must be skipped exactly when pcs rejects them.
 
-use crate::random::Random;
+use crate::importers::random::Random;
 
 const NAMES: [(&str, &str); 9] = [
     (

@@ -15,8 +15,8 @@ use cib_xml::{Doc, Node};
 use crm_executor::Operation;
 use crm_graph::{Action, ActionKind, Synapse, Transition};
 
-use crate::cib::Active;
-use crate::cluster::Run;
+use crate::replanning::cib::Active;
+use crate::replanning::cluster::Run;
 
 /// An operation or fencing action, independent of the plan that contains it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

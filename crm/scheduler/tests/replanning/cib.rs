@@ -9,7 +9,7 @@ use cib_store::{Context, Operation, Requester};
 use cib_xml::{Doc, Node};
 use crm_scheduler::overview::{NodeSort, Overview, overview};
 
-use crate::small::NOW;
+use crate::support::small::NOW;
 
 /// The resources that are actually running: resource and node, and whether promoted.
 pub(crate) type Active = BTreeMap<(String, String), bool>;

@@ -16,9 +16,9 @@ use crm_scheduler::overview::{NodeSort, NodeView};
 use crm_scheduler::{PlanFlags, schedule_model};
 use membership_base::{Incarnation, Instant, NodeId, Rng, View};
 
-use crate::checks::{Checker, Step};
-use crate::cib::{self, Active};
-use crate::small::NOW;
+use crate::replanning::checks::{Checker, Step};
+use crate::replanning::cib::{self, Active};
+use crate::support::small::NOW;
 
 const DC: NodeId = NodeId(1);
 

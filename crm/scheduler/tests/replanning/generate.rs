@@ -8,9 +8,9 @@ use cib_store::{Operation, Target};
 use cib_xml::{Doc, Style};
 use membership_base::Rng;
 
-use crate::cib::{self, Active};
-use crate::cluster::Run;
-use crate::small;
+use crate::replanning::cib::{self, Active};
+use crate::replanning::cluster::Run;
+use crate::support::small;
 
 /// The number of events after the first start.
 const EVENTS: usize = 5;

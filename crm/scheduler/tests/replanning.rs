@@ -18,8 +18,7 @@ mod checks;
 mod cib;
 mod cluster;
 mod generate;
-#[path = "../support/small.rs"]
-mod small;
+use crate::support::small;
 
 use std::path::{Path, PathBuf};
 

@@ -1,0 +1,5 @@
+//! The integration tests of this crate. They are one program, because each program takes time to link.
+
+mod additions;
+mod upgrade;
+mod validate;

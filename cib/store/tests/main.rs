@@ -1,0 +1,7 @@
+//! The integration tests of this crate. They are one program, because each program takes time to link.
+
+mod generations;
+mod journal;
+mod parts;
+mod replicas;
+mod silence;

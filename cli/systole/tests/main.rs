@@ -1,0 +1,15 @@
+//! The integration tests of this crate. They are one program, because each program takes time to link.
+
+mod alone;
+mod compare;
+mod doctor;
+mod importers;
+mod json;
+mod manual;
+mod pacemaker_agents;
+mod plans;
+mod readers;
+mod stored;
+mod support;
+mod surface;
+mod tools;

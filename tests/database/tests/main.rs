@@ -1,0 +1,4 @@
+//! The integration tests of this crate. They are one program, because each program takes time to link.
+
+mod random;
+mod scenarios;

@@ -1,0 +1,14 @@
+//! The integration tests of this crate. They are one program, because each program takes time to link.
+
+mod clones;
+mod ending;
+mod lanes;
+mod oracle;
+mod outages;
+mod readiness;
+mod recovery;
+mod releases;
+mod scenarios;
+mod storm;
+mod updates;
+mod votes;
