@@ -7,8 +7,8 @@ use anyhow::Context;
 use crate::nextest;
 use crate::{RELEASE, built, cargo, in_repository, output, quiet, run, target};
 
-/// The commit of release 0.1.0.
-pub(crate) const LAST_RELEASE: &str = "a314db98";
+/// The commit of the last release.
+pub(crate) const LAST_RELEASE: &str = "d7a4b6bc";
 /// The upgrade test in `tests/lab`.
 pub(crate) const TEST: &str = "releases::a_cluster_of_an_earlier_version_is_upgraded_node_by_node";
 
