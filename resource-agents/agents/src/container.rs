@@ -254,6 +254,23 @@ fn is_not_found(message: &str, name: &str) -> bool {
         && message.split(|c| !is_in_name(c)).any(|word| word.eq_ignore_ascii_case(name))
 }
 
+/// If no container has a name such as `db`, the runtimes answer for any container whose ID begins with it.
+fn could_be_id(name: &str) -> bool {
+    name.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// Whether an error means that several IDs begin with `name`. An exact name has precedence, so there is none.
+fn is_ambiguous(message: &str, name: &str) -> bool {
+    const WORDINGS: [&str; 2] = ["more than one result for", "multiple ids found"];
+    let message = message.to_ascii_lowercase();
+    could_be_id(name) && WORDINGS.iter().any(|wording| message.contains(wording))
+}
+
+/// Whether the runtime, asked for `name`, has answered for another container. Docker's names begin with `/`.
+fn is_another(name: &str, found_id: &str, found_name: &str) -> bool {
+    found_id.starts_with(name) && found_name.trim_start_matches('/') != name
+}
+
 /// How long before its timeout a start stops waiting for the health checks.
 const REPORT_TIME: Duration = Duration::from_secs(3);
 /// Timeout for a killed container to exit.

@@ -63,10 +63,10 @@ impl StateFile {
         temporary.push(format!(".{}", std::process::id()));
         let temporary = PathBuf::from(temporary);
         let write = || -> std::io::Result<()> {
-            let mut file = fs::File::create(&temporary)?;
+            let mut file = common_fs::volatile::create(&temporary)?;
             file.write_all(state.as_bytes())?;
             file.write_all(b"\n")?;
-            fs::rename(&temporary, &self.path)
+            common_fs::volatile::rename(&temporary, &self.path)
         };
         write().map_err(|error| {
             let _ = fs::remove_file(&temporary);

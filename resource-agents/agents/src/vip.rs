@@ -215,6 +215,7 @@ fn start(context: &Context, config: &Config) -> Result<(), Failure> {
     refuse_if_own(own::reason(context, &config.wanted, &mut network))?;
     if let Some((link, address)) = network.holders(&config.wanted).into_iter().next() {
         refuse_if_unusable(&link, &address)?;
+        make_addresses_independent(&mut network.netlink, &link, ip);
         Record::of(context, ip).create();
         announce(config, &link);
         return Ok(());
@@ -227,6 +228,7 @@ fn start(context: &Context, config: &Config) -> Result<(), Failure> {
         refuse_if_owned(config, &place.link)?;
     }
     let new = new_address(config, &place)?;
+    make_addresses_independent(&mut network.netlink, &place.link, ip);
     Record::of(context, ip).create();
     match network.netlink.add_address(&new) {
         Ok(()) => {}
@@ -366,54 +368,41 @@ fn stop(context: &Context, wanted: &AddressSpec) -> Result<(), Failure> {
         return Ok(());
     }
     for (link, address) in holders {
+        make_addresses_independent(&mut network.netlink, &link, address.ip);
         let removed = network.netlink.delete_address(link.index, address.ip, address.prefix_len);
         match removed {
             Ok(()) => eprintln!("{} is no longer on {}", address.ip, link.name),
             Err(error) if matches!(error.errno(), Some(libc::EADDRNOTAVAIL | libc::ENODEV)) => {}
             Err(error) => return Err(Failure::generic(error)),
         }
-        // This address is gone either way, and a failed stop would get the node fenced.
-        if let Err(failure) = restore_siblings(&mut network.netlink, &network.addresses, &address) {
-            let reason = failure.reason.unwrap_or_default();
-            eprintln!("other addresses of {} may have been lost: {reason}", link.name);
-        }
     }
     let network = Network::read()?;
     if let Some((link, _)) = network.holders(wanted).first() {
         return Err(Failure::generic(format!("{} is still on {}", wanted.ip, link.name)));
     }
-    Record::of(context, wanted.ip).remove();
+
+    // Another resource may have the same address on another interface, and shares the record.
+    if !network.addresses.iter().any(|address| address.ip == wanted.ip) {
+        Record::of(context, wanted.ip).remove();
+    }
     Ok(())
 }
 
-/// Restores secondary addresses that the kernel removed along with their primary, as it does if
-/// `promote_secondaries` is off.
-fn restore_siblings(
-    netlink: &mut Netlink,
-    before: &[Address],
-    removed: &Address,
-) -> Result<(), Failure> {
-    if removed.ip.is_ipv6() || removed.secondary {
-        return Ok(());
+/// Without `promote_secondaries`, removing the first IPv4 address of a subnet removes all the others.
+///
+/// Adding them back would race with their own stops, and resetting the option would race with any other
+/// removal. So it stays on, which also protects this address from the stops of other agents.
+fn make_addresses_independent(netlink: &mut Netlink, link: &Link, ip: IpAddr) {
+    let option = format!("/proc/sys/net/ipv4/conf/{}/promote_secondaries", link.name);
+    if ip.is_ipv6() || std::fs::read_to_string(option).is_ok_and(|value| value.trim() == "1") {
+        return;
     }
-    let now = netlink.addresses().map_err(Failure::generic)?;
-    let lost = before.iter().filter(|old| {
-        old.link == removed.link
-            && old.ip != removed.ip
-            && old.secondary
-            && !now.iter().any(|address| address.link == old.link && address.ip == old.ip)
-    });
-    for old in lost {
-        let mut new = NewAddress::new(old.link, old.ip, old.prefix_len);
-        new.label.clone_from(&old.label);
-        new.broadcast = old.broadcast;
-        match netlink.add_address(&new) {
-            Ok(()) => {}
-            Err(error) if error.errno() == Some(libc::EEXIST) => {}
-            Err(error) => return Err(Failure::generic(error)),
-        }
+
+    // A failed stop would get the node fenced, whereas monitors recover a lost address.
+    match netlink.promote_secondaries(link.index) {
+        Ok(()) => eprintln!("promote_secondaries is now on for {}", link.name),
+        Err(error) => eprintln!("removing an address of {} may remove others: {error}", link.name),
     }
-    Ok(())
 }
 
 fn monitor(context: &Context, wanted: &AddressSpec) -> Result<(), Failure> {

@@ -2,7 +2,7 @@
 
 use std::os::fd::AsRawFd;
 
-use netlink_packet_core::{NLM_F_CREATE, NLM_F_EXCL};
+use netlink_packet_core::{DefaultNla, Emitable, NLM_F_CREATE, NLM_F_EXCL};
 use netlink_packet_route::RouteNetlinkMessage;
 use netlink_packet_route::link::{
     InfoBridge, InfoData, InfoKind, InfoVeth, LinkAttribute, LinkFlags, LinkInfo, LinkLayerType,
@@ -148,6 +148,26 @@ impl Netlink {
     pub fn set_master(&mut self, index: u32, master: Option<u32>) -> Result<(), Error> {
         self.set_link(index, "change the bridge of an interface", |message| {
             message.attributes.push(LinkAttribute::Controller(master.unwrap_or(0)));
+        })
+    }
+
+    /// Turns on `promote_secondaries`. Unlike the sysctl, this works where `/proc/sys` is read-only.
+    pub fn promote_secondaries(&mut self, index: u32) -> Result<(), Error> {
+        const IFLA_AF_SPEC: u16 = 26;
+        const AF_INET: u16 = 2;
+        const IFLA_INET_CONF: u16 = 1;
+        const IPV4_DEVCONF_PROMOTE_SECONDARIES: u16 = 20;
+
+        let mut nested =
+            DefaultNla::new(IPV4_DEVCONF_PROMOTE_SECONDARIES, 1u32.to_ne_bytes().to_vec());
+        for kind in [IFLA_INET_CONF, AF_INET, IFLA_AF_SPEC] {
+            let mut payload = vec![0; nested.buffer_len()];
+            nested.emit(&mut payload);
+            nested = DefaultNla::new(kind, payload);
+        }
+
+        self.set_link(index, "turn on promote_secondaries", |message| {
+            message.attributes.push(LinkAttribute::Other(nested));
         })
     }
 

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use super::{Runtime, State, is_not_found};
+use super::{Runtime, State, is_ambiguous, is_another, is_not_found};
 use crate::ocf::Failure;
 
 /// Longer responses are truncated.
@@ -94,6 +94,11 @@ impl Runtime for Socket {
         if answer.status == 404 && is_not_found(message, name) {
             return Ok(State::Absent);
         }
+        let text = |field: &str| json[field].as_str().unwrap_or_default();
+        if is_ambiguous(message, name) || is_another(name, text("Id"), text("Name")) {
+            return Ok(State::Absent);
+        }
+
         let state = &json["State"];
         let (200, Some(running)) = (answer.status, state["Running"].as_bool()) else {
             let reason = format!(

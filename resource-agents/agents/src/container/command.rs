@@ -9,7 +9,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::health::Verdict;
-use super::{Config, Runtime, State, is_not_found};
+use super::{Config, Runtime, State, could_be_id, is_ambiguous, is_another, is_not_found};
 use crate::ocf::{ExitCode, Failure};
 
 /// The runtime's command, known to exist.
@@ -163,10 +163,12 @@ impl Runtime for Command {
     fn state(&self, name: &str) -> Result<State, Failure> {
         const FORMAT: &str =
             "{{.State.Running}} {{.State.Status}} {{.State.ExitCode}} {{.State.Pid}}";
-        let output = self.call(&["container", "inspect", "--format", FORMAT, name])?;
+        let identity = if could_be_id(name) { " {{.Id}} {{.Name}}" } else { "" };
+        let format = format!("{FORMAT}{identity}");
+        let output = self.call(&["container", "inspect", "--format", &format, name])?;
         if !output.status.success() {
             let error = error_line(&output);
-            if is_not_found(&error, name) {
+            if is_not_found(&error, name) || is_ambiguous(&error, name) {
                 return Ok(State::Absent);
             }
             let reason = format!("{} inspect failed: {error}", self.name());
@@ -174,8 +176,11 @@ impl Runtime for Command {
         }
         let text = String::from_utf8_lossy(&output.stdout);
         match text.split_whitespace().collect::<Vec<_>>()[..] {
-            ["true", _, _, pid] => Ok(State::Running { pid: pid.parse().ok() }),
-            ["false", status, code, _] => Ok(State::not_running(status, code.parse().unwrap_or(0))),
+            [_, _, _, _, id, found] if is_another(name, id, found) => Ok(State::Absent),
+            ["true", _, _, pid, ..] => Ok(State::Running { pid: pid.parse().ok() }),
+            ["false", status, code, _, ..] => {
+                Ok(State::not_running(status, code.parse().unwrap_or(0)))
+            }
             _ => Err(Failure::generic(format!(
                 "{} inspect did not report the state of {name}: {}",
                 self.name(),

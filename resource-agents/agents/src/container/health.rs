@@ -106,7 +106,8 @@ impl Health {
             std::fs::read_to_string(&self.counter).ok().and_then(|text| text.parse().ok());
         let failures = earlier.unwrap_or(0_u32).saturating_add(1);
         // A failure that cannot be counted must not be tolerated, or none would ever be reported.
-        if failures >= self.retries || std::fs::write(&self.counter, failures.to_string()).is_err()
+        if failures >= self.retries
+            || common_fs::volatile::write(&self.counter, failures.to_string()).is_err()
         {
             return Err(reason);
         }

@@ -35,7 +35,7 @@ fn write_drop_ins(transient: &Path, id: &str) -> io::Result<usize> {
         if transient.join(format!("{prefix}-{id}.scope")).exists() {
             let directory = transient.join(format!("{prefix}-{id}.scope.d"));
             fs::create_dir_all(&directory)?;
-            fs::write(directory.join("50-systole.conf"), DROP_IN)?;
+            common_fs::volatile::write(directory.join("50-systole.conf"), DROP_IN)?;
             count += 1;
         }
     }

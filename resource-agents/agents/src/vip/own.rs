@@ -40,7 +40,9 @@ impl Record {
             return;
         }
         let directory = self.0.parent().unwrap_or(Path::new("/"));
-        if let Err(error) = fs::create_dir_all(directory).and_then(|()| fs::write(&self.0, "")) {
+        if let Err(error) =
+            fs::create_dir_all(directory).and_then(|()| common_fs::volatile::write(&self.0, ""))
+        {
             eprintln!("cannot create {}: {error}", self.0.display());
         }
     }
