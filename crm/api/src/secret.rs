@@ -100,6 +100,11 @@ impl Place {
         Ok(Place { resource: resource.to_owned(), parameter: parameter.to_owned() })
     }
 
+    /// The id of the primitive.
+    pub fn resource(&self) -> &str {
+        &self.resource
+    }
+
     /// Returns the paths of the value file and the digest file under the secrets directory.
     pub fn files(&self, directory: &Path) -> (PathBuf, PathBuf) {
         let directory = directory.join(&self.resource);

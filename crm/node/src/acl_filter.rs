@@ -4,15 +4,28 @@ use cib_store::acl::AclView;
 use crm_api::{Response, exit};
 use crm_fencer::{Record, State};
 
+use crate::database_access::DatabaseAccess;
+
 /// Removes the parts of a response that the user may not see.
-pub(crate) fn readable_part(view: &AclView, response: Response) -> Response {
+pub(crate) fn readable_part(
+    view: &AclView,
+    databases: &DatabaseAccess<'_>,
+    response: Response,
+) -> Response {
     if matches!(view, AclView::All) {
         return response;
     }
     match response {
-        Response::Attributes(mut all) => {
-            all.retain(|(name, node, _)| view.sees_attribute(node, name));
-            Response::Attributes(all)
+        Response::Attributes(all) => {
+            let mut visible = Vec::new();
+            for (name, node, value) in all {
+                if view.sees_attribute(&node, &name) {
+                    visible.push((name, node, value));
+                } else if let Some(value) = databases.visible(&name, value) {
+                    visible.push((name, node, value));
+                }
+            }
+            Response::Attributes(visible)
         }
         Response::Fencing(mut all) => {
             all.retain(|(record, _)| view.sees_node(&record.target));

@@ -13,6 +13,7 @@
 mod acl_filter;
 mod authorization;
 mod cib;
+mod database_access;
 mod driver;
 mod history;
 mod node;

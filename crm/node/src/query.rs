@@ -18,6 +18,7 @@ use crm_api::{Request, Response};
 
 use crate::acl_filter::readable_part;
 use crate::authorization::check_acls;
+use crate::database_access::DatabaseAccess;
 
 /// A query from a tool.
 pub struct Query {
@@ -64,7 +65,8 @@ impl Query {
         let Query { who, asked } = self;
         Answer(match asked {
             Asked::PartOf(response) => {
-                Outcome::Reply(readable_part(&AclView::of(cib, &who), response))
+                let databases = DatabaseAccess::of(cib, &who);
+                Outcome::Reply(readable_part(&AclView::of(cib, &who), &databases, response))
             }
             Asked::Cib { operation: Operation::Query { target, no_children, paths }, .. } => {
                 let found = cib_store::query(cib, &who, &target, no_children, paths);

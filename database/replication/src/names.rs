@@ -8,6 +8,9 @@ pub fn record(id: &str) -> String {
     format!("systole-database-{id}")
 }
 
+/// The start of the names of all node attributes here, except the score.
+pub const PREFIX: &str = "#database-";
+
 /// The private node attribute with a [`Report`](crate::Report).
 pub fn report(id: &str) -> String {
     format!("#database-report-{id}")

@@ -130,24 +130,21 @@ pub fn create(
             if new.hba.is_empty() { HBA.to_owned() } else { hba(&new.hba)? },
         );
     }
-    let mut created = check_nodes(cluster, &cib, new, &mut params)?;
-    let plan = |cib: &Doc, password: &str| {
+    let created = check_nodes(cluster, &cib, new, &mut params)?;
+    let plan = |cib: &Doc| {
         let mut params = params.clone();
-        default(&mut params, "password", password);
+        default(&mut params, "password", MARK);
         configured(cib, new, &params, former.as_ref())
     };
-    change::preview(&cib, &plan(&cib, MARK)?, agents)
+    change::preview(&cib, &plan(&cib)?, agents)
         .map_err(|error| ErrorKind::Invalid.error(error.to_string()))?;
 
-    let (generated, mut password) = (random_password()?, MARK);
     if get(&params, "password").is_none() {
-        let value = Some(Secret::new(&generated).map_err(anyhow::Error::msg)?);
+        let value = Some(Secret::new(random_password()?).map_err(anyhow::Error::msg)?);
         if cluster.request_if_allowed(Request::KeepSecret(Change { place, value }))?.is_none() {
-            password = &generated;
-            created.warnings.push(format!(
-                "only root can store secrets, so the replication password is in the CIB: run 'systole \
-                 secret stash {id} password' as root"
-            ));
+            let problem = "this node's daemon stores the replication password only for root: upgrade and \
+                           restart it, or run the command as root";
+            return Err(check::refuse(&[problem.to_owned()]));
         }
     }
     if let Some(AdoptedResource { top, .. }) = &former {
@@ -161,7 +158,7 @@ pub fn create(
         }
     }
     let cib = cluster.cib()?;
-    cluster.write(difference(&cib, &plan(&cib, password)?))?;
+    cluster.write(difference(&cib, &plan(&cib)?))?;
     Ok(created)
 }
 

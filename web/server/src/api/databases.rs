@@ -92,12 +92,20 @@ pub(crate) struct Changed {
 #[serde(deny_unknown_fields)]
 pub(crate) struct NoParams {}
 
+/// A user who may read no resource must not be told that there is no database.
+async fn ensure_sees_resources(caller: &Caller) -> Result<(), Problem> {
+    let look =
+        |cluster: &mut Cluster| Ok(admin_ops::resource::resources(&cluster.cib()?).is_some());
+    let axum::Json(sees_resources) = caller.reply(look).await?;
+    if sees_resources { Ok(()) } else { caller.ensure_full_access().await }
+}
+
 /// All databases.
 #[utoipa::path(get, path = "/api/v1/databases", operation_id = "list_databases", tag = "databases", responses(
     (status = 200, description = "The state of each database", body = Vec<Status>),
 ))]
 pub(crate) async fn list(caller: Caller) -> Reply<Vec<Status>> {
-    caller.ensure_full_access().await?;
+    ensure_sees_resources(&caller).await?;
     let read = |cluster: &mut Cluster| {
         let cib = cluster.cib()?;
         database::all(&cib).into_iter().map(|id| database::status(cluster, id)).collect()
@@ -112,7 +120,7 @@ pub(crate) async fn list(caller: Caller) -> Reply<Vec<Status>> {
     (status = 404, description = "The database does not exist", body = Problem),
 ))]
 pub(crate) async fn show(caller: Caller, Path(id): Path<String>) -> Reply<Status> {
-    caller.ensure_full_access().await?;
+    ensure_sees_resources(&caller).await?;
     caller.reply(move |cluster| database::status(cluster, &id)).await
 }
 

@@ -1,0 +1,129 @@
+//! Access control for databases.
+//!
+//! Their reports and commands travel as node attributes, but belong to the resource: the user's access to its
+//! primitive decides, not the access to the node's attributes.
+
+use cib_model::{PROBLEM_PREFIX, section};
+use cib_store::Requester;
+use cib_store::acl::{self, Access};
+use cib_xml::{Doc, Node};
+use crm_api::secret::{Change, Place};
+use database_replication::{Report, names};
+
+const PASSWORD: &str = "password";
+
+/// The ids and primitives of all databases.
+fn databases(cib: &Doc) -> impl Iterator<Item = (&str, Node<'_>)> {
+    let is_database = |primitive: &Node<'_>| {
+        let template = primitive.attr("template").and_then(|id| cib.root().find_id(id));
+        let agent = template.unwrap_or(*primitive);
+        agent.attr("provider") == Some("systole") && agent.attr("type") == Some("postgresql")
+    };
+    let all = section(cib.root(), "resources").into_iter().flat_map(Node::descendants);
+    all.filter(|element| element.name() == "primitive")
+        .filter(is_database)
+        .filter_map(|primitive| Some((primitive.attr("id")?, primitive)))
+}
+
+fn attributes_of(id: &str) -> [String; 4] {
+    [names::report(id), names::request(id), names::score(id), format!("{PROBLEM_PREFIX}{id}")]
+}
+
+pub(crate) fn is_report(name: &str) -> bool {
+    name.starts_with(&names::report(""))
+}
+
+fn is_password_of(place: &Place, id: &str) -> bool {
+    Place::new(id, PASSWORD).is_ok_and(|password| password == *place)
+}
+
+/// Whether this is the password of a resource that does not exist, as before `database create` and after
+/// `database delete`. Changing it affects nothing that runs.
+pub(crate) fn is_unused_password(cib: &Doc, place: &Place) -> bool {
+    let id = place.resource();
+    is_password_of(place, id) && cib.root().find_id(id).is_none()
+}
+
+/// Whether a database would get a password with which none of its instances could start.
+pub(crate) fn is_unusable_password(cib: &Doc, change: &Change) -> bool {
+    change.value.as_ref().is_some_and(|value| value.expose().contains(char::is_control))
+        && databases(cib).any(|(id, _)| is_password_of(&change.place, id))
+}
+
+/// The rights of a user whom ACLs restrict.
+pub(crate) struct DatabaseAccess<'a> {
+    cib: &'a Doc,
+    who: &'a Requester,
+    /// Evaluating the rules is costly, and most requests concern no database.
+    access: std::cell::OnceCell<Vec<Access>>,
+}
+
+impl<'a> DatabaseAccess<'a> {
+    pub(crate) fn of(cib: &'a Doc, who: &'a Requester) -> Self {
+        DatabaseAccess { cib, who, access: Default::default() }
+    }
+
+    fn access(&self, element: Node<'_>) -> Access {
+        self.access.get_or_init(|| acl::access(self.cib, self.who))[element.id().index()]
+    }
+
+    fn reads(&self, element: Node<'_>) -> bool {
+        self.access(element) != Access::Denied
+    }
+
+    pub(crate) fn may_create(&self) -> bool {
+        section(self.cib.root(), "resources").is_some_and(|all| self.access(all) == Access::Write)
+    }
+
+    /// `None` if the attribute has nothing to do with databases.
+    pub(crate) fn may_write(&self, name: &str) -> Option<bool> {
+        // The scheduler also reads the score of a single clone instance.
+        let name = name.split(':').next().unwrap_or(name);
+        for (id, primitive) in databases(self.cib) {
+            if attributes_of(id).iter().any(|own| own == name) {
+                return Some(self.access(primitive) == Access::Write);
+            }
+        }
+        // A preflight runs a program of the user's choice, and a request would wait for a future database.
+        name.starts_with(names::PREFIX).then(|| self.may_create())
+    }
+
+    pub(crate) fn may_clear(&self, prefix: &str) -> bool {
+        databases(self.cib).all(|(id, primitive)| {
+            let is_affected = attributes_of(id).iter().any(|name| name.starts_with(prefix));
+            !is_affected || self.access(primitive) == Access::Write
+        })
+    }
+
+    /// The primitive that a report is about, if the user may read all that its status is derived from.
+    pub(crate) fn readable_database(&self, report: &str) -> Option<Node<'a>> {
+        let root = self.cib.root();
+        let (id, primitive) = databases(self.cib).find(|(id, _)| names::report(id) == report)?;
+        let record = root.find_id(&names::record(id)).or_else(|| section(root, "crm_config"))?;
+        let states = root.child("status")?.children_named("node_state");
+
+        let mut sources = states.chain([primitive, record]);
+        sources.all(|element| self.reads(element)).then_some(primitive)
+    }
+
+    /// The part of a private attribute's value that the user may see.
+    pub(crate) fn visible(&self, name: &str, value: String) -> Option<String> {
+        if name.starts_with(names::SURVEYED) {
+            return self.may_create().then_some(value);
+        }
+        if !is_report(name) {
+            return None;
+        }
+
+        let primitive = self.readable_database(name)?;
+        let mut settings =
+            primitive.descendants().filter(|pair| pair.attr("name") == Some("settings")).peekable();
+        if settings.peek().is_some() && settings.all(|pair| self.reads(pair)) {
+            return Some(value);
+        }
+        let mut report = Report::decode(&value)?;
+        report.details.settings.clear();
+        report.details.settings_error = None;
+        Some(report.encode())
+    }
+}
