@@ -12,6 +12,8 @@ use super::config::{self, Config, Place};
 use super::control::{self, Order, Status};
 use super::directory::Marker;
 use super::installation::Installation;
+use super::password::Delivered;
+use super::untrusted::as_user;
 use super::{cluster, processes};
 use resource_agents_agents::ocf::{self, Context, ExitCode, Failure};
 use resource_agents_agents::process_tree::{self, Process, ProcessTree};
@@ -95,6 +97,7 @@ pub(super) fn start(context: &Context) -> Result<(), Failure> {
     let input =
         child.stdin.take().ok_or_else(|| Failure::generic("The supervisor has no input"))?;
     control::send(input, &Order::Configure(context.environment().clone())).map_err(failed)?;
+    Delivered::of(context).record(context.environment());
     loop {
         match ask(context, &Order::Status) {
             Ok(Status::Failed { reason, .. }) => return Err(Failure::generic(reason)),
@@ -109,20 +112,31 @@ pub(super) fn start(context: &Context) -> Result<(), Failure> {
     }
 }
 
-/// The data directory, if its server belongs to this resource. A server not yet adopted does not.
-fn managed(context: &Context) -> Option<Place> {
-    Place::of(context).ok().filter(Marker::is_managed)
+/// Whether a server runs that belongs to this resource. A server not yet adopted does not.
+fn has_server(context: &Context) -> Result<bool, Failure> {
+    let Ok(place) = Place::of(context) else { return Ok(false) };
+    let look = || Marker::is_managed(&place) && !processes::of_server(&place.data).is_empty();
+    as_user(&place.user, look).map_err(Failure::generic)
+}
+
+/// Passes a changed secret on to the supervisor.
+fn deliver_password(context: &Context) -> Result<(), Failure> {
+    let delivered = Delivered::of(context);
+    if let Some(environment) = delivered.with_new_password(context) {
+        ask(context, &Order::Configure(environment.clone()))?;
+        delivered.record(&environment);
+    }
+    Ok(())
 }
 
 pub(super) fn monitor(context: &Context) -> Result<(), Failure> {
     let Some(pid) = supervisor(context)?.and_then(|tree| tree.living_leader()) else {
-        return match managed(context)
-            .is_some_and(|place| !processes::of_server(&place.data).is_empty())
-        {
-            true => Err(Failure::generic("The server runs without its supervisor")),
-            false => Err(Failure::answer(ExitCode::NotRunning)),
-        };
+        if has_server(context)? {
+            return Err(Failure::generic("The server runs without its supervisor"));
+        }
+        return Err(Failure::answer(ExitCode::NotRunning));
     };
+    deliver_password(context)?;
     ocf::name_process(pid);
     // The daemon may have been restarted during a promotion.
     match settle(context, &Order::Status, context.timeout() / 2)? {
@@ -139,6 +153,7 @@ pub(super) fn monitor(context: &Context) -> Result<(), Failure> {
 }
 
 pub(super) fn promote(context: &Context) -> Result<(), Failure> {
+    deliver_password(context)?;
     match settle(context, &Order::Promote, context.timeout())? {
         Status::Primary => Ok(()),
         Status::Failed { reason, .. } => Err(Failure::generic(format!("Not promoted: {reason}"))),
@@ -157,7 +172,9 @@ pub(super) fn demote(context: &Context) -> Result<(), Failure> {
 
 pub(super) fn reload(context: &Context) -> Result<(), Failure> {
     Config::of(context)?;
-    ask(context, &Order::Configure(context.environment().clone())).map(drop)
+    ask(context, &Order::Configure(context.environment().clone()))?;
+    Delivered::of(context).record(context.environment());
+    Ok(())
 }
 
 pub(super) fn stop(context: &Context) -> Result<(), Failure> {
@@ -188,18 +205,26 @@ fn end(context: &Context, grace: Duration) -> Result<(), Failure> {
             sleep(POLL);
         }
     }
-    if let Some(place) = managed(context) {
-        let ended = processes::end_server(
-            &place.data,
-            grace.saturating_sub(began.elapsed()),
-            context.timeout(),
-        );
-        ended.map_err(Failure::generic)?;
+    if let Ok(place) = Place::of(context) {
+        let end_server = || {
+            // A damaged marker must not hide the processes of an instance that was running.
+            let is_own = Marker::is_managed(&place) || (has_run && Marker::read(&place).is_err());
+            if !is_own {
+                return Ok(());
+            }
+            processes::end_server(
+                &place.data,
+                grace.saturating_sub(began.elapsed()),
+                context.timeout(),
+            )
+        };
+        as_user(&place.user, end_server).map_err(Failure::generic)?.map_err(Failure::generic)?;
     }
     if has_run {
         // Without a daemon the attributes are gone anyway.
         let _ = cluster::withdraw(config::id(context));
         let _ = std::fs::remove_file(control::path(context));
+        Delivered::of(context).remove();
     }
     state_file(context).remove()
 }

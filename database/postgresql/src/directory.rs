@@ -36,7 +36,7 @@ pub(super) fn write_file(path: &Path, content: &str) -> anyhow::Result<()> {
 /// The system identifier, from the start of the control file.
 pub(super) fn system(data: &Path) -> Option<String> {
     let mut bytes = [0; 8];
-    File::open(data.join("global/pg_control")).ok()?.read_exact(&mut bytes).ok()?;
+    crate::untrusted::open(&data.join("global/pg_control")).ok()?.read_exact(&mut bytes).ok()?;
     Some(u64::from_ne_bytes(bytes).to_string())
 }
 
@@ -84,7 +84,7 @@ impl Marker {
     pub(super) fn read(place: &Place) -> anyhow::Result<Marker> {
         let (file, new) = (Marker::file(place), Marker::default().about(None));
         let new = Marker { data: place.data.clone(), ..new };
-        let marker: Marker = match fs::read(&file) {
+        let marker: Marker = match crate::untrusted::read(&file) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(new),
             read => serde_json::from_slice(&read?)
                 .with_context(|| format!("{} is damaged: remove it", file.display()))?,

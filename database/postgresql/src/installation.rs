@@ -9,6 +9,7 @@ use anyhow::{Context, bail};
 use nix::unistd::geteuid;
 
 use super::config::Config;
+use super::untrusted;
 
 const VERSION_MIN: u32 = 15;
 const PROGRAMS: [&str; 6] =
@@ -25,7 +26,9 @@ pub(super) struct Installation {
 
 impl Installation {
     pub(super) fn find(config: &Config) -> anyhow::Result<Installation> {
-        let of_data = fs::read_to_string(config.place.data.join("PG_VERSION")).ok();
+        let version_file = config.place.data.join("PG_VERSION");
+        let of_data =
+            untrusted::as_user(&config.place.user, || untrusted::read_text(&version_file))?.ok();
         let wanted = of_data.and_then(|text| text.trim().parse().ok()).or(config.version);
         let candidates = config.bin_dir.clone().map_or_else(usual_directories, |own| vec![own]);
         let found: Vec<Installation> =

@@ -20,7 +20,7 @@ use super::directory::{Control, Marker, STANDBY_SIGNAL, is_empty, system, write_
 use super::installation::{Installation, output, reason};
 use super::journal::Journal;
 use super::processes::of_server;
-use super::settings::{ROLE, conninfo, main_file, password_file, slot};
+use super::settings::{ROLE, conninfo, password_file, slot};
 use super::sql::Connection;
 use super::wal::Wal;
 
@@ -105,6 +105,7 @@ impl Work {
 
     fn copy(&self) -> anyhow::Result<()> {
         let Work { config, source, .. } = self;
+        crate::archive::save_pending(&config.place)?;
         let marker = Marker::read(&config.place)?;
         if system(self.data()) == source.system && !marker.is_unusable {
             self.save_diverged().unwrap_or_else(|error| self.journal.note(&format!("{error:#}")));
@@ -172,12 +173,13 @@ impl Work {
         };
         // Most failures happen before anything is changed, and must not cost a full copy.
         output(rewind().arg("--dry-run"))?;
-        self.archive_pending().unwrap_or_else(|error| self.journal.note(&format!("{error:#}")));
+        crate::archive::save_pending(place)?;
         self.save_diverged()?;
         let mut marker = Marker::read(place)?;
         marker.is_unusable = true;
         marker.write(place)?;
         output(&mut rewind())?;
+        crate::archive::forget_copied_marks(place)?;
         if let Some(Position { timeline, .. }) = self.source.position {
             let control = Control::read(&self.installation, self.data())?;
             Wal::list(self.data(), control.segment_bytes())?.remove_segments_after(timeline)?;
@@ -186,38 +188,6 @@ impl Work {
         (marker.is_unusable, marker.is_tainted, marker.is_primary) = (false, false, false);
         marker.is_rewound = true;
         marker.write(place)
-    }
-
-    /// Archives pending segments, which the new primary would not archive for the old one.
-    fn archive_pending(&self) -> anyhow::Result<()> {
-        let setting = |name: &str| {
-            let mut server = self.installation.command("postgres");
-            server.args(["-C", name, "-D"]).arg(self.data());
-            output(server.arg(format!("--config-file={}", main_file(&self.config).display())))
-        };
-        let statuses = self.data().join("pg_wal/archive_status");
-        let names = fs::read_dir(&statuses)?
-            .flatten()
-            .filter_map(|entry| entry.file_name().into_string().ok());
-        let mut ready: Vec<String> =
-            names.filter_map(|name| Some(name.strip_suffix(".ready")?.to_owned())).collect();
-        ready.sort();
-        if ready.is_empty() || setting("archive_mode")?.trim() == "off" {
-            return Ok(());
-        }
-        let template = setting("archive_command")?;
-        for name in ready.iter().filter(|_| !template.trim().is_empty()) {
-            let expand =
-                |part: &str| part.replace("%p", &format!("pg_wal/{name}")).replace("%f", name);
-            let script = template.split("%%").map(expand).collect::<Vec<_>>().join("%");
-            let archived = output(self.installation.shell(&script).current_dir(self.data()));
-            archived.with_context(|| format!("cannot archive {name}"))?;
-            fs::rename(
-                statuses.join(format!("{name}.ready")),
-                statuses.join(format!("{name}.done")),
-            )?;
-        }
-        Ok(())
     }
 
     /// Keeps the WAL that the primary does not have.

@@ -2,6 +2,7 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 
 use super::config::Place;
@@ -20,11 +21,15 @@ impl Journal {
     /// A full disk must not stop the supervisor, so errors are ignored.
     pub(super) fn note(&self, text: &str) {
         if fs::metadata(&self.0).is_ok_and(|file| file.len() > BYTES_MAX) {
-            let _ = fs::rename(&self.0, self.0.with_extension("log.1"));
+            let _ = common_fs::volatile::rename(&self.0, self.0.with_extension("log.1"));
         }
         let line =
             format!("{:.3} {}\n", jiff::Timestamp::now(), text.replace(char::is_control, " "));
-        let file = OpenOptions::new().append(true).create(true).open(&self.0);
+        let file = OpenOptions::new()
+            .append(true)
+            .create(true)
+            .custom_flags(libc::O_NONBLOCK)
+            .open(&self.0);
         let _ = file.and_then(|mut file| file.write_all(line.as_bytes()));
     }
 }

@@ -5,6 +5,7 @@
 //! `database-replication`. The other actions only send it commands (`control.rs`).
 
 mod actions;
+mod archive;
 mod cluster;
 mod config;
 mod control;
@@ -15,12 +16,14 @@ mod journal;
 mod maintenance;
 mod metadata;
 mod observe;
+mod password;
 mod processes;
 mod server;
 mod settings;
 mod sql;
 mod supervisor;
 mod survey;
+mod untrusted;
 mod wal;
 mod watchdog;
 

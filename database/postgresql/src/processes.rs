@@ -27,7 +27,8 @@ pub(super) fn of_server(data: &Path) -> Vec<i32> {
 
 /// A line of `postmaster.pid`, counted from 0.
 pub(super) fn lock_line<T: std::str::FromStr>(data: &Path, line: usize) -> Option<T> {
-    fs::read_to_string(data.join("postmaster.pid")).ok()?.lines().nth(line)?.trim().parse().ok()
+    let text = crate::untrusted::read_text(&data.join("postmaster.pid")).ok()?;
+    text.lines().nth(line)?.trim().parse().ok()
 }
 
 /// Sends a signal, ignoring a process that has already exited.

@@ -5,11 +5,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{anyhow, bail};
+use common_fs::volatile;
 use database_replication::{Details, Quorum, list};
 
 use super::config::Config;
 use super::directory::{space, write_file};
 use super::installation::{Installation, output};
+use super::untrusted;
 
 /// The role that standbys, copies and rewinds log in as.
 pub(super) const ROLE: &str = "systole_replication";
@@ -67,11 +69,11 @@ fn put(text: &mut String, name: &str, value: &str) {
 
 /// Returns whether the file changed. These files are regenerated at every start, so they need no fsync.
 fn update(path: &Path, content: &str) -> anyhow::Result<bool> {
-    if fs::read(path).is_ok_and(|old| old == content.as_bytes()) {
+    if untrusted::read(path).is_ok_and(|old| old == content.as_bytes()) {
         return Ok(false);
     }
     let new = path.with_extension("new");
-    let written = fs::write(&new, content).and_then(|()| fs::rename(&new, path));
+    let written = volatile::write(&new, content).and_then(|()| volatile::rename(&new, path));
     written.map(|()| true).map_err(|error| anyhow!("cannot write {}: {error}", path.display()))
 }
 
@@ -84,6 +86,8 @@ pub(super) struct Replication {
     pub(super) is_primary: bool,
     /// The server has `wal_level=logical`.
     pub(super) is_logical: bool,
+    /// WAL awaits archiving, which does not keep a standby from recycling it.
+    pub(super) keeps_wal: bool,
 }
 
 /// Writes the user's settings if the server accepts them; otherwise keeps the previous ones.
@@ -115,7 +119,7 @@ pub(super) fn write_own(config: &Config, installation: &Installation) -> anyhow:
 
 /// The parameters that the data was last used with, and that its clients depend on.
 pub(super) fn kept_parameters(config: &Config) -> Vec<(String, String)> {
-    let text = fs::read_to_string(config.place.home.join(KEPT_FILE)).unwrap_or_default();
+    let text = untrusted::read_text(&config.place.home.join(KEPT_FILE)).unwrap_or_default();
     let all: Vec<(String, String)> = serde_json::from_str(&text).unwrap_or_default();
     all.into_iter().filter(|(_, value)| !value.is_empty()).collect()
 }
@@ -123,9 +127,7 @@ pub(super) fn kept_parameters(config: &Config) -> Vec<(String, String)> {
 /// Writes the server's files, and returns whether any has changed.
 pub(super) fn write(config: &Config, version: u32, state: &Replication) -> anyhow::Result<bool> {
     let home = &config.place.home;
-    let password = config.password.replace('\\', "\\\\").replace(':', "\\:");
-    let mut has_changed = update(&password_file(config), &format!("*:*:*:{ROLE}:{password}\n"))?;
-    has_changed |= update(&home.join("pg_hba.conf"), &hba(config))?;
+    let mut has_changed = update(&home.join("pg_hba.conf"), &hba(config))?;
     has_changed |= update(&main_file(config), &main(config, version, state))?;
     if !home.join("server.crt").exists() {
         let names = [config.place.id.clone()];
@@ -206,6 +208,9 @@ fn main(config: &Config, version: u32, state: &Replication) -> String {
         let slots: Vec<String> = state.quorum.voters.iter().map(|node| slot(node)).collect();
         set("synchronized_standby_slots", &slots.join(", "));
     }
+    if !state.is_primary && state.keeps_wal {
+        set("wal_keep_size", "1TB");
+    }
     if !state.is_primary && state.upstream.is_none() {
         // Reach the final position quickly, and keep the WAL that a rewind needs.
         set("restore_command", "");
@@ -220,7 +225,7 @@ fn main(config: &Config, version: u32, state: &Replication) -> String {
 /// Removes managed settings from the file of `ALTER SYSTEM`, which would override the agent's. Returns their names.
 pub(super) fn clean_auto_file(data: &Path) -> anyhow::Result<Vec<String>> {
     let file = data.join("postgresql.auto.conf");
-    let text = fs::read_to_string(&file).unwrap_or_default();
+    let text = untrusted::read_text(&file).unwrap_or_default();
     let name =
         |line: &str| line.split(['=', ' ', '\t']).next().unwrap_or_default().to_ascii_lowercase();
     let is_managed = |line: &&str| list::MANAGED.contains(&name(line.trim()).as_str());

@@ -1,6 +1,7 @@
 //! An instance's long-running supervisor. Its loop observes the state, steps the member and executes the
 //! decision.
 
+mod duties;
 mod effects;
 mod setup;
 
@@ -13,6 +14,7 @@ use anyhow::{Context as _, anyhow, bail};
 use database_replication::{Data, Decision, Details, Health, Job, Local, Member, Position, Report};
 use database_replication::{Role, Server, Shared, State};
 
+use super::archive::Archive;
 use super::cluster::Cluster;
 use super::config::Config;
 use super::control::{self, Order, Status};
@@ -21,6 +23,7 @@ use super::installation::Installation;
 use super::journal::Journal;
 use super::maintenance::{self, Checked};
 use super::observe::{Known, Observer, QUERY_TIME};
+use super::password::PasswordFile;
 use super::server::Postmaster;
 use super::settings::{self, Replication};
 use super::sql::Connection;
@@ -83,6 +86,8 @@ struct Supervisor {
     cluster: Cluster,
     directory: Directory,
     watchdog: Watchdog,
+    archive: Archive,
+    passwords: PasswordFile,
     postmaster: Option<Postmaster>,
     sql: Option<Connection>,
     observer: Observer,
@@ -134,6 +139,8 @@ pub(super) fn run() -> anyhow::Result<()> {
         cluster: Cluster::open(&config.place.id, move || _ = wake.try_send(Event::Wake))?,
         directory: Directory::open(&config.place)?,
         watchdog: Watchdog::start(&config, journal.clone())?,
+        archive: Archive::default(),
+        passwords: PasswordFile::open(&config),
         shown: Arc::new(Mutex::new(shown)),
         config,
         node,
@@ -304,6 +311,7 @@ impl Supervisor {
         let decision = self.member.step(self.now(), &local, shared.as_ref());
         let Decision { action, mut report, score, health, is_steady } = decision;
         self.complete(&mut report);
+        self.step_duties(&local, shared.as_ref(), &mut report);
         if (report.state, &report.problem) != (self.last.state, &self.last.problem) {
             let problem =
                 report.problem.as_ref().map(|text| format!(": {text}")).unwrap_or_default();

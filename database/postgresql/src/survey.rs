@@ -12,6 +12,7 @@ use super::directory::{Marker, STANDBY_SIGNAL, is_empty, space, system};
 use super::installation::Installation;
 use super::processes::{lock_line, of_server};
 use super::settings::kept_parameters;
+use super::untrusted;
 use resource_agents_agents::ocf::Context;
 
 /// How many ports are tried.
@@ -27,15 +28,20 @@ pub(super) fn print(context: &Context) {
 }
 
 fn survey(config: &Config) -> anyhow::Result<Survey> {
+    let version = Installation::find(config)?.version;
+    Ok(untrusted::as_user(&config.place.user, || inspect(config, version))?)
+}
+
+fn inspect(config: &Config, version: u32) -> Survey {
     let data = &config.place.data;
     let running_port = lock_line(data, 3).filter(|_| !of_server(data).is_empty());
     let reserved = reserved_ports(data);
     let is_free =
         |port: &u16| running_port == Some(*port) || (is_unused(*port) && !reserved.contains(port));
     let is_managed = Marker::is_managed(&config.place);
-    Ok(Survey {
+    Survey {
         error: None,
-        version: Installation::find(config)?.version,
+        version,
         free_ports: (config.port..=config.port.saturating_add(PORTS)).filter(is_free).collect(),
         running_port,
         data_dir: data.to_string_lossy().into_owned(),
@@ -46,7 +52,7 @@ fn survey(config: &Config) -> anyhow::Result<Survey> {
         parameters: if is_managed { kept_parameters(config) } else { Vec::new() },
         data_bytes: size(&data.join("base")),
         free_bytes: space(data).map_or(0, |(free, _)| free),
-    })
+    }
 }
 
 fn is_unused(port: u16) -> bool {
@@ -67,7 +73,7 @@ fn reserved_ports(data: &Path) -> Vec<u16> {
     let instances =
         below(Path::new("/etc/postgresql")).flat_map(|version| below(&version).collect::<Vec<_>>());
     let port = |instance: std::path::PathBuf| {
-        let read = |name: &str| fs::read_to_string(instance.join(name)).unwrap_or_default();
+        let read = |name: &str| untrusted::read_text(&instance.join(name)).unwrap_or_default();
         let is_adopted = data.ends_with(instance.strip_prefix("/etc/postgresql").ok()?);
         read("start.conf")
             .lines()

@@ -13,11 +13,13 @@
 
 #![forbid(unsafe_code)]
 
+pub mod archive;
 pub mod election;
 pub mod list;
 mod local;
 mod member;
 pub mod names;
+pub mod passwords;
 mod policy;
 mod position;
 mod preflight;

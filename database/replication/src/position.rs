@@ -53,6 +53,11 @@ impl History {
         History(ends)
     }
 
+    /// The end of each ancestor, oldest first.
+    pub fn ancestors(&self) -> &[Position] {
+        &self.0
+    }
+
     /// Whether a position is on an ancestor, and not beyond its end.
     pub fn contains(&self, position: Position) -> bool {
         self.0.iter().any(|end| end.timeline == position.timeline && position.offset <= end.offset)

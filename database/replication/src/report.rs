@@ -82,6 +82,8 @@ pub struct Report {
     pub lag: BTreeMap<String, u64>,
     /// A persistent problem and its remedy.
     pub problem: Option<String>,
+    /// What the member knows about the log archive.
+    pub archive: crate::archive::Progress,
     /// Information used only by drivers and tools.
     pub details: Details,
 }

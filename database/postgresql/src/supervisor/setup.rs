@@ -1,7 +1,7 @@
 //! Prepares the host for an instance.
 
 use std::fs::{self, DirBuilder};
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt, lchown};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, lchown};
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 
@@ -57,7 +57,16 @@ fn create_for_user(config: &Config, directory: &Path, mode: u32) -> anyhow::Resu
         }
         Ok(())
     };
-    create().with_context(|| format!("cannot create {}", directory.display()))
+
+    // The user could redirect root with a link in any directory of its own.
+    let is_users =
+        |path: &Path| path.metadata().is_ok_and(|found| found.uid() == user.uid.as_raw());
+    let created = if directory.ancestors().any(is_users) {
+        crate::untrusted::as_user(user, create)?
+    } else {
+        create()
+    };
+    created.with_context(|| format!("cannot create {}", directory.display()))
 }
 
 /// The path of `.postgresqlrc`, and the header that marks it as this database's.

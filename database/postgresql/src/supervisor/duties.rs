@@ -1,0 +1,36 @@
+//! Steps the state machines that run beside the member: WAL archiving and the choice of the password.
+
+use database_replication::{Local, Report, Shared};
+
+use super::Supervisor;
+use crate::archive::Instance;
+
+impl Supervisor {
+    /// Must run before the member's action, which may start the server or a repair.
+    pub(super) fn step_duties(
+        &mut self,
+        local: &Local,
+        shared: Option<&Shared>,
+        report: &mut Report,
+    ) {
+        let now = self.now();
+        let instance = Instance {
+            now,
+            node: &self.node,
+            place: &self.config.place,
+            installation: &self.installation,
+            sql: self.sql.as_ref(),
+            postmaster: self.postmaster.as_ref().map(|postmaster| postmaster.pid),
+            segment_bytes: self.directory.control().segment_bytes(),
+            local,
+            shared,
+        };
+        self.archive.update(&instance, report);
+        self.replication.keeps_wal = self.archive.keeps_wal();
+
+        let upstream = local.upstream.as_deref();
+        if let Err(error) = self.passwords.update(now, &self.config, report.state, upstream) {
+            self.failed(&error);
+        }
+    }
+}

@@ -1,0 +1,468 @@
+//! Keeps the log archive complete across changes of the primary.
+//!
+//! A server archives only the log that it wrote, and only while it is the primary. So a former primary's
+//! [`Archiver`] finishes that work. In case it cannot, the members share a [`Ledger`] of what is archived: the
+//! new primary supplies the rest from its own log, and reports what it does not have.
+//!
+//! Invariants:
+//! - A pending file is discarded only when the ledger has it.
+//! - Files that a running server will archive are left to it: many commands fail forever on a duplicate.
+
+mod ledger;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Report, Role, Server, Shared, State, election};
+pub use ledger::{Ledger, Segment, timeline_of};
+
+/// How long a new primary waits for its predecessor, which knows best what is pending.
+const TAKE_OVER_AFTER: Duration = Duration::from_secs(10);
+/// How long a member announces its turn before it runs the command.
+const ANNOUNCE_TIME: Duration = Duration::from_millis(500);
+const RETRY_AFTER: Duration = Duration::from_secs(3);
+/// How long a failure or a gap lasts before it is reported.
+const PROBLEM_AFTER: Duration = Duration::from_secs(5);
+/// A backlog that makes no progress for this long is reported, even without a failure.
+const STALLED_AFTER: Duration = Duration::from_secs(20);
+/// How long one file may delay a demotion, during which clients cannot write.
+const SHUTDOWN_DELAY_MAX: Duration = Duration::from_secs(10);
+/// The first timeout of the command. It grows with each failure, in case the archive is only slow.
+const COMMAND_TIME: Duration = Duration::from_secs(30);
+const COMMAND_TIME_MAX: Duration = Duration::from_secs(600);
+
+/// The part of a [`Report`] about the archive.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Progress {
+    pub ledger: Ledger,
+    /// The member runs the command, or is about to. Others wait, so that no two write the same file.
+    pub has_turn: bool,
+}
+
+/// The state that survives a restart.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Memory {
+    ledger: Ledger,
+    /// The timeline that this node's server archives. A standby's marks say nothing about the archive.
+    leads: Option<u32>,
+}
+
+/// In which roles the server archives.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    Off,
+    AsPrimary,
+    Always,
+}
+
+/// The server's archiver.
+#[derive(Clone, Copy, Debug)]
+pub struct Settings {
+    pub mode: Mode,
+    /// It uses a command, which the driver can run too, instead of a library.
+    pub has_command: bool,
+    /// Its last attempt failed.
+    pub is_failing: bool,
+}
+
+/// The names of a node's log files.
+#[derive(Clone, Debug, Default)]
+pub struct Listing {
+    /// In the server's log directory.
+    pub present: BTreeSet<String>,
+    /// Marked there as pending.
+    pub ready: BTreeSet<String>,
+    /// Marked there as archived.
+    pub done: BTreeSet<String>,
+    /// Pending, and kept outside the data directory.
+    pub saved: BTreeSet<String>,
+}
+
+/// The inputs of a step.
+pub struct View<'a> {
+    pub now: Duration,
+    pub node: &'a str,
+    pub own: &'a Report,
+    pub server: &'a Server,
+    pub shared: Option<&'a Shared>,
+    /// `None` unless the server answers queries.
+    pub settings: Option<Settings>,
+    pub files: &'a Listing,
+    /// The size of a segment; not zero.
+    pub segment_bytes: u64,
+    /// The operator has given up the missing segments.
+    pub accepts_gap: bool,
+}
+
+/// Work on one file. The driver calls [`Archiver::task_ended`] afterwards.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Task {
+    /// Run the command with this timeout, and discard the file if it succeeds.
+    Archive(String, Duration),
+    /// Copy the file out of the data directory, where the server may recycle it.
+    Save(String),
+    /// Give a saved file to the server's archiver.
+    HandOver(String),
+    /// The file is no longer pending.
+    Discard(String),
+}
+
+/// A reason why the archive is incomplete.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Problem {
+    /// The server's archiver fails or hangs at this file.
+    Server(String),
+    /// Files of earlier timelines wait on this node.
+    Backlog { first: String, error: Option<String> },
+    /// No member is known to have archived these segments, and the primary does not have them.
+    Gap { first: String, last: String },
+}
+
+/// The result of a step.
+#[derive(Clone, Debug, Default)]
+pub struct Decision {
+    pub task: Option<Task>,
+    pub problems: Vec<Problem>,
+    /// The server must not recycle any log. A standby ignores the marks of pending files.
+    pub keeps_log: bool,
+    /// The offset from which the other members must retain the log, in case this one is lost.
+    pub needs: Option<u64>,
+    /// Kill the server's own command, which blocks its shutdown.
+    pub interrupts_server: bool,
+}
+
+/// Measures how long the same file has been the first of a queue.
+#[derive(Default)]
+struct Head(Option<(String, Duration)>);
+
+impl Head {
+    fn age(&mut self, now: Duration, first: Option<&String>) -> Duration {
+        if self.0.as_ref().map(|(name, _)| name) != first {
+            self.0 = first.map(|name| (name.clone(), now));
+        }
+        self.0.as_ref().map_or(Duration::ZERO, |(_, since)| now.saturating_sub(*since))
+    }
+}
+
+/// The archiving state machine of one member.
+#[derive(Default)]
+pub struct Archiver {
+    memory: Memory,
+    /// The files that were pending at the last step.
+    pending: BTreeSet<String>,
+    running: Option<Task>,
+    turn_since: Option<Duration>,
+    primary_since: Option<Duration>,
+    /// The file at which the command last failed. Later ones go first, so that it cannot block them.
+    failed_at: String,
+    failures: u32,
+    error: Option<String>,
+    command_after: Duration,
+    files_after: Duration,
+    server_head: Head,
+    backlog_head: Head,
+}
+
+impl Archiver {
+    pub fn new(memory: Memory) -> Archiver {
+        Archiver { memory, ..Archiver::default() }
+    }
+
+    /// The driver stores this after each step, before it starts the server or a job.
+    pub fn memory(&self) -> &Memory {
+        &self.memory
+    }
+
+    pub fn progress(&self) -> Progress {
+        Progress { ledger: self.memory.ledger.clone(), has_turn: self.turn_since.is_some() }
+    }
+
+    /// Replaces a step while the data is missing or being repaired. Marks that vanish then prove nothing.
+    pub fn data_is_absent(&mut self) {
+        self.pending.clear();
+        self.memory.leads = None;
+        if self.running.is_none() {
+            self.turn_since = None;
+        }
+    }
+
+    pub fn task_ended(&mut self, now: Duration, result: Result<(), String>) {
+        let task = self.running.take();
+        let Err(error) = result else { return };
+
+        self.error = Some(error);
+        if let Some(Task::Archive(name, _)) = task {
+            self.failed_at = name;
+            self.failures = self.failures.saturating_add(1);
+            self.command_after = now + RETRY_AFTER;
+            self.turn_since = None;
+        } else {
+            self.files_after = now + RETRY_AFTER;
+        }
+    }
+
+    pub fn step(&mut self, view: &View<'_>) -> Decision {
+        self.update_ledger(view);
+        self.primary_since = view.is_primary().then(|| self.primary_since.unwrap_or(view.now));
+        let stalled = self.server_head.age(view.now, view.files.ready.first());
+
+        let Some(settings) = view.settings else {
+            if self.running.is_none() {
+                self.turn_since = None;
+            }
+            let is_demoting = *view.server == Server::Stopping(Role::Primary);
+            return Decision {
+                keeps_log: !view.files.ready.is_empty(),
+                needs: view.first_ready_offset(),
+                interrupts_server: is_demoting && stalled >= SHUTDOWN_DELAY_MAX,
+                ..Decision::default()
+            };
+        };
+
+        let mut decision = Decision::default();
+        let mut backlog = view.files.saved.clone();
+        match (settings.mode, view.server.role()) {
+            (Mode::Off, _) => {}
+            (Mode::AsPrimary, Some(Role::Standby)) => {
+                backlog.extend(view.files.ready.iter().cloned());
+                decision.keeps_log = !view.files.ready.is_empty();
+            }
+            _ => {
+                decision.needs = view.first_ready_offset();
+                if is_overdue(stalled, settings.is_failing) {
+                    decision
+                        .problems
+                        .extend(view.files.ready.first().cloned().map(Problem::Server));
+                }
+            }
+        }
+
+        if view.is_primary() {
+            if view.accepts_gap || settings.mode != Mode::AsPrimary {
+                for (timeline, numbers) in self.gaps(view) {
+                    self.memory.ledger.add(timeline, numbers);
+                }
+            }
+            backlog.extend(self.inherited(view));
+            decision.problems.extend(self.gap_problem(view));
+        }
+        decision.problems.extend(self.backlog_problem(view.now, &backlog));
+
+        if self.running.is_none() {
+            self.running = self.next_task(view, settings, &backlog);
+            decision.task = self.running.clone();
+        }
+        decision
+    }
+
+    fn update_ledger(&mut self, view: &View<'_>) {
+        let Memory { ledger, leads } = &mut self.memory;
+
+        if let Some(Shared { record, reports }) = view.shared {
+            for report in reports.values().filter(|report| report.system == view.own.system) {
+                ledger.merge(&report.archive.ledger);
+            }
+            // A restored backup that is adopted may use the same timeline numbers again.
+            ledger.forget_after(record.as_ref().map_or(0, |record| record.timeline));
+        }
+
+        if view.is_primary()
+            && let Some(settings) = view.settings
+        {
+            let timeline = view.own.position.map(|position| position.timeline);
+            *leads = timeline.filter(|_| settings.mode == Mode::AsPrimary);
+        }
+        if let Some(timeline) = *leads
+            && let Some(next) = view.next_to_archive(timeline)
+        {
+            ledger.add(timeline, 0..next);
+        }
+        if view.server.role() != Some(Role::Primary) {
+            *leads = None;
+        }
+
+        // A file stops being pending when the server or a task has archived it, or the operator deletes it.
+        let pending = &view.files.ready | &view.files.saved;
+        for segment in self.pending.difference(&pending).filter_map(|name| view.segment(name)) {
+            ledger.add_segment(segment);
+        }
+        // Data without a position may have been promoted by hand, onto a number that the cluster also uses.
+        if view.own.position.is_some() {
+            self.pending = pending;
+        }
+    }
+
+    /// The missing segments of earlier timelines. The segment with a fork is archived by the later timeline.
+    fn gaps(&self, view: &View<'_>) -> Vec<(u32, Range<u64>)> {
+        let mut gaps = Vec::new();
+        for end in view.own.history.ancestors() {
+            for numbers in self.memory.ledger.missing(end.timeline, end.offset / view.segment_bytes)
+            {
+                gaps.push((end.timeline, numbers));
+            }
+        }
+        gaps
+    }
+
+    /// The missing segments that this primary received as a standby.
+    fn inherited(&self, view: &View<'_>) -> Vec<String> {
+        let gaps = self.gaps(view);
+        let is_missing = |segment: Segment| {
+            gaps.iter().any(|(timeline, numbers)| {
+                *timeline == segment.timeline && numbers.contains(&segment.number)
+            })
+        };
+        let unmarked = view.files.present.difference(&view.files.ready);
+        unmarked.filter(|name| view.segment(name).is_some_and(is_missing)).cloned().collect()
+    }
+
+    fn gap_problem(&self, view: &View<'_>) -> Option<Problem> {
+        if view.now < self.primary_since? + PROBLEM_AFTER {
+            return None;
+        }
+
+        let is_absent =
+            |name: &String| !view.files.present.contains(name) && !view.files.saved.contains(name);
+        let segments = self.gaps(view).into_iter().flat_map(|(timeline, numbers)| {
+            numbers.map(move |number| Segment { timeline, number })
+        });
+        let mut absent = segments.map(|segment| segment.name(view.segment_bytes)).filter(is_absent);
+        let first = absent.next()?;
+        let last = absent.next_back().unwrap_or_else(|| first.clone());
+        Some(Problem::Gap { first, last })
+    }
+
+    fn backlog_problem(&mut self, now: Duration, backlog: &BTreeSet<String>) -> Option<Problem> {
+        let stalled = self.backlog_head.age(now, backlog.first());
+        let Some(first) = backlog.first() else {
+            self.error = None;
+            self.failures = 0;
+            return None;
+        };
+        is_overdue(stalled, self.error.is_some())
+            .then(|| Problem::Backlog { first: first.clone(), error: self.error.clone() })
+    }
+
+    fn next_task(
+        &mut self,
+        view: &View<'_>,
+        settings: Settings,
+        backlog: &BTreeSet<String>,
+    ) -> Option<Task> {
+        let turn_since = self.turn_since.take();
+        // Without a primary this node may be promoted, and an election must not see the archive change.
+        let current = view.current_timeline()?;
+        if settings.mode == Mode::Off || view.own.position.is_none() {
+            return None;
+        }
+
+        let may_change_files = view.now >= self.files_after;
+        if may_change_files && let Some(task) = self.file_task(view, settings, backlog) {
+            return Some(task);
+        }
+        if self.primary_since.is_some_and(|since| view.now < since + TAKE_OVER_AFTER) {
+            return None;
+        }
+
+        let is_due = |name: &&String| {
+            settings.mode == Mode::Always
+                || timeline_of(name).is_some_and(|timeline| timeline < current)
+        };
+        let mut due = backlog.iter().filter(is_due);
+        let name = due.clone().find(|name| **name > self.failed_at).or_else(|| due.next())?.clone();
+        // An inherited file that could not be saved has no mark whose removal would enter it in the ledger.
+        if !self.pending.contains(&name) {
+            self.failed_at.clear();
+            return None;
+        }
+        if !settings.has_command {
+            let server_archives = view.is_primary() || settings.mode == Mode::Always;
+            return (server_archives && may_change_files).then_some(Task::HandOver(name));
+        }
+
+        if view.now < self.command_after || view.must_yield(turn_since.is_some()) {
+            return None;
+        }
+        let since = *self.turn_since.insert(turn_since.unwrap_or(view.now));
+        let timeout =
+            COMMAND_TIME.saturating_mul(self.failures.saturating_add(1)).min(COMMAND_TIME_MAX);
+        (view.now >= since + ANNOUNCE_TIME).then_some(Task::Archive(name, timeout))
+    }
+
+    fn file_task(
+        &self,
+        view: &View<'_>,
+        settings: Settings,
+        backlog: &BTreeSet<String>,
+    ) -> Option<Task> {
+        // With `Always`, each node may have an archive of its own.
+        let is_archived = |name: &&String| {
+            settings.mode == Mode::AsPrimary
+                && view.segment(name).is_some_and(|segment| self.memory.ledger.contains(segment))
+        };
+        if let Some(name) = backlog.iter().find(is_archived) {
+            return Some(Task::Discard(name.clone()));
+        }
+
+        // A standby archives in place while that works, but must not retain all new log for long.
+        if view.is_primary() || self.failures > 0 || !settings.has_command {
+            return backlog.difference(&view.files.saved).next().cloned().map(Task::Save);
+        }
+        None
+    }
+}
+
+fn is_overdue(stalled: Duration, has_failed: bool) -> bool {
+    stalled >= if has_failed { PROBLEM_AFTER } else { STALLED_AFTER }
+}
+
+impl View<'_> {
+    fn is_primary(&self) -> bool {
+        self.own.state == State::Primary
+    }
+
+    fn segment(&self, name: &str) -> Option<Segment> {
+        Segment::parse(name, self.segment_bytes)
+    }
+
+    fn first_ready_offset(&self) -> Option<u64> {
+        let first = self.files.ready.iter().find_map(|name| self.segment(name))?;
+        Some(first.number.saturating_mul(self.segment_bytes))
+    }
+
+    fn current_timeline(&self) -> Option<u32> {
+        let Shared { record, reports } = self.shared?;
+        let record = record.as_ref()?;
+        election::running_primary(record, reports).map(|_| record.timeline)
+    }
+
+    /// The server archives in order. A power cut can lose marks, so a file without one is not archived.
+    fn next_to_archive(&self, timeline: u32) -> Option<u64> {
+        let numbers = |names: &BTreeSet<String>| -> Vec<u64> {
+            let segments = names.iter().filter_map(|name| self.segment(name));
+            segments
+                .filter(|segment| segment.timeline == timeline)
+                .map(|segment| segment.number)
+                .collect()
+        };
+        let first_ready = numbers(&self.files.ready).first().copied();
+        let after_done = numbers(&self.files.done).last().map(|number| number.saturating_add(1));
+        let marked = first_ready.into_iter().chain(after_done).min();
+        marked.or_else(|| numbers(&self.files.present).first().copied())
+    }
+
+    /// Of two members that announce their turn at once, the first by name keeps it.
+    fn must_yield(&self, has_turn: bool) -> bool {
+        let mut reports = self.shared.into_iter().flat_map(|shared| &shared.reports);
+        reports.any(|(node, report)| {
+            report.archive.has_turn && node != self.node && (!has_turn || node.as_str() < self.node)
+        })
+    }
+}

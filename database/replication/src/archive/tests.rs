@@ -1,0 +1,211 @@
+//! Two members and an archive that refuses duplicates. `a` wrote segments 1 to 4 and archived only the first;
+//! `b` was then promoted in segment 5.
+
+use super::*;
+use crate::{History, Position};
+
+const BYTES: u64 = 16 << 20;
+
+fn names(numbers: Range<u64>) -> BTreeSet<String> {
+    numbers.map(|number| Segment { timeline: 1, number }.name(BYTES)).collect()
+}
+
+#[derive(Default)]
+struct Node {
+    archiver: Archiver,
+    files: Listing,
+    last: Decision,
+}
+
+#[derive(Default)]
+struct World {
+    now: Duration,
+    nodes: std::collections::BTreeMap<&'static str, Node>,
+    shared: Shared,
+    archive: BTreeSet<String>,
+    is_broken: bool,
+    has_library: bool,
+    accepts_gap: bool,
+    duplicates: u32,
+}
+
+impl World {
+    /// `received` are the segments that `b` still has.
+    fn after_failover(received: Range<u64>) -> World {
+        let mut world = World { archive: names(1..2), is_broken: true, ..World::default() };
+        let written = Listing {
+            present: names(1..6),
+            ready: names(2..5),
+            done: names(1..2),
+            ..Listing::default()
+        };
+        let streamed = Listing {
+            present: names(received.clone()),
+            done: names(received),
+            ..Listing::default()
+        };
+        world.nodes.insert("a", Node { files: written, ..Node::default() });
+        world.nodes.insert("b", Node { files: streamed, ..Node::default() });
+
+        world.promote("a", 1);
+        world.run(&["a", "b"]);
+        assert!(matches!(world.problems("a"), [Problem::Server(_)]));
+        assert_eq!(world.nodes["a"].last.needs, Some(2 * BYTES));
+
+        world.promote("b", 2);
+        world.is_broken = false;
+        world
+    }
+
+    fn promote(&mut self, node: &str, timeline: u32) {
+        let text = format!(
+            "format=1 serial=1 system=1 timeline={timeline} primary={node} floor=1:0/0 voters= copies=0"
+        );
+        self.shared.record = Some(text.parse().unwrap());
+    }
+
+    fn problems(&self, node: &str) -> &[Problem] {
+        &self.nodes[node].last.problems
+    }
+
+    /// Restarts these members, and runs them for a minute.
+    fn run(&mut self, online: &[&str]) {
+        self.shared.reports.clear();
+        for node in self.nodes.values_mut() {
+            node.archiver = Archiver::new(node.archiver.memory().clone());
+        }
+        for _ in 0..60 {
+            self.now += Duration::from_secs(1);
+            for name in online {
+                self.step(name);
+            }
+        }
+    }
+
+    fn step(&mut self, name: &str) {
+        let record = self.shared.record.clone().unwrap();
+        let is_primary = record.primary == name;
+        let at = |timeline| Position { timeline, offset: 5 * BYTES + 100 };
+        let mut own = Report {
+            state: if is_primary { State::Primary } else { State::Streaming },
+            system: Some(record.system),
+            position: Some(at(record.timeline)),
+            history: History::new((1..record.timeline).map(at).collect()),
+            ..Report::default()
+        };
+
+        let node = self.nodes.get_mut(name).unwrap();
+        node.last = node.archiver.step(&View {
+            now: self.now,
+            node: name,
+            own: &own,
+            server: &Server::Starting(if is_primary { Role::Primary } else { Role::Standby }),
+            shared: Some(&self.shared),
+            settings: Some(Settings {
+                mode: Mode::AsPrimary,
+                has_command: !self.has_library,
+                is_failing: self.is_broken,
+            }),
+            files: &node.files,
+            segment_bytes: BYTES,
+            accepts_gap: self.accepts_gap,
+        });
+        own.archive = node.archiver.progress();
+        self.shared.reports.insert(name.to_owned(), Report::decode(&own.encode()).unwrap());
+
+        let Listing { ready, saved, .. } = &mut node.files;
+        if is_primary && !self.is_broken {
+            self.archive.append(ready);
+        }
+        let mut result = Ok(());
+        match node.last.task.clone() {
+            None => return,
+            Some(Task::Archive(..)) if self.is_broken => result = Err("down".to_owned()),
+            Some(Task::Archive(file, _)) if !self.archive.insert(file.clone()) => {
+                self.duplicates += 1;
+                result = Err("exists".to_owned());
+            }
+            Some(Task::Archive(file, _) | Task::Discard(file)) => {
+                ready.remove(&file);
+                saved.remove(&file);
+            }
+            Some(Task::Save(file)) => {
+                ready.remove(&file);
+                saved.insert(file);
+            }
+            Some(Task::HandOver(file)) => ready.extend(saved.take(&file)),
+        }
+        node.archiver.task_ended(self.now, result);
+    }
+
+    #[track_caller]
+    fn assert_complete(&self) {
+        assert_eq!(self.archive, names(1..5));
+        for Node { files, last, .. } in self.nodes.values() {
+            assert!(files.ready.is_empty() && files.saved.is_empty(), "{files:?}");
+            assert!(last.problems.is_empty() && !last.keeps_log, "{last:?}");
+        }
+    }
+}
+
+#[test]
+fn each_segment_is_archived_once_after_an_outage() {
+    for has_library in [false, true] {
+        for online in [&["a", "b"][..], &["b"]] {
+            let mut world = World { has_library, is_broken: true, ..World::after_failover(1..6) };
+            world.run(online);
+            assert!(!world.problems("b").is_empty());
+
+            world.is_broken = false;
+            world.run(online);
+            assert_eq!(world.archive, names(1..5));
+
+            world.run(&["a", "b"]);
+            world.assert_complete();
+            assert_eq!(world.duplicates, 0);
+        }
+    }
+}
+
+#[test]
+fn a_gap_is_reported_until_the_former_primary_fills_it() {
+    let mut world = World::after_failover(4..6);
+    world.run(&["b"]);
+    let first = "000000010000000000000002".to_owned();
+    let last = "000000010000000000000003".to_owned();
+    assert_eq!(world.problems("b"), [Problem::Gap { first, last }]);
+
+    world.run(&["a", "b"]);
+    world.assert_complete();
+}
+
+#[test]
+fn an_accepted_gap_stays_accepted() {
+    let mut world = World::after_failover(4..6);
+    for accepts_gap in [true, false] {
+        world.accepts_gap = accepts_gap;
+        world.run(&["b"]);
+        assert_eq!(world.problems("b"), []);
+    }
+}
+
+#[test]
+fn a_segment_archived_just_before_the_crash_does_not_block_the_others() {
+    let mut world = World::after_failover(1..6);
+    world.archive = names(1..3);
+    let files = &mut world.nodes.get_mut("a").unwrap().files;
+    files.done.extend(files.ready.pop_first());
+
+    world.run(&["b"]);
+    assert_eq!(world.archive, names(1..5));
+    world.run(&["a", "b"]);
+    world.assert_complete();
+}
+
+#[test]
+fn marks_lost_in_a_power_cut_leave_no_gap() {
+    let mut world = World::after_failover(1..6);
+    world.nodes.get_mut("a").unwrap().files.ready.clear();
+    world.run(&["a", "b"]);
+    world.assert_complete();
+}
