@@ -226,8 +226,9 @@ impl Cluster {
 
 /// A report without its constantly changing numbers.
 fn essence(report: &Report) -> Report {
-    let mut essence = Report { oldest: 0, needs: 0, ..report.clone() };
+    let mut essence = Report { oldest: 0, needs: 0, acknowledged: 0, ..report.clone() };
     essence.position.iter_mut().for_each(|position| position.offset = 0);
+    essence.seen.values_mut().for_each(|position| position.offset = 0);
     essence.lag.values_mut().for_each(|lag| *lag = 0);
     essence.details.progress = essence.details.progress.filter(|_| report.state != State::Copying);
     essence

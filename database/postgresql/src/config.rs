@@ -87,6 +87,7 @@ impl Config {
         let policy = Policy {
             id: id(context).to_owned(),
             initial_primary: text("initial_primary"),
+            adopts: context.flag("adopt")?,
             instances,
             durability: durability.unwrap_or(Durability::default_for(instances)),
             copies: positive("copies")?,

@@ -1,16 +1,19 @@
 //! The data directory and the agent's persistent state about it.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File, OpenOptions};
-use std::io::{ErrorKind, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs::{self, File};
+use std::io::{ErrorKind, Read};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use anyhow::{Context, bail};
+use common_fs::durable::{self, Access};
 use database_replication::{Data, Files, Position, Record, Repair};
 use nix::sys::statvfs::statvfs;
 use serde::{Deserialize, Serialize};
 
+use super::checksummed;
 use super::config::Place;
 use super::installation::{Installation, output};
 use super::wal::Wal;
@@ -18,19 +21,12 @@ use super::wal::Wal;
 /// The version of the marker's format.
 const FORMAT: u32 = 1;
 pub(super) const STANDBY_SIGNAL: &str = "standby.signal";
+pub(super) const CONTROL_FILE: &str = "global/pg_control";
 
 /// Replaces a file atomically and durably. Only its owner can read it.
 pub(super) fn write_file(path: &Path, content: &str) -> anyhow::Result<()> {
-    let write = || -> std::io::Result<()> {
-        let new = path.with_extension("new");
-        let mut options = OpenOptions::new();
-        let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-        file.write_all(content.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(new, path)?;
-        File::open(path.parent().unwrap_or(path))?.sync_all()
-    };
-    write().with_context(|| format!("cannot write {}", path.display()))
+    durable::replace(path, content, Access::PRIVATE)
+        .with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// The system identifier, from the start of the control file.
@@ -54,6 +50,14 @@ pub(super) fn space(path: &Path) -> Option<(u64, u64)> {
     Some((bytes(found.blocks_available())?, bytes(found.blocks())?))
 }
 
+/// Tells a file from all copies of it, which the system identifier does not: every backup has the same one.
+/// Inode numbers are reused at once, hence the time of creation.
+fn identity(path: &Path) -> Option<String> {
+    let metadata = fs::metadata(path).ok()?;
+    let created = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    Some(format!("{}@{}", metadata.ino(), created.unwrap_or_default().as_nanos()))
+}
+
 /// The agent's state about the data. It is stored outside the data directory, so that a copy or rewind cannot
 /// change it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,7 +67,14 @@ pub(super) struct Marker {
     data: PathBuf,
     /// The system identifier that the following flags apply to.
     pub(super) system: Option<String>,
-    /// The agent created the data and may delete it.
+    /// The [`identity`] of the data directory. Release 0.1 does not record it.
+    directory_identity: Option<String>,
+    /// That of the control file, which the server and `pg_rewind` update in place.
+    control_identity: Option<String>,
+    /// The file was damaged, so this marker is a fresh one.
+    #[serde(skip)]
+    pub(super) was_damaged: bool,
+    /// The agent created the data; see [`Marker::may_delete`].
     pub(super) is_own: bool,
     /// A job is changing the data.
     pub(super) is_unusable: bool,
@@ -84,14 +95,20 @@ impl Marker {
     pub(super) fn read(place: &Place) -> anyhow::Result<Marker> {
         let (file, new) = (Marker::file(place), Marker::default().about(None));
         let new = Marker { data: place.data.clone(), ..new };
-        let marker: Marker = match crate::untrusted::read(&file) {
+        let text = match crate::untrusted::read(&file) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(new),
-            read => serde_json::from_slice(&read?)
-                .with_context(|| format!("{} is damaged: remove it", file.display()))?,
+            read => read.with_context(|| format!("cannot read {}", file.display()))?,
         };
-        if marker.format > FORMAT {
-            bail!("{} has format {}, which needs a newer release", file.display(), marker.format);
+
+        let value = checksummed::decode(&text).unwrap_or_default();
+        if let Some(format) = value["format"].as_u64().filter(|format| *format > u64::from(FORMAT))
+        {
+            bail!("{} has format {format}, which needs a newer release", file.display());
         }
+        // A fresh marker permits no deletion, so it is safe to go on with one.
+        let Ok(marker) = serde_json::from_value::<Marker>(value) else {
+            return Ok(Marker { was_damaged: true, ..new });
+        };
         Ok(if marker.data == place.data { marker } else { new })
     }
 
@@ -104,11 +121,36 @@ impl Marker {
     /// A fresh marker for another database in the same directory.
     pub(super) fn about(&self, system: Option<String>) -> Marker {
         let (data, record) = (self.data.clone(), self.record.clone());
-        Marker { format: FORMAT, data, system, record, ..Marker::default() }
+        let mut marker = Marker { format: FORMAT, data, system, record, ..Marker::default() };
+        marker.identify_files();
+        marker
+    }
+
+    /// Declares that the marker is about the files that are in the data directory now.
+    pub(super) fn identify_files(&mut self) {
+        self.directory_identity = identity(&self.data);
+        self.control_identity = identity(&self.data.join(CONTROL_FILE));
+    }
+
+    /// Whether the data directory has a database whose files the marker is not about.
+    pub(super) fn is_replaced(&self) -> bool {
+        let found = identity(&self.data.join(CONTROL_FILE));
+        self.system.is_some() && found.is_some() && found != self.control_identity
+    }
+
+    /// Whether the files that are in the data directory now are the agent's own replica, or a part of one.
+    pub(super) fn may_delete(&self) -> bool {
+        if !self.is_own || self.is_tainted || self.is_replaced() {
+            return false;
+        }
+        match system(&self.data) {
+            Some(found) => Some(found) == self.system,
+            None => self.is_unusable && identity(&self.data) == self.directory_identity,
+        }
     }
 
     pub(super) fn write(&self, place: &Place) -> anyhow::Result<()> {
-        write_file(&Marker::file(place), &serde_json::to_string_pretty(self)?)
+        write_file(&Marker::file(place), &checksummed::encode(self)?)
     }
 }
 
@@ -129,6 +171,11 @@ impl Control {
 
     pub(super) fn segment_bytes(&self) -> u64 {
         self.number("Bytes per WAL segment")
+    }
+
+    /// The offset at which crash recovery begins.
+    pub(super) fn redo(&self) -> Option<u64> {
+        Position::parse_offset(self.0.get("Latest checkpoint's REDO location")?)
     }
 
     /// The later of the last checkpoint and the minimum recovery point.
@@ -178,10 +225,31 @@ impl Directory {
         self.marker.record.as_ref()?.parse().ok()
     }
 
+    /// For data whose past is unknown. Without the signal file it was a primary, not one promoted by hand.
+    fn fresh_marker(&self, system: Option<String>) -> Marker {
+        let is_primary = !self.place.data.join(STANDBY_SIGNAL).exists();
+        Marker { is_primary, ..self.marker.about(system) }
+    }
+
+    /// Forgets all about earlier contents of the data directory.
+    pub(super) fn adopt(&mut self) -> anyhow::Result<()> {
+        let marker = Marker { record: None, ..self.fresh_marker(system(&self.place.data)) };
+        marker.write(&self.place)?;
+        self.reopen()
+    }
+
+    /// Accepts files from elsewhere once they take part in replication. They are still never deleted.
+    pub(super) fn accept_files(&mut self) -> anyhow::Result<()> {
+        self.update(|marker| {
+            marker.is_own &= !marker.is_replaced();
+            marker.identify_files();
+        })
+    }
+
     pub(super) fn update(&mut self, change: impl FnOnce(&mut Marker)) -> anyhow::Result<()> {
         let system = self.control.as_ref().map(|(system, _)| system.clone());
         let is_current = system.is_none() || system == self.marker.system;
-        let mut marker = if is_current { self.marker.clone() } else { self.marker.about(system) };
+        let mut marker = if is_current { self.marker.clone() } else { self.fresh_marker(system) };
         change(&mut marker);
         if marker != self.marker {
             marker.write(&self.place)?;
@@ -203,6 +271,15 @@ impl Directory {
         if self.control.as_ref().is_none_or(|(known, _)| *known != system) {
             self.control = Some((system.clone(), Control::read(installation, data)?));
         }
+
+        // Release 0.1 did not identify its files. A restored backup has a label until its first start.
+        if is_known
+            && self.marker.directory_identity.is_none()
+            && !data.join("backup_label").exists()
+        {
+            self.update(Marker::identify_files)?;
+        }
+
         // A promotion removes the signal file.
         if is_known && !self.marker.is_primary && !data.join(STANDBY_SIGNAL).try_exists()? {
             self.update(|marker| marker.is_tainted = true)?;
@@ -220,5 +297,41 @@ impl Directory {
             reached,
             newest_timeline: self.wal()?.newest_timeline().max(reached.timeline),
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn put_database(data: &Path) {
+        fs::create_dir_all(data.join("global")).unwrap();
+        durable::replace(&data.join(CONTROL_FILE), 7_u64.to_ne_bytes(), Access::PRIVATE).unwrap();
+    }
+
+    fn own_marker(data: &Path) -> Marker {
+        let empty = Marker { data: data.to_owned(), ..Marker::default() };
+        Marker { is_own: true, ..empty.about(Some("7".to_owned())) }
+    }
+
+    #[test]
+    fn a_backup_in_place_of_the_agents_replica_is_not_deleted() {
+        let data = tempfile::tempdir().unwrap();
+        put_database(data.path());
+        let marker = own_marker(data.path());
+        assert!(marker.may_delete());
+
+        put_database(data.path());
+        assert!(marker.is_replaced() && !marker.may_delete());
+    }
+
+    #[test]
+    fn a_backup_in_place_of_an_interrupted_copy_is_not_deleted() {
+        let data = tempfile::tempdir().unwrap();
+        let marker = Marker { is_unusable: true, ..own_marker(data.path()) };
+        assert!(marker.may_delete());
+
+        put_database(data.path());
+        assert!(marker.is_replaced() && !marker.may_delete());
     }
 }

@@ -12,8 +12,8 @@ use super::config::Config;
 use super::untrusted;
 
 const VERSION_MIN: u32 = 15;
-const PROGRAMS: [&str; 6] =
-    ["postgres", "initdb", "pg_basebackup", "pg_controldata", "pg_rewind", "pg_waldump"];
+const PROGRAMS: [&str; 7] =
+    ["postgres", "initdb", "pg_basebackup", "pg_controldata", "pg_rewind", "pg_waldump", "psql"];
 /// The user and group used to query a program's version when running as root.
 const NOBODY: u32 = 65534;
 

@@ -6,9 +6,11 @@
 
 mod actions;
 mod archive;
+mod checksummed;
 mod cluster;
 mod config;
 mod control;
+mod diagnosis;
 mod directory;
 mod installation;
 mod jobs;
@@ -18,6 +20,7 @@ mod metadata;
 mod observe;
 mod password;
 mod processes;
+mod progress;
 mod server;
 mod settings;
 mod sql;

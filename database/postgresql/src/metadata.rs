@@ -44,6 +44,14 @@ pub(crate) const METADATA: Metadata = Metadata {
              the database exists.",
         )
         .reloadable(),
+        Parameter::new(
+            "adopt",
+            Kind::Boolean,
+            Some("false"),
+            "Never create an empty database",
+            "If initial_primary has no complete database in its data directory, the agent waits for one.",
+        )
+        .reloadable(),
         text(
             "data_dir",
             None,

@@ -70,6 +70,7 @@ impl Observer {
         let (position, history) = wal.locate(end, checkpoint);
         let log = Log {
             position,
+            received: offset(received).unwrap_or_default(),
             history,
             oldest: wal.oldest_offset(),
             needs: offset(redo).unwrap_or_default(),

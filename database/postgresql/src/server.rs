@@ -87,7 +87,8 @@ impl Postmaster {
         // SAFETY: between fork and exec only pthread_sigmask is called, which is async-signal-safe.
         unsafe { command.pre_exec(move || Ok(deferred.thread_block()?)) };
         let logs = config.place.home.join("log");
-        let log = File::create(logs.join("start.log")).context("cannot create the server's log")?;
+        let log = common_fs::volatile::create(logs.join("start.log"))
+            .context("cannot create the server's log")?;
         let mut child =
             command.stdout(log.try_clone()?).stderr(log).spawn().context("cannot run postgres")?;
         let (pid, data) = (i32::try_from(child.id())?, data.clone());

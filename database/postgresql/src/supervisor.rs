@@ -24,16 +24,19 @@ use super::journal::Journal;
 use super::maintenance::{self, Checked};
 use super::observe::{Known, Observer, QUERY_TIME};
 use super::password::PasswordFile;
+use super::progress::{self, ProgressWriter};
 use super::server::Postmaster;
 use super::settings::{self, Replication};
 use super::sql::Connection;
 use super::watchdog::Watchdog;
-use super::{METADATA, jobs};
+use super::{METADATA, diagnosis, jobs};
 use resource_agents_agents::ocf::Context;
 
 /// The time between steps. It grows once the member is steady, and once nothing has changed for [`BUSY_TIME`].
 const PAUSES: [Duration; 3] =
     [Duration::from_millis(10), Duration::from_millis(100), Duration::from_millis(500)];
+/// The longest pause of a primary, which bounds the age of what it remembers as acknowledged.
+const PRIMARY_PAUSE: Duration = Duration::from_millis(200);
 const BUSY_TIME: Duration = Duration::from_secs(2);
 const UPKEEP_EVERY: Duration = Duration::from_secs(1);
 /// Settings are checked this often, and in each maintenance run for some time after a reload.
@@ -83,6 +86,7 @@ struct Supervisor {
     taken: u64,
     began: Instant,
     member: Member,
+    progress: ProgressWriter,
     cluster: Cluster,
     directory: Directory,
     watchdog: Watchdog,
@@ -132,9 +136,11 @@ pub(super) fn run() -> anyhow::Result<()> {
     let (journal, wake) = (Journal::of(&config.place), events.clone());
     let shown =
         Shown { status: Status::Starting, at: Instant::now(), ordered: 0, is_primary: false };
+    let progress = progress::read(&config.place, &journal)?;
     let mut supervisor = Supervisor {
         installation: Installation::find(&config)?,
-        member: Member::new(&node, config.policy.clone()),
+        member: Member::new(&node, config.policy.clone(), progress.clone()),
+        progress: ProgressWriter::start(&config.place, progress, journal.clone())?,
         // A full queue wakes the loop as well.
         cluster: Cluster::open(&config.place.id, move || _ = wake.try_send(Event::Wake))?,
         directory: Directory::open(&config.place)?,
@@ -173,8 +179,12 @@ pub(super) fn run() -> anyhow::Result<()> {
         control::serve(&listener, |order| answer(order, &shown, &events, &watchdog))
     })?;
     supervisor.journal.note("instance starting");
+    if supervisor.directory.marker.was_damaged {
+        supervisor.journal.note("state.json is damaged, and is written anew");
+    }
     supervisor.apply_settings();
     supervisor.run(&inbox);
+    supervisor.progress.finish();
     Ok(())
 }
 
@@ -275,11 +285,15 @@ impl Supervisor {
                     "{job:?} finished: {}",
                     result.as_ref().map_or_else(|e| e.as_str(), |()| "done")
                 ));
-                if job != Job::Checkpoint {
+                if matches!(job, Job::Initialize | Job::Repair(..)) {
                     self.end = self.end.filter(|_| result.is_err());
                     self.directory.reopen().unwrap_or_else(|error| self.failed(&error));
                 }
-                self.member.job_ended(now, &job, result);
+                self.member.job_ended(
+                    now,
+                    &job,
+                    result.map_err(|reason| jobs::classify(&job, reason)),
+                );
             }
             Event::ServerEnded(reason) => {
                 let was_asked = self.postmaster.take().is_some_and(|server| server.is_stopping());
@@ -290,6 +304,9 @@ impl Supervisor {
                 (self.sql, self.upstream) = (None, None);
                 self.watchdog.watch(None);
                 self.directory.reopen().unwrap_or_else(|error| self.failed(&error));
+                if !was_asked && diagnosis::is_damage(&reason) {
+                    self.member.server_rejected_data();
+                }
                 self.member.server_ended(now, reason);
             }
         }
@@ -309,6 +326,7 @@ impl Supervisor {
         }
         let local = self.observe();
         let decision = self.member.step(self.now(), &local, shared.as_ref());
+        self.progress.update(self.member.progress());
         let Decision { action, mut report, score, health, is_steady } = decision;
         self.complete(&mut report);
         self.step_duties(&local, shared.as_ref(), &mut report);
@@ -333,12 +351,16 @@ impl Supervisor {
         });
         self.show(health, is_published);
         done?;
+
+        if local.is_replaced && matches!(report.state, State::Primary | State::Streaming) {
+            self.directory.accept_files()?;
+        }
+        if has_acted {
+            return Ok(PAUSES[0] / 10);
+        }
         let is_calm = self.changed_at.elapsed() >= BUSY_TIME;
-        Ok(if has_acted {
-            PAUSES[0] / 10
-        } else {
-            PAUSES[usize::from(is_steady) + usize::from(is_calm)]
-        })
+        let pause = PAUSES[usize::from(is_steady) + usize::from(is_calm)];
+        Ok(if report.state == State::Primary { pause.min(PRIMARY_PAUSE) } else { pause })
     }
 
     fn show(&self, health: Health, is_published: bool) {
@@ -371,8 +393,9 @@ impl Supervisor {
                 Data::Foreign
             }),
         };
+        let is_replaced = job.is_none() && self.directory.marker.is_replaced();
         // The server may be stopped because of this before it is ever seen as a primary.
-        if matches!(&data, Data::Present(files) if files.is_tainted) {
+        if matches!(&data, Data::Present(files) if files.is_tainted) && !is_replaced {
             self.notice(PROMOTED_BY_HAND);
         }
         let server = match &self.postmaster {
@@ -386,7 +409,7 @@ impl Supervisor {
         self.end = server.log().map(|log| log.position).or(self.end);
         let free = space(&self.config.place.data.join("pg_wal")).map_or(u64::MAX, |(free, _)| free);
         let (upstream, stored) = (self.upstream.clone(), self.directory.stored());
-        Local { data, server, upstream, job, stored, has_room: free >= ROOM_MIN }
+        Local { data, is_replaced, server, upstream, job, stored, has_room: free >= ROOM_MIN }
     }
 
     fn ask_server(&mut self) -> Option<Server> {

@@ -113,13 +113,13 @@ impl Wal {
     /// [`Wal::locate`] would take them for the end of the log.
     pub(super) fn remove_segments_after(&self, timeline: u32) -> std::io::Result<()> {
         let mut abandoned = self.segments.iter().filter(|(_, own)| *own > timeline);
-        abandoned.try_for_each(|segment| fs::remove_file(self.segment_file(*segment)))
+        abandoned.try_for_each(|segment| common_fs::durable::remove(&self.segment_file(*segment)))
     }
 
     /// Undoes [`Wal::skip_to`] if no promotion has followed. A server would take the last file as its target, and fail.
     pub(super) fn forget_skips(&self) -> anyhow::Result<()> {
         for timeline in self.histories.range(self.newest_timeline() + 1..) {
-            fs::remove_file(self.history_file(*timeline))?;
+            common_fs::durable::remove(&self.history_file(*timeline))?;
         }
         Ok(())
     }

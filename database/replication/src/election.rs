@@ -2,6 +2,8 @@
 //!
 //! A commit of the latest timeline is on its primary and on W of the N voters, so the most advanced of R
 //! voters has it if R + W > N. Commits of earlier timelines end at the record's floor.
+//!
+//! That only holds for members that still have all they once had. The others vouch for nobody.
 
 use std::fmt;
 
@@ -16,6 +18,8 @@ pub enum Obstacle {
     NeedsAll(Vec<String>),
     /// This node has a newer record than the cluster and is about to restore it.
     Outdated(String),
+    /// These nodes have lost data, and there is no other node to wait for.
+    Lost(Vec<String>),
 }
 
 impl fmt::Display for Obstacle {
@@ -27,6 +31,11 @@ impl fmt::Display for Obstacle {
             Obstacle::NeedsAll(nodes) => write!(
                 f,
                 "the replication record was lost, and {} may have later commits",
+                nodes.join(" and ")
+            ),
+            Obstacle::Lost(nodes) => write!(
+                f,
+                "{} lost data, and no other node is known to have the latest commits",
                 nodes.join(" and ")
             ),
             Obstacle::Outdated(node) => write!(f, "{node} has a later replication record"),
@@ -45,6 +54,37 @@ pub(crate) fn positions<'a>(
     counted.filter_map(|(node, report)| Some((report.position?, node.as_str()))).collect()
 }
 
+/// The furthest position that `node` has had on the record's timeline, according to the other members.
+pub(crate) fn witnessed(record: &Record, reports: &Reports, node: &str) -> Option<Position> {
+    let mut known = Vec::new();
+    for (witness, report) in reports {
+        if witness == node || report.system.as_ref() != Some(&record.system) {
+            continue;
+        }
+        known.extend(report.seen.get(node).copied());
+
+        // All log of a timeline was on its primary's disk first.
+        if node == record.primary {
+            known.extend(report.position);
+        }
+    }
+    known.into_iter().filter(|position| position.timeline == record.timeline).max()
+}
+
+/// Whether a member says that it has no data of this database, or less than before.
+pub(crate) fn has_forgotten(record: &Record, report: &Report) -> bool {
+    report.has_lost_log || report.system.as_ref() != Some(&record.system)
+}
+
+/// Whether the position of `node` covers all that it has acknowledged, as far as any member knows.
+pub(crate) fn vouches(record: &Record, reports: &Reports, node: &str) -> bool {
+    reports.get(node).is_some_and(|report| {
+        !has_forgotten(record, report)
+            && report.position.is_some()
+            && report.position >= witnessed(record, reports, node)
+    })
+}
+
 /// The most advanced of the members that satisfy `counts`.
 ///
 /// # Errors
@@ -60,25 +100,38 @@ pub fn winner<'a>(
     if let Some((node, _)) = reports.iter().find(|(_, report)| knows_more(report)) {
         return Err(Obstacle::Outdated(node.clone()));
     }
+
     let counted = positions(record, reports, counts);
-    let is_counted = |node: &&String| counted.iter().any(|(_, known)| known == node);
+    let is_counted = |node: &String| counted.iter().any(|(_, known)| known == node);
+    let is_witness = |node: &String| is_counted(node) && vouches(record, reports, node);
     let voters = &record.quorum.voters;
-    let all = || [&record.primary].into_iter().chain(voters);
-    let missing: Vec<String> = all().filter(|node| !is_counted(node)).cloned().collect();
-    if record.is_restored && !missing.is_empty() {
-        return Err(Obstacle::NeedsAll(missing));
+    let others = [&record.primary].into_iter().chain(voters).filter(|node| !is_witness(node));
+    let (forgetful, missing): (Vec<String>, Vec<String>) = others
+        .cloned()
+        .partition(|node| reports.get(node).is_some_and(|report| has_forgotten(record, report)));
+
+    if record.is_restored {
+        if !missing.is_empty() {
+            return Err(Obstacle::NeedsAll(missing));
+        }
+        // A member without data cannot tell whether it shared a later record with some other node.
+        let instances = reports.values().filter_map(|report| report.instances).max();
+        if !forgetful.is_empty() && instances.is_none_or(|instances| reports.len() < instances) {
+            return Err(Obstacle::NeedsAll(vec!["a node whose instance is stopped".to_owned()]));
+        }
     }
-    let (reported, copies) =
-        (voters.iter().filter(is_counted).count(), record.quorum.copies as usize);
-    let is_complete = is_counted(&&record.primary)
-        || (copies > 0 && reported + copies > voters.len())
-        || (record.is_async && reported > 0);
+
+    let witnesses = voters.iter().filter(|node| is_witness(node)).count();
+    let copies = record.quorum.copies as usize;
+    let is_complete = is_witness(&record.primary)
+        || (copies > 0 && witnesses + copies > voters.len())
+        || (record.is_async && witnesses > 0);
+    // With zero required copies, no standby is guaranteed to have the commits.
+    let needs_primary = missing.is_empty() || (copies == 0 && !record.is_async);
     match counted.into_iter().max() {
         Some(best) if is_complete && best.0 >= record.floor => Ok(best),
-        // With zero required copies, no standby is guaranteed to have the commits.
-        _ if missing.is_empty() || (copies == 0 && !record.is_async) => {
-            Err(Obstacle::NeedsAny(vec![record.primary.clone()]))
-        }
+        _ if needs_primary && forgetful.contains(&record.primary) => Err(Obstacle::Lost(forgetful)),
+        _ if needs_primary => Err(Obstacle::NeedsAny(vec![record.primary.clone()])),
         _ => Err(Obstacle::NeedsAny(missing)),
     }
 }
@@ -123,6 +176,13 @@ mod tests {
         assert_eq!(elect(record, &[("b", 3, 200), ("c", 3, 150)]).unwrap(), "b");
         assert!(elect(record, &[("c", 3, 150)]).unwrap_err().ends_with("only on a or b"));
         assert_eq!(elect("voters=b,c copies=2", &[("c", 3, 150)]).unwrap(), "c");
+    }
+
+    #[test]
+    fn a_primary_that_is_behind_its_standby_vouches_for_nobody() {
+        let record = "voters=b,c copies=1";
+        assert!(elect(record, &[("a", 3, 150), ("b", 3, 200)]).is_err());
+        assert_eq!(elect(record, &[("a", 3, 150), ("b", 3, 200), ("c", 3, 210)]).unwrap(), "c");
     }
 
     #[test]

@@ -10,6 +10,8 @@
 //! - At most one primary acknowledges commits.
 //! - The recorded quorum may be weaker than the one that the primary enforces, never stronger.
 //! - A timeline is recorded before it begins, so no two primaries use the same number.
+//! - A member that is known to have lost log neither leads nor vouches for another one.
+//! - Data with acknowledged commits that the primary lacks is only changed on an operator's order.
 
 #![forbid(unsafe_code)]
 
@@ -23,14 +25,16 @@ pub mod passwords;
 mod policy;
 mod position;
 mod preflight;
+mod progress;
 mod record;
 mod report;
 mod voters;
 
-pub use local::{Data, Files, Job, Link, Local, Log, Repair, Role, Server};
+pub use local::{Data, Files, Job, JobError, Link, Local, Log, Repair, Role, Server};
 pub use member::{Action, Decision, Health, Member, Shared};
 pub use policy::{Durability, Policy, Rejoin};
 pub use position::{History, Position};
 pub use preflight::{Question, Survey};
+pub use progress::Progress;
 pub use record::{Quorum, Record};
-pub use report::{Details, Report, Reports, Request, State};
+pub use report::{Answer, Details, Report, Reports, Request, State};

@@ -30,6 +30,25 @@ pub enum Job {
     Repair(Repair, String),
     /// Flush all dirty pages. All earlier changes to settings are in effect afterwards.
     Checkpoint,
+    /// Check that crash recovery would reach this position. The server is down, and nothing is changed.
+    Verify(Position),
+}
+
+/// Why a job failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum JobError {
+    /// The local data is known to be the cause, so waiting does not help.
+    Data(String),
+    /// Any other cause, including an unknown one. It never justifies replacing the data.
+    Other(String),
+}
+
+impl JobError {
+    pub fn reason(&self) -> &str {
+        match self {
+            JobError::Data(reason) | JobError::Other(reason) => reason,
+        }
+    }
 }
 
 /// The state of the data directory.
@@ -66,6 +85,8 @@ pub struct Files {
 pub struct Log {
     /// The flush position of a primary, or the replay position of a standby.
     pub position: Position,
+    /// The offset up to which a standby has flushed streamed log since its start, or 0.
+    pub received: u64,
     /// The ancestors of that position's timeline.
     pub history: History,
     /// See [`Report::oldest`](crate::Report::oldest).
@@ -134,6 +155,8 @@ impl Server {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Local {
     pub data: Data,
+    /// The database files are not the ones that the stored state describes, as after a restore by hand.
+    pub is_replaced: bool,
     pub server: Server,
     /// The node that the server is configured to follow. `None` after a start.
     pub upstream: Option<String>,

@@ -3,16 +3,19 @@
 //! It is level-triggered: each step compares the desired role with the observed state and returns at most one
 //! action. The driver steps it again after that action, after any event, and periodically.
 
+mod loss;
 mod primary;
 mod promotion;
+mod recovery;
 mod score;
 mod standby;
 
 use std::time::Duration;
 
+use self::recovery::Recovery;
 use crate::voters::Voters;
 use crate::{Data, Files, Job, Local, Policy, Quorum, Record, Repair, Report, Reports, Request};
-use crate::{Role, Server, State};
+use crate::{JobError, Position, Progress, Role, Server, State, election};
 
 /// How long a condition must persist before it is reported as a problem.
 const PROBLEM_AFTER: Duration = Duration::from_secs(5);
@@ -40,6 +43,8 @@ pub enum Action {
     Write(Record),
     /// Persist a copy of the record on this node.
     Store(Record),
+    /// Discard the stored state, which describes other files than those in the data directory.
+    Adopt,
     /// Start the server. A standby gets no upstream and [`Quorum::closed`]; a primary keeps its last quorum.
     Start(Role),
     /// Stop the server gracefully, or forcibly after a timeout.
@@ -50,7 +55,7 @@ pub enum Action {
     Promote(u32),
     /// Set the primary's quorum.
     Enforce(Quorum),
-    /// Begin a job, and call [`Member::job_ended`] when it ends.
+    /// Begin a job, and call [`Member::job_ended`] when it ends. A copy discards the stored record with the data.
     Begin(Job),
 }
 
@@ -130,6 +135,12 @@ pub struct Member {
     failure: Option<String>,
     promotion: promotion::Promotion,
     standby: standby::Standby,
+    recovery: Recovery,
+    progress: Progress,
+    /// The opposite of [`Report::is_unconfirmed`].
+    is_confirmed: bool,
+    /// The primary's position when this server began to stream.
+    confirmed_at: Option<Position>,
     voters: Voters,
     starts: Attempts,
     jobs: Attempts,
@@ -144,8 +155,9 @@ pub struct Member {
 }
 
 impl Member {
-    /// Creates a standby on the node `name`, with its server down.
-    pub fn new(name: &str, policy: Policy) -> Member {
+    /// Creates a standby on the node `name`, with its server down. `progress` is the last persisted
+    /// value of [`Member::progress`].
+    pub fn new(name: &str, policy: Policy, progress: Progress) -> Member {
         Member {
             name: name.to_owned(),
             policy,
@@ -158,6 +170,10 @@ impl Member {
             failure: None,
             promotion: promotion::Promotion::default(),
             standby: standby::Standby::default(),
+            recovery: Recovery::default(),
+            progress,
+            is_confirmed: false,
+            confirmed_at: None,
             voters: Voters::default(),
             starts: Attempts::default(),
             jobs: Attempts::default(),
@@ -168,6 +184,11 @@ impl Member {
             waiting_for: String::new(),
             score: None,
         }
+    }
+
+    /// What the driver persists after each step, without waiting for the disk.
+    pub fn progress(&self) -> &Progress {
+        &self.progress
     }
 
     /// Changes the settings. Operations that failed with the old ones are retried immediately.
@@ -184,6 +205,7 @@ impl Member {
         (self.wanted, self.written, self.failure) = (role, None, None);
         self.promotion = promotion::Promotion::new(now, self.bids(now, Request::AcceptDataLoss));
         (self.bid, self.waiting_since) = (None, None);
+        self.recovery = Recovery::default();
         if role == Role::Primary {
             self.term = None;
         }
@@ -213,33 +235,53 @@ impl Member {
     }
 
     /// Reports the result of [`Action::Begin`].
-    pub fn job_ended(&mut self, now: Duration, job: &Job, result: Result<(), String>) {
+    pub fn job_ended(&mut self, now: Duration, job: &Job, result: Result<(), JobError>) {
         match (job, result) {
             (Job::Checkpoint, result) => self.voters.checkpoint_ended(result.is_ok()),
+            (Job::Verify(_), result) => self.verification_ended(result),
             (_, Ok(())) => {
+                self.progress = Progress::default();
+                self.is_confirmed = false;
                 (self.starts, self.jobs) = Default::default();
                 self.waiting_since = None;
                 self.standby.repaired(job);
             }
-            (_, Err(reason)) => self.jobs.failed(now, reason),
+            (_, Err(JobError::Data(reason))) => {
+                self.standby.rewind_refused();
+                self.jobs.failed(now, reason);
+            }
+            (_, Err(JobError::Other(reason))) => self.jobs.failed(now, reason),
         }
     }
 
     /// Reports that the server exited or could not be started.
     pub fn server_ended(&mut self, now: Duration, reason: String) {
         if std::mem::take(&mut self.should_run) {
-            self.term.iter_mut().for_each(|term| term.crashed(now));
+            if let Some(term) = &mut self.term
+                && self.wanted == Role::Primary
+            {
+                term.crashed(now);
+                self.recovery = Recovery::Asking { since: now };
+            }
+            self.is_confirmed = false;
             self.starts.failed(now, reason);
         }
+    }
+
+    /// Reports, in addition to [`Member::server_ended`], that the server named its data as the cause.
+    pub fn server_rejected_data(&mut self) {
+        self.standby.start_refused();
     }
 
     /// Computes the next action.
     pub fn step(&mut self, now: Duration, local: &Local, shared: Option<&Shared>) -> Decision {
         let tainted = self.tainted_by_upstream(local, shared);
         let local = tainted.as_ref().unwrap_or(local);
+        self.track(local, shared);
+
         // The cluster's copy of this member's own report may be stale.
         let shared = shared.cloned().map(|mut shared| {
-            let own = self.report(local, shared.record.as_ref());
+            let own = self.report(local, Some(&shared));
             shared.reports.insert(self.name.clone(), own);
             shared
         });
@@ -265,9 +307,8 @@ impl Member {
             }
         };
         self.score = self.score(view);
-        let record = view.shared.and_then(|shared| shared.record.as_ref());
         let is_steady = is_steady || problem.is_some();
-        let report = Report { problem, ..self.report(local, record) };
+        let report = Report { problem, ..self.report(local, view.shared) };
         Decision { action, report, score: self.score, health: self.health(local), is_steady }
     }
 
@@ -275,9 +316,14 @@ impl Member {
     /// the member never stored. The upstream may have been promoted by hand, onto a number that the cluster
     /// also uses.
     fn tainted_by_upstream(&self, local: &Local, shared: Option<&Shared>) -> Option<Local> {
-        let (files, stored) = (local.files()?, self.stored(local)?);
+        let files = local.files()?;
+        let visible = shared.and_then(|shared| shared.record.as_ref());
+        // A member that has lost its copy must not win an election with an unrecorded timeline either.
+        let stored =
+            self.stored(local).or(visible.filter(|record| record.system == files.system))?;
+
         // A standby follows a primary that is promoted again without the member's help.
-        let is_recorded = shared.and_then(|shared| shared.record.as_ref()).is_some_and(|record| {
+        let is_recorded = visible.is_some_and(|record| {
             record.primary == stored.primary && files.newest_timeline <= record.timeline
         });
         let is_tainted = files.newest_timeline > stored.timeline
@@ -301,12 +347,21 @@ impl Member {
             Action::Start(_) => {
                 (self.should_run, self.wants_restart) = (true, false);
                 self.voters = Voters::default();
+                self.confirmed_at = None;
+                self.standby.started_at = now;
             }
+            Action::Adopt => self.progress = Progress::default(),
             Action::Stop => self.should_run = false,
             Action::Promote(_) | Action::Follow(Some(_)) => self.waiting_since = None,
             _ => {}
         }
         Some(action)
+    }
+
+    /// A number that differs between members and between moments (FNV-1a).
+    fn stamp(&self, now: Duration) -> u32 {
+        let bytes = self.name.bytes().chain(now.as_nanos().to_le_bytes());
+        bytes.fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
     }
 
     fn bids(&self, now: Duration, request: Request) -> bool {
@@ -336,7 +391,8 @@ impl Member {
         }
     }
 
-    fn report(&self, local: &Local, record: Option<&Record>) -> Report {
+    fn report(&self, local: &Local, shared: Option<&Shared>) -> Report {
+        let record = shared.and_then(|shared| shared.record.as_ref());
         let (files, is_leading) = (local.files(), self.term.is_some() && self.failure.is_none());
         let is_foreign = |files: &Files| record.is_some_and(|record| record.system != files.system);
         let state = match (&local.job, &local.server) {
@@ -350,7 +406,7 @@ impl Member {
             (_, Server::Down) if self.starts.failures > 1 => State::Waiting,
             _ => State::Starting,
         };
-        let is_trusted = files.is_some_and(|files| !files.is_tainted) || self.promotion.is_forced;
+        let is_trusted = self.is_trusted(local, record) || self.promotion.is_forced;
         let log = local.server.log().filter(|_| is_trusted && state != State::Starting);
         let is_final = matches!(local.server, Server::Standby { is_settled: true, .. })
             && local.upstream.is_none();
@@ -362,19 +418,51 @@ impl Member {
             history: log.map(|log| log.history.clone()).unwrap_or_default(),
             final_for: election.map(|record| record.serial),
             newest_timeline: files.map_or(0, |files| files.newest_timeline),
-            stored: self.stored(local).map_or(0, |record| record.serial),
+            stored: self.stored_serial(local, record),
+            has_lost_log: self.progress.has_lost_log,
+            is_unconfirmed: !self.is_confirmed,
+            inquiry: self.inquiry(),
+            instances: Some(self.policy.instances),
             oldest: log.map_or(0, |log| log.oldest),
             needs: log.map_or(0, |log| log.needs),
             is_candidate: self.score.is_some(),
             ..Report::default()
         };
+
+        if let Some((stored, record)) = local.stored.as_ref().zip(record)
+            && stored.system == record.system
+        {
+            report.reserved_timeline = stored.timeline;
+        }
+        if let Some((shared, record)) = shared.zip(record)
+            && is_trusted
+            && election::running_primary(record, &shared.reports).is_none()
+        {
+            report.seen = self.progress.seen.clone();
+            report.answer = recovery::answer(local, shared);
+        }
         if let Server::Primary { log, links, has_checkpoint, .. } = &local.server {
+            let acknowledged =
+                self.progress.acknowledged.filter(|at| at.timeline == log.position.timeline);
+            report.acknowledged = acknowledged.unwrap_or_default().offset;
             report.is_rewind_source = *has_checkpoint;
             let lag = |flushed: u64| log.position.offset.saturating_sub(flushed);
             report.lag =
                 links.iter().map(|(node, link)| (node.clone(), lag(link.flushed))).collect();
         }
         report
+    }
+
+    /// The value of [`Report::stored`]. It exceeds the record's serial exactly if this member would restore its
+    /// copy, because elections wait for that. Serials alone do not tell once the record has been reverted.
+    fn stored_serial(&self, local: &Local, record: Option<&Record>) -> u64 {
+        let Some(stored) = self.stored(local) else { return 0 };
+        match record {
+            _ if self.has_other_history(local, record) => 0,
+            Some(record) if stored.supersedes(record) => stored.serial.max(record.serial + 1),
+            Some(record) => stored.serial.min(record.serial),
+            None => stored.serial,
+        }
     }
 
     /// This node's copy of the record, if the local data belongs to that database.

@@ -21,6 +21,13 @@ impl fmt::Display for Position {
 }
 
 impl Position {
+    /// Whether a flush position is certain to be the end of a record. A server flushes and sends a part of a
+    /// record only in whole pages, and recovery discards that part without losing anything.
+    pub fn is_record_end(self) -> bool {
+        const PAGE_BYTES: u64 = 8192;
+        !self.offset.is_multiple_of(PAGE_BYTES)
+    }
+
     /// Parses an offset such as `1/3000060`.
     pub fn parse_offset(text: &str) -> Option<u64> {
         let half = |digits: &str| u32::from_str_radix(digits, 16).ok().map(u64::from);
@@ -61,6 +68,21 @@ impl History {
     /// Whether a position is on an ancestor, and not beyond its end.
     pub fn contains(&self, position: Position) -> bool {
         self.0.iter().any(|end| end.timeline == position.timeline && position.offset <= end.offset)
+    }
+
+    /// Where an ancestor ends.
+    pub fn end_of(&self, timeline: u32) -> Option<Position> {
+        self.0.iter().copied().find(|end| end.timeline == timeline)
+    }
+
+    /// Where the timeline with this history begins.
+    pub fn fork(&self) -> Option<Position> {
+        self.0.last().copied()
+    }
+
+    /// Whether a timeline is too old for this history to tell if it is an ancestor.
+    pub(crate) fn has_dropped(&self, timeline: u32) -> bool {
+        self.0.len() == History::LENGTH_MAX && self.0.iter().all(|end| timeline < end.timeline)
     }
 
     /// The position of `offset` in the log whose latest timeline has this history.

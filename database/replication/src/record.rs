@@ -8,6 +8,7 @@ use crate::Position;
 
 /// The version of the text format.
 const FORMAT: u32 = 1;
+const STAMPS_MAX: usize = 8;
 
 /// The standbys that commits wait for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,7 +32,7 @@ impl Quorum {
 }
 
 /// Identifies the primary and the nodes that have its acknowledged commits.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
     /// Increases with each change.
     pub serial: u64,
@@ -52,9 +53,50 @@ pub struct Record {
     /// The record was restored from a member's copy, because the cluster's was lost or replaced with an older
     /// one. Other members may have a newer one.
     pub is_restored: bool,
+    /// The former primary reported the floor as the end of its log, so no member should have more of it.
+    pub is_sealed: bool,
+    /// The latest timeline whose promotion was allowed to lose commits, or 0.
+    pub waived: u32,
+    /// An arbitrary number for each recent timeline. It tells two timelines apart that have the same number,
+    /// because all nodes that knew of the first one were absent or reverted.
+    pub stamps: BTreeMap<u32, u32>,
 }
 
 impl Record {
+    /// Whether this is a later record of the same history as `other`.
+    pub(crate) fn supersedes(&self, other: &Record) -> bool {
+        self.system == other.system
+            && (self.timeline, self.serial) > (other.timeline, other.serial)
+            && !self.contradicts(other)
+    }
+
+    /// Whether each record stems from a promotion that the other one does not know.
+    pub(crate) fn contradicts(&self, other: &Record) -> bool {
+        if self.system != other.system {
+            return false;
+        }
+        if self.timeline == other.timeline && self.primary != other.primary {
+            return true;
+        }
+
+        // Old stamps are dropped, and release 0.1 drops all of them.
+        let common = self.timeline.min(other.timeline);
+        let reaches_back = |record: &Record| record.stamps.range(..=common).next().is_some();
+        reaches_back(self)
+            && reaches_back(other)
+            && self.stamps.get(&common) != other.stamps.get(&common)
+    }
+
+    /// The stamps for the record of a new timeline.
+    pub(crate) fn stamps_with(&self, timeline: u32, stamp: u32) -> BTreeMap<u32, u32> {
+        let mut stamps = self.stamps.clone();
+        stamps.insert(timeline, stamp);
+        while stamps.len() > STAMPS_MAX {
+            stamps.pop_first();
+        }
+        stamps
+    }
+
     /// Whether a node's name can be part of a record.
     pub fn accepts_name(name: &str) -> bool {
         !name.is_empty() && !name.contains(|c: char| c.is_whitespace() || ",'\"".contains(c))
@@ -72,7 +114,17 @@ impl fmt::Display for Record {
             quorum.copies
         )?;
         self.candidate.iter().try_for_each(|node| write!(f, " candidate={node}"))?;
-        let flags = [("async", self.is_async), ("restored", self.is_restored)];
+        if self.waived > 0 {
+            write!(f, " waived={}", self.waived)?;
+        }
+        if !self.stamps.is_empty() {
+            let stamps =
+                self.stamps.iter().map(|(timeline, stamp)| format!("{timeline}:{stamp:x}"));
+            write!(f, " stamps={}", Vec::from_iter(stamps).join(","))?;
+        }
+
+        let flags =
+            [("async", self.is_async), ("restored", self.is_restored), ("sealed", self.is_sealed)];
         flags
             .iter()
             .filter(|(_, is_set)| *is_set)
@@ -105,8 +157,21 @@ impl FromStr for Record {
             quorum: Quorum { voters, copies: field(all, "copies")? },
             is_async: all.contains_key("async"),
             is_restored: all.contains_key("restored"),
+            is_sealed: all.contains_key("sealed"),
+            waived: if all.contains_key("waived") { field(all, "waived")? } else { 0 },
+            stamps: parse_stamps(all.get("stamps").unwrap_or(&""))
+                .ok_or("its field 'stamps' is invalid")?,
         })
     }
+}
+
+fn parse_stamps(text: &str) -> Option<BTreeMap<u32, u32>> {
+    let mut stamps = BTreeMap::new();
+    for pair in text.split_terminator(',') {
+        let (timeline, stamp) = pair.split_once(':')?;
+        stamps.insert(timeline.parse().ok()?, u32::from_str_radix(stamp, 16).ok()?);
+    }
+    Some(stamps)
 }
 
 #[cfg(test)]
@@ -121,6 +186,23 @@ mod tests {
         let record: Record = TEXT.parse().unwrap();
         assert_eq!((record.quorum.voters.len(), record.is_async), (2, false));
         assert_eq!(record.to_string(), TEXT);
+    }
+
+    #[test]
+    fn optional_fields_round_trip() {
+        let text = TEXT.replace("restored=true", "waived=2 stamps=2:ab,3:cd sealed=true");
+        assert_eq!(text.parse::<Record>().unwrap().to_string(), text);
+    }
+
+    #[test]
+    fn only_different_stamps_contradict() {
+        let record = |fields: &str| format!("{TEXT} {fields}").parse::<Record>().unwrap();
+        let own = record("stamps=2:a,3:b");
+
+        assert!(record("timeline=4 stamps=3:c,4:d").contradicts(&own));
+        assert!(record("timeline=4 stamps=3:b,4:d").supersedes(&own));
+        assert!(record("timeline=5 stamps=5:d").supersedes(&own));
+        assert!(record("timeline=4").supersedes(&own), "written by release 0.1");
     }
 
     #[test]

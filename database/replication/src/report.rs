@@ -70,6 +70,23 @@ pub struct Report {
     pub newest_timeline: u32,
     /// The serial of the member's own copy of the record.
     pub stored: u64,
+    /// The timeline of that copy, even if the member has lost its data.
+    pub reserved_timeline: u32,
+    /// See [`Progress::has_lost_log`](crate::Progress::has_lost_log).
+    pub has_lost_log: bool,
+    /// The member has not caught up with a primary since it started or crashed, so it may have lost log
+    /// without knowing.
+    pub is_unconfirmed: bool,
+    /// While no primary runs: [`Progress::seen`](crate::Progress::seen).
+    pub seen: BTreeMap<String, Position>,
+    /// For the primary: the offset up to which its log has all the copies that a commit needs.
+    pub acknowledged: u64,
+    /// For a crashed primary: asks the standbys how much they have received. Each crash has its own number.
+    pub inquiry: Option<u32>,
+    /// The reply to the primary's inquiry.
+    pub answer: Option<Answer>,
+    /// The configured number of instances. Release 0.1, which answers no inquiry, does not report it.
+    pub instances: Option<usize>,
     /// The offset of the oldest retained log.
     pub oldest: u64,
     /// The offset from which the member needs the log of other members, to follow or to be rewound.
@@ -86,6 +103,15 @@ pub struct Report {
     pub archive: crate::archive::Progress,
     /// Information used only by drivers and tools.
     pub details: Details,
+}
+
+/// How much a standby has received from a primary that has crashed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Answer {
+    /// See [`Report::inquiry`].
+    pub inquiry: u32,
+    /// The end of the last record that is known to be complete.
+    pub offset: u64,
 }
 
 /// The part of a [`Report`] that no decision depends on.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use database_replication::{Durability, Request, Role, State};
 use membership_base::Rng;
 
+use crate::forgetting::Damage;
 use crate::server::{Disk, Entry, Phase};
 use crate::world::{Mutant, World};
 
@@ -23,6 +24,8 @@ pub enum Fault {
     Standby,
     /// Its disk is nearly full.
     FillDisk,
+    /// Clients use all connections of its server.
+    Busy,
     /// All of the above end.
     Heal,
     /// Its server is killed.
@@ -41,6 +44,10 @@ pub enum Fault {
     Ask(Request),
     /// The record is replaced with its first version, or deleted.
     RestoreBackup(bool),
+    /// A snapshot of its disks is taken.
+    Snapshot,
+    /// It loses something that it had stored. Its server must be down.
+    Forget(Damage),
 }
 
 impl World {
@@ -66,7 +73,11 @@ impl World {
             Fault::DaemonDown => host.is_daemon_down = true,
             Fault::Standby => host.is_standby = true,
             Fault::FillDisk => host.is_full = true,
+            Fault::Busy => host.is_busy = true,
+            Fault::Snapshot => self.take_snapshot(at),
+            Fault::Forget(damage) => self.forget(at, damage),
             Fault::Heal => {
+                host.is_busy = false;
                 // A node that outlived its fence stops its resources when it learns of that.
                 if host.is_isolated && !host.is_unclean {
                     host.end_instance();
@@ -100,6 +111,7 @@ impl World {
                 }
             }
             Fault::Ask(request) => {
+                host.is_only_copy &= request != Request::Rebuild;
                 self.may_lose |= request == Request::AcceptDataLoss;
                 if let Some(instance) = &mut host.instance {
                     instance.member.request(self.now - instance.began, request);
@@ -176,6 +188,7 @@ pub fn run(seed: u64, mutant: Option<Mutant>, trace: bool) -> Result<World, Stri
     }
     (0..nodes).for_each(|at| world.inject(at, Fault::Heal));
     world.settle()?;
+    world.run_forgetting(&mut rng)?;
     if rng.chance(200) {
         world.inject(0, Fault::RestoreBackup(rng.chance(500)));
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use database_replication::{Data, Files, Health, Job, Link, Local, Log, Member, Quorum, Record};
-use database_replication::{Report, Role, Server};
+use database_replication::{Progress, Report, Role, Server};
 
 use crate::server::{Disk, Phase, Process};
 
@@ -16,6 +16,16 @@ pub(crate) struct Instance {
     pub(crate) job: Option<Job>,
     /// Distinguishes it from earlier instances on its host.
     pub(crate) number: u64,
+}
+
+/// What a node has on its disks.
+#[derive(Clone, Default)]
+pub(crate) struct Snapshot {
+    pub(crate) disk: Option<Disk>,
+    pub(crate) stored: Option<Record>,
+    pub(crate) progress: Progress,
+    /// Its replica of the cluster's record.
+    pub(crate) record: Option<Record>,
 }
 
 #[derive(Default)]
@@ -34,6 +44,12 @@ pub(crate) struct Host {
     pub(crate) disk: Option<Disk>,
     pub(crate) is_unusable: bool,
     pub(crate) stored: Option<Record>,
+    pub(crate) progress: Progress,
+    pub(crate) snapshot: Snapshot,
+    /// It has the only copy of acknowledged commits, and no operator has given them up.
+    pub(crate) is_only_copy: bool,
+    /// Its server has no free connection for a rewind.
+    pub(crate) is_busy: bool,
     pub(crate) process: Option<Process>,
     pub(crate) upstream: Option<String>,
     pub(crate) quorum: Quorum,
@@ -75,6 +91,7 @@ impl Host {
         let running = self.process.as_ref().zip(self.disk.as_ref());
         Local {
             data,
+            is_replaced: false,
             server: running
                 .map_or(Server::Down, |(process, disk)| self.server(process, disk, names)),
             upstream: self.upstream.clone(),
@@ -87,6 +104,7 @@ impl Host {
     fn server(&self, process: &Process, disk: &Disk, names: &[String]) -> Server {
         let log = |position| Log {
             position,
+            received: disk.log.len() as u64,
             history: disk.history(position),
             oldest: disk.oldest as u64,
             needs: 0,

@@ -7,9 +7,11 @@
 
 mod check;
 mod faults;
+mod forgetting;
 mod host;
 mod server;
 mod world;
 
 pub use faults::{Fault, run};
+pub use forgetting::Damage;
 pub use world::{Mutant, World};

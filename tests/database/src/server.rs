@@ -38,6 +38,13 @@ impl Disk {
         self.log.push(entry);
     }
 
+    /// Loses up to `entries` at the end of the last timeline.
+    pub(crate) fn lose_tail(&mut self, entries: usize) {
+        let first = self.ends.last().map_or(0, |end| end.offset as usize) + 1;
+        self.log.truncate(self.log.len().saturating_sub(entries).max(first));
+        self.oldest = self.oldest.min(self.log.len());
+    }
+
     pub(crate) fn at(&self, length: usize) -> Position {
         let last = length.checked_sub(1).map(|index| self.log[index]);
         Position { timeline: last.map_or(1, |entry| entry.timeline), offset: length as u64 }

@@ -1,8 +1,10 @@
 //! The simulated nodes in time: the members' steps, their actions, and the record.
 
 mod manager;
+mod mutants;
 mod servers;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use database_replication::{
@@ -12,6 +14,7 @@ use database_replication::{Role, Shared, State};
 use membership_base::Rng;
 
 use self::manager::Promoted;
+pub use self::mutants::Mutant;
 use crate::check::Acknowledged;
 use crate::host::Host;
 use crate::server::{Phase, Process};
@@ -19,35 +22,6 @@ use crate::server::{Phase, Process};
 const TICK: Duration = Duration::from_millis(50);
 /// The time between the steps of a steady member.
 const STEADY: Duration = Duration::from_millis(500);
-
-/// A deliberate defect, which the checks must detect.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mutant {
-    /// The record promises one copy more than the primary enforces.
-    RecordPromisesMore,
-    /// The record has no floor.
-    NoFloor,
-    /// A server chooses its timeline by itself.
-    TimelineNotReserved,
-    /// A checkpoint does not make a server wait for standbys.
-    NoBarrier,
-    /// Standbys count as detached while they still stream from a primary that survived its fence.
-    StandbysStayAttached,
-    /// Standbys count as settled before they have applied their log.
-    EarlyPosition,
-}
-
-impl Mutant {
-    /// All of them.
-    pub const ALL: [Mutant; 6] = [
-        Mutant::RecordPromisesMore,
-        Mutant::NoFloor,
-        Mutant::TimelineNotReserved,
-        Mutant::NoBarrier,
-        Mutant::StandbysStayAttached,
-        Mutant::EarlyPosition,
-    ];
-}
 
 /// A compare-and-swap of the record that is under way.
 struct Write {
@@ -78,6 +52,8 @@ pub struct World {
     pub(crate) timeouts: u64,
     pub(crate) mutant: Option<Mutant>,
     acknowledged: Acknowledged,
+    /// The timelines that promotions have begun.
+    pub(crate) timelines: BTreeSet<u32>,
     /// Commits may be lost, because they are asynchronous or an operator has accepted that.
     pub(crate) may_lose: bool,
     count: u64,
@@ -101,6 +77,7 @@ impl World {
             policy: Policy {
                 id: "db".to_owned(),
                 initial_primary: names.first().cloned(),
+                adopts: false,
                 instances: nodes,
                 durability,
                 copies,
@@ -118,12 +95,18 @@ impl World {
             timeouts: 0,
             mutant: None,
             acknowledged: Acknowledged::default(),
+            timelines: BTreeSet::new(),
             may_lose: durability == Durability::Async,
             count: 0,
             promotions: 0,
             repairs: Vec::new(),
             trace: false,
         }
+    }
+
+    /// Makes the database one that is to be adopted. Call this before time passes.
+    pub fn adopt(&mut self) {
+        self.policy.adopts = true;
     }
 
     /// The node that the cluster has promoted.
@@ -219,6 +202,15 @@ impl World {
             if is_due && self.rng.chance(800) {
                 self.step(at);
             }
+
+            let host = &self.hosts[at];
+            let job = host.instance.as_ref().and_then(|instance| instance.job.as_ref());
+            if host.is_only_copy && matches!(job, Some(Job::Repair(..))) {
+                return Err(format!(
+                    "{}: the only copy of a commit is lost in a repair",
+                    host.name
+                ));
+            }
         }
         Ok(())
     }
@@ -278,7 +270,10 @@ impl World {
         if let database_replication::Server::Standby { is_streaming, is_settled, .. } =
             &mut local.server
         {
-            *is_settled |= self.mutant == Some(Mutant::EarlyPosition) && !*is_streaming;
+            // At other times, an early position is only mistaken for a loss of log.
+            let is_election = expected.as_ref().is_some_and(|record| record.candidate.is_some());
+            *is_settled |=
+                self.mutant == Some(Mutant::EarlyPosition) && is_election && !*is_streaming;
             if self.mutant == Some(Mutant::StandbysStayAttached) && local.upstream.is_none() {
                 let host = &self.hosts[at];
                 let applied = host.process.as_ref().map(|process| process.applied);
@@ -292,8 +287,12 @@ impl World {
         instance.health = decision.health;
         instance.next_step = self.now + if decision.is_steady { STEADY } else { Duration::ZERO };
         let number = instance.number;
+        host.progress = instance.member.progress().clone();
         if shared.is_some() {
             (host.report, host.score) = (Some(decision.report), decision.score);
+        }
+        if let Some(mutant) = self.mutant {
+            mutant.tamper(host);
         }
         let Some(action) = decision.action else { return };
         if !matches!(action, Action::Write(_) | Action::Store(_)) {
@@ -314,6 +313,7 @@ impl World {
                 });
             }
             Action::Store(record) => host.stored = Some(record),
+            Action::Adopt => host.stored = None,
             Action::Start(role) => {
                 assert!(
                     host.process.is_none() && local.job.is_none_or(|job| job == Job::Checkpoint)
@@ -335,7 +335,10 @@ impl World {
                 assert!(local.job.is_none() && (job == Job::Checkpoint || host.process.is_none()));
                 if let Job::Repair(repair, _) = job {
                     self.repairs.push((at, repair));
-                    host.is_unusable |= repair == Repair::Copy;
+                    if repair == Repair::Copy {
+                        host.is_unusable = true;
+                        host.stored = None;
+                    }
                 }
                 host.instance.iter_mut().for_each(|instance| instance.job = Some(job.clone()));
             }

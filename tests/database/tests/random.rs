@@ -22,9 +22,13 @@ fn every_mutant_violates_an_invariant() {
     let is_unsafe = |error: String| {
         ["is lost", "two primaries", "different log"].iter().any(|text| error.contains(text))
     };
+    let mut undetected = Vec::new();
     for mutant in Mutant::ALL {
         let found = (0..300).find(|seed| run(*seed, Some(mutant), false).is_err_and(is_unsafe));
         println!("{mutant:?}: seed {found:?}");
-        assert!(found.is_some(), "{mutant:?} is not detected");
+        if found.is_none() {
+            undetected.push(mutant);
+        }
     }
+    assert_eq!(undetected, []);
 }

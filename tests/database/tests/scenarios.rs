@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use database_replication::{Durability, Repair, Request, State};
-use tests_database::{Fault, World};
+use tests_database::{Damage, Fault, World};
 
 const A: usize = 0;
 const B: usize = 1;
@@ -159,4 +159,98 @@ fn an_accepted_loss_promotes_a_stale_standby() {
         wait(world, 5);
         assert_eq!(world.primary(), Some(B));
     });
+}
+
+fn inject_all(world: &mut World, nodes: &[usize], fault: Fault) {
+    for node in nodes {
+        world.inject(*node, fault);
+    }
+}
+
+#[test]
+fn a_crashed_primary_that_lost_log_fails_over_and_is_copied() {
+    with(3, |world| {
+        wait(world, 5);
+        world.inject(A, Fault::Crash);
+        world.inject(A, Fault::Forget(Damage::LogTail(20)));
+        wait(world, 15);
+
+        assert!(world.primary().is_some_and(|node| node != A));
+        assert_eq!(world.repairs[0], (A, Repair::Copy));
+    });
+}
+
+#[test]
+fn a_lone_primary_that_lost_log_waits_for_an_operator() {
+    with(2, |world| {
+        world.inject(B, Fault::PowerOff);
+        wait(world, 10);
+        world.inject(A, Fault::Crash);
+        world.inject(A, Fault::Forget(Damage::LogTail(20)));
+
+        assert_eq!(wait(world, 20), 0);
+        assert!(problem(world, A).contains("a lost data"), "{}", problem(world, A));
+
+        world.inject(A, Fault::Ask(Request::AcceptDataLoss));
+        assert!(wait(world, 10) > 0);
+    });
+}
+
+#[test]
+fn a_reverted_standby_is_exposed_by_the_other_one() {
+    with(3, |world| {
+        world.inject(B, Fault::Snapshot);
+        wait(world, 5);
+        inject_all(world, &[A, B, C], Fault::PowerOff);
+        world.inject(B, Fault::Forget(Damage::RevertAll));
+        inject_all(world, &[B, C], Fault::Heal);
+
+        assert_eq!(wait(world, 60), 0);
+        assert!(problem(world, C).contains("only on a;"), "{}", problem(world, C));
+    });
+}
+
+#[test]
+fn a_wiped_voter_neither_vouches_nor_blocks_a_restored_record() {
+    with(3, |world| {
+        world.inject(C, Fault::Snapshot);
+        world.inject(C, Fault::PowerOff);
+        wait(world, 5);
+        inject_all(world, &[A, B], Fault::PowerOff);
+        world.inject(B, Fault::Forget(Damage::WipeAll));
+        world.inject(C, Fault::Forget(Damage::RevertRecord));
+
+        inject_all(world, &[B, C], Fault::Heal);
+        assert_eq!(wait(world, 60), 0);
+
+        world.inject(A, Fault::Heal);
+        assert!(wait(world, 30) > 0);
+    });
+}
+
+#[test]
+fn a_busy_primary_delays_a_rewind_without_causing_a_copy() {
+    with(3, |world| {
+        world.inject(A, Fault::Unplug);
+        wait(world, 1);
+        world.inject(A, Fault::PowerOff);
+        inject_all(world, &[B, C], Fault::Busy);
+        wait(world, 10);
+        world.inject(A, Fault::Heal);
+        wait(world, 120);
+
+        assert!(world.repairs.len() > 3);
+        assert!(world.repairs.iter().all(|repair| *repair == (A, Repair::Rewind)));
+        assert!(problem(world, A).contains("no free connection"), "{}", problem(world, A));
+    });
+}
+
+#[test]
+fn an_adoption_without_data_creates_nothing() {
+    let mut world = World::new(0, 2, Durability::Degrade, 1);
+    world.adopt();
+    wait(&mut world, 60);
+
+    assert_eq!(world.report(A).unwrap().system, None);
+    assert!(problem(&world, A).contains("no complete database to adopt"));
 }

@@ -2,6 +2,7 @@
 
 mod adoption;
 mod failures;
+mod forgetting;
 mod manual;
 mod routine;
 

@@ -131,6 +131,9 @@ pub fn create(
         );
     }
     let created = check_nodes(cluster, &cib, new, &mut params)?;
+    if new.adopt.is_some() {
+        default(&mut params, "adopt", true);
+    }
     let plan = |cib: &Doc| {
         let mut params = params.clone();
         default(&mut params, "password", MARK);

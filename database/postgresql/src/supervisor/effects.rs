@@ -35,6 +35,10 @@ impl Supervisor {
             Action::Store(record) => {
                 self.directory.update(|marker| marker.record = Some(record.to_string()))?
             }
+            Action::Adopt => {
+                self.journal.note("the data directory has been replaced, and is adopted as it is");
+                self.directory.adopt()?;
+            }
             Action::Start(role) => {
                 self.journal.note(&format!("starting the server as {role:?}"));
                 if let Err(error) = self.start_server(role) {

@@ -6,6 +6,7 @@ use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
+use common_fs::durable::{self, Access};
 use nix::sys::stat::{Mode, umask};
 
 use crate::config::Config;
@@ -37,7 +38,8 @@ pub(super) fn prepare(context: &Context, config: &Config) -> anyhow::Result<Unix
     }
     processes::become_user(&place.user)?;
     let logs = place.home.join("log");
-    fs::create_dir_all(&logs).with_context(|| format!("cannot create {}", logs.display()))?;
+    durable::create_directories(&logs, 0o700)
+        .with_context(|| format!("cannot create {}", logs.display()))?;
     Ok(listener)
 }
 
@@ -47,6 +49,7 @@ fn create_for_user(config: &Config, directory: &Path, mode: u32) -> anyhow::Resu
         let missing: Vec<&Path> = directory.ancestors().take_while(|path| !path.exists()).collect();
         for path in missing.into_iter().rev() {
             DirBuilder::new().mode(0o700).create(path)?;
+            durable::sync_directory(path.parent().unwrap_or(path))?;
             fs::set_permissions(
                 path,
                 fs::Permissions::from_mode(if path == directory { mode } else { 0o755 }),
@@ -92,15 +95,20 @@ pub(super) fn integrate(config: &Config, version: u32, journal: &Journal) {
     let is_ours = fs::read_to_string(&rc).map_or(!rc.exists(), |text| text.starts_with(&header));
     let mut results = Vec::new();
     if let Some(client) = client.filter(|_| is_ours) {
-        results.push(fs::write(
+        results.push(durable::replace(
             &rc,
             format!("{header}{client} {}:{} *\n", config.socket_dir.display(), config.port),
+            Access::KeptOr(0o600),
         ));
     }
     let start = config.base_file().with_file_name("start.conf");
     if fs::read_to_string(&start).is_ok_and(|text| text.lines().any(|line| line.trim() == "auto")) {
         journal.note(&format!("setting {} to 'manual'", start.display()));
-        results.push(fs::write(&start, "# Systole starts this instance.\nmanual\n"));
+        results.push(durable::replace(
+            &start,
+            "# Systole starts this instance.\nmanual\n",
+            Access::KeptOr(0o644),
+        ));
     }
     for error in results.into_iter().filter_map(Result::err) {
         journal.note(&format!("cannot configure Debian's tools: {error}"));

@@ -1,11 +1,11 @@
 //! The primary role: keeps the server running and the record accurate.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::{Action, Member, Next, Shared, View};
 use crate::voters::{Observed, Step};
-use crate::{Durability, Job, Quorum, Record, Role, Server};
+use crate::{Durability, Job, Quorum, Record, Server};
 
 /// The number of crashes within [`CRASH_WINDOW`] that triggers a failover.
 const CRASHES_MAX: usize = 3;
@@ -15,6 +15,8 @@ const CRASH_WINDOW: Duration = Duration::from_secs(60);
 #[derive(Default)]
 pub(super) struct Term {
     crashes: VecDeque<Duration>,
+    /// The standbys that were connected when the server last answered.
+    linked: BTreeSet<String>,
     /// Start time of the current crash recovery.
     down_since: Option<Duration>,
     /// Start time of the checkpoint before a demotion.
@@ -45,11 +47,20 @@ impl Member {
                 return self.fail(format!("the server does not recover: {}", self.starts.reason));
             }
             return match local.server {
-                Server::Down => Next::Do(Action::Start(Role::Primary)),
+                Server::Down => {
+                    let linked = term.linked.clone();
+                    self.resume(view, &written, &linked)
+                }
                 _ => Next::Wait("the primary does not answer queries".to_owned()),
             };
         };
         term.down_since = None;
+        term.linked = links.keys().cloned().collect();
+        if self.progress.has_lost_log {
+            let reached = self.progress.reached;
+            return self
+                .fail(format!("its WAL ends at {}, but had reached {reached}", log.position));
+        }
         if self.wants_restart {
             return Next::Do(Action::Stop);
         }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::primary::Term;
 use super::{Action, Member, Next, Shared, View};
 use crate::election::{self, Obstacle};
-use crate::{Durability, Position, Quorum, Record, Report, Reports, Server, State};
+use crate::{Durability, Position, Progress, Quorum, Record, Report, Reports, Server, State};
 
 /// How long a promotion waits for a required member that has no running instance.
 const ABSENCE_TIME: Duration = Duration::from_secs(3);
@@ -18,6 +18,10 @@ const ABSENCE_TIME: Duration = Duration::from_secs(3);
 const STRAGGLER_TIME: Duration = Duration::from_secs(5);
 /// How long the stream from the most advanced member may stall.
 const STALL_TIME: Duration = Duration::from_secs(10);
+/// How long after its own start a member waits for absent members, if the election rests on unconfirmed ones.
+const BOOT_TIME: Duration = Duration::from_secs(10);
+/// How long such an election waits for members whose servers are recovering.
+const RECOVERY_TIME: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 pub(super) struct Promotion {
@@ -51,6 +55,9 @@ impl Member {
         let Some(record) = record else {
             return self.fail("the database has no replication record yet".to_owned());
         };
+        if self.progress.has_lost_log && !self.promotion.is_forced {
+            return self.fail("this node has lost WAL that it once had".to_owned());
+        }
         if election::positions(record, reports, |node, _| node == self.name).is_empty() {
             return self.fail("this node's data is not a replica of the database".to_owned());
         }
@@ -102,6 +109,11 @@ impl Member {
             Ok(winner) => winner,
             Err(obstacle) => return self.await_members(now, record, reports, &obstacle),
         };
+        if let Some(node) = self.awaited_witness(now, record, reports, counts)
+            && local.upstream.is_none()
+        {
+            return Next::Wait(format!("the promotion waits for the position of {node}"));
+        }
         if best > own {
             return self.catch_up(view, node, reports, own);
         }
@@ -111,7 +123,35 @@ impl Member {
         if !reports.get(&self.name).is_some_and(is_final) {
             return Next::Wait("the promotion waits for the server to apply its log".to_owned());
         }
-        Next::Do(Action::Write(self.next_timeline(record, reports, own)))
+        Next::Do(Action::Write(self.next_timeline(now, record, reports, own)))
+    }
+
+    /// A member that is not needed for the election, but could show that a restarted one has lost log. An
+    /// ordinary failover or switchover rests on members that have been running, and waits for nobody.
+    fn awaited_witness<'a>(
+        &self,
+        now: Duration,
+        record: &'a Record,
+        reports: &Reports,
+        counts: impl Fn(&str, &Report) -> bool,
+    ) -> Option<&'a String> {
+        let is_confirmed =
+            |node: &str, report: &Report| counts(node, report) && !report.is_unconfirmed;
+        if self.promotion.is_forced || election::winner(record, reports, is_confirmed).is_ok() {
+            return None;
+        }
+
+        let is_awaited = |node: &&String| match reports.get(*node) {
+            None => now < BOOT_TIME,
+            Some(report) if counts(node, report) || election::has_forgotten(record, report) => {
+                false
+            }
+            Some(report) => {
+                let will_report = report.state == State::Starting || report.position.is_some();
+                will_report && now < self.promotion.began + RECOVERY_TIME
+            }
+        };
+        [&record.primary].into_iter().chain(&record.quorum.voters).find(is_awaited)
     }
 
     /// Fails after a short timeout unless the missing positions are about to be reported.
@@ -123,8 +163,14 @@ impl Member {
         obstacle: &Obstacle,
     ) -> Next {
         let mut expected = reports.clone();
-        let starting = expected.values_mut().filter(|report| report.state == State::Starting);
-        starting.for_each(|report| report.position = Some(record.floor));
+        for (node, report) in &mut expected {
+            let is_replaying = report.position.is_some() && report.final_for != Some(record.serial);
+            if report.state == State::Starting || is_replaying {
+                let witnessed = election::witnessed(record, reports, node);
+                report.position = report.position.max(witnessed).max(Some(record.floor));
+            }
+        }
+
         let is_hopeless = election::winner(record, &expected, |_, _| true).is_err();
         match is_hopeless && now >= self.promotion.began + ABSENCE_TIME {
             true => self.fail(obstacle.to_string()),
@@ -148,7 +194,13 @@ impl Member {
         }
     }
 
-    fn next_timeline(&self, record: &Record, reports: &Reports, floor: Position) -> Record {
+    fn next_timeline(
+        &self,
+        now: Duration,
+        record: &Record,
+        reports: &Reports,
+        floor: Position,
+    ) -> Record {
         let own = reports.get(&self.name);
         let can_follow = |node: &str, report: &Report| {
             let fits = |at: Position| at <= floor && own.is_some_and(|own| own.continues(at));
@@ -158,10 +210,18 @@ impl Member {
         let copies = self.policy.copies_with(voters.len(), record.quorum.copies);
         let same = reports.values().filter(|report| report.system.as_ref() == Some(&record.system));
         let newest = same.map(|report| report.newest_timeline).fold(record.timeline, u32::max);
+        let reserved = reports.values().map(|report| report.reserved_timeline);
+        let timeline = reserved.fold(newest, u32::max).saturating_add(1);
+
+        let is_lossy = record.is_async || self.promotion.is_forced;
+        let former = reports.get(&record.primary);
+        let has_whole_log = former.is_some_and(|report| report.final_for == Some(record.serial))
+            && election::vouches(record, reports, &record.primary)
+            && floor.timeline == record.timeline;
         Record {
             serial: record.serial + 1,
             system: record.system.clone(),
-            timeline: newest.saturating_add(1),
+            timeline,
             primary: self.name.clone(),
             candidate: None,
             floor,
@@ -171,6 +231,9 @@ impl Member {
             },
             is_async: self.policy.durability == Durability::Async,
             is_restored: false,
+            is_sealed: has_whole_log && !is_lossy,
+            waived: if is_lossy { timeline } else { record.waived },
+            stamps: record.stamps_with(timeline, self.stamp(now)),
         }
     }
 
@@ -195,6 +258,13 @@ impl Member {
         if !enforced.acts_like(&written.quorum) {
             return Next::Do(Action::Enforce(written.quorum.clone()));
         }
+        self.progress = Progress {
+            system: written.system.clone(),
+            reached: if log.position.is_record_end() { log.position } else { written.floor },
+            acknowledged: self.progress.acknowledged.filter(|at| log.history.contains(*at)),
+            led: Some(written.timeline),
+            ..Progress::default()
+        };
         self.term = Some(Term::default());
         (self.starts, self.voters, self.standby) = Default::default();
         self.be_primary(view)

@@ -34,6 +34,9 @@ impl Member {
             return local.server.log().map(|_| REQUESTED);
         }
         let position = own.position.filter(|_| local.has_room)?;
+        if self.progress.has_lost_log || position < self.progress.reached {
+            return None;
+        }
         let is_waiting = self.waiting_since.is_some_and(|since| now >= since + GRACE);
         if primary.is_some_and(|primary| is_waiting || !primary.continues(position)) {
             return None;

@@ -1,12 +1,16 @@
 //! The standby role: obtains data, follows the primary, and repairs the data if following fails.
 //!
-//! Data is only rewound or replaced while the record's primary is running.
+//! Data is only rewound or replaced while the record's primary is running, and is not known to lack
+//! acknowledged commits that the data has.
 
 use std::time::Duration;
 
 use super::{Action, Member, Next, Shared, View};
-use crate::{Data, Files, Job, Position, Quorum, Record, Rejoin, Repair, Report, Reports, Request};
-use crate::{Role, Server, election};
+use crate::election::{self, Obstacle};
+use crate::{
+    Data, Files, Job, Position, Progress, Record, Rejoin, Repair, Report, Reports, Request,
+};
+use crate::{Role, Server};
 
 /// How long a demotion waits for its checkpoint, during which clients are still served.
 const CHECKPOINT_TIME: Duration = Duration::from_secs(20);
@@ -14,7 +18,11 @@ const CHECKPOINT_TIME: Duration = Duration::from_secs(20);
 const CENSUS_TIME: Duration = Duration::from_secs(10);
 /// How long a standby may make no progress before its server is restarted, or its data is replaced.
 const STALL_TIME: Duration = Duration::from_secs(5);
-/// Data is copied after this many unsuccessful rewinds or starts.
+/// How long a standby's server may recover from its own log before it also gets the primary's.
+const OWN_LOG_TIME: Duration = Duration::from_secs(10);
+/// The same for a former primary, whose own log is more likely to have diverged.
+const OWN_LOG_TIME_AFTER_LEADING: Duration = Duration::from_secs(60);
+/// Data is copied after this many rewinds or starts that did not succeed because of the data.
 const TRIES_MAX: u32 = 3;
 
 #[derive(Default)]
@@ -23,8 +31,11 @@ pub(super) struct Standby {
     is_condemned: bool,
     /// The repair for which the server was stopped, and the timeline of the primary at that time.
     needs: Option<(Repair, u32)>,
-    /// Rewinds since the standby last streamed.
+    /// Rewinds since the standby last streamed, including those that the data did not allow.
     rewinds: u32,
+    /// How often the server has rejected the data since then.
+    refused_starts: u32,
+    pub(super) started_at: Duration,
     /// While not streaming: the standby's position, its upstream's timeline, and when they last changed.
     stalled: Option<((Position, u32), Duration)>,
     has_restarted: bool,
@@ -33,6 +44,16 @@ pub(super) struct Standby {
 impl Standby {
     pub(super) fn rebuild(&mut self) {
         self.is_condemned = true;
+    }
+
+    pub(super) fn rewind_refused(&mut self) {
+        self.rewinds = self.rewinds.saturating_add(1);
+        // The server is started and stopped again first, in case its shutdown was not clean.
+        self.needs = None;
+    }
+
+    pub(super) fn start_refused(&mut self) {
+        self.refused_starts = self.refused_starts.saturating_add(1);
     }
 
     pub(super) fn repaired(&mut self, job: &Job) {
@@ -67,6 +88,7 @@ impl Member {
                     "it is not streaming: its data is being {verb} from {node}"
                 ));
             }
+            Some(Job::Verify(_)) => return Next::Wait("its WAL is being verified".to_owned()),
             _ => {}
         }
         if matches!(local.server, Server::Stopping(_)) {
@@ -76,13 +98,17 @@ impl Member {
             return Next::Wait("the cluster daemon is not responding".to_owned());
         };
         let primary = record.as_ref().and_then(|record| election::running_primary(record, reports));
-        let is_newer = |own: &&Record| {
-            record
-                .as_ref()
-                .is_none_or(|known| known.system == own.system && known.serial < own.serial)
-        };
-        if let Some(own) = self.stored(local).filter(is_newer).filter(|_| primary.is_none()) {
-            let serial = own.serial + 1;
+        let is_initial = self.policy.initial_primary.as_ref() == Some(&self.name);
+        if record.is_none() && is_initial && local.is_replaced {
+            return self.create(view, reports);
+        }
+
+        if let Some(own) = self.stored(local)
+            && record.as_ref().is_none_or(|known| own.supersedes(known))
+            && primary.is_none()
+            && !self.progress.is_kept
+        {
+            let serial = own.serial.max(record.as_ref().map_or(0, |known| known.serial)) + 1;
             return Next::Do(Action::Write(Record { serial, is_restored: true, ..own.clone() }));
         }
         let Some(record) = record else { return self.create(view, reports) };
@@ -90,8 +116,19 @@ impl Member {
         // The primary only stores a record that is durable.
         let is_confirmed = primary.is_some_and(|report| report.stored == record.serial);
         let files = local.files().filter(|files| files.system == record.system);
+
+        if primary.is_some_and(|primary| self.has_unique_commits(local, record, primary)) {
+            self.progress.is_kept = true;
+        }
+        if files.is_some()
+            && self.has_other_history(local, Some(record))
+            && !self.standby.is_condemned
+        {
+            return self.keep(view, record);
+        }
+
         // Storing the record would hide a timeline that the data got from a promotion by hand.
-        let is_trusted = files.is_some_and(|files| !files.is_tainted);
+        let is_trusted = files.is_some() && self.is_trusted(local, Some(record));
         if is_confirmed && is_trusted && local.stored.as_ref() != Some(record) {
             return Next::Do(Action::Store(record.clone()));
         }
@@ -105,9 +142,11 @@ impl Member {
             _ if source.is_some() && self.lacks_timeline(local, record) => Next::Wait(
                 "it is not streaming: the primary has not stored the replication record".to_owned(),
             ),
-            Server::Down if now < self.starts.next => {
-                Next::Wait(format!("the server does not start: {}", self.starts.reason))
-            }
+            Server::Down if now < self.starts.next => Next::Wait(format!(
+                "the server does not start: {}; if its data is the cause, run '{}'",
+                self.starts.reason,
+                self.rebuild_command()
+            )),
             Server::Down => Next::Do(Action::Start(Role::Standby)),
             _ if self.wants_restart => Next::Do(Action::Stop),
             _ if record.candidate.is_some() && local.upstream.is_some() => {
@@ -117,6 +156,24 @@ impl Member {
                 Some(source) => self.follow(view, source, files),
                 None => self.without_primary(record, reports, files),
             },
+        }
+    }
+
+    /// Runs the server without an upstream, so that an operator can read the commits that only it has.
+    fn keep(&self, View { now, local, .. }: View<'_>, record: &Record) -> Next {
+        match local.server {
+            Server::Down if now >= self.starts.next => Next::Do(Action::Start(Role::Standby)),
+            Server::Standby { .. } if self.wants_restart => Next::Do(Action::Stop),
+            Server::Standby { .. } | Server::Starting(_) if local.upstream.is_some() => {
+                Next::Do(Action::Follow(None))
+            }
+            _ => Next::Stuck(format!(
+                "data loss: it has acknowledged commits that were lost on the other nodes, and that {} \
+                 lacks. Its data is kept: export what you need from its read-only server, then discard \
+                 it with '{}'",
+                record.primary,
+                self.rebuild_command()
+            )),
         }
     }
 
@@ -149,33 +206,42 @@ impl Member {
                 return Next::Stuck(text.to_owned());
             }
         }
-        if let Some((node, _)) = reports.iter().find(|(_, report)| report.stored > 0) {
+        if let Some((node, _)) =
+            reports.iter().find(|(node, report)| **node != self.name && report.stored > 0)
+        {
             return Next::Wait(format!("it waits for {node} to restore the replication record"));
         }
         if reports.len() < self.policy.instances && now < CENSUS_TIME {
             return Next::Wait("it waits for the other instances to start".to_owned());
         }
+        if local.is_replaced {
+            return Next::Do(Action::Adopt);
+        }
+
         let other = reports.iter().find(|(_, report)| report.system.is_some());
         match (&local.data, &local.server, other) {
             (Data::Foreign, ..) => Next::Stuck(FOREIGN.to_owned()),
             (Data::Missing | Data::Unusable, _, Some((node, _))) => Next::Stuck(format!(
                 "no database is created, because {node} has one: set initial_primary={node} to adopt it"
             )),
+            (Data::Missing | Data::Unusable, ..) if self.policy.adopts => Next::Stuck(
+                "there is no complete database to adopt: restore one into its data directory"
+                    .to_owned(),
+            ),
             (Data::Missing | Data::Unusable, ..) if now < self.jobs.next => {
                 Next::Wait(format!("the database cannot be created: {}", self.jobs.reason))
             }
             (Data::Missing | Data::Unusable, ..) => Next::Do(Action::Begin(Job::Initialize)),
-            (Data::Present(files), Server::Standby { .. }, _) => Next::Do(Action::Write(Record {
-                serial: 1,
-                system: files.system.clone(),
-                timeline: files.newest_timeline,
-                primary: self.name.clone(),
-                candidate: None,
-                floor: Position::default(),
-                quorum: Quorum::default(),
-                is_async: false,
-                is_restored: false,
-            })),
+            (Data::Present(files), Server::Standby { .. }, _) => {
+                self.progress = Progress::default();
+                Next::Do(Action::Write(Record {
+                    serial: 1,
+                    system: files.system.clone(),
+                    timeline: files.newest_timeline,
+                    primary: self.name.clone(),
+                    ..Record::default()
+                }))
+            }
             (_, Server::Down, _) if now >= self.starts.next => {
                 Next::Do(Action::Start(Role::Standby))
             }
@@ -211,18 +277,26 @@ impl Member {
         let repair = match self.standby.needs.filter(|(_, timeline)| *timeline == record.timeline) {
             // A rewind compares timelines by number, and this data may have used a recorded one.
             _ if files.is_tainted && files.newest_timeline <= record.timeline => Repair::Copy,
-            Some((repair, _)) => repair,
-            None if files.unfinished.is_some() => {
-                let is_broken = self.starts.failures >= TRIES_MAX;
-                (is_broken && files.unfinished == Some(Repair::Rewind)).then_some(Repair::Copy)?
+            _ if self.progress.is_inconsistent() => Repair::Copy,
+            // Another copy would be rejected like the one that was just made.
+            _ if self.standby.refused_starts >= TRIES_MAX
+                && files.unfinished != Some(Repair::Copy) =>
+            {
+                Repair::Copy
             }
+            Some((repair, _)) => repair,
+            None if files.unfinished.is_some() => return None,
             None if files.is_tainted => Repair::Rewind,
             None if is_known && !report.continues(position) => Repair::Rewind,
             None if is_stalled && position.offset < report.oldest => Repair::Copy,
             None => return None,
         };
-        let has_failed = self.standby.rewinds >= TRIES_MAX || self.jobs.failures >= TRIES_MAX;
-        Some(if has_failed || self.policy.rejoin == Rejoin::Copy { Repair::Copy } else { repair })
+
+        // A rewind would overwrite files that someone else has put there. A copy moves them aside.
+        let may_rewind = self.standby.rewinds < TRIES_MAX
+            && self.policy.rejoin != Rejoin::Copy
+            && !local.is_replaced;
+        Some(if may_rewind { repair } else { Repair::Copy })
     }
 
     fn repair(
@@ -255,9 +329,11 @@ impl Member {
             _ if is_rewind && !report.is_rewind_source => Next::Wait(
                 "it is not streaming: a rewind waits for the primary's checkpoint".to_owned(),
             ),
-            Server::Down if now < self.jobs.next => {
-                Next::Wait(format!("its data cannot be repaired: {}", self.jobs.reason))
-            }
+            Server::Down if now < self.jobs.next => Next::Wait(format!(
+                "its data cannot be repaired: {}; this is retried, and '{}' makes a new copy",
+                self.jobs.reason,
+                self.rebuild_command()
+            )),
             Server::Down => Next::Do(Action::Begin(Job::Repair(repair, record.primary.clone()))),
             _ => {
                 self.standby.needs = Some((repair, record.timeline));
@@ -293,6 +369,10 @@ impl Member {
                 "it or its upstream was promoted or started by hand, and it waits for a primary"
                     .to_owned(),
             ),
+            Err(obstacle @ Obstacle::Lost(_)) => Next::Wait(format!(
+                "it cannot be promoted: {obstacle}; see 'systole database promote {id} --node {}'",
+                self.name
+            )),
             Ok(_) => Next::Wait("it is not streaming: there is no primary".to_owned()),
             Err(obstacle) => Next::Wait(format!(
                 "it cannot be promoted: {obstacle}; bring that node back, or see 'systole database promote \
@@ -309,8 +389,18 @@ impl Member {
         files: &Files,
     ) -> Next {
         let node = &source.record.primary;
+
+        // A server whose log is damaged before its point of consistency never opens by itself.
+        let own_log_time =
+            if self.progress.led.is_some() { OWN_LOG_TIME_AFTER_LEADING } else { OWN_LOG_TIME };
+        let is_overdue = matches!(local.server, Server::Starting(_))
+            && now >= self.standby.started_at + own_log_time;
+        let needs_log =
+            is_overdue && source.report.continues(files.reached.max(self.progress.reached));
+
         // A server that has not replayed its own log yet may turn out to have diverged.
         let is_ready = matches!(local.server, Server::Standby { is_settled: true, .. })
+            || needs_log
             || files.unfinished.is_some()
             || local.upstream.is_some();
         match local.server {
@@ -331,6 +421,10 @@ impl Member {
                 }
                 Next::Wait(format!("it is not streaming from {node}: see its server log"))
             }
+            _ if is_overdue => Next::Wait(format!(
+                "it is not streaming: its server is starting; if its log shows no progress, run '{}'",
+                self.rebuild_command()
+            )),
             _ => Next::Wait("it is not streaming: its server is starting".to_owned()),
         }
     }

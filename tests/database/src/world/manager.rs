@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use database_replication::{Health, Member, Role};
 
-use super::World;
+use super::{Mutant, World};
 use crate::host::Instance;
 
 /// The timeout of a promotion.
@@ -70,8 +70,13 @@ impl World {
         let number = self.unique();
         let host = &mut self.hosts[at];
         host.kill_server();
+        if let Some(stored) = &mut host.stored
+            && self.mutant == Some(Mutant::NoStamps)
+        {
+            stored.stamps.clear();
+        }
         host.instance = Some(Instance {
-            member: Member::new(&host.name, self.policy.clone()),
+            member: Member::new(&host.name, self.policy.clone(), host.progress.clone()),
             began: self.now,
             health: Health::Is(Role::Standby),
             next_step: self.now,

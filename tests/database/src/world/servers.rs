@@ -1,9 +1,13 @@
 //! The progress of servers and jobs in one tick.
 
-use database_replication::{Job, Repair, Role};
+use database_replication::{Job, JobError, Repair, Role};
 
 use super::{Mutant, World};
 use crate::server::{Disk, Entry, Phase};
+
+fn temporary(reason: &str) -> JobError {
+    JobError::Other(reason.to_owned())
+}
 
 impl World {
     fn host_named(&self, name: &str) -> Option<usize> {
@@ -41,6 +45,9 @@ impl World {
                 let is_reserved = self.mutant != Some(Mutant::TimelineNotReserved);
                 let timeline =
                     (disk.newest_timeline + 1).max(if is_reserved { timeline } else { 0 });
+                if !self.timelines.insert(timeline) {
+                    return Err(format!("two primaries have used timeline {timeline}"));
+                }
                 disk.append(Entry { timeline, id });
                 (process.phase, process.role, process.connected) =
                     (Phase::Running, Role::Primary, None);
@@ -138,11 +145,19 @@ impl World {
                 Ok(())
             }
             Job::Repair(repair, node) => self.repair(at, *repair, node),
+            Job::Verify(end) => {
+                let is_whole = self.hosts[at].disk.as_ref().is_some_and(|disk| disk.end() >= *end);
+                if is_whole || self.mutant == Some(Mutant::LogNotVerified) {
+                    Ok(())
+                } else {
+                    Err(JobError::Data("the log ends early".to_owned()))
+                }
+            }
             Job::Checkpoint => {
                 let host = &mut self.hosts[at];
                 let process =
                     host.process.as_mut().filter(|process| process.phase == Phase::Running);
-                process.ok_or("the server has ended").map(|process| {
+                process.ok_or_else(|| temporary("the server has ended")).map(|process| {
                     process.has_checkpoint = process.role == Role::Primary;
                     process.waits |=
                         host.quorum.copies > 0 && self.mutant != Some(Mutant::NoBarrier);
@@ -152,19 +167,26 @@ impl World {
         self.note(at, &format!("ends {job:?}: {result:?}"));
         let Some(instance) = &mut self.hosts[at].instance else { return };
         (instance.job, instance.next_step) = (None, self.now);
-        instance.member.job_ended(self.now - instance.began, &job, result.map_err(str::to_owned));
+        instance.member.job_ended(self.now - instance.began, &job, result);
     }
 
-    fn repair(&mut self, at: usize, repair: Repair, node: &str) -> Result<(), &'static str> {
+    fn repair(&mut self, at: usize, repair: Repair, node: &str) -> Result<(), JobError> {
+        if repair == Repair::Rewind
+            && self.host_named(node).is_some_and(|to| self.hosts[to].is_busy)
+        {
+            return Err(temporary("the source has no free connection"));
+        }
         let source = self.host_named(node).and_then(|to| self.reach(at, to));
-        let source = source.ok_or("the source cannot be reached")?.clone();
+        let source = source.ok_or_else(|| temporary("the source cannot be reached"))?.clone();
         let breaks = self.rng.chance(50);
         let host = &mut self.hosts[at];
         match (repair, &mut host.disk) {
-            (Repair::Rewind, Some(disk)) if disk.is_dirty => return Err("it was not shut down"),
+            (Repair::Rewind, Some(disk)) if disk.is_dirty => {
+                return Err(JobError::Data("it was not shut down".to_owned()));
+            }
             _ if breaks => {
                 host.is_unusable = true;
-                return Err("the connection broke");
+                return Err(temporary("the connection broke"));
             }
             (Repair::Rewind, Some(disk)) => disk.rewind_from(&source),
             _ => {

@@ -1,0 +1,176 @@
+//! Notices that this member has lost log, or that the primary lacks commits which this member has.
+
+use std::collections::BTreeMap;
+
+use super::{Member, Shared};
+use crate::{Link, Local, Position, Progress, Quorum, Record, Report, Reports, Server, election};
+
+impl Member {
+    /// Updates [`Progress`] from an observation.
+    pub(super) fn track(&mut self, local: &Local, shared: Option<&Shared>) {
+        let visible = shared.and_then(|shared| shared.record.as_ref());
+        let Some(record) = visible.or(self.stored(local)) else { return };
+        let Some(files) = local.files().filter(|files| files.system == record.system) else {
+            return;
+        };
+        if self.progress.system != files.system {
+            self.progress = Progress { system: files.system.clone(), ..Progress::default() };
+        }
+        if !self.is_trusted(local, Some(record)) {
+            return;
+        }
+
+        let no_reports = Reports::new();
+        let reports = shared.map_or(&no_reports, |shared| &shared.reports);
+        self.track_peers(record, reports);
+
+        match &local.server {
+            Server::Primary { log, enforced, links, .. } if self.term.is_some() => {
+                self.track_primary(log.position, enforced, links);
+            }
+            Server::Standby { log, is_settled, is_streaming } => {
+                if *is_settled && local.upstream.is_none() {
+                    self.check_own_log(log.position, record, reports);
+                }
+                if *is_streaming
+                    && local.upstream.as_ref() == Some(&record.primary)
+                    && let Some(primary) = election::running_primary(record, reports)
+                {
+                    self.track_standby(log.position, record, primary);
+                }
+                self.progress.reached = self.progress.reached.max(log.position);
+            }
+            _ => {}
+        }
+    }
+
+    fn track_peers(&mut self, record: &Record, reports: &Reports) {
+        let seen = &mut self.progress.seen;
+        seen.retain(|_, position| position.timeline >= record.timeline);
+
+        for (position, node) in election::positions(record, reports, |node, _| node != self.name) {
+            if position.timeline == record.timeline && position.is_record_end() {
+                let known = seen.entry(node.to_owned()).or_default();
+                *known = position.max(*known);
+            }
+        }
+    }
+
+    fn track_primary(
+        &mut self,
+        flushed: Position,
+        quorum: &Quorum,
+        links: &BTreeMap<String, Link>,
+    ) {
+        if flushed < self.progress.reached {
+            self.progress.has_lost_log = true;
+            return;
+        }
+        self.is_confirmed = true;
+        if flushed.is_record_end() {
+            self.progress.reached = flushed;
+        }
+
+        let Some(written) = self.written.as_ref().filter(|record| !record.is_async) else { return };
+        let voters = quorum.voters.iter().filter_map(|node| links.get(node));
+        let mut copies: Vec<u64> =
+            voters.filter(|link| link.has_caught_up).map(|link| link.flushed).collect();
+        copies.push(flushed.offset);
+        copies.sort_unstable();
+
+        // The primary's own copy is in addition to those of the quorum.
+        if let Some(&offset) = copies.iter().rev().nth(quorum.copies as usize)
+            && offset > written.floor.offset
+        {
+            self.acknowledge(Position { offset, ..flushed });
+        }
+    }
+
+    fn track_standby(&mut self, own: Position, record: &Record, primary: &Report) {
+        self.progress.led = None;
+        if own.timeline != record.timeline {
+            return;
+        }
+
+        // The goal is fixed, because replay may always be somewhat behind a busy primary.
+        let goal = *self.confirmed_at.get_or_insert(primary.position.unwrap_or(own));
+        if own >= goal && own >= self.progress.reached {
+            self.is_confirmed = true;
+            self.progress.has_lost_log = false;
+        }
+        if primary.acknowledged > record.floor.offset {
+            self.acknowledge(Position { offset: own.offset.min(primary.acknowledged), ..own });
+        }
+    }
+
+    fn acknowledge(&mut self, position: Position) {
+        if position.is_record_end() {
+            self.progress.acknowledged = self.progress.acknowledged.max(Some(position));
+        }
+    }
+
+    /// Compares the `end` of a fully replayed log with all that is known about its earlier length.
+    fn check_own_log(&mut self, end: Position, record: &Record, reports: &Reports) {
+        if record.primary == self.name && end.timeline == record.timeline {
+            self.progress.led = Some(end.timeline);
+        }
+
+        let mut earlier = vec![self.progress.reached];
+        earlier.extend(election::witnessed(record, reports, &self.name));
+        if let Some(timeline) = self.progress.led
+            && let Some(primary) = election::running_primary(record, reports)
+        {
+            earlier.extend(primary.history.end_of(timeline));
+        }
+
+        if earlier.iter().any(|position| end < *position) {
+            self.progress.has_lost_log = true;
+        }
+    }
+
+    /// Whether this member's positions can be compared with those of the others.
+    pub(super) fn is_trusted(&self, local: &Local, record: Option<&Record>) -> bool {
+        local.files().is_some_and(|files| !files.is_tainted)
+            && !self.progress.is_inconsistent()
+            && !self.has_other_history(local, record)
+    }
+
+    /// Whether the cluster has gone on without commits or a promotion that this member knows.
+    pub(super) fn has_other_history(&self, local: &Local, record: Option<&Record>) -> bool {
+        let both = self.stored(local).zip(record);
+        self.progress.is_kept || both.is_some_and(|(stored, record)| stored.contradicts(record))
+    }
+
+    /// Whether the running `primary` lacks acknowledged commits of this member, and nobody has accepted that.
+    pub(super) fn has_unique_commits(
+        &self,
+        local: &Local,
+        record: &Record,
+        primary: &Report,
+    ) -> bool {
+        let Some(files) = local.files().filter(|files| files.system == record.system) else {
+            return false;
+        };
+        if let Some(stored) = self.stored(local)
+            && (stored.contradicts(record) || stored.timeline > record.timeline)
+        {
+            return true;
+        }
+
+        if let Some(acknowledged) = self.progress.acknowledged
+            && acknowledged.timeline >= record.waived
+            && !primary.continues(acknowledged)
+            && !primary.history.has_dropped(acknowledged.timeline)
+        {
+            return true;
+        }
+
+        // A standby learns late what was acknowledged. But if it has more than its primary admitted to, the
+        // election rested on a primary that had lost log.
+        let end = local.server.log().map_or(files.reached, |log| log.position);
+        record.is_sealed
+            && !files.is_tainted
+            && end.timeline == record.floor.timeline
+            && end > record.floor
+    }
+}
