@@ -146,8 +146,9 @@ impl World {
             }
             Job::Repair(repair, node) => self.repair(at, *repair, node),
             Job::Verify(end) => {
-                let is_whole = self.hosts[at].disk.as_ref().is_some_and(|disk| disk.end() >= *end);
-                if is_whole || self.mutant == Some(Mutant::LogNotVerified) {
+                let is_unread = self.mutant == Some(Mutant::LogNotVerified);
+                if self.hosts[at].disk.as_ref().is_some_and(|disk| is_unread || disk.end() >= *end)
+                {
                     Ok(())
                 } else {
                     Err(JobError::Data("the log ends early".to_owned()))
