@@ -9,7 +9,7 @@ use admin_base::cib::FileCib;
 use anyhow::{Context as _, bail};
 use cib_store::{Operation, Target};
 use cib_xml::Doc;
-use crm_api::{Idle, Info, Membership, Request, Response, exit};
+use crm_api::{CibProblems, Idle, Info, Membership, Request, Response, exit};
 use crm_fencer::{Readiness, Record};
 use crm_ipc::{Client, Error};
 
@@ -160,6 +160,23 @@ impl Cluster {
         }
     }
 
+    /// Whether acknowledged changes are at risk or lost. `None` for a file, a remote node, a daemon of an
+    /// earlier release, or a user whom ACLs restrict.
+    ///
+    /// # Errors
+    /// If the connection breaks.
+    pub fn cib_problems(&mut self) -> anyhow::Result<Option<CibProblems>> {
+        let Source::Daemon(client) = &mut self.source else { return Ok(None) };
+        if !client.supports(CibProblems::SINCE)? {
+            return Ok(None);
+        }
+
+        match self.answer(&Request::CibProblems) {
+            Err(Error::Failed { .. }) => Ok(None),
+            answer => Ok(Some(payload!(answer?, CibProblems))),
+        }
+    }
+
     /// Members, votes and links, as the node sees them.
     ///
     /// # Errors
@@ -251,6 +268,7 @@ fn is_read_only(request: &Request) -> bool {
         | Request::FailoverChecks
         | Request::RepeatFailoverChecks
         | Request::History { .. }
+        | Request::CibProblems
         | Request::Incidents
         | Request::ResourceLog(_)
         | Request::Log { .. } => true,

@@ -7,7 +7,7 @@ mod probes;
 use admin_base::dates::Date;
 use cib_model::{HistoryOp, Role};
 use cib_xml::Doc;
-use crm_api::{Info, Membership};
+use crm_api::{CibProblems, Info, Membership};
 use crm_fencer::{Ready, Record, State, Verdict, listens_for_dumps};
 use crm_scheduler::disruption::{Hold, holds, unreadable};
 use crm_scheduler::overview::{NodeView, Overview, RscView, overview};
@@ -200,7 +200,8 @@ pub fn of(cluster: &mut Cluster) -> anyhow::Result<Status> {
         Some(ring) if !ring.health.peers.is_empty() => &voters[..],
         _ => &[],
     };
-    let mut shown = collect(&info, &view, &fencing, attempts_max, counted);
+    let cib_problems = cluster.cib_problems()?.unwrap_or_default();
+    let mut shown = collect(&info, &view, &fencing, attempts_max, counted, &cib_problems);
     let is_symmetric = model.options.flag("symmetric-cluster");
     for (resource, at) in shown.resources.iter_mut().zip(&view.top) {
         resource.instances = Instances::of(&view, &view.resources[*at], is_symmetric);
@@ -275,6 +276,7 @@ fn collect(
     fencing: &[(Record, u64)],
     attempts_max: usize,
     voters: &[Node],
+    cib_problems: &CibProblems,
 ) -> Status {
     let nodes: Vec<Node> = view
         .nodes
@@ -319,7 +321,7 @@ fn collect(
             },
         })
         .collect();
-    let attention = attention(info, view, &fencing, voters);
+    let attention = attention(info, view, &fencing, voters, cib_problems);
     Status {
         cluster: info.cluster.clone(),
         dc: info.dc.clone(),
@@ -725,7 +727,7 @@ mod tests {
             let nodes = vec![(NodeId(1), "a".to_owned(), true)];
             let (dc, waits_for) = (Some("a".to_owned()), waits_for.map(str::to_owned));
             let info = Info { nodes, dc, quorate, waits_for, ..Info::default() };
-            attention(&info, &view, fencing, &[]).join("\n")
+            attention(&info, &view, fencing, &[], &CibProblems::default()).join("\n")
         };
         assert!(told(true, Some("b to join"), &[]).contains("it waits for b to join"));
         let alone = told(false, Some("b to join"), &[]);
@@ -799,7 +801,8 @@ mod tests {
         let nodes = vec![(NodeId(1), "a".to_owned(), true), (NodeId(2), "b".to_owned(), false)];
         let info = Info { nodes, ..Info::default() };
         let voters = [voter("c", "offline, votes only"), voter("d", VOTES_ONLY)];
-        let told = attention(&info, &after(DB, &[]), &[], &voters).join("\n");
+        let told =
+            attention(&info, &after(DB, &[]), &[], &voters, &CibProblems::default()).join("\n");
         assert!(told.contains("only 2 of 4 nodes are online"), "{told}");
         assert!(told.contains("Restore nodes, including c (votes only), or"), "{told}");
     }

@@ -6,6 +6,7 @@ use cib_xml::{Doc, Kind, NodeId, Style, digest};
 
 use crate::journal::{self, NOT_STORED};
 pub use crate::journal::{Change, ReplayResult, Tail};
+use crate::provenance::{Ancestry, Integrity, Provenance};
 use crate::version::{Standing, Term, Version};
 
 /// A write request.
@@ -53,7 +54,7 @@ const TERM: &str = " quorate term ";
 
 /// A copy of `doc` in stored form: without the status, which is rebuilt, and with `num_updates` 0. The
 /// standing is stored in a comment, which other programs ignore.
-pub(crate) fn snapshot(doc: &Doc, standing: Standing) -> Doc {
+pub(crate) fn snapshot(doc: &Doc, standing: Standing, provenance: &Provenance) -> Doc {
     let mut out = Doc::new(doc.root().name());
     let root = out.root_id();
     for (name, value) in doc.root().attrs() {
@@ -62,22 +63,28 @@ pub(crate) fn snapshot(doc: &Doc, standing: Standing) -> Doc {
     for child in doc.root().all_children().filter(|c| c.name() != NOT_STORED) {
         out.append_copy(root, child);
     }
-    note_standing(&mut out, standing);
+    note_standing(&mut out, standing, Some(provenance));
     out
 }
 
-fn note_standing(doc: &mut Doc, standing: Standing) {
+fn note_standing(doc: &mut Doc, standing: Standing, provenance: Option<&Provenance>) {
     let Standing { term: Term { generation, view }, committed, reserved } = standing;
     let Version { admin_epoch, epoch, .. } = committed;
     let reserved = if reserved == 0 { String::new() } else { format!("{reserved} ") };
-    let text = format!("{TERM}{view} {admin_epoch} {epoch} {generation} {reserved}");
+    let mut text = format!("{TERM}{view} {admin_epoch} {epoch} {generation} {reserved}");
+    if let Some(provenance) = provenance {
+        // This is a single word that is not a number, so earlier releases skip it.
+        text += &serde_json::to_string(provenance).expect("names and numbers are always JSON");
+        text.push(' ');
+    }
     doc.append_comment(doc.root_id(), &text);
 }
 
 /// Removes and returns a stored document's standing. Missing values are derived from its version. Only the
 /// last such comment counts; earlier ones came from a file that a user loaded, and journal positions include
 /// them.
-pub(crate) fn take_standing(doc: &mut Doc) -> Standing {
+fn take_standing(doc: &mut Doc) -> (Standing, Option<Provenance>) {
+    let mut provenance = None;
     let committed = Version { num_updates: 0, ..Version::of(doc) };
     let mut found = Standing { term: Term::default(), committed, reserved: 0 };
     let comments = doc.root().all_children().filter(|c| c.kind() == Kind::Comment);
@@ -85,6 +92,7 @@ pub(crate) fn take_standing(doc: &mut Doc) -> Standing {
         comments.filter(|c| c.text().starts_with(TERM)).last().map(|c| c.id());
     if let Some(id) = last {
         let said = doc.node(id).text()[TERM.len()..].split_whitespace();
+        provenance = said.clone().last().and_then(|word| serde_json::from_str(word).ok());
         let numbers: Vec<u64> = said.filter_map(|n| n.parse().ok()).collect();
         // Earlier releases have no generations.
         if let [view, admin_epoch, epoch, ref rest @ ..] = numbers[..] {
@@ -94,7 +102,35 @@ pub(crate) fn take_standing(doc: &mut Doc) -> Standing {
         }
         doc.detach(id);
     }
-    found
+    (found, provenance)
+}
+
+/// Like [`take_standing`], and derives the provenance of a CIB that was stored without one.
+pub(crate) fn take_metadata(doc: &mut Doc) -> (Standing, Provenance) {
+    let (standing, stored) = take_standing(doc);
+    if let Some(provenance) = stored {
+        return (standing, provenance);
+    }
+
+    let mut provenance = Provenance::default();
+    let content = config_digest(doc);
+    if content != config_digest(&crate::empty_cib()) {
+        provenance.integrity = Integrity::Complete;
+        provenance.ancestry = Ancestry::unknown(standing.term, Version::of(doc), &content);
+    }
+    (standing, provenance)
+}
+
+pub(crate) fn config_digest(doc: &Doc) -> String {
+    doc.root().child("configuration").map(digest::v2).unwrap_or_default()
+}
+
+/// Records in a stored CIB that its node once had a later one. Write the result to `cib.xml` before the
+/// damaged files are removed, or the node would trust this CIB after its next start.
+pub fn mark_damaged(stored: &mut Doc) {
+    let (standing, mut provenance) = take_metadata(stored);
+    provenance.integrity = Integrity::Damaged;
+    note_standing(stored, standing, Some(&provenance));
 }
 
 /// The files for a snapshot.
@@ -134,6 +170,8 @@ pub struct Recovered {
     pub digest: String,
     /// The result of replaying the journal.
     pub journal: ReplayResult,
+    /// Whether changes may be missing that were reported as stored; see [`mark_damaged`].
+    pub is_damaged: bool,
 }
 
 impl Recovered {
@@ -169,10 +207,18 @@ pub fn recover(xml: &[u8], sig: &[u8], journal: &[u8]) -> Result<Recovered, Disk
     }
     let mut found = ReplayResult::Nothing;
     if !journal.is_empty() {
-        let standing = take_standing(&mut doc);
-        let (in_journal, last) = journal::replay(&mut doc, &digest, &other, journal);
-        note_standing(&mut doc, last.map_or(standing, |last| last.standing));
+        let (standing, mut provenance) = take_standing(&mut doc);
+        let (in_journal, last) =
+            journal::replay(&mut doc, &mut provenance, &digest, &other, journal);
+        note_standing(&mut doc, last.map_or(standing, |last| last.standing), provenance.as_ref());
         found = in_journal;
     }
-    Ok(Recovered { stored: doc, digest, journal: found })
+
+    let is_damaged = match found {
+        ReplayResult::Changes { lost: true, .. } => true,
+        // A file without digests is an operator's replacement for the journal's CIB.
+        ReplayResult::Foreign => !sig.is_empty(),
+        _ => journal::has_overwritten_end(journal),
+    };
+    Ok(Recovered { stored: doc, digest, journal: found, is_damaged })
 }

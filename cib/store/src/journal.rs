@@ -8,6 +8,7 @@
 use cib_xml::{Doc, Edit, digest};
 use serde::{Deserialize, Serialize};
 
+use crate::provenance::{ChangeId, Provenance};
 use crate::version::Standing;
 
 /// The section that is not stored.
@@ -19,13 +20,23 @@ pub struct Change {
     /// The standing of the CIB after this change.
     #[serde(flatten)]
     pub(crate) standing: Standing,
+    /// The parts of the [`Provenance`] that change with every write. The others are only in `cib.xml`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    latest: Option<ChangeId>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) acknowledged: Option<ChangeId>,
     /// The root attributes and the configuration changes.
     edits: Vec<Edit>,
 }
 
 impl Change {
     /// The change that produced `doc`. `edits` excludes the root attributes.
-    pub(crate) fn new(doc: &Doc, standing: Standing, edits: Vec<Edit>) -> Change {
+    pub(crate) fn new(
+        doc: &Doc,
+        standing: Standing,
+        provenance: &Provenance,
+        edits: Vec<Edit>,
+    ) -> Change {
         let mut attributes = cib_xml::attributes(doc, doc.root_id());
         for (name, value) in &mut attributes {
             if name == "num_updates" {
@@ -33,7 +44,12 @@ impl Change {
             }
         }
         let root = Edit { at: Vec::new(), attributes: Some(attributes), children: None };
-        Change { standing, edits: std::iter::once(root).chain(edits).collect() }
+        Change {
+            standing,
+            latest: provenance.ancestry.latest(),
+            acknowledged: provenance.acknowledged,
+            edits: std::iter::once(root).chain(edits).collect(),
+        }
     }
 
     /// Approximate size in the file, in bytes.
@@ -103,6 +119,7 @@ pub enum ReplayResult {
 /// digests of the files it replaced. Returns the last change.
 pub(crate) fn replay(
     doc: &mut Doc,
+    provenance: &mut Option<Provenance>,
     of: &str,
     earlier: &[String],
     journal: &[u8],
@@ -124,12 +141,28 @@ pub(crate) fn replay(
         if doc.edit(&change.edits, NOT_STORED).is_err() {
             break;
         }
+        if let (Some(provenance), Some(latest)) = (provenance.as_mut(), change.latest) {
+            provenance.ancestry.record(latest);
+            provenance.acknowledged = change.acknowledged;
+        }
         (digest, last) = (signed, Some(change));
         made += 1;
         read += line.len();
     }
     let rest = &journal[read..];
     (ReplayResult::Changes { made, unreadable: rest.len(), lost: rest.contains(&b'\n') }, last)
+}
+
+/// Whether the bytes after the last line break are more than the beginning of a line. A power cut normally
+/// leaves only that, so anything else may have overwritten changes that were reported as stored.
+pub(crate) fn has_overwritten_end(journal: &[u8]) -> bool {
+    let end = journal.rsplit(|byte| *byte == b'\n').next().unwrap_or_default();
+    let mut parts = end.splitn(2, |byte| *byte == b' ');
+    let digest = parts.next().unwrap_or_default();
+    let json = parts.next().unwrap_or_default();
+
+    let parsed = serde_json::from_slice::<serde::de::IgnoredAny>(json);
+    !digest.iter().all(u8::is_ascii_hexdigit) || parsed.is_err_and(|error| !error.is_eof())
 }
 
 /// Parses a line and returns its digest, if it chains to the digest `before`.

@@ -15,15 +15,17 @@ mod journal;
 mod machine;
 mod message;
 mod operation;
+mod provenance;
 pub mod unconfirmed;
 mod version;
 
 pub use apply::{Applied, Context, VISITS_MAX, apply, query, section_path};
 pub use declared::fits_declared_schema;
 pub use error::{ErrorKind, StoreError};
-pub use machine::{Effect, Input, OUTNUMBERED, Requested, Setup, Store};
-pub use message::{Message, State, Write, WriteId};
+pub use machine::{Doubt, Effect, Input, OUTNUMBERED, Requested, Setup, Store};
+pub use message::{Evidence, Message, State, Write, WriteId};
 pub use operation::{Operation, Requester, Target};
+pub use provenance::Loss;
 pub use version::{Term, Version};
 
 use cib_xml::Doc;

@@ -30,6 +30,8 @@
 //!   state in every later term. A node from an older term loses regardless of its version. (A view counter
 //!   would not work: if a view ends early, only some members count it, and the others may later reach the
 //!   same number in another view.)
+//! * A node that has lost its CIB does not count as that shared node (`vouching`). If acknowledged changes are
+//!   lost nevertheless, the CIB that has them is kept and the loss is reported (`losses`).
 //! * The version never decreases: if a losing state had a higher version, the winning state gets a still
 //!   higher one.
 //! * A write is applied at most once, even if it is resent after a membership change, because the results of
@@ -42,6 +44,8 @@
 
 mod agree;
 mod disks;
+mod losses;
+mod vouching;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -52,11 +56,14 @@ use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Incarnation, Instant, NodeId, View};
 
 use self::disks::{Generation, Journal, Unsaved};
+pub use self::vouching::Doubt;
+use self::vouching::Vouching;
 use crate::apply::{Applied, Context, apply};
 use crate::disk;
 use crate::error::{ErrorKind, StoreError};
-use crate::message::{Done, Lineage, Message, State, Write, WriteId};
+use crate::message::{Done, Evidence, Lineage, Message, State, Write, WriteId};
 use crate::operation::{Operation, Requester};
+use crate::provenance::{ChangeId, Loss, Provenance};
 use crate::version::{Standing, Term, Version};
 
 /// Error for configuration changes in an [outnumbered](View::outnumbered) partition.
@@ -74,6 +81,8 @@ const STREAM: u32 = 2;
 const WRITE_INTERVAL: Duration = Duration::from_millis(5);
 /// How long the configuration must be idle before the journal is checkpointed to `cib.xml`.
 const REST: Duration = Duration::from_secs(1);
+/// How long the record of an acknowledgement waits for another change, whose disk write it can share.
+const ACKNOWLEDGED_DELAY: Duration = Duration::from_millis(20);
 /// Maximum time that `cib.xml` may lag behind the journal.
 const BEHIND_MAX: Duration = Duration::from_secs(5);
 /// Maximum size in bytes of the journal and of the changes queued for it. At this size the whole CIB is
@@ -136,6 +145,10 @@ pub enum Input {
         /// The version of [`Effect::Persist`].
         version: Version,
     },
+    /// An operator ends the wait that [`Effect::QuorumWithheld`] begins.
+    StopWaiting,
+    /// An operator dismisses the [`Store::losses`].
+    DismissLosses,
 }
 
 /// An action for the driver.
@@ -165,12 +178,19 @@ pub enum Effect {
         /// The request behind the change; `None` if the CIB was adopted from `origin`.
         asked: Option<Requested>,
     },
-    /// The local state lost against one whose history does not include its configuration.
+    /// The local state lost against one whose history does not include its configuration. It must be on disk
+    /// before the next [`Effect::Persist`] overwrites it.
     SetAside {
         doc: Doc,
         /// The reason, in a sentence.
         reason: String,
+        /// Set if the state has acknowledged changes.
+        loss: Option<Loss>,
     },
+    /// The view must act as if it had no quorum; see [`Store::withholds_quorum`]. Precedes [`Effect::Synced`].
+    QuorumWithheld,
+    /// The view may use its quorum after all.
+    QuorumReleased,
     /// A warning to log for the operator.
     Warning(String),
     /// This node cannot hold the shared CIB and must leave the cluster.
@@ -218,6 +238,8 @@ enum Phase {
     Adopting {
         winner: NodeId,
         lost: bool,
+        /// The acknowledged changes that the winner lacks.
+        losses: Vec<Loss>,
         /// Members that cannot read the winner's state.
         unreadable: BTreeMap<NodeId, String>,
         /// The parts received so far.
@@ -261,6 +283,18 @@ pub struct Store {
     /// The version of the last change in a quorate view, or of the CIB at the start of one.
     committed: Version,
     lived: bool,
+    provenance: Provenance,
+    vouching: Vouching,
+    /// The members' reports, until the view is in sync. Empty if a member runs an earlier release.
+    evidence: BTreeMap<NodeId, Evidence>,
+    /// See [`Evidence::unused_since`].
+    unused_since: Option<Term>,
+    /// This view's [`ChangeId::branch`].
+    branch: u64,
+    /// The changes of all members' clients that are not on enough disks yet, oldest first.
+    unacknowledged: VecDeque<ChangeId>,
+    /// The time of the last of them, in seconds since 1970.
+    changed_at_s: i64,
     done: Done,
     history: VecDeque<Lineage>,
     next_seq: u64,
@@ -288,7 +322,8 @@ pub struct Store {
 impl Store {
     /// A replica that knows no other nodes yet; `setup.doc` counts as being on disk.
     pub fn new(mut setup: Setup) -> Store {
-        let Standing { term, committed, reserved } = disk::take_standing(&mut setup.doc);
+        let (standing, provenance) = disk::take_metadata(&mut setup.doc);
+        let Standing { term, committed, reserved } = standing;
         let version = Version::of(&setup.doc);
         let mut store = Store {
             local: setup.local,
@@ -313,6 +348,13 @@ impl Store {
             view_committed: committed,
             committed,
             lived: false,
+            provenance,
+            vouching: Vouching::default(),
+            evidence: BTreeMap::new(),
+            unused_since: Some(term),
+            branch: 0,
+            unacknowledged: VecDeque::new(),
+            changed_at_s: 0,
             done: Done::default(),
             history: VecDeque::new(),
             next_seq: 0,
@@ -365,6 +407,8 @@ impl Store {
                 self.on_request(id, who, op, force, now_seconds);
             }
             Input::Persisted { version } => self.on_persisted(version),
+            Input::StopWaiting => self.stop_waiting(),
+            Input::DismissLosses => self.dismiss_losses(),
             Input::Votes { votes, expected_votes } => {
                 self.met.retain(|node| votes.contains_key(node));
                 (self.votes, self.expected_votes) = (votes, expected_votes);
@@ -406,6 +450,8 @@ impl Store {
     // Membership
 
     fn on_view(&mut self, view: View) {
+        self.vouching.view_changed(&self.view, &view);
+        self.evidence.clear();
         self.durable.retain(|node, _| view.members.contains(node));
         self.met.extend(view.members.iter().chain(&view.met).filter(|node| **node != self.local));
         let outnumbered = view.quorate && view.outnumbered;
@@ -429,7 +475,15 @@ impl Store {
 
     fn on_message(&mut self, sender: NodeId, message: Message) {
         match message {
-            Message::State(state) => self.on_state(sender, state),
+            Message::State(state) => self.on_state(sender, state, None),
+            Message::StateWithEvidence(state, evidence) => {
+                self.on_state(sender, state, Some(*evidence));
+            }
+            Message::StopWaiting { view } => {
+                self.vouching.is_waived |= view == self.view.id;
+                self.release_quorum();
+            }
+            Message::Dismiss(losses) => self.on_dismiss(losses),
             Message::Unreadable { view, reason } if view == self.view.id => {
                 self.on_unreadable(sender, reason);
             }
@@ -462,6 +516,7 @@ impl Store {
         self.lived = true;
         self.states_due = None;
         self.begin_term();
+        self.release_quorum();
         self.settle();
         self.emit(Effect::Synced { version: self.version });
         self.resolve_pending();
@@ -629,6 +684,9 @@ impl Store {
         }
         // A client may raise only the version.
         let stored = config_changed || !old.same_config(new);
+        if stored && !write.who.internal {
+            self.note_client_change(write.now_seconds);
+        }
         self.note_unsaved(edits, stored);
         if let Some(patch) = patch {
             self.emit(Effect::Changed {

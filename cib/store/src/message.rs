@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::ErrorKind;
 use crate::operation::{Operation, Requester};
+use crate::provenance::{Loss, Provenance};
 use crate::version::{Term, Version};
 
 /// Results of past writes remembered per node; more than a node can have in flight.
@@ -59,6 +60,19 @@ pub struct State {
     pub lived: bool,
     /// Nodes that the member has seen since the CIB last recorded them as down, ascending.
     pub met: Vec<NodeId>,
+}
+
+/// What shows, beyond its [`State`], whether a member has all acknowledged changes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Evidence {
+    pub(crate) incarnation: Incarnation,
+    pub(crate) provenance: Provenance,
+    /// The term with which the CIB was read from disk, if no client has changed it and no agent has run since.
+    pub(crate) unused_since: Option<Term>,
+    /// Whether the member has had quorum ever since it last had all acknowledged changes.
+    pub(crate) is_current: bool,
+    /// Whether an operator has ordered these members to continue without the absent nodes.
+    pub(crate) is_waived: bool,
 }
 
 /// The results of past writes by origin: a repeated write is answered but not applied again.
@@ -146,6 +160,12 @@ pub enum Message {
     },
     /// Precedes [`Message::State`] if the sender knows of a reserved generation that its CIB does not have.
     Reserved { generation: u64 },
+    /// Replaces [`Message::State`] if all members support it.
+    StateWithEvidence(State, Box<Evidence>),
+    /// An operator orders the members of this view to continue without the CIBs of the absent nodes.
+    StopWaiting { view: u64 },
+    /// An operator has dismissed these losses.
+    Dismiss(Vec<Loss>),
 }
 
 /// The bytes are not a valid message.
@@ -156,6 +176,19 @@ pub struct BadMessage(String);
 impl Message {
     /// First cluster protocol version with [`Message::Reserved`].
     pub const RESERVED_SINCE: u8 = 11;
+    /// First cluster protocol version with [`Evidence`].
+    pub(crate) const EVIDENCE_SINCE: u8 = 13;
+
+    /// The first cluster protocol version that supports this message.
+    pub fn since(&self) -> u8 {
+        match self {
+            Message::Reserved { .. } => Message::RESERVED_SINCE,
+            Message::StateWithEvidence(..) | Message::StopWaiting { .. } | Message::Dismiss(_) => {
+                Message::EVIDENCE_SINCE
+            }
+            _ => 10,
+        }
+    }
 
     /// Encodes the message.
     ///

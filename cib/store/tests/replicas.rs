@@ -187,7 +187,7 @@ impl Cluster {
                 Effect::Warning(text) | Effect::Failed(text) | Effect::CannotWrite(text) => {
                     self.said.push(text);
                 }
-                Effect::Synced { .. } => {}
+                Effect::Synced { .. } | Effect::QuorumWithheld | Effect::QuorumReleased => {}
             }
         }
         let host = self.host(n);

@@ -136,12 +136,16 @@ pub(crate) fn status(session: &mut Session) -> anyhow::Result<i32> {
         info.nodes.into_iter().map(|(id, name, _)| (id, name)).collect();
     nodes.extend(ring.votes_only.iter().filter(|(id, _)| is_known(*id)).cloned());
     let is_member = |id| ring.members.iter().any(|member| member.0 == id);
+    let wait = session.cib_problems()?.and_then(|problems| problems.wait);
+    if let Some(wait) = &wait {
+        session.warn(wait);
+    }
     let shown = StatusOutput {
         cluster: info.cluster,
         local: info.name,
         dc: info.dc,
         state: info.state,
-        quorate: ring.quorate,
+        quorate: ring.quorate && wait.is_none(),
         votes: ring.total_votes,
         expected_votes: ring.expected_votes,
         quorum: ring.quorum,

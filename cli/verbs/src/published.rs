@@ -16,6 +16,7 @@ const QUIET: &[&str] = &[
     "daemon",
     "demo",
     "man",
+    "quorum-dismiss-loss",
     "quorum-expect",
     "quorum-unblock",
     "remote",

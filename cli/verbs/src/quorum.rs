@@ -1,5 +1,6 @@
 //! `systole quorum`: votes.
 
+use anyhow::{Context, ensure};
 use clap::Subcommand;
 use crm_api::Request;
 
@@ -15,8 +16,11 @@ pub(crate) enum Verb {
         /// Total votes of all nodes
         votes: u32,
     },
-    /// Stop waiting for nodes that have not been seen since startup (`wait_for_all`)
+    /// Stop waiting for nodes that have not been seen since startup (`wait_for_all`), or that may have a newer
+    /// CIB; changes that only they have are lost
     Unblock,
+    /// Stop reporting configuration changes that were lost; the saved CIBs stay
+    DismissLoss,
     /// Manage the witness, a host outside the cluster with a tie-breaking vote
     #[command(subcommand)]
     Device(device::Verb),
@@ -38,9 +42,35 @@ pub(crate) fn run(session: &mut Session, verb: &Verb) -> anyhow::Result<()> {
         Verb::Expect { votes } => session
             .ask(Request::ExpectVotes(*votes))
             .map(|_| session.report(&format!("The cluster now expects {votes} votes."))),
-        Verb::Unblock => session
-            .ask(Request::CancelWaitForAll)
-            .map(|_| session.report("The cluster no longer waits for all nodes.")),
+        Verb::Unblock => unblock(session),
+        Verb::DismissLoss => dismiss_loss(session),
         Verb::Device(verb) => device::run(session, verb),
     }
+}
+
+fn unblock(session: &mut Session) -> anyhow::Result<()> {
+    // This order also covers a wait for a CIB that would begin once `wait_for_all` has ended.
+    if session.cib_problems()?.is_some() {
+        session.ask(Request::StopWaitingForCib)?;
+        let wait = session.cib_problems()?.and_then(|problems| problems.wait);
+        ensure!(wait.is_none(), "the membership has changed; see 'systole status', and try again");
+    }
+
+    session.ask(Request::CancelWaitForAll)?;
+    session.report("The cluster no longer waits for all nodes.");
+    Ok(())
+}
+
+fn dismiss_loss(session: &mut Session) -> anyhow::Result<()> {
+    let problems = session.cib_problems()?.context(
+        "lost changes are not reported here; run this as root on a cluster node with the current release",
+    )?;
+
+    session.ask(Request::DismissCibLosses)?;
+    if problems.losses.is_empty() {
+        session.report("No loss was reported.");
+    } else {
+        session.report("The loss is no longer reported.");
+    }
+    Ok(())
 }

@@ -170,6 +170,13 @@ pub enum Request {
     Incidents,
     /// The logs of resources on all members; answered with [`Response::Log`]. Requires protocol version 4.
     ResourceLog(LogSelection),
+    /// Whether acknowledged changes of the CIB are at risk or lost. This request and the next two require
+    /// protocol version [`CibProblems::SINCE`].
+    CibProblems,
+    /// Continue without the absent nodes, although they may have a newer CIB. Root only.
+    StopWaitingForCib,
+    /// Stop reporting the [`CibProblems::losses`]. Root only.
+    DismissCibLosses,
 }
 
 impl Request {
@@ -240,6 +247,22 @@ pub enum Response {
     FailoverChecks(crm_readiness::Results),
     /// The events of the incident log, oldest first.
     Incidents(Vec<crm_history::incident::Event>),
+    /// Answer to [`Request::CibProblems`].
+    CibProblems(CibProblems),
+}
+
+/// The consequences of nodes having lost their stored CIB. Each text includes the remedy.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CibProblems {
+    /// Why the partition acts as without quorum, although it has enough votes.
+    pub wait: Option<String>,
+    /// The acknowledged changes that the CIB lacks.
+    pub losses: Vec<String>,
+}
+
+impl CibProblems {
+    /// The first version of the protocol that has [`Request::CibProblems`].
+    pub const SINCE: u8 = 5;
 }
 
 /// A node's reply to a ping, sent after the request was made.

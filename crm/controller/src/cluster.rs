@@ -17,6 +17,8 @@ pub(crate) struct Cluster {
     pub(crate) options: Options,
     pub(crate) view: View,
     pub(crate) was_quorate: bool,
+    /// The value of `since_quorum` if the quorum of this view is withheld.
+    since_earlier_quorum: Vec<NodeId>,
     /// The members that have been with this node ever since it last had quorum.
     pub(crate) since_quorum: Vec<NodeId>,
     /// The join messages received in this view.
@@ -85,6 +87,7 @@ impl Cluster {
             options: Options::default(),
             view: View::default(),
             was_quorate: false,
+            since_earlier_quorum: Vec::new(),
             since_quorum: Vec::new(),
             hellos: BTreeMap::new(),
             published: BTreeSet::new(),
@@ -344,10 +347,17 @@ impl Cluster {
     /// Replaces the view. Unless called by [`Self::enter`], only its quorum has changed.
     pub(crate) fn set_view(&mut self, view: View) {
         if view.quorate {
-            self.since_quorum.clone_from(&view.members);
+            self.since_earlier_quorum =
+                std::mem::replace(&mut self.since_quorum, view.members.clone());
         }
         self.was_quorate = self.view.quorate;
         self.view = view;
+    }
+
+    /// Treats the view as if it had begun without quorum.
+    pub(crate) fn withhold_quorum(&mut self) {
+        self.view.quorate = false;
+        self.since_quorum = std::mem::take(&mut self.since_earlier_quorum);
     }
 
     /// The members that have not sent their join message in this view.

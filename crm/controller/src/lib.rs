@@ -444,6 +444,8 @@ pub enum Input {
     View(View),
     /// A vote-only member has left. The view without it follows.
     VoterLost,
+    /// The current view has no quorum after all, because its CIB may be stale. Precedes [`Input::Synced`].
+    QuorumWithheld,
     /// Nodes were added or removed, or the grace period has changed.
     Configured {
         /// The new value of [`Setup::nodes`].

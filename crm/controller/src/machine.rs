@@ -59,6 +59,8 @@ pub struct Controller {
     joining: Option<Joining>,
     /// The time at which this node acts on its loss of quorum.
     quorum_lost: Option<Instant>,
+    /// That time before the current view brought quorum, which may yet be withheld.
+    cancelled_quorum_lost: Option<Instant>,
     effects: VecDeque<Effect>,
 }
 
@@ -81,6 +83,7 @@ impl Controller {
             leaving: None,
             joining: None,
             quorum_lost: None,
+            cancelled_quorum_lost: None,
             effects: VecDeque::new(),
         }
     }
@@ -90,6 +93,11 @@ impl Controller {
         match input {
             Input::Clock(wall_ms) => self.cluster.set_clock(wall_ms),
             Input::View(view) => self.view_changed(now, view),
+            Input::QuorumWithheld => {
+                self.cluster.withhold_quorum();
+                self.quorum_lost = self.cancelled_quorum_lost.take();
+                self.watch_quorum(now);
+            }
             Input::VoterLost => self.cluster.lose_voter(now),
             Input::Configured { nodes, grace_period } => {
                 self.cluster.configure(nodes, grace_period);
@@ -411,7 +419,7 @@ impl Controller {
     /// Handles a possible change of quorum.
     fn watch_quorum(&mut self, now: Instant) {
         if self.cluster.view.quorate {
-            self.quorum_lost = None;
+            self.cancelled_quorum_lost = self.quorum_lost.take();
         } else if self.cluster.was_quorate {
             let pause = (self.cluster.setup.grace_period / 2).max(QUORUM_PAUSE_MIN);
             self.quorum_lost = Some(now + pause);

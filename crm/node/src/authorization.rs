@@ -55,6 +55,7 @@ pub(crate) fn authorize(cib: &Doc, who: &Requester, request: &Request) -> Author
         Request::History { .. } => unfiltered("history"),
         Request::Log { .. } => unfiltered("log"),
         Request::ResourceLog(_) => unfiltered("log of a resource"),
+        Request::CibProblems => unfiltered("state of the CIB's copies"),
         Request::Incidents => unfiltered("incident log"),
         // See `check_acls`. No ACL permits the last three, and a node does not serve them.
         Request::UpdateAttributes(_)
@@ -72,9 +73,11 @@ pub(crate) fn authorize(cib: &Doc, who: &Requester, request: &Request) -> Author
             !acl::required(who),
             "make this request: it is restricted to root and hacluster",
         ),
-        Request::ExpectVotes(_) | Request::CancelWaitForAll | Request::Reload { .. } => {
-            require(is_root, "make this request: it is restricted to root")
-        }
+        Request::ExpectVotes(_)
+        | Request::CancelWaitForAll
+        | Request::StopWaitingForCib
+        | Request::DismissCibLosses
+        | Request::Reload { .. } => require(is_root, "make this request: it is restricted to root"),
         Request::KeepSecret(change) if is_unused_password(cib, &change.place) => {
             acls_if(is_restricted(cib, who))
         }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use cib_model::Time;
-use cib_store::{Version, disk};
+use cib_store::{Loss, Version, disk};
 use cib_xml::Doc;
 use crm_api::{EventKind, NodeLog, Response, exit};
 use crm_controller::{Level, Subject};
@@ -57,8 +57,9 @@ pub trait Driver {
     fn send(&mut self, bytes: Vec<u8>, guarantee: Guarantee) -> Result<(), String>;
     /// Writes the CIB or its changes to disk, then sends [`Input::Persisted`] or [`Input::NotPersisted`].
     fn persist(&mut self, save: disk::Save, version: Version);
-    /// Backs up a CIB that was superseded by another partition's CIB.
-    fn set_aside(&mut self, doc: Doc, reason: String);
+    /// Backs up a CIB that was superseded by another partition's CIB. The next [`Driver::persist`] must fail
+    /// unless the backup is on disk.
+    fn set_aside(&mut self, doc: Doc, reason: String, loss: Option<Loss>);
     /// Stores or removes a resource's start parameters for later daemons on this host.
     ///
     /// # Errors
@@ -163,7 +164,7 @@ pub fn execute(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
             return driver.send(bytes, guarantee).err().map(|reason| Input::Fail { reason });
         }
         Effect::Persist { save, version } => driver.persist(save, version),
-        Effect::SetAside { doc, reason } => driver.set_aside(doc, reason),
+        Effect::SetAside { doc, reason, loss } => driver.set_aside(doc, reason, loss),
         Effect::RunAgent { run, operation, keep } => {
             return run_agent(driver, run, operation, keep);
         }

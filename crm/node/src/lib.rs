@@ -320,6 +320,8 @@ pub enum Effect {
     SetAside {
         doc: Doc,
         reason: String,
+        /// Set if the CIB has acknowledged changes. It determines the file name.
+        loss: Option<cib_store::Loss>,
     },
     /// Run a resource agent.
     RunAgent {

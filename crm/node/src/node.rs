@@ -8,6 +8,7 @@ mod effects;
 mod emergency_stop;
 mod incidents;
 mod log;
+mod lost_state;
 mod names;
 mod observed;
 mod ping;
@@ -418,7 +419,7 @@ impl Node {
     /// members. Deferred while lost nodes may also have quorum: they may have fenced this node without
     /// knowing that it is back, and will acknowledge changes once they have fenced the other members too.
     fn report_synced(&mut self, now: Instant) {
-        if self.sync_unreported && !self.is_contested(now) {
+        if self.sync_unreported && !self.awaits_cib() && !self.is_contested(now) {
             self.sync_unreported = false;
             self.effects.push_back(Effect::Synced { view: self.view.id });
         }

@@ -14,7 +14,7 @@ impl Message {
     /// The first protocol version that supports this message, including its contents.
     fn since(&self) -> u8 {
         match self {
-            Message::Cib(cib_store::Message::Reserved { .. }) => cib_store::Message::RESERVED_SINCE,
+            Message::Cib(message) => message.since(),
             Message::Fencer(message) => message.since(),
             Message::Barrier(_) => BarrierMessage::SINCE,
             Message::Ping(_) => PingMessage::SINCE,

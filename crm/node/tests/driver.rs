@@ -28,7 +28,7 @@ impl Driver for Unable {
         no()
     }
     fn persist(&mut self, _: disk::Save, _: Version) {}
-    fn set_aside(&mut self, _: Doc, _: String) {}
+    fn set_aside(&mut self, _: Doc, _: String, _: Option<cib_store::Loss>) {}
     fn save_attributes(&mut self, _: Vec<crm_attributes::Update>) {}
     fn save_start_params(&mut self, _: &str, _: Option<StartedWith>) -> Result<(), String> {
         no()

@@ -56,6 +56,12 @@ mutants! {
     StopParameters = "stop-without-start-parameters",
     /// A tool receives the members' logs before all members have reported theirs.
     EarlyLogs = "logs-shown-early",
+    /// A node that has lost its CIB gives quorum to a stale one.
+    ForgetfulVouches = "forgetful-node-vouches",
+    /// A CIB with acknowledged changes is superseded without a report.
+    SilentLoss = "loss-not-reported",
+    /// A change that was never acknowledged is reported as lost.
+    FalseLoss = "false-loss-reported",
 }
 
 #[cfg(feature = "mutants")]

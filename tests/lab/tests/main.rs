@@ -32,6 +32,7 @@ mod life_cycle;
 mod links;
 mod local_options;
 mod locks;
+mod lost_state;
 mod messages;
 mod mistakes;
 mod operator;

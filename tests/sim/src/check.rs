@@ -119,6 +119,9 @@ pub struct Checker {
     told: BTreeMap<(Name, NodeId), Told>,
     /// The digest of those deliveries at each message, and the node that had it first.
     told_at: BTreeMap<(Point, Name, Vec<Process>), (NodeId, u64)>,
+    /// Whether the faults have exceeded the assumptions of invariant 4. A loss must then be reported instead;
+    /// `world/forgetting.rs` checks that.
+    pub(crate) loss_is_possible: bool,
     /// The first violation.
     pub violation: Option<String>,
 }
@@ -319,6 +322,9 @@ impl Checker {
         cib: cib_xml::Node<'_>,
         before: u64,
     ) {
+        if self.loss_is_possible {
+            return;
+        }
         let last = |views: &BTreeMap<u64, u64>| views.range(..before).map(|(_, n)| *n).max();
         let lost = self.acknowledged.iter().find_map(|(client, views)| {
             let (number, there) = (last(views)?, number_in(cib, *client));

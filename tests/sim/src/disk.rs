@@ -1,5 +1,7 @@
 //! A simulated disk that models power loss, including torn writes.
 
+mod forgetting;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -9,6 +11,9 @@ use cib_xml::Doc;
 use crm_api::secret::{self, Place, Secret};
 use crm_node::SecretFiles;
 use membership_base::Incarnation;
+
+pub use self::forgetting::Forgetting;
+use self::forgetting::{Receipts, Snapshot};
 
 /// The disk of a host. It stores documents, which are serialised only when they are read, because
 /// most never are.
@@ -22,6 +27,10 @@ pub(crate) struct Disk {
     /// `cib.xml` and its signature before the first write of this daemon.
     backup: Option<(Arc<Doc>, Vec<Arc<Doc>>)>,
     backed_up: bool,
+    snapshot: Snapshot,
+    pub(crate) receipts: Receipts,
+    /// Superseded CIBs with acknowledged changes, by file name.
+    pub(crate) kept: BTreeMap<String, Doc>,
     /// The write in progress.
     writing: Option<Save>,
     /// The version of the CIB that was reported as written.
@@ -37,13 +46,15 @@ pub(crate) struct Disk {
 }
 
 /// `cib.journal`.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Journal {
     /// The CIB that the journal is based on.
     of: Option<Arc<Doc>>,
     changes: Vec<Change>,
     /// A torn write, and a random number that determines how much of it survived.
     torn: Option<(Vec<Change>, u64)>,
+    /// A random number that selects a flipped bit.
+    flipped: Option<u64>,
 }
 
 impl Journal {
@@ -53,6 +64,10 @@ impl Journal {
         let mut tail = Tail::new(&digest(of));
         if !self.changes.is_empty() {
             bytes = tail.append(&self.changes);
+        }
+        if let Some(random) = self.flipped.filter(|_| !bytes.is_empty()) {
+            let at = usize::try_from(random / 8).unwrap_or(0) % bytes.len();
+            bytes[at] ^= 1 << (random % 8);
         }
         if let Some((changes, random)) = &self.torn {
             let lines = tail.append(changes);
@@ -82,23 +97,39 @@ fn read(xml: &Doc, signed: &[Arc<Doc>], journal: &[u8]) -> Result<Recovered, Dis
 }
 
 impl Disk {
-    /// Loads the CIB at daemon startup: the file with its journal, or the backup if the file is damaged.
-    ///
-    /// # Errors
-    /// If both are damaged.
-    pub(crate) fn load(&mut self) -> Result<Doc, DiskError> {
+    /// Loads the CIB at daemon startup.
+    pub(crate) fn load(&mut self) -> Doc {
         self.backed_up = false;
-        let Some(xml) = &self.xml else { return Ok(cib_store::empty_cib()) };
-        let journal = self.journal.bytes();
-        let found = read(xml, &self.signed, &journal).or_else(|error| match &self.backup {
-            Some((xml, signed)) => read(xml, signed, &journal),
-            None => Err(error),
-        })?;
-        if matches!(found.journal, ReplayResult::Changes { made: 1.., .. }) {
+        self.receipts.unwritten.clear();
+        let Some(mut found) = self.recover_cib() else { return cib_store::empty_cib() };
+
+        if found.is_damaged {
+            disk::mark_damaged(&mut found.stored);
+        }
+        if found.is_damaged || matches!(found.journal, ReplayResult::Changes { made: 1.., .. }) {
             self.replace(&Arc::new(found.stored.clone()));
         }
         self.journal = Journal::default();
-        Ok(found.cib())
+        found.cib()
+    }
+
+    /// The CIB that a daemon would find.
+    pub(crate) fn stored(&self) -> Doc {
+        self.recover_cib().map_or_else(cib_store::empty_cib, Recovered::cib)
+    }
+
+    /// Reads the file with its journal. If the file is damaged, reads the backup, or else an empty CIB.
+    fn recover_cib(&self) -> Option<Recovered> {
+        let journal = self.journal.bytes();
+        if let Ok(found) = read(self.xml.as_ref()?, &self.signed, &journal) {
+            return Some(found);
+        }
+        assert_eq!(self.reported, Version::default(), "what was written in order can be read");
+
+        let backup =
+            self.backup.as_ref().and_then(|(xml, signed)| read(xml, signed, &journal).ok());
+        let found = backup.or_else(|| read(&cib_store::empty_cib(), &[], &[]).ok())?;
+        Some(Recovered { is_damaged: true, ..found })
     }
 
     /// Begins a full or incremental write of the CIB.
@@ -106,6 +137,7 @@ impl Disk {
         if !std::mem::replace(&mut self.backed_up, true) {
             self.backup = self.xml.clone().map(|xml| (xml, self.signed.clone()));
         }
+        self.receipts.writing = std::mem::take(&mut self.receipts.unwritten);
         self.writing = Some(save);
     }
 
@@ -126,6 +158,7 @@ impl Disk {
         if self.full {
             return Err("/var/lib/pacemaker/cib: no space left on device".to_owned());
         }
+        self.receipts.written.append(&mut self.receipts.writing);
         Ok(())
     }
 
@@ -152,17 +185,16 @@ impl Disk {
     }
 
     /// The daemon exits cleanly: `cib.xml` must be complete without the journal.
-    pub(crate) fn finish(&mut self) -> Result<(), DiskError> {
+    pub(crate) fn finish(&mut self) {
         // The daemon does not wait for a hung disk, so the write may stop at any point.
         if self.hangs {
             self.interrupt(0);
-            return Ok(());
+            return;
         }
         let _ = self.complete();
         if !self.full {
-            self.load()?;
+            self.load();
         }
-        Ok(())
     }
 
     fn replace(&mut self, stored: &Arc<Doc>) {

@@ -13,7 +13,8 @@
 //! 2. resources of a lost node are started elsewhere only after its fence is confirmed;
 //! 3. transitional members have seen the same messages in the same order, and every quorate view has a
 //!    majority;
-//! 4. acknowledged changes are present at the end, and versions never decrease;
+//! 4. acknowledged changes are present at the end, or their unavoidable loss is reported, and versions
+//!    never decrease;
 //! 5. once the faults are over and an operator has cleaned up, all resources run where they should and no
 //!    actions are pending;
 //! 6. the same CIB gives the same plan;
@@ -31,20 +32,22 @@ mod disk;
 mod world;
 
 pub use case::Case;
+pub use disk::Forgetting;
 pub use world::{
     Fault, Kind, Often, Planned, Report, Scenario, Told, all_stops_fail, cut_off_migration, draw,
-    fence_that_does_nothing, incompatible_release, one_stop_fails_everywhere, play, play_recorded,
-    refused_everywhere, rolling_update, rolling_upgrade, run, run_with_readiness, short_outages,
-    slow_start, two_nodes_apart,
+    fence_that_does_nothing, forgetful_node, incompatible_release, one_stop_fails_everywhere, play,
+    play_recorded, refused_everywhere, rolling_update, rolling_upgrade, run, run_with_readiness,
+    short_outages, slow_start, two_nodes_apart,
 };
 
 /// A run with predefined events.
 pub type Script = fn(&Scenario) -> Report;
 
 /// Scripts by name. The first [`HUNTERS`] expose defects that random runs rarely find.
-pub const SCRIPTS: [(&str, Script); 6] = [
+pub const SCRIPTS: [(&str, Script); 7] = [
     ("cut-off-migration", cut_off_migration),
     ("short-outages", short_outages),
+    ("forgetful-node", forgetful_node),
     ("rolling-upgrade", rolling_upgrade),
     ("incompatible-release", incompatible_release),
     ("two-nodes-apart", two_nodes_apart),
@@ -52,4 +55,4 @@ pub const SCRIPTS: [(&str, Script); 6] = [
 ];
 
 /// The number of scripts used to detect mutants.
-pub const HUNTERS: usize = 2;
+pub const HUNTERS: usize = 3;

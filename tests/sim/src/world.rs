@@ -12,6 +12,7 @@ mod fault;
 mod fault_plan;
 mod faults;
 mod fencing;
+mod forgetting;
 mod groups;
 mod host;
 mod logs;
@@ -56,6 +57,7 @@ pub use failover::run_with_readiness;
 pub(crate) use fault::duration;
 pub use fault::{Fault, Kind, Often};
 pub use fault_plan::{Planned, draw};
+pub use forgetting::forgetful_node;
 use host::Host;
 pub use recorder::play_recorded;
 pub use releases::{incompatible_release, rolling_upgrade};
@@ -200,6 +202,8 @@ struct World {
     far: remote_host::Far,
     disks: disks::Disks,
     logs: logs::Logs,
+    /// Only in runs in which a node loses stored data.
+    ledger: Option<forgetting::Ledger>,
     teller: scenario::Teller,
     recorder: Option<recorder::Recorder>,
 }
@@ -260,6 +264,9 @@ pub(crate) fn narrate(scenario: &Scenario, faults: &[Planned]) -> Report {
 
 impl World {
     fn run(mut self, faults: &[Planned]) -> Report {
+        if faults.iter().any(|planned| matches!(planned.fault, Fault::Forget(..))) {
+            self.ledger = Some(forgetting::Ledger::default());
+        }
         self.start();
         for Planned { at, fault } in faults {
             self.schedule(Instant(0) + *at, What::Fault(fault.clone()));
@@ -341,6 +348,7 @@ impl World {
             logs: logs::Logs::default(),
             teller: scenario::Teller::default(),
             recorder: None,
+            ledger: None,
             scenario,
         }
     }
@@ -608,7 +616,7 @@ impl World {
                 if id.is_multiple_of(3) {
                     who.user = "ann".to_owned();
                 }
-                option(&Mark::id(at), &id.to_string())
+                self.with_entry(option(&Mark::id(at), &id.to_string()), id)
             } else {
                 self.loaded = true;
                 resources::load(self.workload, &self.names)
@@ -702,6 +710,7 @@ impl World {
         self.checker.due(self.now);
         self.check_secrets();
         self.check_groups();
+        self.check_losses();
         for (host, node) in replicas(&self.hosts) {
             self.checker.complete(host.id, node.cib().root());
             let agreed = node.attributes().agreed().is_some();

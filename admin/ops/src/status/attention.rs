@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cib_store::unconfirmed;
 use cib_xml::Doc;
-use crm_api::{Info, Membership};
+use crm_api::{CibProblems, Info, Membership};
 use crm_fencer::{Record, State};
 use crm_history::Absence;
 use crm_scheduler::overview::{Overview, lacks_promoted, reported_problems};
@@ -22,6 +22,7 @@ pub(super) fn attention(
     view: &Overview,
     fencing: &[Fencing],
     voters: &[Node],
+    cib: &CibProblems,
 ) -> Vec<String> {
     // A node that has joined lists itself as a member.
     if !info.nodes.iter().any(|(.., member)| *member) {
@@ -29,8 +30,10 @@ pub(super) fn attention(
             membership' and the node's log for what it is waiting for.";
         return vec![text.to_owned()];
     }
-    let mut out = Vec::new();
-    if !info.quorate {
+    let mut out: Vec<String> = cib.losses.iter().map(|loss| format!("{loss}.")).collect();
+    if let Some(wait) = &cib.wait {
+        out.push(format!("{wait}."));
+    } else if !info.quorate {
         let members = info.nodes.iter().filter(|n| n.2).count();
         let missing = voters.iter().filter(|voter| voter.state != VOTES_ONLY);
         let missing: Vec<&str> = missing.map(|voter| &*voter.name).collect();

@@ -1,6 +1,7 @@
 //! CIB agreement at the start of a view: each member reports its state, all choose the winner by the same
 //! rule, and all adopt it.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -9,7 +10,9 @@ use cib_xml::{Doc, Style, digest};
 use membership_base::NodeId;
 
 use super::{Effect, Message, Phase, Store, lineage};
-use crate::message::{Done, Lineage, State};
+use crate::disk;
+use crate::message::{Done, Evidence, Lineage, State};
+use crate::provenance::Loss;
 use crate::version::{Term, Version};
 
 /// Maximum bytes buffered for a CIB received in parts. [`Doc::parse`] rejects a longer one, which is reported
@@ -31,7 +34,12 @@ impl Store {
             lived: self.lived,
             met: self.met.iter().copied().collect(),
         };
-        self.emit(Effect::Broadcast(Message::State(state)));
+        let message = if self.exchanges_evidence() {
+            Message::StateWithEvidence(state, Box::new(self.own_evidence()))
+        } else {
+            Message::State(state)
+        };
+        self.emit(Effect::Broadcast(message));
     }
 
     /// The digest of the complete replicated state: the CIB, and the results of past writes.
@@ -47,28 +55,38 @@ impl Store {
     }
 
     pub(super) fn config_digest(&self) -> String {
-        self.doc.root().child("configuration").map(digest::v2).unwrap_or_default()
+        disk::config_digest(&self.doc)
     }
 
-    pub(super) fn on_state(&mut self, sender: NodeId, state: State) {
+    pub(super) fn on_state(&mut self, sender: NodeId, state: State, evidence: Option<Evidence>) {
         if state.view != self.view.id || !self.view.members.contains(&sender) {
             return;
         }
         let Phase::Comparing { states } = &mut self.phase else { return };
         states.insert(sender, state);
+        self.evidence.extend(evidence.map(|evidence| (sender, evidence)));
         if states.len() < self.view.members.len() {
             return;
         }
         let states = std::mem::take(states);
         self.states_due = None;
-        let rank = |(node, s): &(&NodeId, &State)| {
-            (s.term, s.committed.config(), s.version, s.lived, std::cmp::Reverse(**node))
-        };
-        let Some((winner, best)) = states.iter().max_by_key(rank) else { return };
-        (self.view_term, self.view_committed) = (best.term, best.committed);
+        self.check_quorum(&states);
+
+        let mut ranking: Vec<NodeId> = states.keys().copied().collect();
+        ranking.sort_by_key(|node| {
+            let state = &states[node];
+            (Reverse((state.term, state.committed.config(), state.version, state.lived)), *node)
+        });
+        let Some(&first) = ranking.first() else { return };
+        let winner = self.late_winner(&ranking, &states).unwrap_or(first);
+        let best = &states[&winner];
+        self.view_term = states[&first].term;
+        self.view_committed = best.committed;
+
         let met = states.values().flat_map(|state| &state.met);
         self.met = met.filter(|node| self.votes.contains_key(node)).copied().collect();
         if states.values().all(|s| s.digest == best.digest) {
+            self.adopt_provenance(winner, &[]);
             self.synced();
             return;
         }
@@ -76,11 +94,12 @@ impl Store {
         let lost = mine.digest != best.digest && mine.config_digest != best.config_digest;
         let full = || (self.doc.root().to_xml(Style::Compact), merged_version(best, &states));
         self.phase = Phase::Adopting {
-            winner: *winner,
+            winner,
             lost,
+            losses: self.find_losses(winner, &states),
             unreadable: BTreeMap::new(),
             heard: String::new(),
-            unsent: (*winner == self.local).then(full),
+            unsent: (winner == self.local).then(full),
         };
         self.send_part();
     }
@@ -122,11 +141,12 @@ impl Store {
         done: Done,
         history: Vec<Lineage>,
     ) {
-        let Phase::Adopting { winner, lost, heard, .. } = &mut self.phase else { return };
+        let Phase::Adopting { winner, lost, losses, heard, .. } = &mut self.phase else { return };
         let (winner, lost) = (*winner, *lost);
         if sender != winner || view != self.view.id {
             return;
         }
+        let losses = std::mem::take(losses);
         // The winner serialized this from memory, so only a faulty peer or another release can send
         // unreadable data.
         let mut doc = match Doc::parse(&(std::mem::take(heard) + xml)) {
@@ -140,7 +160,8 @@ impl Store {
         assert!(self.term <= self.view_term, "a CIB of an earlier term would replace this one");
         version.write(&mut doc);
         if lost {
-            self.set_aside(winner, &history);
+            let loss = losses.iter().find(|loss| loss.node == self.local);
+            self.set_aside(winner, &history, loss.copied());
         }
         let config_before = self.config_digest();
         let old = self.version;
@@ -160,6 +181,7 @@ impl Store {
             });
         }
         self.remember_lineage();
+        self.adopt_provenance(winner, &losses);
         self.synced();
     }
 
@@ -223,17 +245,25 @@ impl Store {
     }
 
     /// Emits the local state for backup if its configuration is not in the winner's history.
-    pub(super) fn set_aside(&mut self, winner: NodeId, history: &[Lineage]) {
-        let mine = lineage(&self.doc);
-        if self.version == Version::default() || history.contains(&mine) {
+    fn set_aside(&mut self, winner: NodeId, history: &[Lineage], loss: Option<Loss>) {
+        let is_included = self.version == Version::default()
+            || history.contains(&lineage(&self.doc))
+            || self.is_ancestor_of(winner);
+        if is_included && loss.is_none() {
             return;
         }
+
+        let consequence = match loss {
+            Some(_) => "lacks acknowledged changes",
+            None => {
+                "may lack local changes, none of which is known to have been acknowledged with quorum"
+            }
+        };
         let reason = format!(
-            "the CIB of node {winner} supersedes the local CIB (version {}) and does not contain the local \
-             changes",
+            "the CIB of node {winner} supersedes the local CIB (version {}) and {consequence}",
             self.version
         );
-        self.emit(Effect::SetAside { doc: self.doc.clone(), reason });
+        self.emit(Effect::SetAside { doc: self.doc.clone(), reason, loss });
     }
 
     /// Derives the view's term from the states of all members.
@@ -246,6 +276,13 @@ impl Store {
             }
             false => (self.view_term, self.view_committed),
         };
+
+        if self.view.quorate {
+            self.caught_up();
+        }
+        if !self.exchanges_evidence() {
+            self.forget_ancestry();
+        }
     }
 }
 

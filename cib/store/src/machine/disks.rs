@@ -8,7 +8,8 @@ use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Instant, NodeId};
 
 use super::{
-    BEHIND_MAX, Effect, JOURNAL_MAX, Message, REST, STREAM, Store, WRITE_INTERVAL, WRITE_MAX,
+    ACKNOWLEDGED_DELAY, BEHIND_MAX, Effect, JOURNAL_MAX, Message, REST, STREAM, Store,
+    WRITE_INTERVAL, WRITE_MAX,
 };
 use crate::disk::{self, Change, Save};
 use crate::operation::{Operation, Target};
@@ -23,11 +24,19 @@ pub(super) struct Unsaved {
     size: usize,
     /// The number of changes of the configuration.
     count: u32,
+    /// When a change of the provenance has to be written, even without a change of the CIB.
+    provenance_due: Option<Instant>,
 }
 
 impl Unsaved {
     fn nothing() -> Unsaved {
         Unsaved { changes: Some(Vec::new()), ..Unsaved::default() }
+    }
+
+    /// Requests an immediate write of `cib.xml`, for a part of the provenance that the journal does not have.
+    pub(super) fn require_whole(&mut self) {
+        self.changes = None;
+        self.provenance_due = Some(Instant(0));
     }
 }
 
@@ -125,12 +134,12 @@ impl Store {
         }
     }
 
-    fn votes_of<'a>(&self, nodes: impl Iterator<Item = &'a NodeId>) -> u64 {
+    pub(super) fn votes_of<'a>(&self, nodes: impl Iterator<Item = &'a NodeId>) -> u64 {
         nodes.filter_map(|node| self.votes.get(node)).map(|votes| u64::from(*votes)).sum()
     }
 
     /// Includes nodes that store no CIB, because their votes can make another partition quorate.
-    fn majority(&self) -> u64 {
+    pub(super) fn majority(&self) -> u64 {
         self.votes_of(self.votes.keys()).max(self.expected_votes.into()) / 2 + 1
     }
 
@@ -186,7 +195,7 @@ impl Store {
         if !stored && edits.is_empty() {
             return;
         }
-        let change = Change::new(&self.doc, standing, edits);
+        let change = Change::new(&self.doc, standing, &self.provenance, edits);
         self.unsaved.size += change.size();
         changes.push(change);
         if self.unsaved.size > JOURNAL_MAX {
@@ -197,7 +206,9 @@ impl Store {
     /// When a write is due even without new changes.
     pub(super) fn save_due(&self) -> Option<Instant> {
         let cib_xml = self.journal.as_ref().filter(|_| self.persisting.is_none()).map(Journal::due);
-        [self.write_after, cib_xml].into_iter().flatten().min()
+        let is_idle = self.persisting.is_none() && self.write_after.is_none();
+        let provenance = self.unsaved.provenance_due.filter(|_| is_idle);
+        [self.write_after, cib_xml, provenance].into_iter().flatten().min()
     }
 
     /// Requests a disk write if the disk has another configuration or term, or if a checkpoint to `cib.xml`
@@ -208,7 +219,8 @@ impl Store {
             return;
         }
         let (term, version) = self.local_durable;
-        let on_disk = term == self.term && version.same_config(self.version);
+        let is_due = self.unsaved.provenance_due.is_some_and(|at| at <= self.now);
+        let on_disk = term == self.term && version.same_config(self.version) && !is_due;
         let whole = self.journal.as_ref().is_some_and(|journal| journal.due() <= self.now);
         if on_disk && !whole {
             return;
@@ -231,7 +243,7 @@ impl Store {
             Some(changes) => Save::Changes(self.with_standing(changes)),
             None => {
                 self.journal = None;
-                let snapshot = disk::snapshot(&self.doc, self.standing());
+                let snapshot = disk::snapshot(&self.doc, self.standing(), &self.provenance);
                 Save::Whole(Arc::new(snapshot))
             }
         };
@@ -251,7 +263,10 @@ impl Store {
     fn with_standing(&mut self, mut changes: Vec<Change>) -> Vec<Change> {
         let standing = self.standing();
         if changes.last().is_none_or(|last| last.standing != standing) {
-            changes.push(Change::new(&self.doc, standing, Vec::new()));
+            changes.push(Change::new(&self.doc, standing, &self.provenance, Vec::new()));
+        }
+        if let Some(last) = changes.last_mut() {
+            last.acknowledged = self.provenance.acknowledged;
         }
         let journal =
             self.journal.get_or_insert(Journal { began: self.now, last: self.now, size: 0 });
@@ -312,6 +327,30 @@ impl Store {
         self.emit(Effect::Broadcast(Message::Persisted { term, version }));
     }
 
+    /// The votes of the members whose disks have this version of the configuration in the view's term.
+    fn votes_storing(&self, version: (u64, u64)) -> u64 {
+        let stores = |node: &&NodeId| {
+            let durable = self.durable.get(node);
+            durable.is_some_and(|(term, stored)| *term == self.term && stored.config() >= version)
+        };
+        self.votes_of(self.view.members.iter().filter(stores))
+    }
+
+    /// Records which changes any member may have acknowledged by now, so that their loss can be recognized.
+    fn note_acknowledged(&mut self, is_sole: bool) {
+        while let Some(&change) = self.unacknowledged.front() {
+            let is_stored = self.votes_storing(change.version) >= self.votes_needed();
+            if !self.view.quorate || !is_stored || !is_sole && self.is_fencing(self.changed_at_s) {
+                return;
+            }
+
+            self.unacknowledged.pop_front();
+            if self.provenance.acknowledged.replace(change) != Some(change) {
+                self.unsaved.provenance_due.get_or_insert(self.now + ACKNOWLEDGED_DELAY);
+            }
+        }
+    }
+
     /// Acknowledges the requests that are durable on enough disks: a majority by votes, or all members of a
     /// smaller partition that is the only quorate one by other rules. Without quorum only forced changes are
     /// acknowledged, since the other partition may continue without them. Versions are only comparable within
@@ -321,22 +360,19 @@ impl Store {
             return;
         }
         let sole = self.view.exclusive || self.generation == Generation::Begun;
+        self.note_acknowledged(sole);
         let asked_at = self.applying.last().map(|a| a.write.now_seconds);
         let waits = self.view.quorate && !sole && asked_at.is_some_and(|at| self.is_fencing(at));
-        let (quorate, term) = (self.view.quorate && !waits, self.term);
-        let durable = &self.durable;
-        let members = &self.view.members;
+        let quorate = self.view.quorate && !waits;
         let mut answered = Vec::new();
         let mut applying = std::mem::take(&mut self.applying);
         applying.retain(|a| {
-            let has = |n: &&NodeId| {
-                let known = durable.get(n).filter(|(of, _)| *of == term);
-                known.is_some_and(|(_, v)| v.config() >= a.version.config())
-            };
+            if self.vouching.doubt.is_some() && !a.write.force {
+                return true;
+            }
             let may_act = quorate || a.write.force;
             let needed = if may_act { self.votes_needed() } else { self.majority() };
-            let enough =
-                self.votes_of(members.iter().filter(has)) >= needed || mutant(Mutant::NoDisk);
+            let enough = self.votes_storing(a.version.config()) >= needed || mutant(Mutant::NoDisk);
             if enough {
                 answered.push(a.request);
             }

@@ -58,15 +58,8 @@ impl Driver for Daemon {
         });
     }
 
-    fn set_aside(&mut self, doc: Doc, reason: String) {
-        let (files, why) = (Arc::clone(&self.files), reason.clone());
-        let sent = self.agents.worker.send(move || match files.set_aside(&doc) {
-            Ok(path) => warn!("{reason}; the other CIB was saved as {}", path.display()),
-            Err(error) => error!("{reason}; the other CIB could not be saved: {error}"),
-        });
-        if let Err(error) = sent {
-            error!("{why}; the other CIB could not be saved: {error}");
-        }
+    fn set_aside(&mut self, doc: Doc, reason: String, loss: Option<cib_store::Loss>) {
+        self.files.set_aside(doc, reason, loss);
     }
 
     fn save_start_params(

@@ -9,13 +9,15 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use cib_store::Loss;
 use cib_store::disk::{self, Change, Recovered, ReplayResult, Save, Tail};
 use cib_xml::{Doc, Style};
+use common_fs::durable::{self, Access, Staged};
 use crm_runner::fs::if_exists;
-use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
+use tracing::{error, info};
 
 use crate::storage::directory::{Directory, Owner};
 
@@ -37,6 +39,15 @@ const BACKUP_PAUSE: Duration = Duration::from_secs(1);
 pub struct CibFiles {
     dir: PathBuf,
     state: Mutex<State>,
+    /// Has its own lock, because the main loop must not wait for a write in progress.
+    superseded: Mutex<Vec<Superseded>>,
+}
+
+/// A CIB that has to be saved before `cib.xml` is overwritten.
+struct Superseded {
+    doc: Doc,
+    reason: String,
+    loss: Option<Loss>,
 }
 
 #[derive(Default)]
@@ -63,8 +74,8 @@ impl CibFiles {
     /// # Errors
     /// If the directory cannot be created.
     pub fn open(dir: &Path) -> io::Result<CibFiles> {
-        fs::create_dir_all(dir)?;
-        Ok(CibFiles { dir: dir.to_owned(), state: Mutex::default() })
+        durable::create_directories(dir, 0o777)?;
+        Ok(CibFiles { dir: dir.to_owned(), state: Mutex::default(), superseded: Mutex::default() })
     }
 
     /// The directory with the files.
@@ -77,7 +88,8 @@ impl CibFiles {
     }
 
     /// Reads the CIB: `cib.xml`, or else the newest intact backup, or else an empty CIB. Changes that a crash
-    /// left in the journal are checkpointed into `cib.xml`.
+    /// left in the journal are checkpointed into `cib.xml`. A CIB that may be older than the one that was
+    /// stored is [marked](disk::mark_damaged).
     ///
     /// # Errors
     /// If a file exists but cannot be read, or a corrupt one cannot be renamed: starting with another CIB
@@ -93,13 +105,14 @@ impl CibFiles {
             Err(ReadError::Io(error)) => return Err(error),
             Err(ReadError::Damaged(reason)) => {
                 let aside = self.backup_name("cib.xml.damaged");
-                fs::rename(&path, &aside)?;
+                durable::rename(&path, &aside)?;
                 let (path, aside) = (path.display(), aside.display());
                 warnings.push(format!("{path} is damaged ({reason}); it was saved as {aside}"));
             }
         }
         for name in self.backups()? {
-            if let Ok(Some(found)) = read_checked(&self.path(&name), &journal) {
+            if let Ok(Some(mut found)) = read_checked(&self.path(&name), &journal) {
+                found.is_damaged = true;
                 warnings.push(format!("starting with the backup {}", self.path(&name).display()));
                 return self.loaded(&mut state, found, warnings);
             }
@@ -113,33 +126,39 @@ impl CibFiles {
         if !journal.is_empty() {
             warnings.push(self.back_up_journal()?);
         }
-        Ok(Loaded { doc: cib_store::empty_cib(), warnings })
+
+        let mut doc = cib_store::empty_cib();
+        if !warnings.is_empty() {
+            disk::mark_damaged(&mut doc);
+            self.replace(&mut state, &doc)?;
+        }
+        Ok(Loaded { doc, warnings })
     }
 
     /// Handles the journal of the CIB that was read.
     fn loaded(
         &self,
         state: &mut State,
-        found: Recovered,
+        mut found: Recovered,
         mut warnings: Vec<String>,
     ) -> io::Result<Loaded> {
         let path = self.path(JOURNAL);
-        if let ReplayResult::Changes { unreadable: unreadable @ 1.., lost, .. } = found.journal {
-            let path = path.display();
-            warnings.push(match lost {
-                true => format!(
-                    "skipping the last {unreadable} bytes of {path}, which are unreadable; the file was \
-                     saved as {path}.lost-…"
-                ),
-                false => format!(
-                    "skipping an incomplete change in the last {unreadable} bytes of {path}: the node \
-                     probably lost power during the write"
-                ),
-            });
-        }
-        if found.journal == ReplayResult::Foreign {
+        let is_replayed = matches!(found.journal, ReplayResult::Changes { unreadable: 0, .. });
+        let has_content = fs::metadata(&path).is_ok_and(|journal| journal.len() > 0);
+        if found.journal == ReplayResult::Foreign || found.is_damaged && has_content && !is_replayed
+        {
             warnings.push(self.back_up_journal()?);
+        } else if let ReplayResult::Changes { unreadable: unreadable @ 1.., .. } = found.journal {
+            warnings.push(format!(
+                "skipping an incomplete change in the last {unreadable} bytes of {}: the node probably lost \
+                 power during the write",
+                path.display()
+            ));
         }
+        if found.is_damaged {
+            disk::mark_damaged(&mut found.stored);
+        }
+
         // The next full write of the CIB includes these changes.
         if let Err(error) = self.move_journal(state, &found) {
             warnings.push(format!(
@@ -153,23 +172,22 @@ impl CibFiles {
     /// Checkpoints the recovered changes into `cib.xml`, and removes the journal.
     fn move_journal(&self, state: &mut State, found: &Recovered) -> io::Result<()> {
         state.digest = Some(found.digest.clone());
-        if let ReplayResult::Changes { made: 1.., .. } = found.journal {
+        if found.is_damaged || matches!(found.journal, ReplayResult::Changes { made: 1.., .. }) {
             self.replace(state, &found.stored)?;
         }
         state.journal = None;
-        if matches!(found.journal, ReplayResult::Changes { lost: true, .. }) {
-            return fs::rename(self.path(JOURNAL), self.backup_name("cib.journal.lost"));
-        }
-        if_exists(fs::remove_file(self.path(JOURNAL))).map(drop)
+        durable::remove(&self.path(JOURNAL))
     }
 
-    /// Backs up a journal that belongs to a different `cib.xml`, and returns a warning.
+    /// Copies a journal that cannot be replayed to its end, and returns a warning. The original stays until
+    /// `cib.xml` records the damage.
     fn back_up_journal(&self) -> io::Result<String> {
-        let (path, aside) = (self.path(JOURNAL), self.backup_name("cib.journal.lost"));
-        fs::rename(&path, &aside)?;
+        let path = self.path(JOURNAL);
+        let aside = self.backup_name("cib.journal.lost");
+        Staged::write(&aside, File::open(&path)?, Access::PRIVATE)?.commit()?;
         Ok(format!(
-            "{} contains changes to a cib.xml that no longer exists; they were not applied, and the file \
-             was saved as {}",
+            "{} contains changes that are unreadable or belong to another cib.xml; they were not applied, \
+             and the file was saved as {}",
             path.display(),
             aside.display()
         ))
@@ -182,6 +200,7 @@ impl CibFiles {
     /// If the disk is full or fails; the previously stored data remains intact.
     pub fn save(&self, save: &Save) -> io::Result<()> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        self.save_superseded()?;
         match save {
             Save::Whole(stored) => self.replace(&mut state, stored),
             Save::Changes(changes) => append(&mut state, changes),
@@ -197,7 +216,7 @@ impl CibFiles {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let journal = if_exists(fs::read(self.path(JOURNAL)))?.unwrap_or_default();
         match read_checked(&self.path("cib.xml"), &journal) {
-            Ok(Some(found)) if found.journal != ReplayResult::Foreign => {
+            Ok(Some(found)) if found.journal != ReplayResult::Foreign && !found.is_damaged => {
                 self.move_journal(&mut state, &found)?;
                 self.write_for_pacemaker(&found.stored)
             }
@@ -234,20 +253,17 @@ impl CibFiles {
         state.journal = None;
         let files = disk::to_bytes(stored);
         let path = self.path("cib.xml");
-        let new = self.path("cib.xml.spare");
-        write_synced(&new, &files.xml)?;
+        let new = Staged::write(&path, &files.xml[..], Access::PRIVATE)?;
         self.back_up(state, &path)?;
-        let new_sig = self.path("cib.xml.sig.spare");
-        write_synced(&new_sig, &disk::sign(&files, state.digest.as_deref()))?;
-        rename_into_place(&new_sig, &self.path("cib.xml.sig"))?;
-        rename_into_place(&new, &path)?;
+        let digests = disk::sign(&files, state.digest.as_deref());
+        durable::replace(&self.path("cib.xml.sig"), digests, Access::PRIVATE)?;
+        new.commit()?;
+
         let digest = String::from_utf8_lossy(&files.sig).into_owned();
         state.digest = Some(digest.clone());
-        let directory = File::open(&self.dir)?;
-        directory.sync_all()?;
         let journal = open_to_write(&self.path(JOURNAL))?;
         journal.sync_all()?;
-        directory.sync_all()?;
+        durable::sync_directory(&self.dir)?;
         state.journal = Some((journal, Tail::new(&digest)));
         Ok(())
     }
@@ -266,14 +282,32 @@ impl CibFiles {
         written.and(removed)
     }
 
-    /// Backs up a superseded CIB and returns the path.
-    ///
-    /// # Errors
-    /// If it cannot be written.
-    pub fn set_aside(&self, doc: &Doc) -> io::Result<PathBuf> {
-        let path = self.backup_name("cib.xml.lost");
-        write_synced(&path, doc.root().to_xml(Style::Pretty).as_bytes())?;
-        Ok(path)
+    /// Has the next [`CibFiles::save`] back up a superseded CIB first.
+    pub fn set_aside(&self, doc: Doc, reason: String, loss: Option<Loss>) {
+        self.superseded().push(Superseded { doc, reason, loss });
+    }
+
+    fn superseded(&self) -> MutexGuard<'_, Vec<Superseded>> {
+        self.superseded.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// After a failure the node requests no further write, so `cib.xml` keeps the superseded CIB.
+    fn save_superseded(&self) -> io::Result<()> {
+        let waiting = std::mem::take(&mut *self.superseded());
+        for Superseded { doc, reason, loss } in waiting {
+            let path = match loss {
+                Some(loss) => self.path(&loss.file_name()),
+                None => self.backup_name("cib.xml.lost"),
+            };
+            durable::replace(&path, doc.root().to_xml(Style::Pretty), Access::PRIVATE)?;
+
+            let text = format!("{reason}; the local CIB was saved as {}", path.display());
+            match loss {
+                Some(_) => error!("{text}"),
+                None => info!("{text}"),
+            }
+        }
+        Ok(())
     }
 
     fn backup_name(&self, name: &str) -> PathBuf {
@@ -379,13 +413,6 @@ fn open_to_write(path: &Path) -> io::Result<File> {
         Err(error) => return Err(error),
     }
     options().create_new(true).open(path)
-}
-
-/// Renames `new` to `path`. The old file is swapped to `new` if the file system supports an atomic exchange;
-/// otherwise it is deleted.
-fn rename_into_place(new: &Path, path: &Path) -> io::Result<()> {
-    renameat2(AT_FDCWD, new, AT_FDCWD, path, RenameFlags::RENAME_EXCHANGE)
-        .or_else(|_| fs::rename(new, path))
 }
 
 #[cfg(test)]
@@ -542,7 +569,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let files = CibFiles::open(dir.path()).unwrap();
         changes(2).iter().for_each(|save| files.save(save).unwrap());
-        let obstacle = dir.path().join("cib.xml.spare");
+        let obstacle = dir.path().join("cib-1.raw");
         let _ = fs::remove_file(&obstacle);
         fs::create_dir(&obstacle).unwrap();
         assert!(files.finish().is_err());
@@ -568,6 +595,38 @@ mod tests {
         assert_eq!(epoch(&loaded), "9");
         assert!(loaded.warnings[0].contains("cib.journal.lost-1"), "{:?}", loaded.warnings);
         assert_eq!(fs::read(dir.path().join("cib.journal.lost-1")).unwrap(), journal);
+    }
+
+    #[test]
+    fn damage_is_remembered_over_restarts_and_a_torn_write_is_not_damage() {
+        type Damage = fn(&mut Vec<u8>);
+        let cases: [(&str, Damage, bool); 7] = [
+            ("cib.xml", |bytes| bytes[20] ^= 1, true),
+            ("cib.xml.sig", |bytes| bytes.fill(0), true),
+            (JOURNAL, |bytes| bytes[3] ^= 1, true),
+            (JOURNAL, |bytes| *bytes.iter_mut().nth_back(9).unwrap() ^= 1, true),
+            (JOURNAL, |bytes| *bytes.last_mut().unwrap() ^= 1, true),
+            (JOURNAL, |bytes| bytes.fill(0), true),
+            (JOURNAL, |bytes| bytes.truncate(bytes.len() - 9), false),
+        ];
+        for (case, (name, damage, is_damage)) in cases.into_iter().enumerate() {
+            let dir = tempfile::tempdir().unwrap();
+            let files = CibFiles::open(dir.path()).unwrap();
+            save(&files, &cib(0)).unwrap();
+            changes(3).iter().for_each(|save| files.save(save).unwrap());
+            let mut bytes = fs::read(files.path(name)).unwrap();
+            damage(&mut bytes);
+            fs::write(files.path(name), &bytes).unwrap();
+
+            for _ in 0..2 {
+                let loaded = CibFiles::open(dir.path()).unwrap().load().unwrap();
+                let xml = loaded.doc.root().to_xml(Style::Compact);
+                assert_eq!(xml.contains("Damaged"), is_damage, "case {case}: {xml}");
+            }
+            if name == JOURNAL && is_damage {
+                assert_eq!(fs::read(files.path("cib.journal.lost-1")).unwrap(), bytes);
+            }
+        }
     }
 
     #[test]
@@ -637,7 +696,8 @@ mod tests {
         later.load().unwrap();
         save(&later, &cib(2)).unwrap();
         put_links();
-        files.set_aside(&cib(3)).unwrap();
+        files.set_aside(cib(3), String::new(), None);
+        files.save_superseded().unwrap();
         assert_eq!(fs::read_to_string(&victim).unwrap(), "untouched");
         assert_eq!(epoch(&files.load().unwrap()), "2");
     }

@@ -23,7 +23,14 @@ impl Node {
             self.fail(id, exit::DATAERR, &reason);
             return;
         }
-        let is_answered = matches!(request, Request::Info | Request::Absences | Request::Shutdown);
+        let is_answered = matches!(
+            request,
+            Request::Info
+                | Request::Absences
+                | Request::CibProblems
+                | Request::StopWaitingForCib
+                | Request::Shutdown
+        );
         if self.only_votes() && !is_answered {
             let reason = "this is a vote-only node (votes_only in corosync.conf) and has no cluster \
                 status: run this command on another node";
@@ -89,6 +96,12 @@ impl Node {
         match request {
             Request::Cib { operation, force } => {
                 self.submit_to_store(now, Originator::Client(id), who, operation, force)
+            }
+            Request::CibProblems => self.reply(id, Response::CibProblems(self.cib_problems())),
+            Request::StopWaitingForCib => self.order_store(now, id, cib_store::Input::StopWaiting),
+            Request::DismissCibLosses => self.order_store(now, id, cib_store::Input::DismissLosses),
+            Request::KeepSecret(_) if self.awaits_cib() => {
+                self.fail(id, exit::QUORUM, &self.describe_wait().unwrap_or_default());
             }
             Request::KeepSecret(change) => {
                 self.with_secrets(now, |secrets, cx| secrets.request_change(cx, id, change))
@@ -203,6 +216,13 @@ impl Node {
                 self.fail(id, exit::ERROR, "this request must be handled by the daemon's driver");
             }
         }
+    }
+
+    /// Passes an operator's order to the store, and replies once its broadcast has been delivered.
+    fn order_store(&mut self, now: Instant, id: u64, order: cib_store::Input) {
+        self.store.handle(now, order);
+        self.settle(now);
+        self.reply_when_delivered(id, Response::Done);
     }
 
     /// The values of one attribute or all, on one node or all: name, node and value.
@@ -397,6 +417,7 @@ fn is_subject_to_backpressure(request: &Request) -> bool {
             | Request::FailoverChecks
             | Request::Info
             | Request::Absences
+            | Request::CibProblems
             | Request::AwaitIdle { .. }
             | Request::Ping { .. }
     )

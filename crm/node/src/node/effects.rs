@@ -84,6 +84,7 @@ impl Node {
             }
             E::Reply { id, result } => match self.cib_requests.remove(&id) {
                 Some(Originator::Client(client)) => {
+                    let result = result.map_err(|error| self.with_reason_for_wait(error));
                     self.reply(client, result.map_or_else(refusal, |()| Response::Cib(None)));
                 }
                 Some(Originator::Machine { name, .. }) => {
@@ -140,7 +141,11 @@ impl Node {
                 self.controller.handle(now, crm_controller::Input::CibChanged(change));
                 self.effects.push_back(Effect::Event(EventKind::CibChanged(Some(changes))));
             }
-            E::SetAside { doc, reason } => self.effects.push_back(Effect::SetAside { doc, reason }),
+            E::SetAside { doc, reason, loss } => {
+                self.effects.push_back(Effect::SetAside { doc, reason, loss });
+            }
+            E::QuorumWithheld => self.withhold_quorum(now),
+            E::QuorumReleased => self.release_quorum(now),
             E::Warning(text) => self.log(Level::Warning, text),
             E::Failed(reason) => self.emergency_stop(now, &reason),
             E::CannotWrite(reason) => self.cannot_write(now, &reason),
@@ -155,7 +160,7 @@ impl Node {
                 );
                 // If another partition could also have quorum, a node that rejoined only briefly is fenced
                 // like any other lost node. No change is acknowledged until then.
-                let contested = self.view.quorate && !self.view.exclusive;
+                let contested = (self.view.quorate || self.awaits_cib()) && !self.view.exclusive;
                 let rivals = if contested { self.store.rivals() } else { Vec::new() };
                 let seen = cib::seen_nodes(self.store.doc().root(), &rivals);
                 self.with_secrets(now, |secrets, cx| secrets.cib_synced(cx, seen));

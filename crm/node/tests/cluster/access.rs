@@ -173,6 +173,9 @@ fn all_requests() -> Vec<(Request, &'static str)> {
         (Request::Shutdown, "++--"),
         (Request::ExpectVotes(1), "+---"),
         (Request::CancelWaitForAll, "+---"),
+        (Request::StopWaitingForCib, "+---"),
+        (Request::DismissCibLosses, "+---"),
+        (Request::CibProblems, "+++-"),
         (Request::Reload { text: None, new_key: false }, "+---"),
         (Request::KeepSecret(secret), "+---"),
     ]

@@ -88,7 +88,7 @@ impl World {
         if seen.is_some() && seen != daemon.compared && due {
             let before = std::mem::replace(&mut daemon.compared, seen).map(|(view, _)| view);
             let (view, cib) = (&daemon.delivering, daemon.node.cib().root());
-            if before != Some(view.id) {
+            if before != Some(view.id) && !daemon.node.awaits_cib() {
                 self.checker.synced(id, view, cib);
             }
             self.checker.replica(id, view, version, digest::of(cib));
@@ -223,6 +223,7 @@ impl World {
         let done = matches!(response, Response::Cib(_));
         if let Some(mark) = self.checker.answered(id, client, done) {
             self.counts[3] += 1;
+            self.enter_in_ledger(id, mark.number);
             if let Some(daemon) = &self.hosts[&id].daemon {
                 self.checker.acknowledged(mark, &daemon.delivering, daemon.node.cib().root());
             }

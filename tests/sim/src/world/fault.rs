@@ -6,6 +6,7 @@ use std::time::Duration;
 use membership_base::NodeId;
 
 use super::releases::Release;
+use crate::disk::Forgetting;
 
 /// The beginning or end of a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,6 +68,11 @@ pub enum Fault {
     DiskHangs(NodeId),
     /// `disk of NODE has room`, and works.
     DiskFree(NodeId),
+    /// `disk of NODE is saved` in a snapshot.
+    Snapshot(NodeId),
+    /// `disk of NODE is wiped`, `is reverted`, `has a damaged CIB` or `has a damaged journal`. The host loses
+    /// power first.
+    Forget(NodeId, Forgetting),
     /// `disks take up to TIME` longer.
     SlowDisks(Duration),
     /// `ring of NODE is full`: it rejects the next message.
@@ -181,7 +187,7 @@ impl Fault {
             Fault::Often(Often::PlansSlow, _) => Kind::Plans,
             Fault::Often(..) | Fault::Jitter(_) => Kind::Noise,
             Fault::Clock(..) => Kind::Clocks,
-            Fault::Dump(..) => Kind::Power,
+            Fault::Dump(..) | Fault::Snapshot(_) | Fault::Forget(..) => Kind::Power,
             Fault::ForgedDump(_) => Kind::Devices,
             Fault::FarOff | Fault::FarOn | Fault::FarLeaves => Kind::Power,
             Fault::FarHangsUp | Fault::FarCut | Fault::FarReached => Kind::Cut,
@@ -204,6 +210,7 @@ impl Fault {
                 | Fault::Install(_, Release::Same)
                 | Fault::FastBoots(_)
                 | Fault::Often(_, 0)
+                | Fault::Snapshot(_)
                 | Fault::FarOn
                 | Fault::FarReached
         );
@@ -256,6 +263,11 @@ impl Fault {
             ["disk", "of", name, "is", "full"] => Fault::DiskFull(node(name)?),
             ["disk", "of", name, "hangs"] => Fault::DiskHangs(node(name)?),
             ["disk", "of", name, "has", "room"] => Fault::DiskFree(node(name)?),
+            ["disk", "of", name, "is", "saved"] => Fault::Snapshot(node(name)?),
+            ["disk", "of", name, ref what @ ..] => {
+                let how = Forgetting::ALL.into_iter().find(|how| how.text() == what.join(" "))?;
+                Fault::Forget(node(name)?, how)
+            }
             ["disks", "take", "up", "to", time] => Fault::SlowDisks(duration(time)?),
             ["ring", "of", name, "is", "full"] => Fault::RingFull(node(name)?),
             ["install", release, "release", "on", name] => {
@@ -346,6 +358,8 @@ impl fmt::Display for Fault {
             Fault::DiskFull(id) => write!(f, "disk of node{id} is full"),
             Fault::DiskHangs(id) => write!(f, "disk of node{id} hangs"),
             Fault::DiskFree(id) => write!(f, "disk of node{id} has room"),
+            Fault::Snapshot(id) => write!(f, "disk of node{id} is saved"),
+            Fault::Forget(id, how) => write!(f, "disk of node{id} {}", how.text()),
             Fault::SlowDisks(time) => write!(f, "disks take up to {}", Seconds(*time)),
             Fault::RingFull(id) => write!(f, "ring of node{id} is full"),
             Fault::Install(id, release) => {

@@ -9,9 +9,14 @@ use super::fault::{Fault, Often};
 use super::releases::Release;
 use super::resources::Workload;
 use super::{Network, Scenario, WALL_MS, corosync, ms, votes};
+use crate::disk::Forgetting;
 
 /// The earliest fault time, in milliseconds. The cluster has started by then.
 pub(super) const CALM_MS: u64 = 3000;
+
+/// From this seed on, a node loses stored data in one run of three. Lower seeds keep the faults for which they
+/// are listed in `seeds.txt`.
+const FORGETFUL_FROM: u64 = 1_798_450_000_000;
 
 /// A scheduled fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +28,12 @@ pub struct Planned {
 
 /// The faults of a scenario, in order.
 pub fn draw(scenario: &Scenario) -> Vec<Planned> {
+    let forgets = scenario.seed >= FORGETFUL_FROM && Rng::new(scenario.seed).below(3) == 0;
+    draw_with(scenario, forgets)
+}
+
+/// Like [`draw`]; `forgets` determines whether a node loses stored data.
+pub(super) fn draw_with(scenario: &Scenario, forgets: bool) -> Vec<Planned> {
     let mut draw = Draw {
         rng: Rng::new(scenario.seed ^ 0x6661_756c_7473),
         nodes: scenario.nodes,
@@ -57,6 +68,9 @@ pub fn draw(scenario: &Scenario) -> Vec<Planned> {
         let nth = draw.rng.below(draw.all.len() as u64) as usize;
         let kind = draw.all[nth].fault.kind();
         draw.all.retain(|planned| planned.fault.kind() == kind);
+    }
+    if forgets {
+        draw.lose_stored_data(end);
     }
     draw.all.retain(|planned| planned.at < end);
     draw.all.sort_by_key(|planned| planned.at);
@@ -190,6 +204,53 @@ impl Draw {
                 self.add(Fault::UnreliableDevice(id));
             }
         }
+    }
+
+    /// One node repeatedly returns with less than it had stored.
+    fn lose_stored_data(&mut self, end: Duration) {
+        let id = self.node();
+        self.at = ms(CALM_MS) + self.within(0, 5000);
+        while self.at < end {
+            let how = Forgetting::ALL[self.rng.below(Forgetting::ALL.len() as u64) as usize];
+            self.add(Fault::Snapshot(id));
+            if self.rng.chance(600) {
+                self.forget_beside_stale_nodes(id, how);
+            } else {
+                self.pass(500, 6000);
+                self.add(Fault::Forget(id, how));
+                self.pass(200, 3000);
+                self.add(Fault::PowerOn(vec![id]));
+            }
+            self.pass(1000, 10_000);
+        }
+    }
+
+    /// Some nodes miss changes. After a mains failure they return first, with the node that has forgotten.
+    fn forget_beside_stale_nodes(&mut self, id: NodeId, how: Forgetting) {
+        let all: Vec<NodeId> = (1..=self.nodes).map(NodeId).collect();
+        let others = all.iter().copied().filter(|other| *other != id);
+        let stale: Vec<NodeId> = others.take(all.len() / 2).collect();
+        self.add(Fault::Partition(vec![stale.clone()]));
+
+        self.pass(2000, 8000);
+        self.add(Fault::PowerOff(all.clone()));
+        self.add(Fault::Forget(id, how));
+        self.add(Fault::Heal);
+
+        self.pass(200, 1000);
+        self.add(Fault::PowerOn([stale, vec![id]].concat()));
+        if self.rng.chance(400) {
+            self.pass(500, 3000);
+            self.power_loss(vec![id], 200, 900);
+        }
+
+        self.pass(500, 8000);
+        self.add(Fault::PowerOn(all));
+    }
+
+    fn pass(&mut self, low_ms: u64, high_ms: u64) {
+        let time = self.within(low_ms, high_ms);
+        self.at += time;
     }
 
     /// Intermittently stops the witness or makes it unreachable for a node.

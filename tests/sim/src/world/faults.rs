@@ -164,6 +164,8 @@ impl World {
             Fault::DiskFull(id) => self.host(*id).disk.full = true,
             Fault::DiskHangs(id) => self.host(*id).disk.hangs = true,
             Fault::DiskFree(id) => self.host(*id).disk.recover(),
+            Fault::Snapshot(id) => self.host(*id).disk.take_snapshot(),
+            Fault::Forget(id, how) => self.lose_data(*id, *how),
             Fault::SlowDisks(time) => self.faults.slow_disk_ms = millis(*time),
             Fault::RingFull(id) => self.host(*id).ring_is_full = true,
             Fault::Install(id, release) => self.host(*id).release = *release,

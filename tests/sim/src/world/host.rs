@@ -219,7 +219,7 @@ impl Host {
         (grace_period, watchdog): (Duration, Option<Duration>),
     ) {
         let incarnation = self.next_incarnation(now);
-        let cib = self.disk.load().expect("what was written in order can be read");
+        let cib = self.disk.load();
         let recorder = Recorder::new(&cib);
         let (mut nodes, mut unnamed) = (nodes.clone(), BTreeMap::new());
         if network.unnamed {

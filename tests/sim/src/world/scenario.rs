@@ -466,6 +466,8 @@ impl World {
                 self.checker.fenced(target);
                 Request::ConfirmFenced { target: node.to_owned() }
             }
+            ["unblock"] => Request::StopWaitingForCib,
+            ["dismiss", "the", "loss"] => Request::DismissCibLosses,
             ["write", name] => option(name, "1"),
             ["write", name, "to", "be", "confirmed", "within", time] => {
                 self.to_be_confirmed(id, &option(name, "1"), time)
@@ -534,6 +536,11 @@ impl World {
                 let text = text.join(" ");
                 let said = self.teller.said.iter().any(|line| line.contains(&text));
                 is(said, format!("said was\n{}", self.teller.said.join("\n")))
+            }
+            ["loss", "reported", "on", ref names @ ..] => self.is_loss_reported_on(names),
+            ["no", "loss", "reported"] => self.is_loss_reported_on(&[]),
+            [mark, "kept", "on", name] => {
+                is(self.is_kept_on(mark, self.named(name)), "no file has it".to_owned())
             }
             [mark, "written", "on", ref names @ ..] => self.is_written(mark, names),
             ["remote", "daemon", "down"] => is(self.has_far_daemon_ended(), "it is up".to_owned()),

@@ -58,10 +58,7 @@ impl Surroundings<'_> {
             }
         }
         self.world.host(id).attributes.clear();
-        let finished = self.world.host(id).disk.finish();
-        self.world.checker.require(finished.is_ok(), || {
-            format!("invariant 4: what node {id} has written cannot be read: {finished:?}")
-        });
+        self.world.host(id).disk.finish();
         self.world.kill_daemon(id);
         match exit {
             // Once the faults are over, an operator starts the daemons that were shut down.
@@ -122,8 +119,11 @@ impl Driver for Surroundings<'_> {
         }
     }
 
-    fn set_aside(&mut self, _doc: Doc, reason: String) {
+    fn set_aside(&mut self, doc: Doc, reason: String, loss: Option<cib_store::Loss>) {
         let id = self.id;
+        if let Some(loss) = loss {
+            self.world.host(id).disk.kept.insert(loss.file_name(), doc);
+        }
         self.world.trace(|| format!("{id} sets aside: {reason}"));
     }
 

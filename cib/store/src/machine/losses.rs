@@ -1,0 +1,175 @@
+//! Detects acknowledged changes that the winning CIB lacks, and avoids that loss where nothing conflicts.
+//!
+//! The highest term has all acknowledged changes, unless a node was reverted, most nodes were wiped, an
+//! operator overrode quorum, or two partitions ran without fencing.
+
+use std::collections::BTreeMap;
+
+use membership_base::NodeId;
+use membership_base::mutant::{Mutant, mutant};
+
+use super::{Effect, REQUESTS_MAX, Store};
+use crate::message::{Evidence, Message, State};
+use crate::provenance::{Ancestry, ChangeId, Loss, branch_of};
+
+impl Store {
+    /// The losses that no operator has dismissed.
+    pub fn losses(&self) -> impl Iterator<Item = &Loss> {
+        self.provenance.losses.iter().filter(|loss| !loss.is_dismissed)
+    }
+
+    pub(super) fn exchanges_evidence(&self) -> bool {
+        self.view.version >= Message::EVIDENCE_SINCE
+    }
+
+    pub(super) fn own_evidence(&mut self) -> Evidence {
+        let status = self.doc.root().child("status");
+        let mut elements = status.iter().flat_map(|status| status.descendants());
+        if elements.any(|element| matches!(element.name(), "lrm_rsc_op" | "ticket_state")) {
+            self.unused_since = None;
+        }
+
+        Evidence {
+            incarnation: self.incarnation,
+            provenance: self.provenance.clone(),
+            unused_since: self.unused_since,
+            is_current: self.vouching.is_current,
+            is_waived: self.vouching.is_waived,
+        }
+    }
+
+    /// Records the change of the configuration that was just applied for a client.
+    pub(super) fn note_client_change(&mut self, now_seconds: i64) {
+        let change =
+            ChangeId { branch: self.branch, term: self.term, version: self.version.config() };
+        self.provenance.ancestry.record(change);
+        self.unused_since = None;
+        self.changed_at_s = now_seconds;
+
+        if self.exchanges_evidence() {
+            // The acknowledgement of this change implies that of the one that it replaces in a full queue.
+            self.unacknowledged.truncate(REQUESTS_MAX);
+            self.unacknowledged.push_back(change);
+        }
+    }
+
+    /// A member to which all those yield that precede it in `ranking`.
+    pub(super) fn late_winner(
+        &self,
+        ranking: &[NodeId],
+        states: &BTreeMap<NodeId, State>,
+    ) -> Option<NodeId> {
+        // Only a quorate view can give the winner a term above those of the others.
+        if !self.view.quorate {
+            return None;
+        }
+
+        for (place, node) in ranking.iter().enumerate().skip(1).rev() {
+            let ancestry = &self.evidence.get(node)?.provenance.ancestry;
+            let yields = |ahead: &NodeId| {
+                self.evidence.get(ahead).is_some_and(|e| yields_to(e, &states[node], ancestry))
+            };
+            if ranking[..place].iter().all(yields) {
+                return Some(*node);
+            }
+        }
+        None
+    }
+
+    /// The losses that adopting the winner's CIB causes.
+    pub(super) fn find_losses(
+        &self,
+        winner: NodeId,
+        states: &BTreeMap<NodeId, State>,
+    ) -> Vec<Loss> {
+        let mut losses = Vec::new();
+        let Some(best) = self.evidence.get(&winner) else { return losses };
+
+        for (node, Evidence { provenance, .. }) in &self.evidence {
+            let mut acknowledged = provenance.acknowledged;
+            if mutant(Mutant::FalseLoss) {
+                acknowledged = provenance.ancestry.latest();
+            }
+            let Some(change) = acknowledged else { continue };
+
+            let differs = states[node].config_digest != states[&winner].config_digest;
+            if differs && best.provenance.ancestry.lacks(change) && !mutant(Mutant::SilentLoss) {
+                losses.push(Loss { node: *node, change, is_dismissed: false });
+            }
+        }
+        losses
+    }
+
+    /// Whether the winner's CIB has every change of the local one.
+    pub(super) fn is_ancestor_of(&self, winner: NodeId) -> bool {
+        let own = &self.provenance.ancestry;
+        // An edit of `cib.xml` shows only in the version.
+        let may_be_edited = own.latest().is_some() && !self.version.same_config(self.committed);
+        let best = self.evidence.get(&winner);
+        !may_be_edited && best.is_some_and(|best| best.provenance.ancestry.includes(own))
+    }
+
+    /// Takes over the members' knowledge, now that this node has the winner's CIB.
+    pub(super) fn adopt_provenance(&mut self, winner: NodeId, losses: &[Loss]) {
+        let evidence = std::mem::take(&mut self.evidence);
+        let starts: Vec<_> = evidence.values().map(|member| member.incarnation).collect();
+        self.branch = branch_of(&(self.view.id, &self.view.members, starts));
+        self.unacknowledged.clear();
+        let Some(best) = evidence.get(&winner) else { return };
+
+        let before = self.provenance.clone();
+        let ancestry = &best.provenance.ancestry;
+        let acknowledged = evidence.values().filter_map(|member| member.provenance.acknowledged);
+        let kept = acknowledged.filter(|change| ancestry.contains(*change));
+        self.provenance.acknowledged = kept.max_by_key(|change| change.version);
+        self.provenance.ancestry = ancestry.clone();
+        self.unacknowledged.extend(ancestry.latest());
+        self.unused_since = best.unused_since;
+
+        let known = evidence.values().flat_map(|member| &member.provenance.losses);
+        for loss in known.chain(losses) {
+            self.provenance.note_loss(*loss);
+        }
+        if self.provenance.ancestry != before.ancestry || self.provenance.losses != before.losses {
+            self.unsaved.require_whole();
+        }
+    }
+
+    /// In a view with an earlier release, the members do not learn which changes the winner's CIB contains.
+    pub(super) fn forget_ancestry(&mut self) {
+        self.provenance.ancestry =
+            Ancestry::unknown(self.term, self.version, &self.config_digest());
+        self.provenance.acknowledged = None;
+        self.unused_since = None;
+        self.unsaved.changes = None;
+    }
+
+    /// Passes on an operator's dismissal of the losses that this node reports.
+    pub(super) fn dismiss_losses(&mut self) {
+        let losses = self.losses().copied().collect();
+        if self.exchanges_evidence() {
+            self.emit(Effect::Broadcast(Message::Dismiss(losses)));
+        } else {
+            // The other members learn of it in the first view without an earlier release.
+            self.on_dismiss(losses);
+        }
+    }
+
+    pub(super) fn on_dismiss(&mut self, losses: Vec<Loss>) {
+        for loss in losses {
+            self.provenance.note_loss(Loss { is_dismissed: true, ..loss });
+            self.unsaved.require_whole();
+        }
+        self.persist();
+    }
+}
+
+/// Whether a member gives up its higher term for another CIB that has all its changes, and more. It does so if
+/// it was never configured, or if it has only started earlier and done nothing yet.
+fn yields_to(member: &Evidence, other: &State, other_ancestry: &Ancestry) -> bool {
+    let own = &member.provenance.ancestry;
+    if !other_ancestry.includes(own) || own.includes(other_ancestry) {
+        return false;
+    }
+    own.latest().is_none() || member.unused_since.is_some_and(|term| term <= other.term)
+}
