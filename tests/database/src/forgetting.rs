@@ -100,6 +100,8 @@ impl World {
             self.survivable_loss(rng)?;
         }
 
+        self.unwitnessed_revert(rng)?;
+
         let has_one_copy = self.policy.copies == 1 && self.policy.durability != Durability::Async;
         if self.hosts.len() == 3 && has_one_copy {
             self.unpreventable_loss(rng)?;
@@ -159,6 +161,28 @@ impl World {
         }
         self.run_for(rng.between(Duration::ZERO, delay))?;
         self.inject(late, Fault::Heal);
+        self.settle()
+    }
+
+    /// A standby is reverted to a time that no other standby can contradict, and they boot before the primary.
+    fn unwitnessed_revert(&mut self, rng: &mut Rng) -> Result<(), String> {
+        let nodes = self.hosts.len();
+        let primary = self.calm_primary()?;
+        let victim = (primary + 1) % nodes;
+        for at in (0..nodes).filter(|at| *at != primary && *at != victim) {
+            self.inject(at, Fault::PowerOff);
+        }
+        self.inject(victim, Fault::Snapshot);
+        self.run_for(2 * SECOND)?;
+
+        self.inject(primary, Fault::PowerOff);
+        self.inject(victim, Fault::PowerOff);
+        self.inject(victim, Fault::Forget(Damage::RevertAll));
+        for at in (0..nodes).filter(|at| *at != primary) {
+            self.inject(at, Fault::Heal);
+        }
+        self.run_for(rng.between(Duration::ZERO, 8 * SECOND))?;
+        self.inject(primary, Fault::Heal);
         self.settle()
     }
 

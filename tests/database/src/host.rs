@@ -45,6 +45,8 @@ pub(crate) struct Host {
     pub(crate) is_unusable: bool,
     pub(crate) stored: Option<Record>,
     pub(crate) progress: Progress,
+    /// The record in its replica of the CIB, which outlasts a copy of the data.
+    pub(crate) cib_record: Option<Record>,
     pub(crate) snapshot: Snapshot,
     /// It has the only copy of acknowledged commits, and no operator has given them up.
     pub(crate) is_only_copy: bool,

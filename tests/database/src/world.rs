@@ -251,7 +251,7 @@ impl World {
             return None;
         }
         if host.is_isolated {
-            return Some(Shared { record: host.stored.clone(), ..Shared::default() });
+            return Some(Shared { record: host.cib_record.clone(), ..Shared::default() });
         }
         let members = self.hosts.iter().filter(|host| host.is_member() && !host.is_daemon_down);
         let reports = members.filter_map(|host| Some((host.name.clone(), host.report.clone()?)));
@@ -312,7 +312,10 @@ impl World {
                     is_abandoned: false,
                 });
             }
-            Action::Store(record) => host.stored = Some(record),
+            Action::Store(record) => {
+                host.cib_record = Some(record.clone());
+                host.stored = Some(record);
+            }
             Action::Adopt => host.stored = None,
             Action::Start(role) => {
                 assert!(
