@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod bounded;
 pub mod durable;
 pub mod format;
 mod reading;
