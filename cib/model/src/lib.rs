@@ -29,6 +29,7 @@ pub mod moves;
 mod nvpair;
 mod options;
 mod reader;
+pub mod redaction;
 mod resource;
 mod role;
 mod rule;

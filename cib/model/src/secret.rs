@@ -8,7 +8,7 @@ use regex::{Regex, RegexBuilder};
 /// which grants control of a power switch, and unconfirmed changes and rolling updates, which may contain any
 /// secret.
 pub const SECRET_NAMES: &str = "passw|pswd|secret|token|credential|(?:private|access|api).?key|community|\
-     unconfirmed-change|update-definitions";
+     passphrase|_(?:pass|pwd)$|unconfirmed-change|update-definitions";
 
 /// The placeholder shown instead of a secret value.
 pub const HIDDEN: &str = "****";
