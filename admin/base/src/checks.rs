@@ -6,6 +6,7 @@
 mod bundles;
 mod orders;
 pub(crate) mod params;
+mod passed_secrets;
 mod values;
 
 use std::cell::LazyCell;
@@ -64,6 +65,7 @@ pub fn problems(before: &Doc, after: &Doc, agents: &dyn Agents) -> Vec<String> {
     found.extend(crate::fence_targets::newly_shared(before, after));
     found.extend(crate::takeover::abandoned(before, after));
     found.extend(added(&values::unusable(before), values::unusable(after)));
+    found.extend(added(&passed_secrets::unusable(before), passed_secrets::unusable(after)));
     let loops = orders::loops(after);
     if !loops.is_empty() {
         found.extend(added(&orders::loops(before), loops));
@@ -84,8 +86,10 @@ pub fn new_problems(before: &Doc, after: &Doc, agents: &dyn Agents) -> Vec<Strin
 /// The resources and constraints of `after` that are missing or different in `before`.
 fn changed_elements<'a>(before: &Doc, after: &'a Doc) -> Vec<Node<'a>> {
     let known = elements(before);
-    let is_same =
-        |old: Node<'_>, new: Node<'_>| old.is_written_as(new) || text_of(old) == text_of(new);
+    let is_same = |old: Node<'_>, new: Node<'_>| {
+        let is_written_alike = old.is_written_as(new) || text_of(old) == text_of(new);
+        is_written_alike && params::inherited(old) == params::inherited(new)
+    };
     let mut all = elements(after);
     all.retain(|id, new| known.get(id).is_none_or(|old| !is_same(*old, *new)));
     all.into_values().collect()
@@ -364,5 +368,25 @@ mod tests {
         assert_eq!(calls(&cib("", ""), &cib(&many, "")), (0, 2));
         let wrong = many.clone() + &primitive("ocf:t:vip", &[], "");
         assert_eq!(calls(&cib(&many, ""), &cib(&wrong, "")), (1, 1));
+    }
+
+    fn block(name: &str, value: &str) -> String {
+        format!(
+            "<instance_attributes><nvpair name='{name}' value='{value}'/></instance_attributes>"
+        )
+    }
+
+    #[test]
+    fn the_agent_validates_inherited_parameters() {
+        let primitive = "<primitive id='p' class='ocf' provider='t' type='mute'/>";
+        for resources in [
+            format!("<bundle id='b'><podman image='i'/>{}BLOCK</bundle>", block("health_port", "80")),
+            format!("<clone id='c'>BLOCK{primitive}</clone>"),
+            "<template id='t' class='ocf' provider='t' type='mute'>BLOCK</template><primitive id='p' template='t'/>".to_owned(),
+        ] {
+            let with = |value| cib(&resources.replace("BLOCK", &block("ip", value)), "");
+            let found = problems(&with("10.0.0.1"), &with("10.0.0.1/16"), &Few);
+            assert!(found.concat().contains("not an address"), "{resources}: {found:?}");
+        }
     }
 }

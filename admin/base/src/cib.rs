@@ -190,8 +190,12 @@ pub fn user_named(name: &str) -> Requester {
 /// The groups that the user belongs to, by `/etc/group` and `/etc/passwd`.
 fn groups_of(user: &str) -> Vec<String> {
     // The full names of users are often in Latin-1.
-    let read =
-        |path| String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).into_owned();
+    let read = |path| {
+        String::from_utf8_lossy(
+            &common_fs::bounded::read(path, crate::input::FILE_MAX).unwrap_or_default(),
+        )
+        .into_owned()
+    };
     let passwd = read("/etc/passwd");
     let primary = passwd
         .lines()

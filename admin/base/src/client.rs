@@ -96,7 +96,7 @@ fn password(user: &str, host: &str) -> Result<String, Error> {
     let mut line = String::new();
     let read = tcsetattr(&terminal, SetArg::TCSAFLUSH, &hidden)
         .map_err(std::io::Error::from)
-        .and_then(|()| terminal.read_line(&mut line));
+        .and_then(|()| common_fs::bounded::read_line(&mut line));
     let _ = tcsetattr(&terminal, SetArg::TCSAFLUSH, &visible);
     errln!("");
     read.map_err(|error| wrong(format!("cannot read the password: {error}")))?;

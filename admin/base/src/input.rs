@@ -1,6 +1,6 @@
 //! XML input of tools.
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 
 use bzip2::read::BzDecoder;
@@ -10,7 +10,7 @@ use crate::error::ToolError;
 use crate::exit;
 
 /// Maximum file size, also after decompression: a small compressed file can expand to any size.
-const FILE_MAX: u64 = 1 << 30;
+pub const FILE_MAX: u64 = 128 << 20;
 
 /// Reads a file, decompressing bzip2, which scheduler inputs use.
 ///
@@ -21,9 +21,18 @@ pub fn read_file(path: &Path) -> Result<String, common_fs::Error> {
     let mut file = BufReader::new(common_fs::open(path, FILE_MAX)?);
     // If this fails, the read below fails too.
     match file.fill_buf().is_ok_and(|start| start.starts_with(b"BZh")) {
-        true => common_fs::read_from(&name, BzDecoder::new(file), FILE_MAX),
-        false => common_fs::read_from(&name, file, FILE_MAX),
+        true => read_from(&name, BzDecoder::new(file)),
+        false => read_from(&name, file),
     }
+}
+
+fn read_from(name: &str, input: impl Read) -> Result<String, common_fs::Error> {
+    let text = common_fs::read_from(name, input, FILE_MAX)?;
+    if let Err(reason) = crate::complexity::check_cib(text.as_bytes()) {
+        let cause = std::io::Error::other(reason).into();
+        return Err(common_fs::Error { name: name.to_owned(), cause });
+    }
+    Ok(text)
 }
 
 /// As [`read_file`]; `-` is standard input.
@@ -32,7 +41,7 @@ pub fn read_file(path: &Path) -> Result<String, common_fs::Error> {
 /// If it cannot be read.
 pub fn read(path: &Path) -> Result<String, common_fs::Error> {
     match path.as_os_str() == "-" {
-        true => common_fs::read_from("standard input", std::io::stdin(), FILE_MAX),
+        true => read_from("standard input", std::io::stdin()),
         false => read_file(path),
     }
 }

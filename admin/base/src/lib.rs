@@ -18,6 +18,7 @@ pub mod checks;
 pub mod child;
 pub mod cib;
 pub mod client;
+pub mod complexity;
 pub mod connect;
 pub mod dates;
 pub mod devices;

@@ -1,6 +1,6 @@
 //! The control sockets of a node's quorum device and of a witness. Both respond with the text to print.
 
-use std::io::{Read, Write};
+use std::io::Write;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
@@ -48,7 +48,5 @@ fn exchange(socket: &str, line: &str) -> std::io::Result<String> {
     let mut stream = UnixStream::connect(socket)?;
     stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
     stream.write_all(line.as_bytes())?;
-    let mut reply = String::new();
-    stream.read_to_string(&mut reply)?;
-    Ok(reply)
+    common_fs::bounded::text(stream, common_fs::SETTINGS_MAX)
 }

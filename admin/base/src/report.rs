@@ -1,18 +1,18 @@
 //! Collects diagnostic data in one archive.
 //!
-//! The archive has one directory per node. Secrets are redacted from all output: the values of options whose
-//! names suggest a secret, and similar text in logs.
+//! The archive has one directory per node. Every file is redacted by the rules of [`redaction`].
 
 use std::fs;
-use std::io::{BufRead, BufReader, Read, Seek, SeekFrom, Write};
+use std::io::{BufRead, BufReader, Read, Seek, SeekFrom};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use cib_model::SECRET_NAMES;
-use cib_xml::{Doc, Style};
-use common_fs::SETTINGS_MAX;
+use cib_model::{SECRET_NAMES, redaction};
+use cib_xml::{Doc, Node, Style};
+use common_fs::{SETTINGS_MAX, bounded, volatile};
+use crm_api::secret::MARK;
 use crm_settings::environment::{self, Environment};
 use regex::Regex;
 
@@ -54,6 +54,8 @@ pub struct Options<'a> {
 struct Report<'a> {
     options: &'a Options<'a>,
     secret: Regex,
+    /// The values of the secrets that have been found so far.
+    known: Vec<String>,
     from: SystemTime,
     to: SystemTime,
 }
@@ -86,7 +88,7 @@ pub fn create(
     if from >= to {
         return Err(ToolError::new(exit::USAGE, "--from must be earlier than --to"));
     }
-    let report = Report { options, secret, from, to };
+    let mut report = Report { options, secret, known: crate::secrets::known_values(), from, to };
     let stream = options.destination == Some("-");
     let target = match options.destination {
         Some("-") | None => {
@@ -186,28 +188,36 @@ impl Report<'_> {
         let (from, to) = (since_epoch(self.from), since_epoch(self.to));
         let utc = |s: u64| Date::from_epoch(i64::try_from(s).unwrap_or(0)).text(true);
         let times = format!("--from '{}' --to '{}'", utc(from), utc(to));
-        ssh.arg(node).arg(format!("crm_report --single-node {times} --dest -"));
+        let mut command = format!("crm_report --single-node {times} --dest -");
+        for pattern in &self.options.secret_names {
+            command += &format!(" --sanitize '{}'", pattern.replace('\'', r"'\''"));
+        }
+        ssh.arg(node).arg(command);
         let mut tar = Command::new("tar");
         tar.args(["-xz", "--strip-components=1", "--no-same-owner", "-f", "-", "-C"]).arg(target);
         pipeline(ssh, tar, warn).unwrap_or(false)
     }
 
     /// Collects the local node's data.
-    fn collect(&self, directory: &Path, warn: &mut dyn FnMut(&str)) -> Result<(), ToolError> {
+    fn collect(&mut self, directory: &Path, warn: &mut dyn FnMut(&str)) -> Result<(), ToolError> {
         io(directory, fs::DirBuilder::new().mode(0o700).create(directory))?;
-        let put = |name: &str, text: &str| {
-            let path = directory.join(name);
-            let mut file = io(&path, fs::File::create(&path))?;
-            io(&path, file.write_all(self.clean(text).as_bytes()))
-        };
+
+        // The CIBs come first, because they show which values to look for in the logs.
         let saved =
             || crate::input::read_file(Path::new(SAVED_CIB)).ok().and_then(|t| Doc::parse(&t).ok());
         let live = connect().and_then(|mut cib| cib.read()).ok();
         let source = if live.is_some() { "the running cluster" } else { "the saved file" };
         if let Some(mut doc) = live.or_else(saved) {
             self.clean_cib(&mut doc);
-            put("cib.xml", &doc.root().to_xml(Style::Pretty))?;
+            let path = directory.join("cib.xml");
+            io(&path, volatile::write(&path, doc.root().to_xml(Style::Pretty)))?;
         }
+        self.inputs(directory)?;
+
+        let put = |name: &str, text: &str| {
+            let path = directory.join(name);
+            io(&path, volatile::write(&path, self.clean(text)))
+        };
         put("sysinfo.txt", &format!("cib.xml is from {source}\n{}", sysinfo()))?;
         match common_fs::read_lossy(CONFIG, SETTINGS_MAX) {
             Ok(text) => put("corosync.conf", &text)?,
@@ -236,11 +246,11 @@ impl Report<'_> {
                 put(&name, &text)?;
             }
         }
-        self.inputs(directory)
+        Ok(())
     }
 
     /// Collects the scheduler inputs from the requested period.
-    fn inputs(&self, directory: &Path) -> Result<(), ToolError> {
+    fn inputs(&mut self, directory: &Path) -> Result<(), ToolError> {
         let Ok(entries) = fs::read_dir(INPUTS) else { return Ok(()) };
         let target = directory.join("pengine");
         io(&target, fs::create_dir(&target))?;
@@ -258,7 +268,7 @@ impl Report<'_> {
             let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
             let name = format!("{}.xml", name.trim_end_matches(".xml"));
             let path = target.join(name);
-            io(&path, fs::write(&path, doc.root().to_xml(Style::Pretty)))?;
+            io(&path, volatile::write(&path, doc.root().to_xml(Style::Pretty)))?;
         }
         Ok(())
     }
@@ -269,37 +279,44 @@ impl Report<'_> {
         journal.args(["--no-pager", "-o", "short-iso"]);
         journal.arg(format!("--since=@{from}")).arg(format!("--until=@{to}"));
         journal.arg(format!("--lines={JOURNAL_LINES_MAX}"));
-        output(&mut journal).unwrap_or_else(|| "no journal is available on this node\n".into())
+        output(&mut journal).unwrap_or_else(|| {
+            "no journal is available on this node, or it is too large for this period\n".into()
+        })
     }
 
-    /// Redacts probable secrets: the value after `=` or `:` that follows a suspicious name.
     fn clean(&self, text: &str) -> String {
-        let pattern =
-            format!(r#"(?i)(\b\w*(?:{})\w*"?\s*[=:]\s*)("[^"]*"|\S+)"#, self.secret.as_str());
-        match Regex::new(&pattern) {
-            Ok(pair) => pair.replace_all(text, "$1****").into_owned(),
-            Err(_) => text.to_string(),
-        }
+        redaction::file(&self.known, &|name| self.secret.is_match(name), text)
     }
 
-    /// Redacts the values of secret options in a CIB.
-    fn clean_cib(&self, doc: &mut Doc) {
-        let secret = |n: &cib_xml::Node<'_>| {
-            n.attr("name").is_some_and(|name| self.secret.is_match(name))
-                && n.attr("value").is_some()
-        };
-        let pairs: Vec<_> = doc.root().descendants().filter(secret).map(|n| n.id()).collect();
-        pairs.into_iter().for_each(|id| doc.set_attr(id, "value", "****"));
-        // Recorded operations can hold parameters as attributes.
-        let mut held = Vec::new();
-        for node in doc.root().descendants() {
-            let names =
-                node.attrs().map(|(name, _)| name).filter(|name| self.secret.is_match(name));
-            // Lists and digests of secret parameters reveal nothing.
-            let names = names.filter(|name| !name.starts_with("op-"));
-            held.extend(names.map(|name| (node.id(), name.to_string())));
+    /// Redacts a CIB, and remembers its secrets.
+    fn clean_cib(&mut self, doc: &mut Doc) {
+        let configuration = doc.root().child("configuration").into_iter();
+        let sections = configuration.flat_map(Node::children).filter(|n| n.name() != "crm_config");
+        for element in sections.flat_map(Node::descendants) {
+            for (key, value) in element.attrs().filter(|(_, value)| *value != MARK) {
+                let name = element.attr("name").filter(|_| key == "value").unwrap_or(key);
+                self.known.extend(redaction::secrets_in(name, value));
+            }
         }
-        held.iter().for_each(|(id, name)| doc.set_attr(*id, name, "****"));
+        self.known.sort();
+        self.known.dedup();
+
+        redaction::document(doc, &|name| self.secret.is_match(name));
+
+        // An agent may have repeated a value, or it was in the CIB before it became a secret.
+        let mut changes = Vec::new();
+        for element in doc.root().descendants() {
+            for key in ["exit-reason", "value", "options", "run-command"] {
+                let Some(text) = element.attr(key) else { continue };
+                let shown = redaction::without_values(&self.known, text);
+                if shown != text {
+                    changes.push((element.id(), key, shown));
+                }
+            }
+        }
+        for (element, key, shown) in changes {
+            doc.set_attr(element, key, &shown);
+        }
     }
 }
 
@@ -361,7 +378,7 @@ fn pipeline(
     let children = [source.spawn(), sink.stdin(data).stderr(error_writer).spawn()];
     // The commands hold the ends of the pipes open.
     drop((source, sink));
-    for line in BufReader::new(errors).split(b'\n').map_while(Result::ok) {
+    for line in BufReader::new(errors.take(LOG_MAX)).split(b'\n').map_while(Result::ok) {
         warn(String::from_utf8_lossy(&line).trim_end());
     }
     let statuses = children.map(|child| child?.wait());
@@ -370,14 +387,14 @@ fn pipeline(
 
 /// The output of a program, if it can be run.
 fn output(command: &mut Command) -> Option<String> {
-    let done = command.stdin(Stdio::null()).stderr(Stdio::null()).output().ok()?;
+    let done = bounded::output(command).ok()?;
     done.status.success().then(|| String::from_utf8_lossy(&done.stdout).into_owned())
 }
 
 /// The output of one of our own tools, including errors.
 fn own_tool_output(tool: &str, args: &[&str]) -> String {
     let Ok(program) = std::env::current_exe() else { return String::new() };
-    match Command::new(program).arg(tool).args(args).stdin(Stdio::null()).output() {
+    match bounded::output(Command::new(program).arg(tool).args(args)) {
         Ok(done) => {
             let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
             text(&done.stdout) + &text(&done.stderr)
@@ -455,7 +472,8 @@ mod tests {
         let options = Options::default();
         let secret = Regex::new(&format!("(?i){SECRET_NAMES}")).expect("it is one");
         let now = SystemTime::now();
-        let report = Report { options: &options, secret, from: now, to: now };
+        let mut report =
+            Report { options: &options, secret, known: Vec::new(), from: now, to: now };
         let text = report.clean("user=admin passwd=s3cret\nlogin: x password: \"a b\" end");
         assert_eq!(text, "user=admin passwd=****\nlogin: x password: **** end");
         let cib = r#"<cib><nvpair id="1" name="passwd" value="x"/>
@@ -467,5 +485,21 @@ mod tests {
             "<cib><nvpair id=\"1\" name=\"passwd\" value=\"****\"/><nvpair id=\"2\" name=\"ip\" \
              value=\"y\"/><parameters password=\"****\"/></cib>"
         );
+    }
+
+    #[test]
+    fn embedded_secrets_are_removed_from_the_cib_and_the_logs() {
+        let options = Options::default();
+        let secret = Regex::new(&format!("(?i){SECRET_NAMES}")).unwrap();
+        let now = SystemTime::now();
+        let mut report =
+            Report { options: &options, secret, known: Vec::new(), from: now, to: now };
+
+        let cib = "<cib><configuration><resources><nvpair name='opts' value='-e TOKEN=sesame'/></resources>\
+            </configuration><op exit-reason='sesame is wrong'/></cib>";
+        let mut doc = Doc::parse(cib).unwrap();
+        report.clean_cib(&mut doc);
+        assert!(!doc.to_compact_xml().contains("sesame"));
+        assert_eq!(report.clean("trying sesame"), "trying ****");
     }
 }

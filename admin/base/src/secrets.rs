@@ -5,7 +5,8 @@ pub mod parameter;
 
 use std::path::{Path, PathBuf};
 
-use crm_api::secret::{MARK, Place, Secret};
+use common_fs::{SETTINGS_MAX, bounded};
+use crm_api::secret::{FILE_MAX, MARK, Place, Secret, USED_DIRECTORY, Versions};
 
 use crate::error::ToolError;
 use crate::exit;
@@ -33,7 +34,8 @@ pub fn read(place: &Place) -> Result<Secret, ToolError> {
 
 /// Like [`read`], for a daemon with this state directory.
 pub fn read_in(state_dir: &Path, place: &Place) -> Result<Secret, ToolError> {
-    let (value, sign) = place.files(&state_dir.join("lrm/secrets"));
+    let directory = state_dir.join("lrm/secrets");
+    let (value, sign) = place.files(&directory);
     let text = |path: &PathBuf| {
         let failed = |e| {
             ToolError::new(
@@ -41,10 +43,11 @@ pub fn read_in(state_dir: &Path, place: &Place) -> Result<Secret, ToolError> {
                 format!("{place} has no secret on this node: {}: {e}", path.display()),
             )
         };
-        std::fs::read_to_string(path).map_err(failed)
+        bounded::read_to_string(path, FILE_MAX).map_err(failed)
     };
     let (value, sign) = (text(&value)?, text(&sign)?);
-    Secret::open(&value, &sign)
+    let versions = Versions::parse(&text(&place.versions_file(&directory)).unwrap_or_default());
+    Secret::open(&value, &sign, &versions)
         .map_err(|e| ToolError::new(exit::DIGEST, format!("the secret of {place}: {e}")))
 }
 
@@ -65,6 +68,23 @@ pub fn all() -> Result<Vec<(Place, Secret)>, ToolError> {
         }
     }
     Ok(all)
+}
+
+/// The current and former values on this node that the user can read, damaged or not, for redaction.
+pub(crate) fn known_values() -> Vec<String> {
+    let mut directories = vec![crm_ipc::run_dir().join(USED_DIRECTORY)];
+    for resource in names_in(Path::new(SECRETS_DIR)).unwrap_or_default() {
+        directories.push(Path::new(SECRETS_DIR).join(resource));
+    }
+
+    let mut values = Vec::new();
+    for directory in directories {
+        for name in names_in(&directory).unwrap_or_default() {
+            let bytes = bounded::read(directory.join(name), SETTINGS_MAX).unwrap_or_default();
+            values.extend(String::from_utf8_lossy(&bytes).split('\0').map(str::to_owned));
+        }
+    }
+    values
 }
 
 fn names_in(path: &Path) -> Result<Vec<String>, ToolError> {

@@ -18,7 +18,7 @@ use crate::files;
 use crate::host::Host;
 
 fn read_key(path: &Path) -> anyhow::Result<Option<Vec<u8>>> {
-    match std::fs::read(path) {
+    match common_fs::bounded::read(path, common_fs::SETTINGS_MAX) {
         Err(error) if error.kind() == IoError::NotFound => Ok(None),
         key => key
             .map(Some)

@@ -17,7 +17,8 @@ pub fn grant(node: &str, conf: String) -> anyhow::Result<Grant> {
     let config = parse_named(CONF, &conf)?;
     let key = config.totem.encrypted.then(|| files::key_of(Path::new(CONF), &config));
     let read = |key: PathBuf| {
-        std::fs::read(&key).with_context(|| format!("cannot read {}", key.display()))
+        common_fs::bounded::read(&key, common_fs::SETTINGS_MAX)
+            .with_context(|| format!("cannot read {}", key.display()))
     };
     Ok(Grant { name: node.to_owned(), conf: Some(conf), key: key.map(read).transpose()? })
 }

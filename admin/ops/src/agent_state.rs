@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use admin_base::agent_state::{Item, Key, Kind, attach_in_place, items, marks, owned};
-use cib_model::{HIDDEN, is_secret_name, section};
+use cib_model::{redaction, section};
 use cib_xml::{Doc, Node, NodeId};
 
 use crate::edit::free_id;
@@ -91,9 +91,8 @@ fn attach(cib: &mut Doc, parent: NodeId, element: NodeId, original: Node<'_>) {
 }
 
 fn describe(key: &Key<'_>, present: Option<&Item<'_>>, instead: Option<&Item<'_>>) -> String {
-    let value = |item: &Item<'_>| match is_secret_name(key.name) {
-        true => HIDDEN.to_owned(),
-        false => item.element.attr("value").unwrap_or_default().to_owned(),
+    let value = |item: &Item<'_>| {
+        redaction::value(key.name, item.element.attr("value").unwrap_or_default())
     };
     let outcome = match (key.kind, present.map(value), instead.map(value)) {
         (Kind::Constraint, None, _) => "is not created".to_owned(),

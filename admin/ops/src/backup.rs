@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use admin_base::agent_state::owned;
-use admin_base::exit;
+use admin_base::{complexity, exit};
 use anyhow::Context;
 use cib_model::section;
 use cib_xml::{Doc, Node, NodeId, Style};
@@ -79,6 +79,7 @@ impl Backup {
     /// If the text is not a complete backup in a known format.
     pub fn parse(text: &str) -> anyhow::Result<Backup> {
         let parse = || {
+            complexity::check_json(text.as_bytes()).map_err(anyhow::Error::msg)?;
             let json: serde_json::Value = serde_json::from_str(text)?;
             let format = json["systole_backup"].as_u64().context("it has no format version")?;
             anyhow::ensure!(
@@ -86,6 +87,12 @@ impl Backup {
                 "it has format {format}, which needs a newer release of Systole"
             );
             let backup: Backup = serde_json::from_value(json)?;
+
+            complexity::check_configuration(backup.cib.as_bytes()).map_err(anyhow::Error::msg)?;
+            anyhow::ensure!(
+                backup.corosync_conf.len() as u64 <= common_fs::SETTINGS_MAX,
+                "its corosync.conf is too large"
+            );
             let cib = Doc::parse(&backup.cib).context("its CIB is damaged")?;
             section(cib.root(), "resources").context("its CIB has no resources section")?;
             membership_conf::parse_named("its corosync.conf", &backup.corosync_conf)?;

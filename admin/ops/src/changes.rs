@@ -2,12 +2,12 @@
 //!
 //! `+` adds an entry, `-` removes one, and `~` changes one. Every changed element gives at least one line.
 
-mod masking;
 mod place;
 
 use std::collections::BTreeMap;
 
 use admin_base::agent_state::{self, Kind, marks};
+use cib_model::redaction;
 use cib_xml::patch::{self, Positions};
 use cib_xml::{Doc, Node};
 use crm_history::Change;
@@ -199,7 +199,7 @@ fn modified(place: &Place<'_>, change: Node<'_>, old: Option<Node<'_>>) -> Strin
                 format!(
                     "{} (was {})",
                     join(&[new]),
-                    quoted(masking::masked(&old).split_once('=')?.1)
+                    quoted(redaction::word(&old).split_once('=')?.1)
                 )
             }
             (Some(new), None) => join(&[new]),
@@ -211,7 +211,7 @@ fn modified(place: &Place<'_>, change: Node<'_>, old: Option<Node<'_>>) -> Strin
 }
 
 fn join(tokens: &[String]) -> String {
-    tokens.iter().map(|token| quoted(&masking::masked(token))).collect::<Vec<_>>().join(" ")
+    tokens.iter().map(|token| quoted(&redaction::word(token))).collect::<Vec<_>>().join(" ")
 }
 
 fn quoted(token: &str) -> String {

@@ -2,7 +2,7 @@
 
 use admin_base::checks::hint;
 use anyhow::{anyhow, bail};
-use cib_model::{HIDDEN, is_secret_name};
+use cib_model::{is_secret_name, redaction};
 use cib_store::{Context, Operation, Requester, StoreError, Target};
 use cib_xml::patch::{self, Positions};
 use cib_xml::{Doc, Node, NodeId, Style};
@@ -219,18 +219,22 @@ pub fn pairs_of(parent: Node<'_>, block: &str) -> Vec<(String, String)> {
 
 /// As [`pairs_of`], without the values of secrets.
 pub fn shown_pairs_of(parent: Node<'_>, block: &str) -> Vec<(String, String)> {
-    let mut pairs = pairs_of(parent, block);
-    for (_, value) in pairs.iter_mut().filter(|(name, _)| is_secret_name(name)) {
-        HIDDEN.clone_into(value);
-    }
-    pairs
+    redacted(pairs_of(parent, block))
+}
+
+/// Names and values, without the secrets in them.
+pub fn redacted<T: FromIterator<(String, String)>>(
+    pairs: impl IntoIterator<Item = (String, String)>,
+) -> T {
+    let shown = |(name, value): (String, String)| {
+        let value = redaction::value(&name, &value);
+        (name, value)
+    };
+    pairs.into_iter().map(shown).collect()
 }
 
 /// The CIB with the values of all secrets masked.
 pub fn without_secrets(mut cib: Doc) -> Doc {
-    let is_secret =
-        |node: &Node<'_>| node.name() == "nvpair" && node.attr("name").is_some_and(is_secret_name);
-    let secrets: Vec<NodeId> = cib.root().descendants().filter(is_secret).map(Node::id).collect();
-    secrets.into_iter().for_each(|pair| cib.set_attr(pair, "value", HIDDEN));
+    redaction::document(&mut cib, &is_secret_name);
     cib
 }

@@ -3,6 +3,7 @@
 mod progress;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use admin_base::dates::Date;
 use anyhow::{Error, bail};
@@ -17,7 +18,7 @@ use utoipa::ToSchema;
 use crate::change::{self, Changed};
 use crate::edit::{difference, no_such, refused};
 use crate::transaction::{Transaction, version};
-use crate::{Cluster, ErrorKind, model_of, object, resource, status};
+use crate::{Cluster, ErrorKind, model_of, object, resource, settle, status};
 
 pub use crm_update::Policy;
 pub use crm_update::image::keep_digests;
@@ -25,6 +26,9 @@ pub use progress::{InstanceProgress, Phase, Progress, follow, latest};
 
 /// The longest healthy time and deadline: one day.
 const TIME_MAX_MS: u32 = 86_400_000;
+
+/// Shorter than the time in which the web server must respond.
+const EARLIER_CHANGES_WAIT: Duration = Duration::from_secs(45);
 
 /// The settings of a rolling update.
 #[derive(Clone, Debug, Default, Deserialize, ToSchema)]
@@ -105,6 +109,18 @@ pub fn with_words(cib: &Doc, id: &str, words: &[String]) -> anyhow::Result<Doc> 
     let mut after = change::after(cib, &object::update(cib, element, words)?).map_err(refused)?;
     cib_store::Version::of(cib).write(&mut after);
     Ok(after)
+}
+
+/// Lets the actions of an earlier change finish, such as the restart or reload after `secret set`. While they
+/// are pending, [`plan`] cannot tell whether the instances are healthy.
+pub fn await_earlier_changes(cluster: &mut Cluster) -> anyhow::Result<()> {
+    let cib = cluster.cib()?;
+    let is_updating = stored::read(&cib).is_some_and(|record| !record.state.has_ended());
+    if cluster.is_live() && !is_updating && !settle::outstanding(&cib).is_empty() {
+        // The remaining actions may concern other resources. If they matter, the plan names them.
+        let _ = settle::settle(cluster, EARLIER_CHANGES_WAIT, |_| {});
+    }
+    Ok(())
 }
 
 /// A change, prepared as a rolling update.
@@ -286,6 +302,8 @@ pub fn apply(
     policy: &Policy,
     wanted: &dyn Fn(&Doc) -> anyhow::Result<Doc>,
 ) -> anyhow::Result<Changed> {
+    await_earlier_changes(cluster)?;
+
     let before = transaction.read(cluster)?;
     let after = wanted(&before)?;
     let mut changed = transaction.predict(&before, &difference(&before, &after))?;

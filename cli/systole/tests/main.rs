@@ -6,6 +6,7 @@ mod doctor;
 mod importers;
 mod json;
 mod manual;
+mod oversized;
 mod pacemaker_agents;
 mod plans;
 mod readers;

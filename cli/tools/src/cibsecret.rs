@@ -30,7 +30,7 @@ pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
             Err(usage(text))
         }
         "set" => parameter.set(value.map_or_else(parameter::read_value, Ok)?, warn),
-        "get" => parameter.get().map(|secret| out.line(secret.expose())),
+        "get" => parameter.get().map(|secret| out.line(secret.expose_unterminated())),
         "check" => parameter.get().map(drop),
         "stash" => parameter.stash(warn),
         "unstash" => parameter.unstash(warn),

@@ -53,6 +53,10 @@ pub(crate) struct ConfirmOptions {
 
 pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
     let file = read(&args.file)?;
+    if args.rolling.rolling {
+        admin_ops::update::await_earlier_changes(session)?;
+    }
+
     let before = session.cib()?;
     let after = match file.trim_start().starts_with('<') {
         true => with_file(&before, &parse(&args.file, &file)?)
@@ -200,6 +204,6 @@ pub(crate) fn prompt_yes_no(question: &str) -> anyhow::Result<bool> {
         return Ok(false); // nobody has seen the question
     }
     let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer)?;
+    common_fs::bounded::read_line(&mut answer)?;
     Ok(matches!(answer.trim(), "y" | "Y" | "yes"))
 }

@@ -100,6 +100,6 @@ fn prompt_edit_again(error: &anyhow::Error) -> anyhow::Result<bool> {
     }
     admin_base::print::eprint(format_args!("{error:#}\nEdit it again? [Y/n] "));
     let mut answer = String::new();
-    let is_answered = std::io::stdin().read_line(&mut answer)? > 0;
+    let is_answered = common_fs::bounded::read_line(&mut answer)? > 0;
     Ok(is_answered && !matches!(answer.trim(), "n" | "N" | "no"))
 }

@@ -45,7 +45,7 @@ fn perform(verb: &Verb, json: bool) -> Result<(), ToolError> {
         Verb::Set(of) => of.open()?.set(parameter::read_value()?, warn),
         Verb::Get(of) => of.open()?.get().map(|secret| match json {
             true => print_json(&json!({ "name": of.parameter, "value": secret.expose() })),
-            false => outln!("{}", secret.expose()),
+            false => outln!("{}", secret.expose_unterminated()),
         }),
         Verb::Check(of) => of.open()?.get().map(drop),
         Verb::Stash(of) => of.open()?.stash(warn),

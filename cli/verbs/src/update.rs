@@ -100,6 +100,8 @@ impl Rolling {
         id: &str,
         words: &[String],
     ) -> anyhow::Result<()> {
+        update::await_earlier_changes(session)?;
+
         let before = session.cib()?;
         let after = update::with_words(&before, id, words)?;
         session.check(&before, Some(&after))?;

@@ -19,6 +19,9 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
+/// The largest PEM file, in bytes. Revocation lists can be long.
+const PEM_MAX: u64 = 32 << 20;
+
 /// The crypto provider for all TLS connections.
 #[expect(deprecated, reason = "it lacks post-quantum algorithms, which need a C library")]
 pub fn provider() -> Arc<CryptoProvider> {
@@ -44,12 +47,21 @@ pub fn server_config(
 /// # Errors
 /// If the file is unreadable or has no such item. Unlike other errors, this one does not name the file.
 pub fn read_pem<T: PemObject>(path: &Path) -> Result<Vec<T>, String> {
-    match T::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<T>, _>>) {
+    let pem = common_fs::bounded::read(path, PEM_MAX).map_err(|error| error.to_string())?;
+    match T::pem_slice_iter(&pem).collect::<Result<Vec<T>, _>>() {
         Ok(items) if items.is_empty() => {
             Err("the file contains no PEM data of the expected type".to_owned())
         }
         items => items.map_err(|error| error.to_string()),
     }
+}
+
+/// The first private key in a PEM file.
+///
+/// # Errors
+/// As [`read_pem`].
+pub fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
+    Ok(read_pem(path)?.swap_remove(0))
 }
 
 fn in_file<T>(path: &Path, result: Result<T, impl Display>) -> Result<T, String> {
@@ -139,6 +151,6 @@ impl Certificates {
 
     fn identity(&self) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), String> {
         let chain = in_file(&self.own, read_pem(&self.own))?;
-        Ok((chain, in_file(&self.key, PrivateKeyDer::from_pem_file(&self.key))?))
+        Ok((chain, in_file(&self.key, read_key(&self.key))?))
     }
 }

@@ -2,11 +2,23 @@
 //!
 //! The CIB contains [`MARK`] in place of the value. Every node stores the value in a file that only root can
 //! read, `lrm/secrets/RESOURCE/PARAMETER` in its state directory, and the value's digest in `PARAMETER.sign`.
+//! Beside these files of Pacemaker's, `.PARAMETER.versions` has the [`Versions`].
+
+mod versions;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
+
+pub use versions::Versions;
+
+/// The limit for reading a secret or one of its files, in bytes.
+pub const FILE_MAX: u64 = 64 << 10;
+
+/// The subdirectory of the daemon's runtime directory with the secrets that resources have been given. Its
+/// files contain values that are separated by NUL.
+pub const USED_DIRECTORY: &str = "used-secrets";
 
 /// The placeholder in the CIB for a value stored elsewhere.
 pub const MARK: &str = "lrm://";
@@ -23,18 +35,23 @@ impl Secret {
     /// Creates a secret value.
     ///
     /// # Errors
-    /// If agents could not read it from one line, or it is the placeholder itself.
+    /// If it is empty, too long or not text, or it is the placeholder itself.
     pub fn new(value: impl Into<String>) -> Result<Secret, String> {
         let value = value.into();
-        if value.is_empty() || value.trim_end() != value {
+        let is_multiline = value.trim_end().contains('\n');
+
+        // Pacemaker drops white space from the end of a line.
+        if value.is_empty() || (!is_multiline && value.trim_end() != value) {
             return Err("a secret must not be empty or end with whitespace".to_owned());
         }
         if value.len() > VALUE_MAX {
             return Err(format!("a secret must not exceed {VALUE_MAX} bytes"));
         }
-        if value.chars().any(char::is_control) {
+        let is_layout = |c: char| is_multiline && matches!(c, '\n' | '\r' | '\t');
+        if value.chars().any(|c| c.is_control() && !is_layout(c)) {
             return Err(
-                "a secret must not contain line breaks or other control characters".to_owned()
+                "a secret must not contain control characters: encode it, for example with base64"
+                    .to_owned(),
             );
         }
         if value == MARK {
@@ -45,16 +62,34 @@ impl Secret {
         Ok(Secret(value))
     }
 
-    /// Creates a value from the contents of its two files.
+    /// Creates a value from the contents of its files.
     ///
     /// # Errors
     /// If the digest does not match, or the value is invalid.
-    pub fn open(value: &str, sign: &str) -> Result<Secret, String> {
-        let value = value.trim_end();
-        if cib_xml::digest::md5_hex(value.as_bytes()) != sign.trim() {
+    pub fn open(value: &str, sign: &str, versions: &Versions) -> Result<Secret, String> {
+        let value = match value.strip_suffix('\n') {
+            Some(lines) if lines.trim_end().contains('\n') => lines,
+            _ => value.trim_end(),
+        };
+        let digest = cib_xml::digest::md5_hex(value.as_bytes());
+        let sign = sign.trim();
+
+        // The value and its digest are replaced one after the other.
+        let is_in_transition = versions.at_ms(&digest).is_some() && versions.at_ms(sign).is_some();
+        if digest != sign && !is_in_transition {
             return Err("digest mismatch: the secret was modified without 'cibsecret'".to_owned());
         }
         Secret::new(value)
+    }
+
+    /// Whether the value has several lines. Such a value is kept byte for byte, with any final line break.
+    pub fn is_multiline(&self) -> bool {
+        self.0.contains('\n')
+    }
+
+    /// The value in plain text, for output that adds a line break.
+    pub fn expose_unterminated(&self) -> &str {
+        self.0.strip_suffix('\n').unwrap_or(&self.0)
     }
 
     /// The value in plain text.
@@ -105,6 +140,11 @@ impl Place {
         &self.resource
     }
 
+    /// Returns the path of the file with the [`Versions`] under the secrets directory.
+    pub fn versions_file(&self, directory: &Path) -> PathBuf {
+        directory.join(&self.resource).join(format!(".{}.versions", self.parameter))
+    }
+
     /// Returns the paths of the value file and the digest file under the secrets directory.
     pub fn files(&self, directory: &Path) -> (PathBuf, PathBuf) {
         let directory = directory.join(&self.resource);
@@ -144,15 +184,18 @@ mod tests {
     #[test]
     fn stored_secret_opens_and_tampered_secret_is_rejected() {
         let secret = Secret::new("pa ss=wörd").unwrap();
-        assert_eq!(Secret::open("pa ss=wörd\n", &format!("{}\n", secret.sign())), Ok(secret));
+        assert_eq!(
+            Secret::open("pa ss=wörd\n", &format!("{}\n", secret.sign()), &Versions::default()),
+            Ok(secret)
+        );
         let other = Secret::new("other").unwrap();
-        let error = Secret::open("value\n", &other.sign()).unwrap_err();
+        let error = Secret::open("value\n", &other.sign(), &Versions::default()).unwrap_err();
         assert!(error.contains("digest") && !error.contains("value"), "{error}");
     }
 
     #[test]
     fn rejects_values_that_agents_cannot_read() {
-        for value in ["", "a\nb", "a ", "lrm://", "a\0", &"x".repeat(VALUE_MAX + 1)] {
+        for value in ["", "a\n", "a\n\x1b", "a ", "lrm://", "a\0", &"x".repeat(VALUE_MAX + 1)] {
             assert!(Secret::new(value).is_err(), "{value:?}");
         }
     }

@@ -107,7 +107,8 @@ impl Daemon {
         let socket = options.run_dir.join("systole.sock");
         let (requests, _) = ipc::listen(&socket, environment::PAM_SERVICE)?;
         let agents = Agents::new(inputs.clone(), &options.state_dir, log.clone());
-        let agents = agents.context("cannot start the file reader thread")?;
+        let mut agents = agents.context("cannot start the file reader thread")?;
+        agents.secrets.remember_in(&options.run_dir);
         let clock = Clock::start();
         let mut service = Service::new(left, start_state);
         service.handle(clock.now(), Input::WallClock(clock.wall_ms()));

@@ -9,3 +9,6 @@ pub(crate) mod incidents;
 pub(crate) mod last_run;
 pub(crate) mod lock;
 pub(crate) mod scheduler_inputs;
+
+/// The limit for reading a file of the history or the incident log, in bytes. Only damage makes one this large.
+const RECORD_FILE_MAX: u64 = 64 << 20;

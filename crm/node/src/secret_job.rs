@@ -63,7 +63,7 @@ impl SecretJob {
             }
             SecretJob::Fill { at_ms, change } => {
                 if files.read(&change.place).is_ok_and(|(kept, _)| kept >= at_ms) {
-                    return Vec::new();
+                    return vec![Input::SecretFilled { place: change.place, error: None }];
                 }
                 let error = files.write(at_ms, &change).err();
                 vec![Input::SecretFilled { place: change.place, error }]

@@ -1,7 +1,7 @@
 //! Replication of secrets. A change is broadcast, and acknowledged once every member has stored it.
 //!
 //! When members merge, each reports its secrets with their timestamps, and a member with the newest value
-//! broadcasts it. A member sends its join message only after receiving the values that it lacks, and nothing
+//! broadcasts it. A member sends its join message only after storing the values that it lacks, and nothing
 //! is started before all members have sent theirs.
 //!
 //! The ring's order, not the members' clocks, determines the newest value: on delivery, a change gets a
@@ -14,7 +14,7 @@ use std::time::Duration;
 use cib_model::{Model, ResourceDef, Time};
 use cib_store::Store;
 use cib_xml::Doc;
-use crm_api::secret::{Change, MARK, Place};
+use crm_api::secret::{Change, MARK, Place, Secret};
 use crm_api::{Response, exit};
 use crm_controller::{Level, Seen};
 use membership_base::{Instant, NodeId, Rng, View};
@@ -24,6 +24,15 @@ use crate::{SecretJob, Setup};
 
 /// Timeout for listing the secrets on the local disk, and for receiving missing values from other members.
 const FILL_TIME: Duration = Duration::from_secs(10);
+
+/// How long a new secret is sent to joining nodes although the CIB does not name it. Tools store the value
+/// first, and a node may join before they have changed the CIB.
+const MARK_TIME: Duration = Duration::from_secs(60);
+
+/// The protocol version since which values may have several lines.
+const MULTILINE_SINCE: u8 = 13;
+/// The protocol version since which members compare again if a view change has interrupted the transfer.
+const RECOMPARE_SINCE: u8 = 13;
 
 /// The messages between members about secrets.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -88,6 +97,12 @@ pub(crate) struct Secrets {
     had: BTreeMap<NodeId, BTreeMap<Place, u64>>,
     /// Secrets of which this node has no value, or an older one than another member.
     lacking: BTreeSet<Place>,
+    /// Secrets that some member lacks and that have not been delivered yet. This is the same on all members.
+    undelivered: BTreeSet<Place>,
+    /// Secrets that were set recently, each with the end of its [`MARK_TIME`].
+    recent: BTreeMap<Place, Instant>,
+    /// Whether the local disk has missed its deadline in this view. The join does not wait for it twice.
+    is_disk_stalled: bool,
     /// Deadline for the missing values or, before that, for the local disk.
     sync_deadline: Option<Instant>,
     effects: VecDeque<Effect>,
@@ -106,6 +121,13 @@ impl Secrets {
         *newest = at_ms.max(*newest);
     }
 
+    fn note_recent(&mut self, cx: &Context<'_>, change: &Change) {
+        self.recent.retain(|place, until| *until > cx.now && *place != change.place);
+        if change.value.is_some() {
+            self.recent.insert(change.place.clone(), cx.now + MARK_TIME);
+        }
+    }
+
     /// Handles an authorized request to change a secret.
     pub(crate) fn request_change(&mut self, cx: &Context<'_>, client: u64, change: Change) {
         if !cx.setup.encrypted {
@@ -113,7 +135,7 @@ impl Secrets {
                 in corosync.conf";
             return self.fail(client, exit::ERROR, reason);
         }
-        if let Err(reason) = change.check() {
+        if let Err(reason) = check(cx, &change) {
             return self.fail(client, exit::DATAERR, &reason);
         }
         if let Err(reason) = self.may_change(cx) {
@@ -160,12 +182,13 @@ impl Secrets {
                 {
                     asked.waiting = cx.view.members.iter().copied().collect();
                 }
-                match change.check().and_then(|()| self.may_change(cx)) {
+                match check(cx, &change).and_then(|()| self.may_change(cx)) {
                     Ok(()) => {
                         // A clock that is behind must not make the latest change look old.
                         let newest = self.newest.entry(change.place.clone()).or_default();
                         let at_ms = at_ms.max(newest.saturating_add(1));
                         *newest = at_ms;
+                        self.note_recent(cx, &change);
                         let job = SecretJob::Keep { asker: sender, number, at_ms, change };
                         self.effects.push_back(Effect::Run(job));
                     }
@@ -191,9 +214,12 @@ impl Secrets {
                 }
             }
             SecretMessage::Fill { at_ms, change } => {
+                self.undelivered.remove(&change.place);
                 if sender != cx.setup.local && change.check().is_ok() && change.value.is_some() {
                     self.know(&change.place, at_ms);
-                    self.lacking.remove(&change.place);
+                    if self.is_disk_stalled {
+                        self.lacking.remove(&change.place);
+                    }
                     self.effects.push_back(Effect::Run(SecretJob::Fill { at_ms, change }));
                     self.report_synced();
                 }
@@ -207,7 +233,13 @@ impl Secrets {
             return self.effects.push_back(Effect::Synced(seen));
         }
         self.synced = Some(seen);
-        let places = marked(cx.store.doc(), cx.time);
+
+        let mut places = marked(cx.store.doc(), cx.time);
+        self.recent.retain(|_, until| *until > cx.now);
+        places.extend(self.recent.keys().cloned());
+        places.sort();
+        places.dedup();
+
         if places.is_empty() {
             self.found(cx, cx.view.id, Vec::new());
         } else {
@@ -256,12 +288,13 @@ impl Secrets {
                 FILL_TIME.as_secs()
             );
             self.effects.push_back(Effect::Log(Level::Warning, text));
+            self.is_disk_stalled = true;
             return self.found(cx, cx.view.id, Vec::new());
         }
         let missing = std::mem::take(&mut self.lacking);
         let missing: Vec<String> = missing.iter().map(ToString::to_string).collect();
         let text = format!(
-            "no member has sent the newest value of {}: run 'cibsecret sync' on a node that has it",
+            "the newest value of {} was not received and stored in time: run 'cibsecret sync' on a node that has it",
             missing.join(", ")
         );
         self.effects.push_back(Effect::Log(Level::Warning, text));
@@ -278,10 +311,14 @@ impl Secrets {
         let Some(own) = had.get(&cx.setup.local) else { return };
         let places: BTreeSet<&Place> = had.values().flat_map(BTreeMap::keys).collect();
         let (mut lacking, mut wanted) = (BTreeSet::new(), Vec::new());
+        self.undelivered.clear();
         for place in places {
             let newest = had.values().filter_map(|has| has.get(place)).max();
             let has_it = |has: &BTreeMap<Place, u64>| has.get(place) == newest;
             let sender = had.iter().find(|(_, has)| has_it(has)).map(|(id, _)| *id);
+            if !had.values().all(has_it) {
+                self.undelivered.insert(place.clone());
+            }
             if !has_it(own) {
                 lacking.insert(place.clone());
             } else if sender == Some(cx.setup.local) && !had.values().all(has_it) {
@@ -304,7 +341,12 @@ impl Secrets {
 
     /// Handles the result of [`SecretJob::Fill`].
     pub(crate) fn filled(&mut self, place: &Place, error: Option<String>) {
+        // After an error, waiting any longer would not help.
+        let was_lacking = self.lacking.remove(place);
+        self.report_synced();
+
         let (level, text) = match error {
+            None if !was_lacking => return,
             None => (
                 Level::Info,
                 format!("the secret value of {place} was set while this node was not a member"),
@@ -332,6 +374,13 @@ impl Secrets {
         self.had.clear();
         self.lacking.clear();
         self.sync_deadline = None;
+        self.is_disk_stalled = false;
+
+        // The member that was to send a value may have left.
+        if !self.undelivered.is_empty() && cx.view.version >= RECOMPARE_SINCE {
+            self.compared = false;
+        }
+
         let ours = &cx.view.transitional_members;
         self.compared &= cx.view.members.iter().all(|id| ours.contains(id));
         let stayed: BTreeSet<NodeId> =
@@ -371,6 +420,15 @@ impl Secrets {
     }
 }
 
+/// Checks that every member can store the change.
+fn check(cx: &Context<'_>, change: &Change) -> Result<(), String> {
+    let is_multiline = change.value.as_ref().is_some_and(Secret::is_multiline);
+    if is_multiline && cx.view.version < MULTILINE_SINCE {
+        return Err("some nodes run a release that cannot store a secret with several lines: upgrade them first".to_owned());
+    }
+    change.check()
+}
+
 /// The parameters of resources that the CIB marks as secret.
 fn marked(cib: &Doc, now: Time) -> Vec<Place> {
     // Fast path: most configurations have no secrets, and building the model is slower.
@@ -386,7 +444,5 @@ fn marked(cib: &Doc, now: Time) -> Vec<Place> {
         let names = pairs.filter(|pair| &*pair.value == MARK).map(|pair| &*pair.name);
         found.extend(names.filter_map(|name| Place::new(&def.id, name).ok()));
     }
-    found.sort();
-    found.dedup();
     found
 }

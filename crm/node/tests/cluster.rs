@@ -47,6 +47,8 @@ struct Cluster {
     /// A node that cannot store secrets, and one whose disk is unresponsive.
     disk_full: Option<NodeId>,
     disk_hangs: Option<NodeId>,
+    /// Selects jobs on secrets that do not finish.
+    stalls: fn(&SecretJob) -> bool,
     encrypted: bool,
     /// The version of the protocol that all members have.
     version: u8,
@@ -109,6 +111,7 @@ impl Cluster {
             planned_for: 0,
             disk_full: None,
             disk_hangs: None,
+            stalls: |_| false,
             encrypted: true,
             version: PROTOCOL.highest,
             hosts: None,
@@ -233,6 +236,7 @@ impl Cluster {
                 }
                 Effect::Secrets(SecretJob::Keep { .. } | SecretJob::Look { .. })
                     if self.disk_hangs == Some(id) => {}
+                Effect::Secrets(job) if (self.stalls)(&job) => {}
                 Effect::Secrets(job) => {
                     if let SecretJob::Keep { change, .. } | SecretJob::Fill { change, .. } = &job {
                         self.log.push(format!("{id}: keeps {change:?}"));

@@ -119,6 +119,12 @@ async fn call(
     let target = given("nodename").map(|node| format!(" of {node}")).unwrap_or_default();
     let mut input = Vec::new();
     for (name, value) in options {
+        if value.trim_end().contains('\n') && secrets.contains(&value) {
+            let reason = format!(
+                "the secret {name} has several lines, which a fence agent cannot receive: set it again"
+            );
+            return Err(reason.into());
+        }
         // A line break would inject another option.
         let value = value.replace(['\n', '\r'], " ");
         input.extend_from_slice(format!("{name}={value}\n").as_bytes());

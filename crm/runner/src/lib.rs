@@ -25,6 +25,7 @@ mod start_params;
 pub mod stderr;
 mod systemd;
 pub mod tasks;
+mod used_secrets;
 
 pub use file_worker::FileWorker;
 pub use process::KillHandles;

@@ -234,8 +234,16 @@ pub async fn fill_in(
     worker: &FileWorker,
 ) -> Result<Vec<String>, Outcome> {
     let (resource, params) = (operation.resource.clone(), operation.params.clone());
-    let filled = if operation.action == "start" {
-        // A change that was delivered before this start may not be on disk yet.
+    let has_secrets = params.iter().any(|(_, value)| value == crm_api::secret::MARK);
+
+    // A change that was delivered before this operation may not be on disk yet. Stops and recurring monitors
+    // must not wait for a slow disk.
+    let awaits_writes = match operation.action.as_str() {
+        "start" => true,
+        "stop" => false,
+        _ => has_secrets && operation.interval_ms == 0,
+    };
+    let filled = if awaits_writes {
         let secrets = secrets.clone();
         let fill = move || fill_in_secrets(&secrets, &resource, params);
         worker.answer(fill).await.flatten()
@@ -252,7 +260,11 @@ pub async fn fill_in(
         // Other nodes may have the secret.
         Err(reason) => return Err(Outcome::broken(Status::Done, code::ARGS, reason)),
     };
-    let hidden = stderr::secrets(&operation.params, &params);
+
+    let mut hidden = stderr::secrets(&operation.params, &params);
+    if let Some(used) = &secrets.used {
+        hidden = used.record(&operation.resource, &operation.action, &hidden);
+    }
     operation.params = params;
     Ok(hidden)
 }

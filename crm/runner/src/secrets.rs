@@ -1,27 +1,38 @@
 //! Secrets on disk, and how agents receive them.
 
-use std::fs::{self, DirBuilder, File};
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use crm_api::secret::{Change, MARK, Place, Secret};
+use common_fs::bounded;
+use common_fs::durable::{self, Access, Staged};
+use crm_api::secret::{Change, FILE_MAX, MARK, Place, Secret, Versions};
 use crm_node::{SecretFiles, fill_in_secrets};
 
-use crate::fs::if_exists;
+use crate::used_secrets::UsedSecrets;
 
 /// The directory of all secrets.
 #[derive(Clone)]
 pub struct Secrets {
     state_dir: Arc<Path>,
     directory: Arc<Path>,
+    pub(crate) used: Option<UsedSecrets>,
 }
 
 impl Secrets {
     pub fn new(state_dir: &Path) -> Secrets {
-        Secrets { state_dir: state_dir.into(), directory: state_dir.join("lrm/secrets").into() }
+        Secrets {
+            state_dir: state_dir.into(),
+            directory: state_dir.join("lrm/secrets").into(),
+            used: None,
+        }
+    }
+
+    /// Keeps former values masked, by recording them in the daemon's runtime directory.
+    pub fn remember_in(&mut self, run_dir: &Path) {
+        self.used = Some(UsedSecrets::new(run_dir));
     }
 
     /// Runs [`fill_in_secrets`] on a blocking thread.
@@ -38,6 +49,55 @@ impl Secrets {
             tokio::task::spawn_blocking(move || fill_in_secrets(&secrets, &resource, params));
         read.await.unwrap_or_else(|error| Err(error.to_string()))
     }
+
+    /// Pacemaker and earlier releases write no versions.
+    fn versions(&self, place: &Place) -> Versions {
+        let bytes = bounded::read(place.versions_file(&self.directory), FILE_MAX);
+        Versions::parse(&String::from_utf8_lossy(&bytes.unwrap_or_default()))
+    }
+
+    /// After a power cut at any step, either the former value or the new one is readable.
+    fn store(&self, place: &Place, secret: &Secret, at_ms: u64) -> io::Result<()> {
+        let (path, sign_path) = place.files(&self.directory);
+        if let Some(directory) = path.parent() {
+            durable::create_directories(directory, 0o700)?;
+        }
+
+        let mut versions = self.versions(place);
+        if let Ok((former_at_ms, former)) = self.read(place) {
+            versions.add(former.sign(), former_at_ms);
+        }
+        versions.add(secret.sign(), at_ms);
+
+        let stage =
+            |path: &Path, text: String| Staged::write(path, text.as_bytes(), Access::PRIVATE);
+        let files = [
+            stage(&place.versions_file(&self.directory), versions.to_text())?,
+            stage(&path, format!("{}\n", secret.expose()))?,
+            stage(&sign_path, format!("{}\n", secret.sign()))?,
+        ];
+        for file in files {
+            file.commit()?;
+        }
+
+        // The timestamp for earlier releases, and in case the versions are damaged.
+        let file = File::open(&path)?;
+        file.set_modified(UNIX_EPOCH + Duration::from_millis(at_ms))?;
+        file.sync_all()
+    }
+
+    fn remove(&self, place: &Place) -> io::Result<()> {
+        let (path, sign_path) = place.files(&self.directory);
+        durable::remove(&path)?;
+        durable::remove(&sign_path)?;
+        durable::remove(&place.versions_file(&self.directory))?;
+
+        if let Some(directory) = path.parent() {
+            // Remove the directory along with its last secret; this fails while it is not empty.
+            let _ = fs::remove_dir(directory);
+        }
+        Ok(())
+    }
 }
 
 impl SecretFiles for Secrets {
@@ -52,68 +112,38 @@ impl SecretFiles for Secrets {
                 path.display()
             )
         };
-        let text = |path: &Path| fs::read_to_string(path).map_err(|error| missing(path, error));
-        let secret = Secret::open(&text(&path)?, &text(&sign_path)?).map_err(|reason| {
+        let text = |path: &Path| {
+            bounded::read_to_string(path, FILE_MAX).map_err(|error| missing(path, error))
+        };
+
+        // The versions are written first and read last, so they cover a concurrent change.
+        let value = text(&path)?;
+        let sign = text(&sign_path)?;
+        let versions = self.versions(place);
+        let secret = Secret::open(&value, &sign, &versions).map_err(|reason| {
             format!(
                 "cannot use the secret value of {place} ({}): {reason}; run 'cibsecret set' to set it again",
                 path.display()
             )
         })?;
+
+        if let Some(at_ms) = versions.at_ms(&secret.sign()) {
+            return Ok((at_ms, secret));
+        }
         let modified = fs::metadata(&path).and_then(|found| found.modified());
         let since = modified.map_err(|error| missing(&path, error))?.duration_since(UNIX_EPOCH);
         let at_ms = since.map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX));
         Ok((at_ms, secret))
     }
 
-    /// The modification time of the file is the timestamp of the value: it is the same on all
-    /// nodes.
     fn write(&mut self, at_ms: u64, change: &Change) -> Result<(), String> {
-        let (path, sign_path) = change.place.files(&self.directory);
         let done = match &change.value {
-            Some(secret) => write(&path, &sign_path, secret, at_ms),
-            None => remove(&path).and_then(|()| remove(&sign_path)),
+            Some(secret) => self.store(&change.place, secret, at_ms),
+            None => self.remove(&change.place),
         };
-        done.map_err(|error| format!("cannot store the secret {}: {error}", path.display()))?;
-        if change.value.is_none()
-            && let Some(directory) = path.parent()
-        {
-            // Remove the directory along with its last secret; this fails while it is not empty.
-            let _ = fs::remove_dir(directory);
-        }
-        Ok(())
+        let (path, _) = change.place.files(&self.directory);
+        done.map_err(|error| format!("cannot store the secret {}: {error}", path.display()))
     }
-}
-
-fn write(path: &Path, sign_path: &Path, secret: &Secret, at_ms: u64) -> io::Result<()> {
-    if let Some(directory) = path.parent() {
-        DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-    }
-    let value_new = write_beside(path, secret.expose())?;
-    let sign_new = write_beside(sign_path, &secret.sign())?;
-    File::open(&value_new)?.set_modified(UNIX_EPOCH + Duration::from_millis(at_ms))?;
-    fs::rename(value_new, path)?;
-    fs::rename(sign_new, sign_path)?;
-    match path.parent() {
-        Some(directory) => File::open(directory)?.sync_all(),
-        None => Ok(()),
-    }
-}
-
-/// Writes the new contents to a temporary file whose name cannot collide with a secret.
-fn write_beside(path: &Path, text: &str) -> io::Result<PathBuf> {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let new = path.with_file_name(format!(".{name}.new"));
-    // Always a new file, so that a link in its place is not followed.
-    remove(&new)?;
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(&new)?;
-    file.write_all(text.as_bytes())?;
-    file.write_all(b"\n")?;
-    file.sync_all()?;
-    Ok(new)
-}
-
-fn remove(path: &Path) -> io::Result<()> {
-    if_exists(fs::remove_file(path)).map(drop)
 }
 
 #[cfg(test)]
@@ -205,5 +235,47 @@ mod tests {
         secrets.write(1, &change(None)).unwrap();
         secrets.write(1, &change(None)).unwrap();
         assert_eq!(fs::read_dir(dir.path().join("lrm/secrets")).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn several_lines_are_kept_byte_for_byte() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut secrets = Secrets::new(dir.path());
+        for value in ["a\nb", "a\nb\n", " a\r\n\tb \r\n\n"] {
+            secrets.write(1, &change(Some(value))).unwrap();
+            assert_eq!(fill_in_secrets(&secrets, "rsc", params()).unwrap()[1].1, value);
+        }
+    }
+
+    /// Covers each point of a power cut, and a restored copy, whose files have new modification times.
+    #[test]
+    fn old_files_keep_their_timestamp_and_mix_with_new_ones() {
+        let steps = [".password.versions", "password", "password.sign"];
+        for (done, expected) in [(0, (1, "old")), (1, (1, "old")), (2, (2, "new"))] {
+            let dir = tempfile::tempdir().unwrap();
+            let paths = steps.map(|name| dir.path().join("lrm/secrets/rsc").join(name));
+            let mut secrets = Secrets::new(dir.path());
+            secrets.write(1, &change(Some("old"))).unwrap();
+            let copies = paths.each_ref().map(|path| fs::read(path).unwrap());
+
+            secrets.write(2, &change(Some("new"))).unwrap();
+            for (path, copy) in paths.iter().zip(copies).skip(done) {
+                fs::write(path, copy).unwrap();
+            }
+
+            let (at_ms, secret) = secrets.read(&change(None).place).unwrap();
+            assert_eq!((at_ms, secret.expose()), expected);
+        }
+    }
+
+    #[test]
+    fn a_damaged_timestamp_is_not_believed() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut secrets = Secrets::new(dir.path());
+        secrets.write(1000, &change(Some("old"))).unwrap();
+
+        let path = dir.path().join("lrm/secrets/rsc/.password.versions");
+        fs::write(&path, fs::read_to_string(&path).unwrap().replace(" 1000 ", " 9000 ")).unwrap();
+        assert_eq!(secrets.read(&change(None).place).unwrap().0, 1000);
     }
 }

@@ -206,16 +206,13 @@ impl Service {
 
 /// Merges both streams by their timestamps. A line without one continues the previous line.
 fn parse(stdout: &str, stderr: &str, secrets: &[String]) -> Vec<LogLine> {
-    // Timestamps separate the lines of a multi-line secret.
-    let secrets = secrets.iter().flat_map(|secret| secret.lines()).filter(|part| !part.is_empty());
-    let secrets: Vec<String> = secrets.map(str::to_owned).collect();
     let mut at_ms = 0;
     let line = |line: &str| {
         let (first, rest) = line.split_once(' ').unwrap_or((line, ""));
         let stamp = timestamp_ms(first);
         at_ms = stamp.unwrap_or(at_ms);
         let text = stamp.map_or_else(|| line.to_owned(), |at_ms| joined(rest, first, at_ms));
-        let text = stderr::masked(&secrets, &text);
+        let text = stderr::masked(secrets, &text);
         let text = shortened(&single_line(&text), LINE_BYTES_MAX).into_owned();
         LogLine { at_ms, level: LogLine::OUTPUT.to_owned(), text }
     };

@@ -1,8 +1,7 @@
 //! Logs the stderr of agents, which is often the only evidence of why they fail.
 
-use std::cmp::Reverse;
-
-use cib_model::is_secret_name;
+use cib_model::redaction;
+use crm_api::secret::MARK;
 use crm_executor::{Operation, code};
 use crm_fencer::complaint;
 use tracing::{debug, info, warn};
@@ -46,31 +45,24 @@ pub(crate) fn log_device(call: &str, action: &str, stderr: &str, reason: &str) {
     }
 }
 
-/// The values to mask: those from the secret store, and those of parameters with a secret-like name. Longest
-/// first, because one may contain another.
+/// The values to mask: those from the secret store, and the secrets in any parameter.
 pub fn secrets(configured: &[(String, String)], filled: &[(String, String)]) -> Vec<String> {
-    let is_secret = |pair: &&(String, String)| {
-        let (name, value) = pair;
-        let is_named = || is_secret_name(name) && !is_common(value);
-        !value.is_empty() && (!configured.contains(pair) || is_named())
-    };
-    let mut found: Vec<String> =
-        filled.iter().filter(is_secret).map(|(_, value)| value.clone()).collect();
-    found.sort_by_key(|value| Reverse(value.len()));
+    let mut found = Vec::new();
+    for pair @ (name, value) in filled {
+        if !configured.contains(pair) {
+            found.push(value.clone());
+        }
+        if value != MARK {
+            found.extend(redaction::secrets_in(name, value));
+        }
+    }
+    found.dedup();
     found
-}
-
-/// Whether this value is so common that masking it would only garble the text: a flag, a port, a number of
-/// seconds.
-fn is_common(value: &str) -> bool {
-    let is_word = ["true", "false", "none"].iter().any(|word| value.eq_ignore_ascii_case(word));
-    let is_number = value.len() < 6 && value.bytes().all(|b| b.is_ascii_digit());
-    value.len() < 4 || is_word || is_number
 }
 
 /// Replaces the secrets in the text with asterisks.
 pub fn masked(secrets: &[String], text: &str) -> String {
-    secrets.iter().fold(text.to_owned(), |text, secret| text.replace(secret, "***"))
+    redaction::output(secrets, text)
 }
 
 /// The last lines, without the exit reason, which is reported separately.

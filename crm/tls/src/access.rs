@@ -121,7 +121,8 @@ fn read_key(file: &Path) -> Result<Zeroizing<Vec<u8>>, String> {
         }
         Err(error) => return Err(unusable(&error.to_string())),
     }
-    let key = fs::read(file).map_err(|error| unusable(&error.to_string()))?;
+    let key =
+        common_fs::bounded::read(file, KEY_MAX).map_err(|error| unusable(&error.to_string()))?;
     if key.is_empty() {
         return Err(unusable("the file is empty"));
     }

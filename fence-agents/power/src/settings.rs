@@ -163,7 +163,9 @@ pub(crate) fn password(given: &RawOptions) -> Result<Password, String> {
     let output = command
         .stdin(Stdio::null())
         .stderr(Stdio::inherit())
-        .output()
+        .stdout(Stdio::piped())
+        .spawn()
+        .and_then(common_fs::bounded::wait_with_output)
         .map_err(|error| format!("cannot run password_script {script}: {error}"))?;
     let printed = Zeroizing::new(output.stdout);
     if !output.status.success() {

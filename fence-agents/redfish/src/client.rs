@@ -401,7 +401,10 @@ fn describe_certificate_error(error: &CertificateError) -> String {
 fn trusted() -> Vec<Certificate<'static>> {
     let own = std::env::var_os("SSL_CERT_FILE").map(PathBuf::from);
     let known = TRUSTED.iter().map(PathBuf::from);
-    let text = own.into_iter().chain(known).find_map(|path| std::fs::read(path).ok());
+    let text = own
+        .into_iter()
+        .chain(known)
+        .find_map(|path| common_fs::bounded::read(path, common_fs::SETTINGS_MAX).ok());
     let items: Vec<_> = parse_pem(&text.unwrap_or_default()).flatten().collect();
     let certificate = |item| match item {
         PemItem::Certificate(certificate) => Some(certificate),

@@ -306,10 +306,15 @@ pub(crate) fn act(context: &Context, action: &str) -> Result<(), Failure> {
         "start" => start(context, config),
         "reload-agent" => monitor(context, &config),
         "validate-all" => {
-            if context.check_level() >= 10 {
-                config.command()?;
+            // An unknown runtime is wrong on every host, a missing one only on this one.
+            match config.command() {
+                Err(failure)
+                    if failure.code == ExitCode::Configured || context.check_level() >= 10 =>
+                {
+                    Err(failure)
+                }
+                _ => Ok(()),
             }
-            Ok(())
         }
         _ => Err(Failure::answer(ExitCode::Unimplemented)),
     }

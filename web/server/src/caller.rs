@@ -170,8 +170,8 @@ pub(crate) fn etag(version: &str) -> [(HeaderName, HeaderValue); 1] {
     [(header::ETAG, value.unwrap_or(HeaderValue::from_static("")))]
 }
 
-/// Agent lookups available to the unprivileged server. Of the built-in agents, only `vip` validates its
-/// parameters here: the others may need root, or files that this service cannot see.
+/// Agent lookups available to the unprivileged server. Of the built-in agents, only `vip` and `container`
+/// validate their parameters here: the others may need root, or files that this service cannot see.
 pub(crate) struct Unprivileged;
 
 impl Agents for Unprivileged {
@@ -180,7 +180,11 @@ impl Agents for Unprivileged {
     }
 
     fn validate(&self, agent: &Agent, params: &[(String, String)]) -> Result<(), String> {
-        if agent.name == "vip" { Installed.validate(agent, params) } else { Ok(()) }
+        if matches!(&*agent.name, "vip" | "container") {
+            Installed.validate(agent, params)
+        } else {
+            Ok(())
+        }
     }
 
     fn similar(&self, agent: &Agent) -> Option<String> {

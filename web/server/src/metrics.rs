@@ -254,7 +254,7 @@ fn nodes(to: &mut Registry, all: &Collected, view: &Overview) {
             let labels = vec![
                 ("name", name.to_string()),
                 ("node", node.name.to_string()),
-                ("value", value.to_string()),
+                ("value", cib_model::redaction::value(name, value)),
             ];
             (labels, 1.0)
         })

@@ -1,6 +1,5 @@
 //! Shared code for outgoing HTTP requests.
 
-use std::fs;
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -39,7 +38,8 @@ pub(crate) fn agent(trusted: &[Certificate<'static>]) -> Agent {
 /// # Errors
 /// If it contains no certificates.
 pub(crate) fn certificates(path: &Path) -> anyhow::Result<Vec<Certificate<'static>>> {
-    let text = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let text = common_fs::bounded::read(path, common_fs::SETTINGS_MAX)
+        .with_context(|| format!("cannot read {}", path.display()))?;
     let all: Vec<Certificate<'static>> = parse_pem(&text)
         .filter_map(|item| match item {
             Ok(PemItem::Certificate(certificate)) => Some(certificate),

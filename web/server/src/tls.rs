@@ -7,8 +7,7 @@ use admin_base::dates::Date;
 use anyhow::{Context, anyhow};
 use ring::digest::{SHA256, digest};
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tracing::info;
 
@@ -90,7 +89,8 @@ impl Files {
     pub(crate) fn acceptor(&self) -> anyhow::Result<TlsAcceptor> {
         let at = self.certificate.display();
         let chain = self.chain()?;
-        let key = PrivateKeyDer::from_pem_file(&self.key)
+        let key = common_tls::read_key(&self.key)
+            .map_err(anyhow::Error::msg)
             .with_context(|| format!("cannot use the key {}", self.key.display()))?;
         let mut config =
             common_tls::server_config(WebPkiClientVerifier::no_client_auth(), chain, key)

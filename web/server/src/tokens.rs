@@ -73,7 +73,7 @@ impl Tokens {
     /// All tokens, including expired ones.
     pub(crate) fn all(&self) -> anyhow::Result<Vec<Token>> {
         common_fs::format::WEB.check(self.directory())?;
-        let text = match fs::read(&self.path) {
+        let text = match common_fs::bounded::read(&self.path, common_fs::SETTINGS_MAX) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
             text => text.with_context(|| format!("cannot read {}", self.path.display()))?,
         };

@@ -71,8 +71,8 @@ impl Agent {
             Some(Service::Unit(unit)) => {
                 let missing = || format!("systemd unit {unit} does not exist on this host");
                 let file = self.unit_file().ok_or_else(missing)?;
-                let text =
-                    std::fs::read(&file).map_err(|error| format!("{}: {error}", file.display()))?;
+                let text = common_fs::bounded::read(&file, common_fs::SETTINGS_MAX)
+                    .map_err(|error| format!("{}: {error}", file.display()))?;
                 Ok(unit_metadata(&self.name, &unit, &String::from_utf8_lossy(&text)))
             }
             None => self.metadata(),

@@ -14,7 +14,8 @@ use super::{INIT, is_plain};
 pub(super) fn init_script_metadata(name: &str) -> Result<String, String> {
     let path = Path::new(INIT).join(name);
     let script = match is_plain(name) {
-        true => std::fs::read(&path).map_err(|e| format!("{}: {e}", path.display()))?,
+        true => common_fs::bounded::read(&path, common_fs::SETTINGS_MAX)
+            .map_err(|e| format!("{}: {e}", path.display()))?,
         false => return Err(format!("'{name}' is not a valid init script name")),
     };
     let script = String::from_utf8_lossy(&script);

@@ -17,7 +17,7 @@ pub(super) fn native_agent() -> Agent {
 
 pub(super) fn check(bundle: Node<'_>, agents: &dyn Agents) -> Vec<String> {
     let has_resource = bundle.child("primitive").is_some();
-    let (mut found, mut params) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
     for (name, value) in pairs(bundle, "instance_attributes") {
         let is_duration = parse_ms(value).is_some_and(|ms| ms > 0);
         if has_resource {
@@ -26,20 +26,33 @@ pub(super) fn check(bundle: Node<'_>, agents: &dyn Agents) -> Vec<String> {
             }));
         } else if [INTERVAL, START_TIMEOUT].contains(&name) && !is_duration {
             found.push(format!("{name}={value} is not a duration, such as 30s"));
-        } else if is_bundle_parameter(name) {
-            params.push((name.to_owned(), value.to_owned()));
-        } else if let Some(hint) =
-            Some(hint(name, OF_BUNDLE.into_iter())).filter(|hint| !hint.is_empty())
+        } else if !is_bundle_parameter(name)
+            && let Some(hint) =
+                Some(hint(name, OF_BUNDLE.into_iter())).filter(|hint| !hint.is_empty())
         {
             // Other names may be meant for the agents of the containers and addresses, which inherit them.
             found.push(format!("a bundle has no parameter '{name}'{hint}"));
         }
     }
-    if found.is_empty() && !params.is_empty() {
-        let image = bundle.children().find_map(|engine| engine.attr("image"));
-        params.extend(image.map(|image| ("image".to_owned(), image.to_owned())));
-        found.extend(agents.validate(&native_agent(), &params).err());
+
+    let is_native = pairs(bundle, "instance_attributes").any(|(name, _)| is_bundle_parameter(name));
+    if found.is_empty() && is_native && !has_resource {
+        found.extend(super::params::objection(agents, &native_agent(), &of_containers(bundle)));
     }
+
     let id = bundle.attr("id").unwrap_or_default();
     found.into_iter().map(|text| format!("resource {id}: {text}")).collect()
+}
+
+/// The parameters of the containers, which inherit all of the bundle's. Later ones take precedence.
+fn of_containers(bundle: Node<'_>) -> Vec<(String, String)> {
+    let mut params: Vec<_> = pairs(bundle, "instance_attributes").collect();
+    if let Some(engine) = bundle.children().find(|child| child.attr("image").is_some()) {
+        for (attribute, name) in
+            [("image", "image"), ("options", "run_opts"), ("run-command", "run_cmd")]
+        {
+            params.extend(engine.attr(attribute).map(|value| (name, value)));
+        }
+    }
+    params.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }

@@ -81,18 +81,36 @@ pub(super) fn check(
         Ok(None) => {}
     }
     if found.is_empty() {
-        let params = sources.iter().rev().flat_map(|s| pairs(*s, "instance_attributes"));
+        let params =
+            inherited(primitive).into_iter().chain(pairs(primitive, "instance_attributes"));
         let params: Vec<_> = params.map(|(n, v)| (n.to_owned(), v.to_owned())).collect();
-        let validate = |(_, params): &(String, Vec<(String, String)>)| {
-            // The agent saw only the placeholder of a secret.
-            let mut secrets = params.iter().filter(|(_, value)| value == SECRET_MARK);
-            let error = agents.validate(&agent, params).err();
-            error.filter(|error| !secrets.any(|(name, _)| error.contains(name)))
-        };
+        let validate = |(_, params): &(String, Parameters)| objection(agents, &agent, params);
         let verdict = known.verdicts.entry((agent.to_string(), params));
         found.extend(verdict.or_insert_with_key(validate).clone());
     }
     found.into_iter().map(|text| format!("resource {id}: {text}")).collect()
+}
+
+/// The parameters that a primitive gets from its parents and its template. Later ones take precedence.
+pub(super) fn inherited(primitive: Node<'_>) -> Vec<(&str, &str)> {
+    let mut givers = sources(primitive.doc(), primitive).split_off(1);
+    let parents = std::iter::successors(primitive.parent(), |parent| parent.parent());
+    givers.extend(parents.take_while(|parent| super::KINDS.contains(&parent.name())));
+    givers.into_iter().rev().flat_map(|giver| pairs(giver, "instance_attributes")).collect()
+}
+
+/// Why the agent rejects these parameters.
+pub(super) fn objection(
+    agents: &dyn Agents,
+    agent: &Agent,
+    params: &[(String, String)],
+) -> Option<String> {
+    let error = agents.validate(agent, params).err()?;
+
+    // The agent saw only the placeholder of a secret.
+    let is_about_secret =
+        params.iter().any(|(name, value)| value == SECRET_MARK && error.contains(name));
+    (!is_about_secret).then_some(error)
 }
 
 /// Parameters of fence devices that the cluster reads.

@@ -1,6 +1,6 @@
 //! Values that the schema accepts, but that cannot be what the user meant.
 
-use cib_model::{HIDDEN, is_secret_name, parse_duration_seconds, parse_ms};
+use cib_model::{HIDDEN, parse_duration_seconds, parse_ms, redaction};
 use cib_xml::{Doc, Node};
 
 /// Operation times that are not durations, and secrets that were copied from masked output.
@@ -22,15 +22,27 @@ pub(super) fn unusable(cib: &Doc) -> Vec<String> {
                     name()
                 ))
             })),
-            "nvpair" if element.attr("value") == Some(HIDDEN) && is_secret_name(name()) => {
+            "nvpair" if redaction::has_placeholder(name(), element.attr("value").unwrap_or_default()) => {
+ let verb = if element.attr("value") == Some(HIDDEN) { "is" } else { "contains" };
                 found.push(format!(
-                    "{} of {} is {HIDDEN}, the placeholder for a hidden secret; 'systole config show \
+                    "{} of {} {verb} {HIDDEN}, the placeholder for a hidden secret; 'systole config show \
                      --show-secrets' prints the real value",
                     name(),
                     owner()
                 ));
             }
             _ => {}
+        }
+
+        for (key, value) in element.attrs() {
+            if element.name() != "nvpair" && redaction::has_placeholder(key, value) {
+                let id = element.attr("id").or_else(|| element.parent()?.attr("id"));
+                found.push(format!(
+                    "{key} of {} contains {HIDDEN}, the placeholder for a hidden secret; 'systole config \
+                     show --show-secrets' prints the real value",
+                    id.unwrap_or(element.name())
+                ));
+            }
         }
     }
     found

@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
-use cib_model::Model;
+use cib_model::container::SECRET_PREFIX;
+use cib_model::{Model, redaction};
 use cib_store::Operation;
 use cib_xml::{Doc, Node, Style};
+use crm_api::secret::Secret;
 use crm_scheduler::overview::{Overview, RscView, overview, parameters};
 
+use crate::agents::Agent;
 use crate::cib::{deleting, merging};
 use crate::dates::Date;
 use crate::error::ToolError;
@@ -41,12 +44,54 @@ impl<'a> Configured<'a> {
 
     /// The value that the agent gets, which may be inherited.
     pub(super) fn value(&self) -> Option<String> {
+        let (_, value) = self.parameters().into_iter().find(|(name, _)| name == self.name)?;
+        (!value.is_empty()).then_some(value)
+    }
+
+    fn parameters(&self) -> Vec<(String, String)> {
         let rsc = &self.view.resources[self.resource];
         let node = rsc.nodes.first().filter(|_| rsc.nodes.len() == 1);
         let node = node.map(|node| &*self.view.nodes[*node].name);
         let all = parameters(self.model.clone(), Date::now().time(), &rsc.id, node);
-        let (_, value) = all.into_iter().find(|(name, _)| **name == *self.name)?;
-        (!value.is_empty()).then(|| value.to_string())
+        all.into_iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
+    }
+
+    /// Refuses a value with which the resource would fail at its next start.
+    pub(super) fn ensure_usable(&self, secret: &Secret) -> Result<(), ToolError> {
+        let def = &self.view.resources[self.resource].def;
+        let refuse = |reason: &str| {
+            let text = format!("{} of {} was not changed: {reason}", self.name, def.id);
+            Err(ToolError::new(exit::DATAERR, text))
+        };
+        let agent = Agent {
+            class: def.class.as_deref().unwrap_or_default().to_owned(),
+            provider: def.provider.as_deref().map(str::to_owned),
+            name: def.agent.as_deref().unwrap_or_default().to_owned(),
+        };
+        let mut params = self.parameters();
+
+        if secret.is_multiline() {
+            if agent.class == "stonith" {
+                return refuse(
+                    "a fence agent cannot receive a value with several lines; give it the path of a file instead",
+                );
+            }
+            let lists = params.iter().filter(|(name, _)| name == "pass_env");
+            let mut variables = lists.flat_map(|(_, list)| list.split([',', ' ']));
+            if variables.any(|variable| self.name.strip_prefix(SECRET_PREFIX) == Some(variable)) {
+                return refuse("pass_env cannot pass a value with several lines; use pass_files");
+            }
+        }
+
+        // Objections to other parameters must not prevent their repair, one at a time.
+        params.retain(|(name, _)| name != self.name);
+        params.push((self.name.to_owned(), secret.expose().to_owned()));
+        match agent.validate(&params) {
+            Err(reason) if reason.contains(self.name) => {
+                refuse(&redaction::output(&[secret.expose().to_owned()], &reason))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// The operation that sets or deletes the value; `None` if there is nothing to delete.
@@ -148,5 +193,17 @@ mod tests {
         assert_eq!(change(cib, "r", "twice", Some("x")), Err(exit::PROTOCOL));
         assert_eq!(change(cib, "r", "priority", Some("x")), Err(exit::PROTOCOL));
         assert_eq!(change(cib, "nothing", "p", None), Err(exit::NOSUCH));
+    }
+
+    #[test]
+    fn several_lines_are_refused_where_they_cannot_be_passed() {
+        let secret = Secret::new("a\nb").unwrap();
+        let is_usable = |cib: &str| {
+            let found = Configured::find(Doc::parse(cib).unwrap(), "inner", "secret_outer");
+            found.unwrap().ensure_usable(&secret).is_ok()
+        };
+        assert!(is_usable(&CIB.replace("name=\"p\"", "name=\"pass_files\"")));
+        assert!(!is_usable(&CIB.replace("name=\"p\"", "name=\"pass_env\"")));
+        assert!(!is_usable(&CIB.replace("\"ocf\" provider=\"x\"", "\"stonith\"")));
     }
 }

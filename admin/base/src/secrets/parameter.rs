@@ -2,10 +2,12 @@
 //!
 //! Changes go through the local daemon to all members; values are read from this machine's files.
 
-use std::io::IsTerminal;
+use std::io::{ErrorKind, IsTerminal};
 
-use crm_api::secret::{Change, MARK, Place, Secret};
+use common_fs::bounded;
+use crm_api::secret::{Change, FILE_MAX, MARK, Place, Secret};
 use crm_api::{Request, Response};
+use nix::sys::termios::{LocalFlags, SetArg, SpecialCharacterIndices, tcgetattr, tcsetattr};
 
 use super::configured::Configured;
 use crate::connect::connect;
@@ -58,6 +60,11 @@ impl<'a> Parameter<'a> {
 
     fn store(&self, value: String, warn: Warn<'_>) -> Result<(), ToolError> {
         let secret = Secret::new(value).map_err(|e| ToolError::new(exit::DATAERR, e))?;
+        if self.uses_cib {
+            Configured::find(connect()?.read()?, self.resource, self.name)?
+                .ensure_usable(&secret)?;
+        }
+
         distribute(&self.place, Some(secret))?;
         self.write(Some(MARK))?;
         warn_offline_nodes(warn);
@@ -118,19 +125,53 @@ impl<'a> Parameter<'a> {
     }
 }
 
-/// The value from standard input, without the line break.
+/// The value from standard input. A single line loses its line break; several lines are kept as they are.
 ///
 /// # Errors
-/// If it cannot be read.
+/// If it cannot be read, or is too long.
 pub fn read_value() -> Result<String, ToolError> {
-    if std::io::stdin().is_terminal() && std::io::stderr().is_terminal() {
+    let read = if std::io::stdin().is_terminal() {
+        read_typed()
+    } else {
+        bounded::text(std::io::stdin(), FILE_MAX)
+    };
+    let text = read.map_err(|error| match error.kind() {
+        ErrorKind::FileTooLarge => {
+            ToolError::new(exit::DATAERR, "the value is too large: a secret must not exceed 16 KiB")
+        }
+        _ => ToolError::new(exit::NOINPUT, format!("cannot read the value: {error}")),
+    })?;
+
+    let line = text.trim_end_matches(['\n', '\r']);
+    Ok(if line.contains('\n') { text } else { line.to_owned() })
+}
+
+/// Reads one line from the terminal, and refuses a paste of several, whose end cannot be known.
+fn read_typed() -> std::io::Result<String> {
+    let terminal = std::io::stdin();
+    if std::io::stderr().is_terminal() {
         crate::print::eprint(format_args!("Enter value: "));
     }
     let mut line = String::new();
-    let failed =
-        |e: std::io::Error| ToolError::new(exit::NOINPUT, format!("cannot read the value: {e}"));
-    std::io::stdin().read_line(&mut line).map_err(failed)?;
-    Ok(line.trim_end_matches(['\n', '\r']).to_string())
+    bounded::read_line(&mut line)?;
+
+    // Without line buffering, a read also returns an unfinished line, or nothing after 0.1 s. The rest is
+    // consumed, so that the shell does not execute it.
+    let normal = tcgetattr(&terminal)?;
+    let mut unbuffered = normal.clone();
+    unbuffered.local_flags.remove(LocalFlags::ICANON);
+    unbuffered.control_chars[SpecialCharacterIndices::VMIN as usize] = 0;
+    unbuffered.control_chars[SpecialCharacterIndices::VTIME as usize] = 1;
+    tcsetattr(&terminal, SetArg::TCSANOW, &unbuffered)?;
+    let rest = bounded::bytes(&terminal, FILE_MAX);
+    tcsetattr(&terminal, SetArg::TCSANOW, &normal)?;
+
+    if rest?.iter().any(u8::is_ascii_graphic) {
+        return Err(std::io::Error::other(
+            "it has several lines; redirect it from a file with '< FILE'",
+        ));
+    }
+    Ok(line)
 }
 
 fn distribute(place: &Place, value: Option<Secret>) -> Result<(), ToolError> {

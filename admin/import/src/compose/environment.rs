@@ -64,7 +64,8 @@ impl Service {
             let text = file::read(Path::new(&path)).map_err(Fatal)?;
             project.variables.charge_bytes(text.len()).map_err(Fatal)?;
             // Container engines cannot read UTF-16, which has zero bytes.
-            are_literal &= !std::fs::read(&path).is_ok_and(|bytes| bytes.contains(&0));
+            are_literal &= !common_fs::bounded::read(&path, common_fs::SETTINGS_MAX)
+                .is_ok_and(|bytes| bytes.contains(&0));
             let lines = text.lines().filter(|line| !line.starts_with('#') && !line.is_empty());
             if is_raw {
                 values.extend(lines.map(str::to_owned));

@@ -1,4 +1,4 @@
-//! Rolling restart of a clone.
+//! Rolling restart of a clone or bundle.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -53,10 +53,10 @@ pub fn restart(
     Ok(())
 }
 
-/// The id of the enclosing clone, or of the resource if it is a clone.
+/// The id of the enclosing clone or bundle, or of the resource if it is one.
 fn clone_of(resource: Node<'_>) -> Option<String> {
     let mut around = std::iter::successors(Some(resource), |node| node.parent());
-    let clone = around.find(|node| ["clone", "master"].contains(&node.name()))?;
+    let clone = around.find(|node| ["clone", "master", "bundle"].contains(&node.name()))?;
     clone.attr("id").map(str::to_owned)
 }
 
@@ -75,6 +75,7 @@ struct Running {
 
 impl Running {
     fn of(cib: Doc, clone: &str) -> Running {
+        let is_bundle = find(&cib, clone).is_ok_and(|element| element.name() == "bundle");
         let view = status::view_of(cib);
         let mut running = Running::default();
         for rsc in status::primitives(&view, view.resources.iter().filter(|rsc| *rsc.id == *clone))
@@ -83,7 +84,9 @@ impl Running {
             let is_promoted = rsc.role == Role::Promoted;
             let nodes = rsc.nodes.iter().map(|ix| &view.nodes[*ix]);
             for node in nodes.filter(|node| node.online) {
-                let name = node.name.to_string();
+                // The resource inside a bundle restarts with its container, on that container's host.
+                let host = node.host.filter(|_| is_bundle).map_or(node, |ix| &view.nodes[ix]);
+                let name = host.name.to_string();
                 if !rsc.managed {
                     running.kept = Some(name.clone());
                 }

@@ -3,6 +3,10 @@
 use anyhow::{bail, ensure};
 use common_text::{Lookalike, lookalike};
 
+/// Each word becomes an element or an attribute, and each entry a document.
+const WORDS_MAX: usize = 500_000;
+const ENTRIES_MAX: usize = 100_000;
+
 /// An entry with its starting line; 0 if it does not come from a text.
 pub(super) struct Entry {
     pub(super) line: usize,
@@ -14,6 +18,12 @@ pub(super) struct Entry {
 /// # Errors
 /// If a quote is not closed, or the first line is a continuation line.
 pub(super) fn entries(text: &str) -> anyhow::Result<Vec<Entry>> {
+    ensure!(
+        text.split_whitespace().nth(WORDS_MAX).is_none(),
+        "the input is too large: it has more than {WORDS_MAX} words"
+    );
+    admin_base::complexity::check_configuration(text.as_bytes()).map_err(anyhow::Error::msg)?;
+
     let mut entries: Vec<Entry> = Vec::new();
     let mut word: Option<String> = None;
     let mut quote: Option<(char, usize)> = None;
@@ -33,6 +43,10 @@ pub(super) fn entries(text: &str) -> anyhow::Result<Vec<Entry>> {
             }
             _ => entries.push(Entry { line: number, words: Vec::new() }),
         }
+        ensure!(
+            entries.len() <= ENTRIES_MAX,
+            "the input is too large: it has more than {ENTRIES_MAX} entries"
+        );
         let Some(entry) = entries.last_mut() else { continue };
         let mut chars = line.chars();
         while let Some(c) = chars.next() {

@@ -61,7 +61,11 @@ fn absolute(path: &str) -> String {
 
 /// The pid in the file, if it is a running `crm_mon`.
 fn running(pid_file: &str) -> Option<u32> {
-    let pid: u32 = std::fs::read_to_string(pid_file).ok()?.trim().parse().ok()?;
+    let pid: u32 = common_fs::bounded::read_to_string(pid_file, common_fs::SETTINGS_MAX)
+        .ok()?
+        .trim()
+        .parse()
+        .ok()?;
     let line = std::fs::read(Path::new("/proc").join(pid.to_string()).join("cmdline")).ok()?;
     String::from_utf8_lossy(&line).contains("crm_mon").then_some(pid)
 }

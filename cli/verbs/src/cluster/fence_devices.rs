@@ -277,7 +277,7 @@ fn question(
 
 fn read_line() -> anyhow::Result<String> {
     let mut line = String::new();
-    let read = std::io::stdin().read_line(&mut line).context("cannot read the answer")?;
+    let read = common_fs::bounded::read_line(&mut line).context("cannot read the answer")?;
     ensure!(read > 0, "no input; run the same command again to continue");
     Ok(line)
 }

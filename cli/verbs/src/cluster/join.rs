@@ -69,7 +69,7 @@ fn read_token(json: bool) -> anyhow::Result<String> {
         errln!("Token:");
     }
     let mut line = String::new();
-    std::io::stdin().read_line(&mut line).context("cannot read the token")?;
+    common_fs::bounded::read_line(&mut line).context("cannot read the token")?;
     Ok(line)
 }
 

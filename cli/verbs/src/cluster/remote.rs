@@ -217,7 +217,7 @@ fn serve_key(session: &mut Session, offer: &InvitationOptions, name: &str) -> an
     }
     session.must_not_preview()?;
     let file = files::remote_key_file()?;
-    let key = std::fs::read(&file).with_context(|| {
+    let key = common_fs::bounded::read(&file, common_fs::SETTINGS_MAX).with_context(|| {
         format!(
             "cannot read the key for remote nodes, {0}. If it does not exist, create it with 'systole \
              keygen --out {0}' and copy it to all cluster nodes",

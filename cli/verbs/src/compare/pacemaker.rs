@@ -42,7 +42,7 @@ pub(crate) fn graph(program: &Path, input: &str) -> anyhow::Result<Doc> {
     command.arg("--save-graph").arg(&to).stdin(Stdio::null()).stdout(Stdio::null());
     // crm_simulate creates a shadow copy, by default next to the live CIB.
     command.env("CIB_shadow_dir", directory.path()).env_remove("CIB_shadow");
-    let done = command.output().context("cannot run 'timeout'")?;
+    let done = common_fs::bounded::output(&mut command).context("cannot run 'timeout'")?;
     ensure!(done.status.code() != Some(TOO_LONG), "{NAME} timed out after {LIMIT} s");
     let said = String::from_utf8_lossy(&done.stderr);
     let last = said.lines().next_back().unwrap_or("no reason given");

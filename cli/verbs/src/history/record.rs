@@ -1,6 +1,5 @@
 //! Reads the history log from disk.
 
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -61,7 +60,7 @@ impl Record {
                 number => format!("history.{number}.jsonl"),
             };
             let path = self.dir.join(name);
-            let bytes = match fs::read(&path) {
+            let bytes = match common_fs::bounded::read(&path, admin_base::input::FILE_MAX) {
                 Ok(bytes) => bytes,
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
@@ -104,6 +103,8 @@ impl Record {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]

@@ -120,8 +120,9 @@ impl Daemon {
         let ring = prepared.start(heartbeat.pulse(), limit, orders, move |event| {
             to_loop.send_message(Incoming::Ring(event));
         })?;
-        let agents = Agents::new(sender.inputs(), &options.state_dir, log.clone())
+        let mut agents = Agents::new(sender.inputs(), &options.state_dir, log.clone())
             .context("cannot start the file writer thread")?;
+        agents.secrets.remember_in(&options.run_dir);
         let (secrets, worker) = (agents.secrets.clone(), agents.worker.clone());
         let ipc_context = Arc::clone(&remote.ipc_context);
         let remote_nodes =

@@ -1,7 +1,6 @@
 //! The child process that checks a password, and its bindings to libpam.
 
 use std::ffi::{CStr, CString, c_char, c_int, c_void};
-use std::io::Read;
 use std::mem::transmute;
 use std::ptr;
 
@@ -14,8 +13,8 @@ pub const CHECK_PASSWORD: &str = "check-password";
 /// # Errors
 /// If the login is rejected.
 pub fn check_password(service: &str) -> Result<(), String> {
-    let mut input = String::new();
-    std::io::stdin().read_to_string(&mut input).map_err(|error| error.to_string())?;
+    let input = common_fs::bounded::text(std::io::stdin(), common_fs::SETTINGS_MAX)
+        .map_err(|error| error.to_string())?;
     let mut lines = input.splitn(3, '\n');
     let mut next = || CString::new(lines.next().unwrap_or_default()).map_err(|e| e.to_string());
     let (user, host, password) = (next()?, next()?, next()?);

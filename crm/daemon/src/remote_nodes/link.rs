@@ -382,8 +382,9 @@ impl Link {
         let Some(Run { hidden, outcome: Some(outcome), .. }) = self.runs.remove(&run) else {
             return;
         };
-        let masked = |text: &str| kept(stderr::masked(&hidden, text));
-        let (reason, output) = (masked(&outcome.reason), masked(&outcome.output));
+        let reason = kept(stderr::masked(&hidden, &outcome.reason));
+        // The output may be metadata, whose examples of passwords are not secret.
+        let output = kept(cib_model::redaction::without_values(&hidden, &outcome.output));
         let reason = common_text::shortened(&reason, cib_model::EXIT_REASON_MAX).into_owned();
         let (node, outcome) = (self.node.clone(), Outcome { reason, output, ..outcome });
         inputs.send(Input::RemoteFinished { node, run, outcome }).await;

@@ -101,7 +101,13 @@ pub(super) fn entries(dir: &Path, id: Option<&str>, limit: usize) -> io::Result<
 fn read(dir: &Path, id: Option<&str>, limit: usize) -> io::Result<Vec<Entry>> {
     let mut found = Vec::new();
     for number in 0..=FULL_FILES {
-        let Some(bytes) = if_exists(fs::read(Record::new(dir).path(number)))? else { continue };
+        let Some(bytes) = if_exists(common_fs::bounded::read(
+            Record::new(dir).path(number),
+            super::RECORD_FILE_MAX,
+        ))?
+        else {
+            continue;
+        };
         let lines = bytes.split(|byte| *byte == b'\n').rev().filter_map(|line| {
             // Skip lines that were truncated by a crash or written by a later version.
             let entry = serde_json::from_slice::<Entry>(line);

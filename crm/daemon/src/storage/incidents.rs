@@ -97,7 +97,8 @@ struct Worker {
 
 impl Worker {
     fn new(directory: PathBuf, mut setup: Setup) -> Worker {
-        let stored = if_exists(fs::read(directory.join(FILE)));
+        let stored =
+            if_exists(common_fs::bounded::read(directory.join(FILE), super::RECORD_FILE_MAX));
         // Skip lines that were truncated by a crash or written by a later version.
         let lines = stored.iter().flatten().flat_map(|bytes| bytes.split(|byte| *byte == b'\n'));
         let mut replica =

@@ -208,3 +208,63 @@ fn a_secret_is_not_changed_without_quorum() {
     let place = Place::new("r", "password").expect("plain names");
     assert_eq!(cluster.kept[&NodeId(1)].secrets[&place].1.expose(), "before");
 }
+
+/// Sets a secret, and lets node 3 return without it.
+fn rejoin_wiped(cluster: &mut Cluster) {
+    cluster.set_secret("root");
+    cluster.run(300);
+    cluster.crash(3);
+    cluster.view(&[1, 2]);
+    cluster.run(400);
+
+    cluster.kept.remove(&NodeId(3));
+    cluster.boot(3);
+    cluster.synced.clear();
+    cluster.view(&[1, 2, 3]);
+    cluster.run(1000);
+}
+
+#[test]
+fn a_node_joins_only_after_storing_its_secrets() {
+    let mut cluster = with_a_secret();
+    cluster.stalls = |job| matches!(job, SecretJob::Fill { .. });
+    rejoin_wiped(&mut cluster);
+    assert_eq!(cluster.synced.len(), 2, "{:?}", cluster.synced);
+
+    let place = Place::new("r", "password").unwrap();
+    cluster.input(NodeId(3), Input::SecretFilled { place, error: None });
+    cluster.run(1100);
+    assert_eq!(cluster.synced.len(), 3, "{:?}", cluster.synced);
+}
+
+#[test]
+fn another_member_sends_a_secret_if_its_sender_is_lost() {
+    let mut cluster = with_a_secret();
+    cluster.stalls = |job| matches!(job, SecretJob::Read { .. });
+    rejoin_wiped(&mut cluster);
+
+    cluster.stalls = |_| false;
+    cluster.crash(1);
+    cluster.view(&[2, 3]);
+    cluster.run(2000);
+    assert_eq!(cluster.kept[&NodeId(3)].secrets.len(), 1);
+}
+
+#[test]
+fn a_joining_node_gets_a_secret_that_the_cib_does_not_name_yet() {
+    let mut cluster = Cluster::new(|_, _| plan(vec![]));
+    cluster.view(&[1, 2, 3]);
+    cluster.run(200);
+    rejoin_wiped(&mut cluster);
+    assert_eq!(cluster.kept[&NodeId(3)].secrets.len(), 1);
+}
+
+#[test]
+fn several_lines_are_refused_while_older_nodes_are_members() {
+    let mut cluster = Cluster::new(|_, _| plan(vec![]));
+    cluster.version = 12;
+    cluster.view(&[1, 2, 3]);
+    cluster.run(200);
+    cluster.set_secret_to("root", "a\nb");
+    assert!(failure(&cluster.replies[0].1).contains("upgrade them"));
+}

@@ -57,10 +57,7 @@ impl Command {
     }
 
     fn call(&self, arguments: &[&str]) -> Result<Output, Failure> {
-        Process::new(&self.path)
-            .args(arguments)
-            .stdin(Stdio::null())
-            .output()
+        common_fs::bounded::output(Process::new(&self.path).args(arguments))
             .map_err(|error| Failure::generic(format!("Cannot run {}: {error}", self.name())))
     }
 
@@ -133,7 +130,9 @@ impl Command {
         process.args(["exec", name]).args(words).stdin(Stdio::null()).stdout(Stdio::null());
         let child = process.stderr(Stdio::piped()).spawn().map_err(broken)?;
         let (pid, (sender, receiver)) = (Pid::from_raw(child.id().cast_signed()), mpsc::channel());
-        std::thread::spawn(move || sender.send(child.wait_with_output()).is_ok());
+        std::thread::spawn(move || {
+            sender.send(common_fs::bounded::wait_with_output(child)).is_ok()
+        });
         let Ok(output) = receiver.recv_timeout(timeout) else {
             // It may have just exited.
             let _ = kill(pid, Signal::SIGKILL);

@@ -54,7 +54,7 @@ pub(super) fn provide(context: &Context, container: &str) -> Result<Vec<String>,
             .recursive(true)
             .mode(0o700)
             .create(&directory)
-            .and_then(|()| fs::write(&path, text))
+            .and_then(|()| common_fs::volatile::write(&path, text))
             .and_then(|()| fs::set_permissions(&path, Permissions::from_mode(0o444)))
             .map_err(|error| {
                 Failure::generic(format!("Cannot write {}: {error}", path.display()))

@@ -8,7 +8,7 @@ use admin_ops::transaction::version;
 use axum::extract::Path;
 use crm_api::Request;
 
-use super::input::{Body, IfMatch, WriteOptions};
+use super::input::{Body, IfMatch, WriteOptions, reject_masked_secrets};
 use super::outcome::Outcome;
 use super::resources::changes;
 use crate::caller::{Caller, ChangeResponse, Reply, Writer};
@@ -28,7 +28,7 @@ pub(crate) async fn list(
 ) -> Reply<BTreeMap<String, String>> {
     let all = caller.reply(move |cluster| {
         node::id(&cluster.cib()?, &cluster.info()?, &name)?;
-        Ok(node::transient_attributes(cluster, &name)?.into_iter().collect())
+        Ok(admin_ops::edit::redacted(node::transient_attributes(cluster, &name)?))
     });
     all.await
 }
@@ -46,6 +46,9 @@ pub(crate) async fn set(
     writer
         .run(move |cluster, transaction| {
             let (cib, info) = (transaction.read(cluster)?, cluster.info()?);
+            reject_masked_secrets(
+                attributes.iter().filter_map(|(name, value)| Some((&**name, value.as_deref()?))),
+            )?;
             let updates = node::transient(&name, &changes(&attributes)?)?;
             // The effects are predicted from what the cluster will record.
             let changed =

@@ -22,7 +22,8 @@ use crate::record;
 
 type Xml = ([(HeaderName, HeaderValue); 1], [(HeaderName, HeaderValue); 1], String);
 
-/// The CIB, including configuration and status, as visible to the user.
+/// The CIB, including configuration and status, as visible to the user. This export can be applied again, so it
+/// is not redacted: it has every password that the user's ACLs allow them to read.
 #[utoipa::path(get, path = "/api/v1/configuration", operation_id = "show_configuration", tag = "configuration", responses(
     (status = 200, description = "The CIB; `ETag` is the version of its configuration",
      body = String, content_type = "application/xml"),
@@ -43,6 +44,8 @@ pub(crate) async fn replace(
     Restorer(writer, resets_agent_state): Restorer,
     body: Bytes,
 ) -> ChangeResponse {
+    admin_base::complexity::check_configuration(&body).map_err(super::input::too_large)?;
+
     writer
         .restore(resets_agent_state, move |_, cib| {
             let mut after =
@@ -58,7 +61,7 @@ pub(crate) async fn replace(
     (status = 200, description = "Names and values", body = BTreeMap<String, String>),
 ))]
 pub(crate) async fn properties(caller: Caller) -> Reply<BTreeMap<String, String>> {
-    caller.reply(|cluster| Ok(property::list(&cluster.cib()?).into_iter().collect())).await
+    caller.reply(|cluster| Ok(admin_ops::edit::redacted(property::list(&cluster.cib()?)))).await
 }
 
 /// Set cluster options. `null` resets an option to its default.

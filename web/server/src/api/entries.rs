@@ -168,4 +168,17 @@ mod tests {
         let refused = update.operation(&cib, "primitive", "mail").unwrap_err();
         assert!(refused.to_string().contains("omit the option"), "{refused}");
     }
+
+    #[test]
+    fn embedded_passwords_are_masked_and_not_overwritten_by_the_mask() {
+        let cib = recorded::cib();
+        let new = New { text: "bundle shop podman image=i 'options=-e TOKEN=s3cret'".to_owned() };
+        let cib = after(&cib, &new.creation(&cib).unwrap()).unwrap();
+
+        let shown = without_secrets(cib.clone());
+        assert!(!text::print(&shown).contains("s3cret"));
+        assert!(words_of("podman 'options=-e TOKEN=**** -p 80'").is_err());
+        let problems = admin_base::checks::problems(&cib, &shown, &crate::caller::Unprivileged);
+        assert!(problems.concat().contains("options of shop contains ****"), "{problems:?}");
+    }
 }

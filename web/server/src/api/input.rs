@@ -1,11 +1,13 @@
 //! Request extractors that report invalid input as regular problem responses.
 
+use admin_base::complexity;
 use anyhow::ensure;
 use axum::Json;
+use axum::body::Bytes;
 use axum::extract::{FromRequest, FromRequestParts, Query, Request};
-use axum::http::header;
 use axum::http::request::Parts;
-use cib_model::{HIDDEN, is_secret_name};
+use axum::http::{StatusCode, header};
+use cib_model::{HIDDEN, redaction};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use utoipa::IntoParams;
@@ -21,11 +23,20 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Body<T> {
     type Rejection = Problem;
 
     async fn from_request(request: Request, state: &S) -> Result<Body<T>, Problem> {
-        match Json::from_request(request, state).await {
+        let (parts, body) = request.into_parts();
+        let bytes = Bytes::from_request(Request::from_parts(parts.clone(), body), state).await;
+        let bytes = bytes.map_err(|refused| Problem::new(refused.status(), refused.body_text()))?;
+        complexity::check_json(&bytes).map_err(too_large)?;
+
+        match Json::from_request(Request::from_parts(parts, bytes.into()), state).await {
             Ok(Json(sent)) => Ok(Body(sent)),
             Err(refused) => Err(Problem::new(refused.status(), refused.body_text())),
         }
     }
+}
+
+pub(super) fn too_large(reason: String) -> Problem {
+    Problem::new(StatusCode::PAYLOAD_TOO_LARGE, reason)
 }
 
 /// The query string.
@@ -47,7 +58,7 @@ pub(super) fn reject_masked_secrets<'a>(
     mut options: impl Iterator<Item = (&'a str, &'a str)>,
 ) -> anyhow::Result<()> {
     ensure!(
-        !options.any(|(name, value)| value == HIDDEN && is_secret_name(name)),
+        !options.any(|(name, value)| redaction::has_placeholder(name, value)),
         "{HIDDEN} is a placeholder for a hidden secret: omit the option to keep its value"
     );
     Ok(())

@@ -66,7 +66,9 @@ pub(crate) async fn list(caller: Caller) -> Reply<Vec<Node>> {
                 maintenance: node.maintenance,
                 unclean: node.unclean,
                 health: node.health,
-                attributes: attributes.map(|(n, v)| (n.to_string(), v.to_string())).collect(),
+                attributes: attributes
+                    .map(|(n, v)| (n.to_string(), cib_model::redaction::value(n, v)))
+                    .collect(),
                 resources: node.running.iter().map(id).collect(),
             }
         });

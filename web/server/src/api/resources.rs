@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use admin_ops::command::{Command, ResourceAction};
-use admin_ops::edit::{self, pairs_of, shown_pairs_of};
+use admin_ops::edit::{self, shown_pairs_of};
 use admin_ops::entry;
 use admin_ops::resource::{self, KINDS, Place, find};
 use axum::extract::Path;
@@ -123,7 +123,7 @@ fn configured(node: Node<'_>) -> Configured {
         agent: entry::agent(node),
         part_of: node.parent().and_then(|parent| parent.attr("id")).map(str::to_owned),
         parameters: shown_pairs_of(node, "instance_attributes").into_iter().collect(),
-        meta: pairs_of(node, "meta_attributes").into_iter().collect(),
+        meta: shown_pairs_of(node, "meta_attributes").into_iter().collect(),
         operations: operations.map(action).collect(),
     }
 }

@@ -35,6 +35,8 @@ impl New {
                 update::with_words(cib, id, &super::entries::words_of(set)?)
             }
             (None, None, Some(file)) => {
+                admin_base::complexity::check_configuration(file.as_bytes())
+                    .map_err(anyhow::Error::msg)?;
                 let mut after = match file.trim_start().starts_with('<') {
                     true => replace::with_file(cib, &Doc::parse(file)?)?,
                     false => text::parse(cib, file)?,

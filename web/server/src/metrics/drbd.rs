@@ -115,7 +115,7 @@ fn run_exclusively<T: Send + 'static>(
 fn status() -> Vec<Resource> {
     let mut command = Command::new("timeout");
     command.args([TIMEOUT_S, PROGRAM, "status", "--json"]).stdin(Stdio::null());
-    match command.output() {
+    match common_fs::bounded::output(&mut command) {
         Ok(done) if done.status.success() => {
             let known = serde_json::from_slice::<Vec<Resource>>(&done.stdout);
             let mut all = known.unwrap_or_else(|error| {

@@ -4,7 +4,7 @@ use admin_ops::status::role;
 use askama::Template;
 use axum::extract::{Path, Query, State as Shared};
 use axum::http::StatusCode;
-use cib_model::{HIDDEN, is_secret_name};
+use cib_model::redaction;
 use crm_api::LinkHealth;
 
 use super::action::After;
@@ -72,9 +72,8 @@ pub(super) async fn show(
         let role = format!("{:?}", role(&state.view, rsc));
         Running { id: rsc.shown_id.to_string(), role, since }
     });
-    let attributes = view.attrs.iter().map(|(name, value)| {
-        (name.to_string(), if is_secret_name(name) { HIDDEN.to_owned() } else { value.to_string() })
-    });
+    let attributes =
+        view.attrs.iter().map(|(name, value)| (name.to_string(), redaction::value(name, value)));
     render(&Page {
         frame: Frame::new(&app, &user, "overview"),
         tone: Severity::of_node(&node.state),

@@ -25,6 +25,11 @@ pub(super) fn operation(form: &ResourceForm, before: &Doc) -> anyhow::Result<Ope
             "{}: clear the field before you enter a new secret",
             field.name
         );
+        ensure!(
+            !(field.was.contains(HIDDEN) && field.value.contains(HIDDEN)),
+            "{}: {HIDDEN} stands for a hidden secret; enter the secret again to change this field",
+            field.name
+        );
         let is_stored = pairs_of(find(&cib, id)?, block)
             .contains(&(field.name.clone(), SECRET_MARK.to_owned()));
         ensure!(

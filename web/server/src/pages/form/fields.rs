@@ -6,7 +6,7 @@ use admin_ops::resource::find;
 use admin_ops::{entry, object};
 use cib_model::{
     AgentMetadata, CLONE_META, FENCE_DEVICE, HIDDEN, META, OptionDef, Role,
-    SUPPLIED_FENCE_PARAMETERS, is_secret_name, parse_interval_ms,
+    SUPPLIED_FENCE_PARAMETERS, is_secret_name, parse_interval_ms, redaction,
 };
 use cib_xml::{Doc, Node};
 
@@ -116,11 +116,11 @@ impl Field {
     }
 
     /// A value as the preview shows it.
-    pub(super) fn shown<'a>(&self, value: &'a str) -> &'a str {
+    pub(super) fn shown(&self, value: &str) -> String {
         match value {
-            "" => "not set",
-            _ if self.is_secret => HIDDEN,
-            _ => value,
+            "" => "not set".to_owned(),
+            _ if self.is_secret => HIDDEN.to_owned(),
+            _ => redaction::value(&self.name, value),
         }
     }
 
@@ -312,7 +312,11 @@ impl ResourceForm {
                 };
                 let field = self.entry(target, name);
                 if field.was.is_empty() {
-                    field.was = if field.is_secret { HIDDEN } else { value }.to_owned();
+                    field.was = if field.is_secret {
+                        HIDDEN.to_owned()
+                    } else {
+                        redaction::value(name, value)
+                    };
                 }
             }
         }

@@ -1,0 +1,67 @@
+//! Limits on the number of items in a text, checked before it is parsed.
+//!
+//! A limit in bytes does not bound memory: a tree of tiny items takes up to 100 times the size of its text.
+
+const JSON_VALUES_MAX: usize = 100_000;
+const CIB_ELEMENTS_MAX: usize = 1_000_000;
+const CONFIGURATION_ELEMENTS_MAX: usize = 250_000;
+/// Averages; an operation in the history has about 17 attributes.
+const ATTRIBUTES_PER_ELEMENT: usize = 6;
+const LINES_PER_ELEMENT: usize = 4;
+
+fn check(count: usize, max: usize, items: &str) -> Result<(), String> {
+    if count > max {
+        return Err(format!("the input is too large: it has more than {max} {items}"));
+    }
+    Ok(())
+}
+
+/// Checks a JSON text.
+pub fn check_json(text: &[u8]) -> Result<(), String> {
+    let mut values = 0;
+    let mut is_in_string = false;
+    let mut bytes = text.iter();
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => is_in_string = !is_in_string,
+            b'\\' => _ = bytes.next(),
+            b'[' | b'{' | b',' if !is_in_string => values += 1,
+            _ => {}
+        }
+    }
+    check(values, JSON_VALUES_MAX, "JSON values")
+}
+
+/// Checks a text that may contain a whole CIB as XML.
+pub fn check_cib(text: &[u8]) -> Result<(), String> {
+    check_xml(text, CIB_ELEMENTS_MAX)
+}
+
+/// Checks a text that may contain a configuration as XML. Applying one makes several copies of it.
+pub fn check_configuration(text: &[u8]) -> Result<(), String> {
+    check_xml(text, CONFIGURATION_ELEMENTS_MAX)
+}
+
+fn check_xml(text: &[u8], elements_max: usize) -> Result<(), String> {
+    if text.len() <= elements_max {
+        return Ok(());
+    }
+    let count = |wanted: u8| text.iter().filter(|byte| **byte == wanted).count();
+    let elements = text.windows(2).filter(|pair| pair[0] == b'<' && pair[1] != b'/').count();
+
+    check(elements, elements_max, "XML elements")?;
+    check(count(b'='), elements_max * ATTRIBUTES_PER_ELEMENT, "attributes")?;
+    check(count(b'\n'), elements_max * LINES_PER_ELEMENT, "lines")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_json_values_outside_strings_count() {
+        let many = "{},".repeat(JSON_VALUES_MAX);
+        assert!(check_json(format!(r#"["\\",{many}]"#).as_bytes()).is_err());
+        assert!(check_json(format!(r#"["\"{many}"]"#).as_bytes()).is_ok());
+    }
+}
