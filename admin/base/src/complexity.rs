@@ -5,6 +5,10 @@
 const JSON_VALUES_MAX: usize = 100_000;
 const CIB_ELEMENTS_MAX: usize = 1_000_000;
 const CONFIGURATION_ELEMENTS_MAX: usize = 250_000;
+/// A larger configuration would not fit into a request to the daemon.
+const CONFIGURATION_BYTES_MAX: usize = 32 << 20;
+/// The scheduler needs several kilobytes for each.
+const PRIMITIVES_MAX: usize = 50_000;
 /// Averages; an operation in the history has about 17 attributes.
 const ATTRIBUTES_PER_ELEMENT: usize = 6;
 const LINES_PER_ELEMENT: usize = 4;
@@ -33,12 +37,18 @@ pub fn check_json(text: &[u8]) -> Result<(), String> {
 }
 
 /// Checks a text that may contain a whole CIB as XML.
-pub fn check_cib(text: &[u8]) -> Result<(), String> {
-    check_xml(text, CIB_ELEMENTS_MAX)
+pub fn check_cib(text: &str) -> Result<(), String> {
+    if let Some((configuration, _)) = text.split_once("</configuration>") {
+        check_configuration(configuration.as_bytes())?;
+    }
+    check_xml(text.as_bytes(), CIB_ELEMENTS_MAX)
 }
 
 /// Checks a text that may contain a configuration as XML. Applying one makes several copies of it.
 pub fn check_configuration(text: &[u8]) -> Result<(), String> {
+    check(text.len(), CONFIGURATION_BYTES_MAX, "bytes of configuration")?;
+    let primitives = String::from_utf8_lossy(text).matches("<primitive").count();
+    check(primitives, PRIMITIVES_MAX, "primitives")?;
     check_xml(text, CONFIGURATION_ELEMENTS_MAX)
 }
 

@@ -28,7 +28,7 @@ pub fn read_file(path: &Path) -> Result<String, common_fs::Error> {
 
 fn read_from(name: &str, input: impl Read) -> Result<String, common_fs::Error> {
     let text = common_fs::read_from(name, input, FILE_MAX)?;
-    if let Err(reason) = crate::complexity::check_cib(text.as_bytes()) {
+    if let Err(reason) = crate::complexity::check_cib(&text) {
         let cause = std::io::Error::other(reason).into();
         return Err(common_fs::Error { name: name.to_owned(), cause });
     }

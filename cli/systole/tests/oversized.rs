@@ -43,3 +43,10 @@ fn many_small_items_are_refused() {
         assert_refused(&format!("echo '{start}'; yes '{item}' | head -n 3000000"), arguments);
     }
 }
+
+#[test]
+fn a_configuration_that_is_too_large_to_schedule_is_refused() {
+    let input =
+        "echo '<cib><configuration>'; yes '<primitive/>' | head -n 200000; echo '</configuration>'";
+    assert_refused(input, "crm_verify --xml-pipe");
+}

@@ -5,7 +5,7 @@ use common_text::{Lookalike, lookalike};
 
 /// Each word becomes an element or an attribute, and each entry a document.
 const WORDS_MAX: usize = 500_000;
-const ENTRIES_MAX: usize = 100_000;
+const ENTRIES_MAX: usize = 50_000;
 
 /// An entry with its starting line; 0 if it does not come from a text.
 pub(super) struct Entry {
