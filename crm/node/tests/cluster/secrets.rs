@@ -56,6 +56,11 @@ fn a_secret_goes_over_an_encrypted_ring_only_and_from_root_only() {
     cluster.boot(1);
     cluster.view(&[1, 2, 3]);
     cluster.run(1000);
+    // Other users may store the password of a database that they are about to create.
+    cluster.load(1, "<primitive id='r' class='ocf' provider='pacemaker' type='Dummy'/>");
+    cluster.run(1500);
+    cluster.replies.clear();
+
     cluster.set_secret("root");
     cluster.set_secret("hacluster");
     cluster.run(2000);
