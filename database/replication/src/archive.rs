@@ -282,7 +282,9 @@ impl Archiver {
         if let Some(timeline) = *leads
             && let Some(next) = view.next_to_archive(timeline)
         {
-            ledger.add(timeline, 0..next);
+            let history = Segment { timeline, number: 0 }.name(view.segment_bytes);
+            let first = u64::from(view.files.ready.contains(&history));
+            ledger.add(timeline, first..next);
         }
         if view.server.role() != Some(Role::Primary) {
             *leads = None;
@@ -433,7 +435,8 @@ impl View<'_> {
     }
 
     fn first_ready_offset(&self) -> Option<u64> {
-        let first = self.files.ready.iter().find_map(|name| self.segment(name))?;
+        let mut ready = self.files.ready.iter().filter_map(|name| self.segment(name));
+        let first = ready.find(|segment| !segment.is_history())?;
         Some(first.number.saturating_mul(self.segment_bytes))
     }
 
@@ -448,7 +451,7 @@ impl View<'_> {
         let numbers = |names: &BTreeSet<String>| -> Vec<u64> {
             let segments = names.iter().filter_map(|name| self.segment(name));
             segments
-                .filter(|segment| segment.timeline == timeline)
+                .filter(|segment| segment.timeline == timeline && !segment.is_history())
                 .map(|segment| segment.number)
                 .collect()
         };

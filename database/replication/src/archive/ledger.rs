@@ -13,13 +13,17 @@ const RANGES_MAX: usize = 16;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Segment {
     pub timeline: u32,
-    /// The offset of its first byte, divided by the size of a segment.
+    /// The offset of its first byte, divided by the size of a segment. The log begins at 1, so 0 stands for
+    /// the history file, without which a restore does not find the timeline.
     pub number: u64,
 }
 
 impl Segment {
-    /// `None` for other files, such as timeline histories. `bytes` is the size of a segment.
+    /// `None` for other files, such as backup labels. `bytes` is the size of a segment.
     pub fn parse(name: &str, bytes: u64) -> Option<Segment> {
+        if name.get(8..) == Some(".history") {
+            return Some(Segment { timeline: timeline_of(name)?, number: 0 });
+        }
         if name.len() != 24 {
             return None;
         }
@@ -28,8 +32,15 @@ impl Segment {
         Some(Segment { timeline: part(0)?, number })
     }
 
+    pub(super) fn is_history(self) -> bool {
+        self.number == 0
+    }
+
     /// The inverse of [`Segment::parse`].
     pub fn name(self, bytes: u64) -> String {
+        if self.is_history() {
+            return format!("{:08X}.history", self.timeline);
+        }
         let group = per_group(bytes);
         format!("{:08X}{:08X}{:08X}", self.timeline, self.number / group, self.number % group)
     }
@@ -98,8 +109,9 @@ impl Ledger {
     pub(super) fn missing(&self, timeline: u32, end: u64) -> Vec<Range<u64>> {
         let Some(ranges) = self.0.get(&timeline) else { return Vec::new() };
 
-        let next_starts = ranges.iter().skip(1).map(|range| range.start).chain([end]);
-        let between = ranges.iter().zip(next_starts).map(|(range, next)| range.end..next.min(end));
+        let starts = [0].into_iter().chain(ranges.iter().map(|range| range.end));
+        let ends = ranges.iter().map(|range| range.start.min(end)).chain([end]);
+        let between = starts.zip(ends).map(|(start, end)| start..end);
         between.filter(|range| !range.is_empty()).collect()
     }
 }

@@ -209,3 +209,19 @@ fn marks_lost_in_a_power_cut_leave_no_gap() {
     world.run(&["a", "b"]);
     world.assert_complete();
 }
+
+#[test]
+fn the_history_of_a_lost_primary_is_archived() {
+    let history = "00000002.history".to_owned();
+    let mut world = World { is_broken: true, ..World::after_failover(1..6) };
+    for node in world.nodes.values_mut() {
+        node.files.present.extend([history.clone(), "000000020000000000000005".to_owned()]);
+    }
+    world.nodes.get_mut("b").unwrap().files.ready.insert(history.clone());
+    world.run(&["a", "b"]);
+
+    world.promote("a", 3);
+    world.is_broken = false;
+    world.run(&["a"]);
+    assert_eq!(world.archive, &names(1..5) | &BTreeSet::from([history]));
+}
