@@ -28,7 +28,7 @@ struct Place {
 
 impl Place {
     fn new(runtime: &'static str) -> Self {
-        let name = format!("container-agent-{runtime}-{}", std::process::id());
+        let name = format!("container-agent-{runtime}-{}", nix::unistd::gettid());
         let directory = std::env::temp_dir().join(name);
         let tools = directory.join("tools");
         let agents = directory.join("systole");
@@ -216,4 +216,43 @@ fn lives_and_dies(runtime: &'static str) {
     }
     assert!(reason.contains("exit code 0"), "{code}: {reason}");
     assert_eq!(place.agent("stop", "").0, 0);
+}
+
+#[test]
+#[ignore = "needs root, podman, docker and busybox-static"]
+fn concurrent_containers_are_independent() {
+    let place = Place::new("podman");
+    let agent = "OCF_RESKEY_image=bb:1 OCF_RESKEY_network=host OCF_RESKEY_runtime=podman \
+                 OCF_RESKEY_run_cmd=\"sleep 900$i\" OCF_RESKEY_stop_timeout=0 systole/container";
+    crate::concurrent::churn(
+        |script| place.sh(script),
+        agent,
+        "ps -eo args | sed -n 's/^sleep 900//p'",
+    );
+}
+
+#[test]
+#[ignore = "needs root, podman, docker and busybox-static"]
+fn a_name_that_begins_the_id_of_another_container_is_independent_of_it() {
+    for runtime in ["podman", "docker"] {
+        let place = Place::new(runtime);
+        assert_eq!(place.agent("start", "").0, 0);
+        let running = || place.sh(&format!("{runtime} ps -q"));
+        let id = running();
+
+        // Of 17 IDs, two begin with the same digit.
+        place.sh(&format!("for i in $(seq 16); do {runtime} create --network none bb:1 sh; done"));
+        let ambiguous = place.sh(&format!("{runtime} ps -aq | cut -c1 | sort | uniq -d"));
+
+        for name in [&id[..6], &ambiguous[..1]] {
+            for socket in ["", SOCKET] {
+                let other = format!("OCF_RESKEY_name={name} OCF_RESKEY_socket={socket}");
+                for (action, expected) in [("monitor", 7), ("stop", 0)] {
+                    let (code, said) = place.agent(action, &other);
+                    assert_eq!(code, expected, "{runtime} {other} {action}: {said}");
+                }
+            }
+        }
+        assert_eq!(running(), id);
+    }
 }

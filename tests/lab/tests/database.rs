@@ -1,9 +1,12 @@
 //! `systole database` with real PostgreSQL servers. Needs postgresql-15 and resource-agents.
 
 mod adoption;
+mod archive;
 mod failures;
 mod forgetting;
 mod manual;
+mod neighbours;
+mod privileges;
 mod routine;
 
 use std::time::Instant;

@@ -295,6 +295,19 @@ fn a_database_is_created_operated_and_deleted_over_http() {
             == 2
     };
     web.cluster.wait("both standbys stream", is_redundant);
+    let password = web.cluster.must("node2", "secret get pg password");
+    assert!(!web.cluster.sh("node1", "cibadmin --query").unwrap().contains(password.trim()));
+
+    let reader = "<configuration><acls><acl_role id='reader'><acl_permission id='all' kind='read' xpath='/cib'/>\
+                  </acl_role><acl_target id='ann'><role id='reader'/></acl_target></acls></configuration>";
+    web.cluster
+        .sh("node1", &format!("cibadmin --modify --scope configuration -X \"{reader}\""))
+        .unwrap();
+    web.cluster.must("node1", "property set enable-acl=true");
+    assert!(is_redundant());
+    assert_eq!(web.get("/api/v1/databases/pg")["primary"], "node1");
+    assert_eq!(web.ask("DELETE", "/api/v1/databases/pg", "").0, 403);
+    web.cluster.must("node1", "property set enable-acl=false");
 
     let act = |order: Value| web.send("POST", "/api/v1/databases/pg/actions", &order, "");
     assert_eq!(

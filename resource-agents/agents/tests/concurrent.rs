@@ -1,0 +1,103 @@
+//! Many instances of an agent act at once. The host, not the agent, is asked for the result.
+
+#![expect(clippy::unwrap_used, reason = "a failing test panics")]
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use cli_hosts::{Config, HostConfig, Hosts};
+
+const AGENT: &str = env!("CARGO_BIN_EXE_systole-agent");
+const INSTANCES: u32 = 8;
+
+/// In each round some instances start, some stop, and the rest are monitored.
+///
+/// `sh` runs a script on the host. `agent` is the command for the instance `$i`, without the action, and
+/// `list` prints the numbers of the instances that exist on the host.
+pub(crate) fn churn(sh: impl Fn(&str) -> String, agent: &str, list: &str) {
+    let mut running = BTreeSet::new();
+    for pattern in [0x01, 0xff, 0xaa, 0x5f, 0x00, 0xff, 0xf0, 0x0f, 0x00] {
+        let wanted: BTreeSet<u32> =
+            (1..=INSTANCES).filter(|i| pattern & (1 << (i - 1)) != 0).collect();
+
+        let mut script = format!(
+            "act() {{ i=$1; said=$(OCF_RESOURCE_INSTANCE=r$i {agent} $2 2>&1); [ $? = $3 ] || echo r$i $2: $said; }}\n"
+        );
+        for i in 1..=INSTANCES {
+            let state = if wanted.contains(&i) { 0 } else { 7 };
+            let first = match (running.contains(&i), wanted.contains(&i)) {
+                (true, true) => "monitor",
+                (false, true) => "start",
+                (_, false) => "stop",
+            };
+            script += &format!("(act {i} {first} 0; act {i} monitor {state}) &\n");
+        }
+        assert_eq!(sh(&(script + "wait")), "");
+
+        let mut found: Vec<u32> = sh(list).lines().map(|line| line.parse().unwrap()).collect();
+        found.sort_unstable();
+        assert_eq!(found, Vec::from_iter(wanted.clone()), "{agent}");
+        running = wanted;
+    }
+}
+
+/// Runs scripts on a new host.
+fn host(directory: &tempfile::TempDir) -> impl Fn(&str) -> String {
+    let hosts = vec![HostConfig::new("box", &[])];
+    let hosts =
+        Hosts::new(Config { work: directory.path().join("hosts"), hosts, bmc: None }).unwrap();
+    hosts.power_on_all().unwrap();
+    move |script| {
+        let output = hosts.exec("box", &["sh", "-c", script], Duration::from_secs(120)).unwrap();
+        assert!(output.success(), "{script}: {}", output.stderr);
+        output.stdout
+    }
+}
+
+#[test]
+#[ignore = "needs root, iproute2 and resource-agents"]
+fn addresses_of_one_subnet_are_independent() {
+    let directory = tempfile::tempdir().unwrap();
+    let sh = host(&directory);
+    let vip = |ip: &str| {
+        format!("OCF_RESKEY_ip={ip} OCF_RESKEY_nic=eth0 OCF_RESKEY_cidr_netmask=24 {AGENT} vip")
+    };
+    let list = |prefix: &str| format!(r"ip -o address | sed -n 's,.* {prefix}\([0-9]*\)/.*,\1,p'");
+    let ipaddr2 = "OCF_ROOT=/usr/lib/ocf OCF_RESOURCE_INSTANCE=other OCF_RESKEY_ip=10.91.0.20 OCF_RESKEY_nic=eth0 \
+                   OCF_RESKEY_cidr_netmask=24 /usr/lib/ocf/resource.d/heartbeat/IPaddr2 >/dev/null 2>&1";
+
+    churn(&sh, &vip("fd91::$i"), &list("fd91::"));
+    for value in [0, 1] {
+        let reset = format!(
+            "for nic in all eth0; do echo {value} >/proc/sys/net/ipv4/conf/$nic/promote_secondaries; done"
+        );
+        sh(&reset);
+        churn(&sh, &vip("10.91.0.$i"), &list("10.91.0."));
+
+        let own = vip("10.91.0.1");
+        sh(&format!("{reset}; {ipaddr2} start && {own} start && {ipaddr2} stop"));
+        assert_eq!(sh(&list("10.91.0.")), "1\n");
+
+        // A foreign address that was removed and added back would lose its lifetime and its route.
+        sh("ip address add 10.91.0.30/24 dev eth0 valid_lft 9999 preferred_lft 9999 &&
+            ip route add 10.92.0.0/24 dev eth0 src 10.91.0.30");
+        sh(&format!("{reset}; {own} stop"));
+        assert_eq!(sh(&list("10.91.0.")), "30\n");
+        sh("ip -o address | grep '10.91.0.30.*dynamic' && ip route | grep 10.92.0.0");
+        sh("ip address del 10.91.0.30/24 dev eth0");
+    }
+}
+
+#[test]
+#[ignore = "needs root and procps"]
+fn processes_and_state_files_are_independent() {
+    let directory = tempfile::tempdir().unwrap();
+    let sh = host(&directory);
+
+    let process = format!("OCF_RESKEY_command=\"/bin/sleep 900$i\" {AGENT} process");
+    churn(&sh, &process, "ps -eo args | sed -n 's,^/bin/sleep 900,,p'");
+    for name in ["dummy", "stateful"] {
+        let agent = format!("PATH=/nonexistent HA_RSCTMP=/run/{name} {AGENT} {name}");
+        churn(&sh, &agent, &format!(r"ls /run/{name} | tr -dc '0-9\n'"));
+    }
+}

@@ -1,0 +1,87 @@
+//! WAL that awaits archiving at a change of the primary. Each node archives into a directory of its own.
+
+use tests_lab::Database;
+
+use super::{bring_back, lose, problem, start};
+
+const ARCHIVE: &str = "/var/lib/postgresql/archive";
+
+fn on_all(db: &Database, script: &str) {
+    for node in db.nodes() {
+        db.must_sh(node, script);
+    }
+}
+
+/// Returns a database whose archive is not writable, its primary, and the segments that wait there.
+fn with_backlog(name: &str, settings: &str) -> (Database, String, Vec<String>) {
+    let db = start(name, 2, "");
+    on_all(&db, &format!("install -d -o postgres -m 500 {ARCHIVE}"));
+    db.must_sh("node1", &format!("systole database set pg archive_mode=on {settings}"));
+    let primary = db.wait_redundant();
+
+    let mut pending = Vec::new();
+    for _ in 0..3 {
+        db.wait_for_writes();
+        pending.push(db.must_sql(&primary, "select pg_walfile_name(pg_switch_wal())"));
+    }
+    db.until("the archiver is reported", || problem(&db, &primary).contains("archiver fails"));
+    (db, primary, pending)
+}
+
+/// Repairs the archive of one node, and waits until it has the segments.
+fn repair(db: &Database, node: &str, segments: &[String]) {
+    db.must_sh(node, &format!("chmod 700 {ARCHIVE}"));
+    for name in segments {
+        let read =
+            format!("/usr/lib/postgresql/15/bin/pg_waldump {ARCHIVE}/{name} 2>&1 | grep SWITCH");
+        db.until(&format!("{node} archives {name}"), || db.run(node, &read).is_ok());
+    }
+}
+
+fn wait_until_clean(db: &Database) {
+    on_all(db, &format!("chmod 700 {ARCHIVE}"));
+    db.wait_redundant();
+    db.until("no problem is left", || db.nodes().iter().all(|node| problem(db, node).is_empty()));
+}
+
+#[test]
+fn pending_wal_survives_a_rewind_and_a_rebuild() {
+    let (db, old, pending) =
+        with_backlog("db-archive", &format!("'archive_command=cp %p {ARCHIVE}/%f'"));
+    db.must_sh(
+        &old,
+        "pkill -STOP -f 'postgres: walsende[r]'
+         su postgres -c \"psql -c 'set synchronous_commit=local' -c 'insert into done values (-1)'\"",
+    );
+    db.power_off(&old).unwrap();
+    assert_ne!(db.wait_redundant(), old);
+    assert!(db.agent_log(&old).contains("Repair(Rewind"));
+
+    db.must_sh(&old, &format!("systole database rebuild pg --node {old} --wait=100"));
+    db.until("the backlog is reported", || problem(&db, &old).contains("may have a gap"));
+    repair(&db, &old, &pending);
+    wait_until_clean(&db);
+}
+
+#[test]
+fn the_new_primary_gives_a_library_the_wal_of_a_lost_node() {
+    let settings =
+        format!("archive_library=basic_archive basic_archive.archive_directory={ARCHIVE}");
+    let (db, old, pending) = with_backlog("db-library", &settings);
+    lose(&db, &old);
+    repair(&db, db.another(&[&old]), &pending);
+
+    bring_back(&db, &old);
+    wait_until_clean(&db);
+}
+
+#[test]
+fn a_hanging_command_neither_blocks_a_switchover_nor_leaves_a_gap() {
+    let settings = format!("'archive_command=cp %p {ARCHIVE}/%f || sleep 9999'");
+    let (db, old, pending) = with_backlog("db-hanging", &settings);
+    db.must_sh(&old, "systole database switchover pg");
+    db.must_sh(&old, &format!("grep -r 'archive command was terminated' {}/log", Database::HOME));
+
+    db.wait_redundant();
+    repair(&db, &old, &pending);
+}

@@ -1,0 +1,117 @@
+//! The replication password, ACLs, and files that the server's user controls.
+
+use tests_lab::Database;
+
+use super::{assert_no_failures, bring_back, lose, start};
+
+fn accepts(db: &Database, node: &str, password: &str) -> bool {
+    let login = "psql -h 127.0.0.1 -p 5432 -U systole_replication -wc 'select 1' postgres";
+    db.run(node, &format!("PGPASSWORD={password} {login}")).is_ok()
+}
+
+#[test]
+fn the_password_is_rotated_while_nodes_are_down_or_failing() {
+    let db = start("db-password", 3, "");
+    let primary = db.wait_redundant();
+    let absent = db.another(&[&primary]);
+    let started = || db.must_sql(&primary, "select pg_postmaster_start_time()");
+    let before = started();
+
+    lose(&db, absent);
+    db.wait_for_writes();
+    db.must_sh(&primary, "echo first:1 | systole secret set pg password");
+    db.until("the role is altered", || accepts(&db, &primary, "first:1"));
+    bring_back(&db, absent);
+    db.must_sql(&primary, "select pg_terminate_backend(pid) from pg_stat_replication");
+    assert_eq!(db.wait_redundant(), primary);
+    assert_eq!(started(), before);
+
+    // The primary is lost before it can alter the role.
+    db.must_sh(
+        &primary,
+        "pkill -STOP -f 'postgresql supervis[e]'; echo second | systole secret set pg password",
+    );
+    db.power_off(&primary).unwrap();
+    let new = db.wait_redundant();
+    db.until("the role is altered again", || accepts(&db, &new, "second"));
+    assert!(!accepts(&db, &new, "first:1"));
+}
+
+#[test]
+fn commands_follow_the_access_to_the_resource() {
+    let db = start("db-acl", 2, "");
+    db.wait_redundant();
+    db.add_users("node1").unwrap();
+    db.must("node1", "database set pg myapp.hidden=thistle");
+    db.must("node1", "property set enable-acl=true");
+    db.must_sh("node1", "cibadmin --modify --allow-create --scope configuration -X '<configuration><acls/></configuration>'");
+    let grant = |kind: &str, xpath: &str| {
+        let acls = format!(
+            "<acls><acl_role id='role'><acl_permission id='all' kind='read' xpath='/cib'/>\
+             <acl_permission id='more' kind='{kind}' xpath='{xpath}'/></acl_role>\
+             <acl_target id='ann'><role id='role'/></acl_target></acls>"
+        );
+        db.must_sh("node1", &format!("cibadmin --replace --scope acls -X \"{acls}\""));
+    };
+    let as_ann =
+        |command: &str| db.run("node1", &format!("cd /; runuser -u ann -- /run/tools/{command}"));
+    let assert_denied = |command: &str| {
+        let error = as_ann(command).unwrap_err().to_string();
+        assert!(error.contains("not permitted"), "{error}");
+    };
+    let create = "systole database create other postgresql --address 10.77.0.101";
+
+    grant("write", "//transient_attributes");
+    assert!(as_ann("systole database status pg").unwrap().contains("node2 would take over"));
+    as_ann("attrd_updater -n ordinary -U 1").unwrap();
+    for command in [
+        create,
+        "systole database switchover pg",
+        "systole database rebuild pg --node node2",
+        "attrd_updater -n '#database-request-pg' -U accept-data-loss",
+        "attrd_updater -n '#database-report-pg' -U '{}'",
+        "attrd_updater -n master-pg -N node2 -U 999999",
+    ] {
+        assert_denied(command);
+    }
+
+    grant("deny", "//status");
+    assert_denied("systole database status pg");
+
+    grant("deny", "//primitive/instance_attributes");
+    let report = as_ann("attrd_updater -Q -n '#database-report-pg'").unwrap();
+    assert!(report.contains("primary") && !report.contains("thistle"), "{report}");
+
+    grant("write", "//primitive");
+    assert_denied(create);
+    as_ann("systole database switchover pg").unwrap();
+    assert_eq!(db.wait_redundant(), "node2");
+
+    grant("write", "//configuration");
+    as_ann(create).unwrap();
+    let password = db.must("node2", "secret get other password");
+    assert!(!db.must_sh("node1", "cibadmin --query").contains(password.trim()));
+    assert!(
+        as_ann("systole secret set pg password <<END\nmine\nEND")
+            .unwrap_err()
+            .to_string()
+            .contains("root")
+    );
+}
+
+#[test]
+fn special_files_do_not_make_a_stop_fail() {
+    let db = start("db-files", 2, "");
+    db.wait_redundant();
+    let replace =
+        "for file in state.json parameters.json data/PG_VERSION; do rm $file; mkfifo $file; done";
+    db.must_sh(
+        "node2",
+        &format!("cd {}; runuser -u postgres -- sh -ec '{replace}'", Database::HOME),
+    );
+
+    db.must_sh("node1", "systole node standby node2 --wait=110");
+    db.must_sh("node2", "! pgrep -x postgres");
+    assert!(db.fencing_of("node1", "node2").is_empty());
+    assert_no_failures(&db, "node1");
+}
