@@ -208,7 +208,8 @@ fn end(context: &Context, grace: Duration) -> Result<(), Failure> {
     if let Ok(place) = Place::of(context) {
         let end_server = || {
             // A damaged marker must not hide the processes of an instance that was running.
-            let is_own = Marker::is_managed(&place) || (has_run && Marker::read(&place).is_err());
+            let is_intact = Marker::read(&place).is_ok_and(|marker| !marker.was_damaged);
+            let is_own = Marker::is_managed(&place) || (has_run && !is_intact);
             if !is_own {
                 return Ok(());
             }
