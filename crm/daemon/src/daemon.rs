@@ -9,6 +9,7 @@ mod readiness;
 mod reboot_worker;
 mod requests;
 mod resource_logs;
+mod saved_edits;
 mod startup;
 mod vip_watcher;
 

@@ -89,6 +89,7 @@ impl Ring {
                 }
                 Err(ReloadError::Conflict(reason)) => failed(exit::BUSY, reason),
                 Err(ReloadError::Rejected(reason)) => failed(exit::ERROR, reason),
+                Err(error @ ReloadError::NotStored(_)) => failed(exit::IOERR, error),
             };
             reply(&to, response);
         };

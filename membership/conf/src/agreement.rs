@@ -4,6 +4,9 @@
 //! broadcasts whether it is ready, or why not. Once the last reply is delivered, either all members adopt the
 //! new configuration at the same point in the total order, or none does.
 //!
+//! If the proposal carries files, every member then stores them and says so. The proposer is answered only
+//! after that, so that a power cut cannot undo an acknowledged change.
+//!
 //! A membership change aborts the agreement. If it happens while the last reply is being delivered, only some
 //! members may have adopted the configuration. The driver allows only changes for which this is safe: no two
 //! partitions can be quorate, one under the old rules and one under the new.
@@ -12,17 +15,23 @@
 //! their configurations. If these differ, one member proposes its own to the others ([`compare`]), which must
 //! not assume quorum until they have adopted it.
 
+mod storing;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use membership_base::{Instant, NodeId};
 use serde::{Deserialize, Serialize};
 
+use self::storing::Storing;
 use crate::changes::Settings;
 use crate::config::Config;
 
 /// Timeout for a member to validate its file.
 pub const CHECK_MAX: Duration = Duration::from_secs(10);
+
+/// The protocol version that added [`Message::Stored`].
+const STORED_SINCE: u8 = 13;
 
 /// Error for a proposal made while another is in progress.
 pub const BUSY: &str = "another change of the configuration is in progress; try again";
@@ -180,6 +189,16 @@ pub enum Message {
         /// Why the sender cannot adopt the configuration; `None` if it is ready.
         problem: Option<String>,
     },
+    /// The sender has stored the files of an adopted proposal durably, unless there is a problem.
+    Stored { adoption: Adoption, problem: Option<String> },
+}
+
+/// Identifies an adopted proposal, identically on all members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Adoption {
+    view: u64,
+    /// Counts the adoptions in that view.
+    number: u64,
 }
 
 /// An action for the driver.
@@ -189,8 +208,8 @@ pub enum Effect {
     Send(Message),
     /// Check the proposal, then call [`Agreement::checked`] with the same number.
     Check(u64, Box<Proposal>),
-    /// Adopt the configuration that was checked.
-    Adopt,
+    /// Adopt the configuration that was checked. If it has files, store them, then call [`Agreement::stored`].
+    Adopt(Adoption),
     /// The configuration that was checked is not adopted.
     Discard {
         /// The membership has changed, so other nodes may have adopted it.
@@ -198,6 +217,8 @@ pub enum Effect {
     },
     /// The result of this node's own proposal, with the reasons if it was rejected.
     Answer(Result<(), Vec<Problem>>),
+    /// Replaces [`Effect::Answer`] if the proposal is in effect, but these members may not have stored it.
+    NotStored(Vec<Problem>),
 }
 
 /// A reason for rejecting a configuration.
@@ -210,6 +231,8 @@ pub struct Problem {
 
 struct ActiveAgreement {
     proposer: NodeId,
+    /// Whether the answer waits until the members have stored files.
+    awaits_files: bool,
     answers: BTreeMap<NodeId, Option<String>>,
     /// Deadline for this node's reply; `None` once sent.
     until: Option<Instant>,
@@ -220,11 +243,15 @@ pub struct Agreement {
     me: NodeId,
     view: u64,
     members: Vec<NodeId>,
+    /// The protocol version of the view.
+    version: u8,
+    adoptions: u64,
     /// Proposal counter, used to discard late results of earlier checks.
     number: u64,
     /// Whether a local proposal is pending.
     proposing: bool,
     in_progress: Option<ActiveAgreement>,
+    storing: Option<Storing>,
     effects: VecDeque<Effect>,
 }
 
@@ -235,9 +262,12 @@ impl Agreement {
             me,
             view: 0,
             members: Vec::new(),
+            version: 0,
+            adoptions: 0,
             number: 0,
             proposing: false,
             in_progress: None,
+            storing: None,
             effects: VecDeque::new(),
         }
     }
@@ -248,6 +278,11 @@ impl Agreement {
 
     /// When to call [`Agreement::handle_timeout`].
     pub fn poll_timeout(&self) -> Option<Instant> {
+        let storing = self.storing.as_ref().map(|storing| storing.until);
+        self.check_deadline().into_iter().chain(storing).min()
+    }
+
+    fn check_deadline(&self) -> Option<Instant> {
         self.in_progress.as_ref().and_then(|in_progress| in_progress.until)
     }
 
@@ -255,7 +290,7 @@ impl Agreement {
     /// nothing, while another one is in progress.
     #[must_use]
     pub fn propose(&mut self, proposal: Proposal) -> bool {
-        if self.proposing || self.in_progress.is_some() {
+        if self.proposing || self.in_progress.is_some() || self.storing.is_some() {
             return false;
         }
         self.proposing = true;
@@ -265,8 +300,13 @@ impl Agreement {
     }
 
     /// Installs a new view, aborting any agreement in progress.
-    pub fn view(&mut self, id: u64, members: &[NodeId]) {
-        (self.view, self.members) = (id, members.to_vec());
+    pub fn view(&mut self, id: u64, members: &[NodeId], version: u8) {
+        self.view = id;
+        self.members = members.to_vec();
+        self.version = version;
+        self.adoptions = 0;
+
+        // A wait for stored files goes on, because a changed node list itself causes a new view.
         if self.in_progress.take().is_some() {
             self.effects.push_back(Effect::Discard { in_doubt: true });
         }
@@ -289,16 +329,38 @@ impl Agreement {
                 self.number += 1;
                 let until = Some(now + CHECK_MAX);
                 let answers = BTreeMap::new();
-                self.in_progress = Some(ActiveAgreement { proposer: sender, answers, until });
+                let has_files = proposal.text.is_some() || proposal.key.is_some();
+                let awaits_files = has_files && !proposal.aligns;
+                self.in_progress =
+                    Some(ActiveAgreement { proposer: sender, awaits_files, answers, until });
                 self.effects.push_back(Effect::Check(self.number, proposal));
             }
             Message::Checked { view, problem } if view == self.view => {
                 if let Some(in_progress) = &mut self.in_progress {
                     in_progress.answers.insert(sender, problem);
                 }
-                self.decide();
+                self.decide(now);
             }
             Message::Checked { .. } => {}
+            Message::Stored { adoption, problem } => self.confirm(adoption, sender, problem),
+        }
+    }
+
+    /// Reports that this node has stored the files of an [`Effect::Adopt`], or why it could not.
+    pub fn stored(&mut self, adoption: Adoption, problem: Option<String>) {
+        if self.version >= STORED_SINCE {
+            self.effects.push_back(Effect::Send(Message::Stored { adoption, problem }));
+        } else {
+            self.confirm(adoption, self.me, problem);
+        }
+    }
+
+    fn confirm(&mut self, adoption: Adoption, member: NodeId, problem: Option<String>) {
+        if let Some(storing) = &mut self.storing {
+            storing.confirm(adoption, member, problem);
+        }
+        if let Some(storing) = self.storing.take_if(|storing| storing.is_complete()) {
+            self.effects.push_back(storing.answer());
         }
     }
 
@@ -317,7 +379,11 @@ impl Agreement {
 
     /// To be called at the time of [`Agreement::poll_timeout`].
     pub fn handle_timeout(&mut self, now: Instant) {
-        if self.poll_timeout().is_some_and(|at| at <= now) {
+        if let Some(storing) = self.storing.take_if(|storing| storing.until <= now) {
+            self.effects.push_back(storing.answer());
+        }
+
+        if self.check_deadline().is_some_and(|at| at <= now) {
             let seconds = CHECK_MAX.as_secs();
             let text = format!(
                 "reading the configuration files timed out after {seconds} s; check the \
@@ -327,10 +393,10 @@ impl Agreement {
         }
     }
 
-    fn decide(&mut self) {
+    fn decide(&mut self, now: Instant) {
         let complete =
             |u: &ActiveAgreement| self.members.iter().all(|member| u.answers.contains_key(member));
-        let Some(ActiveAgreement { proposer, answers, .. }) =
+        let Some(ActiveAgreement { proposer, awaits_files, answers, .. }) =
             self.in_progress.take_if(|u| complete(u))
         else {
             return;
@@ -339,14 +405,29 @@ impl Agreement {
             Some(Problem { node: Some(node), text: text? })
         };
         let problems: Vec<Problem> = answers.into_iter().filter_map(problem).collect();
-        self.effects.push_back(match problems.is_empty() {
-            true => Effect::Adopt,
-            false => Effect::Discard { in_doubt: false },
-        });
-        if proposer == self.me {
+        let is_own = proposer == self.me;
+        if is_own {
             self.proposing = false;
-            let result = if problems.is_empty() { Ok(()) } else { Err(problems) };
-            self.effects.push_back(Effect::Answer(result));
+        }
+
+        if !problems.is_empty() {
+            self.effects.push_back(Effect::Discard { in_doubt: false });
+            if is_own {
+                self.effects.push_back(Effect::Answer(Err(problems)));
+            }
+            return;
+        }
+
+        self.adoptions += 1;
+        let adoption = Adoption { view: self.view, number: self.adoptions };
+        self.effects.push_back(Effect::Adopt(adoption));
+
+        if is_own && awaits_files {
+            // Members of an older release do not confirm.
+            let awaited = if self.version >= STORED_SINCE { &self.members[..] } else { &[self.me] };
+            self.storing = Some(Storing::new(adoption, awaited, now));
+        } else if is_own {
+            self.effects.push_back(Effect::Answer(Ok(())));
         }
     }
 

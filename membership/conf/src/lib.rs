@@ -46,3 +46,6 @@ pub use membership_quorum::TieBreaker;
 pub use nodes::Node;
 pub use tree::{ConfError, ConfErrors, Warning};
 pub use value::CmapValue;
+
+/// Name prefix of the node attributes that hold the paths of a node's saved edits of `corosync.conf`.
+pub const SAVED_EDIT_ATTRIBUTE: &str = "#corosync-conf-edit-";

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use membership_base::{Instant, NodeId};
 use membership_conf::agreement::{
-    Agreement, CHECK_MAX, ConfigSummary, Effect, Message, Proposal, compare, identity,
+    Adoption, Agreement, CHECK_MAX, ConfigSummary, Effect, Message, Proposal, compare, identity,
     identity_of_votes,
 };
 use membership_conf::{Config, changes, parse};
@@ -90,6 +90,9 @@ struct Members {
     done: Vec<(u32, &'static str)>,
     problems: BTreeMap<u32, String>,
     answer: Option<Result<(), String>>,
+    /// The file that proposals carry.
+    text: Option<String>,
+    adoption: Option<Adoption>,
 }
 
 impl Members {
@@ -97,23 +100,44 @@ impl Members {
         let ids: Vec<NodeId> = (1..=3).map(NodeId).collect();
         let member = |id: &NodeId| {
             let mut agreement = Agreement::new(*id);
-            agreement.view(7, &ids);
+            agreement.view(7, &ids, 13);
             (*id, agreement)
         };
         let all = ids.iter().map(member).collect();
         let (order, done, problems) = Default::default();
-        Members { all, order, done, problems, answer: None }
+        Members { all, order, done, problems, answer: None, text: None, adoption: None }
     }
 
     fn propose(&mut self, id: u32) -> bool {
         let proposal = Proposal {
             settings: BTreeMap::new(),
-            text: None,
+            text: self.text.clone(),
             key: None,
             aligns: false,
             generation: 0,
         };
         self.all.get_mut(&NodeId(id)).expect("a member").propose(proposal)
+    }
+
+    /// Members of this protocol version that have adopted a file from the first one.
+    fn storing(version: u8) -> Members {
+        let mut members = Members { text: Some("file".to_owned()), ..Members::new() };
+        members.install_view(8, version);
+        assert!(members.propose(1));
+        members.run(&[]);
+        members
+    }
+
+    fn install_view(&mut self, id: u64, version: u8) {
+        for agreement in self.all.values_mut() {
+            agreement.view(id, &[1, 2, 3].map(NodeId), version);
+        }
+    }
+
+    fn store(&mut self, id: u32, problem: Option<&str>) {
+        let member = self.all.get_mut(&NodeId(id)).expect("a member");
+        member.stored(self.adoption.expect("an adoption"), problem.map(str::to_owned));
+        self.run(&[]);
     }
 
     /// Executes all effects; the `stuck` members never finish their check.
@@ -127,7 +151,15 @@ impl Members {
                             agreement.checked(number, self.problems.get(&id.0).cloned());
                         }
                         Effect::Check(..) => {}
-                        Effect::Adopt => self.done.push((id.0, "adopts")),
+                        Effect::Adopt(adoption) => {
+                            self.adoption = Some(adoption);
+                            self.done.push((id.0, "adopts"));
+                        }
+                        Effect::NotStored(problems) => {
+                            let nodes: Vec<u32> =
+                                problems.iter().filter_map(|p| Some(p.node?.0)).collect();
+                            self.answer = Some(Err(format!("not stored on {nodes:?}")));
+                        }
                         Effect::Discard { .. } => self.done.push((id.0, "discards")),
                         Effect::Answer(result) => {
                             let text = |p: &membership_conf::agreement::Problem| {
@@ -167,6 +199,39 @@ fn all_members_adopt_a_configuration_or_none_does() {
 }
 
 #[test]
+fn new_files_are_acknowledged_only_once_all_members_have_stored_them() {
+    let mut members = Members::storing(13);
+    members.store(1, None);
+    members.install_view(9, 13);
+    members.store(2, None);
+    assert_eq!(members.answer, None);
+
+    members.store(3, None);
+    assert_eq!(members.answer, Some(Ok(())));
+}
+
+#[test]
+fn members_that_fail_to_store_files_or_stay_silent_are_named() {
+    let mut members = Members::storing(13);
+    members.store(1, None);
+    members.store(2, Some("I/O error"));
+
+    let proposer = members.all.get_mut(&NodeId(1)).expect("a member");
+    proposer.handle_timeout(proposer.poll_timeout().expect("a deadline"));
+    members.run(&[]);
+    assert_eq!(members.answer, Some(Err("not stored on [2, 3]".to_owned())));
+}
+
+#[test]
+fn beside_an_older_release_only_the_proposer_is_awaited() {
+    let mut members = Members::storing(12);
+    assert_eq!(members.answer, None);
+
+    members.store(1, None);
+    assert_eq!(members.answer, Some(Ok(())));
+}
+
+#[test]
 fn reports_member_whose_check_times_out() {
     let mut members = Members::new();
     assert!(members.propose(1));
@@ -187,7 +252,7 @@ fn membership_change_aborts_agreement() {
     assert!(members.propose(1));
     members.run(&[2]);
     for agreement in members.all.values_mut() {
-        agreement.view(8, &[NodeId(1), NodeId(2)]);
+        agreement.view(8, &[NodeId(1), NodeId(2)], 13);
         assert!(!agreement.checked(1, None));
     }
     members.run(&[]);

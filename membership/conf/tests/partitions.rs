@@ -232,7 +232,7 @@ impl World {
                 false => alike.map(|m| (*m, attachments[m].counter.clone())).collect(),
             };
             (node.seen, node.newest) = (0, verdict.generation);
-            node.agreement.view(self.number, &members);
+            node.agreement.view(self.number, &members, membership_base::PROTOCOL.highest);
             node.counter.set_outdated(verdict.outdated);
             node.counter.set_newer(verdict.newer);
             if verdict.newer {
@@ -304,7 +304,9 @@ impl World {
                         safe.then_some(File { config, generation: proposal.generation });
                     node.agreement.checked(number, (!safe).then(|| "it is not safe".to_owned()));
                 }
-                Effect::Adopt => {
+                Effect::NotStored(problems) => unreachable!("no timer runs: {problems:?}"),
+                Effect::Adopt(adoption) => {
+                    node.agreement.stored(adoption, None);
                     self.adopt(view, id);
                 }
                 Effect::Discard { in_doubt: false } => {

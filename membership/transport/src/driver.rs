@@ -17,7 +17,7 @@ use std::thread;
 use std::time::Duration;
 
 use membership_base::{Instant, NodeId};
-use membership_conf::agreement::{Agreement, Proposal};
+use membership_conf::agreement::{Adoption, Agreement, Proposal};
 use membership_conf::{Change, Config};
 use membership_qdevice::wire;
 use membership_quorum::{Control, Views};
@@ -79,6 +79,8 @@ pub(crate) enum DriverRequest {
     Align(Result<Proposal, String>),
     /// A proposal has been validated.
     Checked(u64, Box<Result<Candidate, String>>),
+    /// The files of an adopted proposal are on disk, unless there is a problem.
+    Stored(Adoption, Option<String>),
     Leave,
     Kill,
 }
@@ -523,6 +525,11 @@ impl Driver {
                 }
                 DriverRequest::Checked(number, result) => {
                     self.checked(number, *result);
+                    self.drain();
+                }
+                DriverRequest::Stored(adoption, problem) => {
+                    self.agreement.stored(adoption, problem);
+                    self.agree();
                     self.drain();
                 }
                 DriverRequest::Leave => {

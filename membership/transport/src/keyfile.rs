@@ -3,11 +3,12 @@
 //! The format of `corosync-keygen`: random bytes only, readable by the owner alone.
 
 use std::fmt;
-use std::fs::{File, OpenOptions};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use common_fs::durable::{Access, Staged};
 use membership_conf::Config;
 use ring::rand::{SecureRandom, SystemRandom};
 
@@ -131,16 +132,12 @@ pub fn load_key(path: &Path) -> Result<Key, KeyError> {
 pub fn keygen(path: &Path) -> Result<(), KeyError> {
     let io = |source| KeyError::Io { path: path.to_owned(), source };
     let Key(bytes) = Key::generate().map_err(io)?;
-    let made = OpenOptions::new().write(true).create_new(true).mode(0o400).open(path);
-    let mut file = match made {
-        Ok(file) => file,
-        Err(e) if e.kind() == io::ErrorKind::AlreadyExists => {
-            return Err(KeyError::Exists(path.to_owned()));
+    match Staged::write(path, &bytes[..], Access::Mode(0o400)).and_then(Staged::commit_new) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+            Err(KeyError::Exists(path.to_owned()))
         }
-        Err(e) => return Err(io(e)),
-    };
-    file.write_all(&bytes).map_err(io)?;
-    file.sync_all().map_err(io)
+        result => result.map_err(io),
+    }
 }
 
 pub(crate) fn random_u64() -> io::Result<u64> {

@@ -6,6 +6,7 @@
 //! to clone and never blocks (except [`Transport::status`], which waits for the thread's reply).
 
 mod address;
+mod conf_files;
 mod driver;
 mod handle;
 mod icmp;
@@ -18,6 +19,7 @@ mod socket;
 mod state;
 
 pub use address::{AddressError, find_local};
+pub use conf_files::saved_edits;
 pub use driver::rules;
 pub use handle::{Membership, SubmitError, Transport, begin_incarnation};
 pub use keyfile::{Key, KeyError, keygen, load_key};

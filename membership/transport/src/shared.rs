@@ -96,6 +96,12 @@ pub enum ReloadError {
     /// The configuration is invalid, or a member cannot apply it.
     #[error("{0}")]
     Rejected(String),
+    /// All members use the configuration, but some may lose it in a restart.
+    #[error(
+        "the change is in effect, but not all nodes have stored it. Check their disks, and copy corosync.conf \
+         and the key to them before they restart.\n{0}"
+    )]
+    NotStored(String),
 }
 
 /// Receives the changes that all members have made.

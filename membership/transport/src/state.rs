@@ -1,14 +1,13 @@
 //! Persistent state: the reserved ring number, the incarnation and the last effective configuration.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{SystemTime, UNIX_EPOCH};
+use std::{fs, io};
 
+use common_fs::durable::{self, Access};
 use membership_base::Incarnation;
 
 /// Upper bound that no real cluster reaches.
@@ -17,7 +16,7 @@ const GENERATION_MAX: u64 = 1 << 61;
 /// Generation bonus for an edited file; exceeds any difference between nodes stopped one after another.
 const EDITED: u64 = 1 << 50;
 
-/// The file's content: four numbers.
+/// The file's content: four numbers, and a 1 while `is_edited` holds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Saved {
     pub(crate) ring_seq: u64,
@@ -26,6 +25,8 @@ pub(crate) struct Saved {
     pub(crate) generation: u64,
     /// The configuration's id; 0 if none was recorded.
     pub(crate) configuration: u64,
+    /// The file was edited while the daemon was stopped, and no quorate partition has used it since.
+    pub(crate) is_edited: bool,
 }
 
 impl Saved {
@@ -34,15 +35,17 @@ impl Saved {
     pub(crate) fn start_with(self, configuration: u64) -> Saved {
         let changed = self.configuration != 0 && self.configuration != configuration;
         let generation = self.generation + if changed { EDITED } else { 0 };
-        Saved { generation, configuration, ..self }
+        Saved { generation, configuration, is_edited: self.is_edited || changed, ..self }
     }
 
     /// Records that `generation` is effective in a quorate partition. A differing local configuration must
     /// rank lower, because this node may not get the new file before the next view, in which it counts as
     /// previously quorate.
     pub(crate) fn confirm(self, generation: u64, is_effective: bool) -> Saved {
-        let below = self.generation.min(generation.saturating_sub(1));
-        Saved { generation: if is_effective { generation } else { below }, ..self }
+        if is_effective {
+            return Saved { generation, is_edited: false, ..self };
+        }
+        Saved { generation: self.generation.min(generation.saturating_sub(1)), ..self }
     }
 }
 
@@ -73,21 +76,18 @@ pub(crate) fn load(dir: &Path) -> Saved {
         incarnation: Incarnation(within(incarnation, Incarnation::MAX.0)),
         generation: within(generation, GENERATION_MAX),
         configuration,
+        is_edited: next() == 1,
     }
 }
 
 /// Writes durably by atomically replacing the file.
 pub(crate) fn save(dir: &Path, saved: Saved) -> io::Result<()> {
-    fs::create_dir_all(dir)?;
-    let path = path_of(dir);
-    let temporary = path.with_extension("new");
-    let mut file =
-        OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-    let Saved { ring_seq, incarnation, generation, configuration } = saved;
-    writeln!(file, "{ring_seq} {incarnation} {generation} {configuration}")?;
-    file.sync_all()?;
-    fs::rename(&temporary, &path)?;
-    File::open(dir)?.sync_all()
+    let Saved { ring_seq, incarnation, generation, configuration, is_edited } = saved;
+    let edited = if is_edited { " 1" } else { "" };
+    let text = format!("{ring_seq} {incarnation} {generation} {configuration}{edited}\n");
+
+    durable::create_directories(dir, 0o777)?;
+    durable::replace(&path_of(dir), text, Access::PRIVATE)
 }
 
 /// Begins a new incarnation of this node; it is on disk before it is used anywhere.

@@ -112,8 +112,27 @@ pub(super) fn attention(
     }
     out.extend(reported_problems(view).map(|(id, node, text)| format!("{id} on {node}: {text}.")));
     out.extend(unreachable(view));
+    out.extend(saved_edits(view));
     out.extend(problems(view));
     out
+}
+
+/// Edits of `corosync.conf` that the cluster's file has replaced.
+fn saved_edits(view: &Overview) -> Vec<String> {
+    let mut found = Vec::new();
+    for node in view.nodes.iter().filter(|node| node.online) {
+        for (name, path) in &node.attrs {
+            if name.starts_with(membership_conf::SAVED_EDIT_ATTRIBUTE) {
+                found.push(format!(
+                    "The edited corosync.conf of {} was replaced by the cluster's, and saved there as {path}. To \
+                     apply the edit, make it on all nodes and run 'systole cluster reload'. Delete the saved file \
+                     to dismiss this message.",
+                    node.name
+                ));
+            }
+        }
+    }
+    found
 }
 
 /// Nodes on which an address is unreachable for clients, with addresses grouped by reason.

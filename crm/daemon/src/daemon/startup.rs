@@ -82,6 +82,8 @@ impl Daemon {
         let (attribute_file, attributes) =
             AttributeFile::open(&options.run_dir, crash_marker.follows_crash)
                 .context("cannot read the boot id of this host")?;
+        super::saved_edits::watch(options.config.clone(), sender.inputs())
+            .context("cannot start a thread")?;
         let vips = Vips::start(sender.inputs(), started.values());
         let node = Node::new(crm_node::Setup {
             local: prepared.local,

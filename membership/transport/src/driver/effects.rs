@@ -154,7 +154,7 @@ impl Driver {
     }
 
     fn new_view(&mut self, mut view: RingView) {
-        self.agreement.view(view.id, &view.members);
+        self.agreement.view(view.id, &view.members, view.version);
         self.agree();
         let aligns = self.extract_summaries(view.id, &mut view.attachments);
         let RingView { id, ring, members, transitional_members, met, attachments, .. } = view;

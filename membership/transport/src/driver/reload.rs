@@ -4,18 +4,17 @@
 //! result. [`Agreement`](membership_conf::agreement::Agreement) decides when all members adopt it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::OpenOptions;
-use std::io::{self, Write};
 use std::net::SocketAddr;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use membership_base::NodeId;
-use membership_conf::agreement::{self, BUSY, ConfigSummary, Effect, Problem, Proposal, Secret};
+use membership_conf::agreement::{
+    self, Adoption, BUSY, ConfigSummary, Effect, Problem, Proposal, Secret,
+};
 use membership_conf::{Change, Config, changes, differences, parse_named};
 use membership_quorum::Votequorum;
 use membership_totem::{Configuration, Input, KeyChange, Settings};
@@ -23,6 +22,7 @@ use membership_totem::{Configuration, Input, KeyChange, Settings};
 use super::settings::{rules, settings};
 use super::{Driver, DriverRequest, FOR_CONFIGURATION};
 use crate::address::{self, PeerAddresses, Unresolved};
+use crate::conf_files::NewFiles;
 use crate::keyfile::{self, Key};
 use crate::shared::{Event, Reload, ReloadAnswer, ReloadError};
 use crate::socket::LinkSocket;
@@ -50,51 +50,10 @@ pub(crate) struct Candidate {
     /// Sockets for new links and addresses.
     sockets: Vec<LinkSocket>,
     /// Staged replacements for the current files.
-    new_files: Vec<NewFile>,
+    new_files: NewFiles,
     /// The configuration comes from a quorate partition.
     aligns: bool,
     generation: u64,
-}
-
-/// A staged file next to its target; removed unless it is renamed into place.
-struct NewFile {
-    new: PathBuf,
-    replaces: PathBuf,
-}
-
-impl NewFile {
-    fn write(replaces: &Path, content: &[u8], mode: u32) -> Result<NewFile, String> {
-        let mut name = replaces.as_os_str().to_owned();
-        name.push(".new");
-        let file = NewFile { new: name.into(), replaces: replaces.to_owned() };
-        // A leftover file may have different permissions.
-        let _ = std::fs::remove_file(&file.new);
-        let write = || {
-            let mut options = OpenOptions::new();
-            let mut out = options.write(true).create_new(true).mode(mode).open(&file.new)?;
-            out.write_all(content)?;
-            out.sync_all()
-        };
-        write().map_err(|e: io::Error| format!("cannot write {}: {e}", file.new.display()))?;
-        Ok(file)
-    }
-
-    fn replace(&self) {
-        if let Err(error) = std::fs::rename(&self.new, &self.replaces) {
-            let file = self.replaces.display();
-            tracing::error!(
-                "a new configuration is in effect, but {file} cannot be replaced: {error}; copy the file \
-                 from another node before restarting this daemon"
-            );
-        }
-    }
-}
-
-impl Drop for NewFile {
-    fn drop(&mut self) {
-        // The file no longer exists if it was renamed into place.
-        let _ = std::fs::remove_file(&self.new);
-    }
 }
 
 /// The context needed to prepare a candidate.
@@ -102,6 +61,8 @@ struct Reader {
     file: PathBuf,
     me: NodeId,
     running: Config,
+    /// Whether `running` is an edit that the cluster has not accepted.
+    is_edited: bool,
     key: Option<Key>,
     bound: BTreeSet<(u8, SocketAddr)>,
     /// The previous change's files are being installed or removed.
@@ -144,7 +105,7 @@ impl Reader {
             self.expect_no_pending_changes()?;
         }
         let key = proposal.key.map(|key| Key::from_bytes(key.0));
-        let read = self.read(proposal.text.as_deref(), key.clone())?;
+        let mut read = self.read(proposal.text.as_deref(), key.clone())?;
         if let Some((name, here, there)) = differences(&read.settings, &proposal.settings).first() {
             let value = |v: &Option<String>| v.clone().unwrap_or_else(|| "not set".to_owned());
             return Err(format!(
@@ -163,16 +124,26 @@ impl Reader {
                 sockets.push(socket.map_err(|e| format!("link {link}: cannot use {place}: {e}"))?);
             }
         }
-        let mut new_files = Vec::new();
+
+        let mut new_files = NewFiles::default();
         if let Some(text) = &proposal.text {
-            let mode = std::fs::metadata(&self.file).map_or(0o644, |old| old.mode() & 0o777);
-            let bytes = common_fs::encode_for(&self.file, text);
-            new_files.push(NewFile::write(&self.file, &bytes, mode)?);
+            let present = self.read(None, self.key.clone())?.config;
+            let differs = present.shared_settings() != read.config.shared_settings();
+            let loses_local_settings = present.logging != read.config.logging
+                || !present.changes_for_restart(&read.config).is_empty();
+
+            if differs || !proposal.aligns {
+                let is_edited = (differs && self.is_edited) || loses_local_settings;
+                new_files.add_configuration(&self.file, text, is_edited)?;
+            } else {
+                // Another member is out of date. This one keeps its comments and local settings.
+                read = self.read(None, None)?;
+            }
         }
         if let Some(key) = key {
-            let path = keyfile::path_of(&read.config);
-            new_files.push(NewFile::write(&path, &key.into_bytes(), 0o400)?);
+            new_files.add_key(&keyfile::path_of(&read.config), &key.into_bytes())?;
         }
+
         let Proposal { aligns, generation, .. } = proposal;
         Ok(Candidate { read, places, unresolved, sockets, new_files, aligns, generation })
     }
@@ -214,7 +185,15 @@ impl Driver {
         let bound = self.sockets.iter().filter_map(place).collect();
         let (running, key) = (self.config.clone(), self.key.clone());
         let replacing = self.replacing.clone();
-        Ok(Reader { file, me: self.me, running, key, bound, replacing })
+        Ok(Reader {
+            file,
+            me: self.me,
+            running,
+            is_edited: self.saved.is_edited,
+            key,
+            bound,
+            replacing,
+        })
     }
 
     /// Runs `work` on a separate thread and posts the result to the mailbox.
@@ -427,7 +406,7 @@ impl Driver {
                         )
                     });
                 }
-                Effect::Adopt => self.adopt(),
+                Effect::Adopt(adoption) => self.adopt(adoption),
                 Effect::Discard { in_doubt } => {
                     if !in_doubt {
                         self.views.keep();
@@ -444,6 +423,10 @@ impl Driver {
                     let Some(answer) = self.asker.take() else { continue };
                     let changes = std::mem::take(&mut self.adopted);
                     answer(result.map(|()| changes).map_err(|all| self.reload_error(&all)));
+                }
+                Effect::NotStored(problems) => {
+                    let Some(answer) = self.asker.take() else { continue };
+                    answer(Err(ReloadError::NotStored(self.reload_error(&problems).to_string())));
                 }
             }
         }
@@ -495,7 +478,7 @@ impl Driver {
     }
 
     /// Adopts the checked configuration, which all members do at this point in the total order.
-    fn adopt(&mut self) {
+    fn adopt(&mut self, adoption: Adoption) {
         let candidate = self.candidate.take();
         let Candidate { read, mut places, unresolved, sockets, new_files, generation, .. } =
             candidate.expect("a member is ready only while it has a candidate");
@@ -508,7 +491,7 @@ impl Driver {
             tracing::info!("the configuration has changed: {change}");
         }
         if !new_files.is_empty() {
-            self.settle_files(move || new_files.iter().for_each(NewFile::replace));
+            self.store(adoption, new_files);
         }
         self.views.adopt(rules(&config, self.me), Box::new(config.clone()));
         self.attach = true;
@@ -534,6 +517,23 @@ impl Driver {
         self.retry_resolution();
         self.new_sockets = Some(sockets);
         self.pass();
+    }
+
+    /// Installs the files of an adopted configuration, and reports the result to the agreement.
+    fn store(&self, adoption: Adoption, files: NewFiles) {
+        let mail = self.mail.clone();
+        let shared = self.shared.clone();
+
+        self.settle_files(move || {
+            let problem = files.install().err();
+            if let Some(problem) = &problem {
+                tracing::error!(
+                    "a new configuration is in effect, but this node {problem}; copy corosync.conf and the key \
+                     from another node before restarting this daemon"
+                );
+            }
+            mail.post_blocking(DriverRequest::Stored(adoption, problem), || shared.ring_bell());
+        });
     }
 
     /// The Totem input for the adopted configuration.
