@@ -166,7 +166,13 @@ impl Cib for FileCib {
 /// # Errors
 /// If the file cannot be written.
 pub fn write_file(path: &std::path::Path, text: &str) -> std::io::Result<()> {
-    std::fs::write(path, text)
+    common_fs::volatile::write(path, text)?;
+
+    // A pipe or a terminal cannot be synced.
+    if path.is_file() {
+        std::fs::File::options().write(true).open(path)?.sync_all()?;
+    }
+    Ok(())
 }
 
 /// The effective user for a CIB file: `CIB_user` if set, otherwise no specific user.

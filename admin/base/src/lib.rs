@@ -24,7 +24,6 @@ pub mod dates;
 pub mod devices;
 pub mod error;
 pub mod fence_targets;
-pub mod files;
 pub mod input;
 pub mod live;
 pub mod log;

@@ -1,17 +1,17 @@
 //! This host's `corosync.conf` and key.
 
-use std::fs::{DirBuilder, File};
-use std::io::{ErrorKind, Write};
+use std::fs::DirBuilder;
+use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, fchown};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use admin_base::exit;
-use admin_base::files::write_atomically;
 use admin_ops::edit::refusal;
 use admin_ops::settings::CONF;
 use anyhow::{Context, anyhow};
+use common_fs::durable::{self, Access};
 use crm_settings::environment::Environment;
 use membership_conf::{Config, parse_named};
 
@@ -51,22 +51,18 @@ pub fn read(file: &Path) -> anyhow::Result<(String, Config)> {
     Ok((text, config))
 }
 
-/// Replaces the file atomically.
+/// Replaces the file durably, and keeps a different earlier version as `FILE.previous`.
 pub fn write(file: &Path, content: impl AsRef<[u8]>) -> anyhow::Result<()> {
     let what = || format!("cannot write {}", file.display());
-    // Preserve symbolic links.
-    let file = &file.canonicalize().unwrap_or_else(|_| file.to_owned());
-    let directory = file.parent().with_context(what)?;
-    std::fs::create_dir_all(directory).with_context(what)?;
-    let new = file.with_extension("conf.new");
-    let mut out = File::create(&new).with_context(what)?;
-    if let Ok(old) = file.metadata() {
-        // Only root can chown; ignore the error so that other users can still edit the file.
-        let _ = fchown(&out, Some(old.uid()), Some(old.gid()));
-        out.set_permissions(old.permissions()).with_context(what)?;
+    durable::create_directories(file.parent().with_context(what)?, 0o777).with_context(what)?;
+
+    if let Ok(old) = common_fs::read_lossy(file, common_fs::SETTINGS_MAX)
+        && old.as_bytes() != content.as_ref()
+    {
+        durable::replace(&file.with_added_extension("previous"), old, Access::PRIVATE)
+            .with_context(what)?;
     }
-    out.write_all(content.as_ref()).and_then(|()| out.sync_all()).with_context(what)?;
-    std::fs::rename(&new, file).with_context(what)
+    durable::replace(file, content, Access::KeptOr(0o644)).with_context(what)
 }
 
 pub(crate) fn random<const N: usize>() -> anyhow::Result<[u8; N]> {
@@ -88,8 +84,8 @@ pub fn remote_key_file() -> anyhow::Result<PathBuf> {
 
 /// Writes a key so that only the owner can ever read it.
 pub fn write_key(path: &Path, key: &[u8]) -> anyhow::Result<()> {
-    std::fs::create_dir_all(path.parent().unwrap_or(Path::new("/")))
-        .and_then(|()| write_atomically(path, key, 0o400))
+    durable::create_directories(path.parent().unwrap_or(Path::new("/")), 0o777)
+        .and_then(|()| durable::replace(path, key, Access::Mode(0o400)))
         .with_context(|| format!("cannot write {}", path.display()))
 }
 
@@ -158,9 +154,8 @@ fn move_to_backup(directory: &Path) -> std::io::Result<Option<PathBuf>> {
         }
     };
     for name in names {
-        std::fs::rename(directory.join(&name), to.join(&name))?;
+        durable::rename(&directory.join(&name), &to.join(&name))?;
     }
-    File::open(directory)?.sync_all()?;
     Ok(Some(to))
 }
 

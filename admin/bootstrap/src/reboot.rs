@@ -6,9 +6,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use admin_base::child;
-use admin_base::files::write_atomically;
 use admin_ops::reboot::worker;
 use anyhow::{Context, bail, ensure};
+use common_fs::durable::{self, Access};
 
 use crate::service::{has_systemd, is_enabled};
 
@@ -40,10 +40,11 @@ impl worker::Host for LocalHost {
         shell.args(["-c", "eval \"$SYSTOLE_COMMAND\" 2>&1"]).env("SYSTOLE_COMMAND", command);
         let ended =
             child::run(shell.process_group(0), "", Some(timeout)).context("cannot run /bin/sh")?;
-        let output = match write_atomically(Path::new(LOG), ended.stdout.as_bytes(), 0o600) {
-            Ok(()) => format!("see {LOG} on that node"),
-            Err(error) => format!("its output cannot be saved in {LOG}: {error}"),
-        };
+        let output =
+            match durable::replace(Path::new(LOG), ended.stdout.as_bytes(), Access::Mode(0o600)) {
+                Ok(()) => format!("see {LOG} on that node"),
+                Err(error) => format!("its output cannot be saved in {LOG}: {error}"),
+            };
         match ended.status {
             Some(status) if status.success() => Ok(()),
             Some(status) => bail!("{status}; {output}"),

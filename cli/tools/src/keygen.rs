@@ -1,11 +1,11 @@
 //! `corosync-keygen`: creates the cluster's key.
 
 use std::fs::File;
-use std::io::{Read, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::io::Read;
 use std::path::Path;
 
 use admin_base::error::ToolError;
+use common_fs::durable::{Access, Staged};
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::common::failure;
@@ -53,17 +53,8 @@ fn perform(given: &ParsedArgs, out: &mut Out) -> Result<(), String> {
     Ok(())
 }
 
-/// Deletes the file on failure, because a partial file would be mistaken for a key.
 fn write(path: &Path, key: &[u8]) -> std::io::Result<()> {
-    let mut file = File::options().write(true).create_new(true).mode(0o400).open(path)?;
-    let written = file
-        .set_permissions(std::fs::Permissions::from_mode(0o400))
-        .and_then(|()| file.write_all(key))
-        .and_then(|()| file.sync_all());
-    if written.is_err() {
-        let _ = std::fs::remove_file(path);
-    }
-    written
+    Staged::write(path, key, Access::Mode(0o400))?.commit_new()
 }
 
 #[cfg(test)]

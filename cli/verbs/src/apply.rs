@@ -45,7 +45,7 @@ pub(crate) struct ConfirmOptions {
     yes: bool,
     /// Only show what would change
     #[arg(long)]
-    dry_run: bool,
+    pub(crate) dry_run: bool,
     /// Roll back the change after this time, such as 5m, unless 'systole confirm' is run first
     #[arg(long, value_name = "TIME", conflicts_with = "dry_run")]
     confirm_within: Option<String>,
@@ -67,7 +67,14 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
     admin_ops::update::keep_digests(&before, &mut after);
     let left_alone = args.agent_state.keep(&before, &mut after);
     let rolling = Some(&args.rolling).filter(|options| options.rolling);
-    preview_and_change(session, &before, &after, &args.asking, left_alone, rolling)
+    preview_and_change(
+        session,
+        &before,
+        &after,
+        &args.asking,
+        Notes { left_alone, ..Notes::default() },
+        rolling,
+    )
 }
 
 /// Like [`change_cib`], for a configuration that may predate the current agent state.
@@ -79,7 +86,14 @@ pub(crate) fn restore(
     agent_state: &AgentState,
 ) -> anyhow::Result<i32> {
     let left_alone = agent_state.keep(before, &mut after);
-    preview_and_change(session, before, &after, asking, left_alone, None)
+    preview_and_change(
+        session,
+        before,
+        &after,
+        asking,
+        Notes { left_alone, ..Notes::default() },
+        None,
+    )
 }
 
 /// Changes the CIB from `before` to `after`, after preview and confirmation. Returns the exit status, see
@@ -90,15 +104,24 @@ pub(crate) fn change_cib(
     after: &Doc,
     asking: &ConfirmOptions,
 ) -> anyhow::Result<i32> {
-    preview_and_change(session, before, after, asking, Vec::new(), None)
+    preview_and_change(session, before, after, asking, Notes::default(), None)
 }
 
-fn preview_and_change(
+/// What a preview shows beside the change of the CIB.
+#[derive(Default)]
+pub(crate) struct Notes {
+    pub(crate) left_alone: Vec<String>,
+    /// Changes outside the CIB, which the caller makes afterwards.
+    pub(crate) changes: Vec<String>,
+    pub(crate) warnings: Vec<String>,
+}
+
+pub(crate) fn preview_and_change(
     session: &mut Session,
     before: &Doc,
     after: &Doc,
     asking: &ConfirmOptions,
-    left_alone: Vec<String>,
+    notes: Notes,
     rolling: Option<&Rolling>,
 ) -> anyhow::Result<i32> {
     if let Some(time) = &asking.confirm_within {
@@ -114,7 +137,8 @@ fn preview_and_change(
         Some(rolling) => rolling.preview(session, before, after)?,
         None => Preview::of(before, after),
     };
-    preview.left_alone = left_alone;
+    preview = preview.with(&notes.changes, &notes.warnings);
+    preview.left_alone = notes.left_alone;
     if preview.outcome == Outcome::NothingToDo {
         preview.tell(session.json);
         return Ok(0);

@@ -1,8 +1,6 @@
 //! `systole cluster backup` and `restore`.
 
-use std::fs::Permissions;
-use std::io::{IsTerminal, Write};
-use std::os::unix::fs::PermissionsExt;
+use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 
 use admin_bootstrap::backup::{Restore, private_parts};
@@ -11,6 +9,7 @@ use admin_ops::edit::difference;
 use admin_ops::transaction::version;
 use admin_ops::{ErrorKind, agent_state, change, disruption};
 use anyhow::{Context, ensure};
+use common_fs::durable::{self, Access};
 
 use crate::apply::prompt_yes_no;
 use crate::options::Options;
@@ -66,7 +65,8 @@ pub(crate) fn save(session: &mut Session, args: &BackupArgs) -> anyhow::Result<(
             );
         }
     }
-    write(&args.file, &backup.to_text()).with_context(|| format!("cannot write {name}"))?;
+    durable::replace(&args.file, backup.to_text(), Access::PRIVATE)
+        .with_context(|| format!("cannot write {name}"))?;
     let private = match args.with_secrets {
         true => "It includes the keys and secrets: store it like a root password.",
         false => "Keys and secrets are not included; see --with-secrets.",
@@ -77,19 +77,6 @@ pub(crate) fn save(session: &mut Session, args: &BackupArgs) -> anyhow::Result<(
     );
     print_done(session.json, "created", &[&name], &text);
     Ok(())
-}
-
-/// The directory is the user's, so the temporary file needs a name that no other file has.
-fn write(path: &Path, text: &str) -> anyhow::Result<()> {
-    let path = std::path::absolute(path)?;
-    let directory = path.parent().unwrap_or(&path);
-    let mut file = tempfile::Builder::new()
-        .permissions(Permissions::from_mode(0o600))
-        .tempfile_in(directory)?;
-    file.write_all(text.as_bytes())?;
-    file.as_file().sync_all()?;
-    file.persist(&path)?;
-    Ok(std::fs::File::open(directory)?.sync_all()?)
 }
 
 /// Returns the exit status, as `systole apply` does.

@@ -1,16 +1,14 @@
 //! `systole import`: imports another program's configuration.
 
-use std::fs::DirBuilder;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use admin_base::files::write_atomically;
 use admin_import::{ComposeOptions, ImportState};
 use anyhow::Context;
 use cib_xml::Style;
 use clap::ValueEnum;
+use common_fs::durable::{self, Access};
 
-use crate::apply::{ConfirmOptions, change_cib};
+use crate::apply::{ConfirmOptions, Notes, preview_and_change};
 use crate::cib::as_json;
 use crate::session::Session;
 use crate::{print_json, warn};
@@ -106,14 +104,38 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
     let mut found = read(args, ImportState::in_cluster(&before, session.info()?))?;
     let after = found.finish(Some(&before))?;
     found.notes.iter().for_each(|note| session.warn(note));
-    let status = change_cib(session, &before, &after, &args.asking)?;
-    if status == 0 {
-        found.files.iter().try_for_each(|(path, text)| write(path, text))?;
+
+    found.files.retain(|(path, text)| !common_fs::read(path).is_ok_and(|old| old == *text));
+    let notes = notes_on_files(&found.files);
+    let status = preview_and_change(session, &before, &after, &args.asking, notes, None)?;
+    if status == 0 && !args.asking.dry_run {
+        for (path, text) in &found.files {
+            write(path, text)?;
+        }
     }
+
     if !found.steps.is_empty() {
         progress!(session.json, "Next steps:\n  {}", found.steps.join("\n  "));
     }
     Ok(status)
+}
+
+/// Names the files that will change, but not their contents, which may be passwords.
+fn notes_on_files(files: &[(PathBuf, String)]) -> Notes {
+    let mut notes = Notes::default();
+    for (path, _) in files {
+        let shown = path.display();
+        if path.exists() {
+            notes.changes.push(format!("replace {shown} on this node"));
+            notes.warnings.push(format!(
+                "running containers and other nodes keep the old {shown}: copy the new file to all nodes, then \
+                 restart its service with 'systole resource restart'. A rollback or undo does not restore the file"
+            ));
+        } else {
+            notes.changes.push(format!("create {shown} on this node"));
+        }
+    }
+    notes
 }
 
 /// Writes an owner-only file. Scripts are world-readable for the container's user, who does not need to
@@ -121,8 +143,8 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
 fn write(path: &Path, text: &str) -> anyhow::Result<()> {
     let mode = if path.extension().is_some_and(|end| end == "sh") { 0o644 } else { 0o600 };
     let directory = path.parent().unwrap_or(Path::new("/"));
-    let created = DirBuilder::new().recursive(true).mode(0o700).create(directory);
-    created.and_then(|()| write_atomically(path, text.as_bytes(), mode)).with_context(|| {
-        format!("the configuration was changed, but {} cannot be written", path.display())
-    })
+    let created = durable::create_directories(directory, 0o700);
+    created.and_then(|()| durable::replace(path, text.as_bytes(), Access::Mode(mode))).with_context(
+        || format!("the configuration was changed, but {} cannot be written", path.display()),
+    )
 }

@@ -434,6 +434,9 @@ pub fn run(
         Noun::Property(property::Verb::Describe { name }) => {
             settings::describe(name.as_deref(), tools, cli.json).map(|()| 0)
         }
+        Noun::Cib(cib::Verb::Schemas { .. }) if options.dry_run => {
+            Err(admin_ops::ErrorKind::Usage.error(session::NO_PREVIEW))
+        }
         Noun::Cib(cib::Verb::Schemas { directory }) => cib::schemas(&directory, tools).map(|()| 0),
         Noun::Cib(verb) => finish(verb.run_offline(cli.json).map_err(Noun::Cib)),
         Noun::Quorum(verb) => finish(verb.run_offline(cli.json).map_err(Noun::Quorum)),

@@ -23,7 +23,8 @@ use crate::options::Options;
 use crate::outcome::CHANGES_PENDING;
 use crate::preview::{Outcome, Preview};
 
-const NO_PREVIEW: &str = "this command cannot be previewed, and nothing was done; omit --dry-run";
+pub(crate) const NO_PREVIEW: &str =
+    "this command cannot be previewed, and nothing was done; omit --dry-run";
 
 /// Interval between progress messages while waiting.
 const PROGRESS: Duration = Duration::from_secs(5);

@@ -17,6 +17,7 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::{Context, anyhow, ensure};
+use common_fs::durable::{self, Access};
 use common_tls::{Certificates, provider};
 use tokio_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
@@ -118,19 +119,9 @@ pub(crate) fn export(place: CertLocation) -> anyhow::Result<()> {
     let key = run(command.arg(format!("file:{}", secret.display())))?;
     // Write the key last, because it marks the export as complete.
     for (name, content) in [("ca.pem", ca), ("cert.pem", own), ("key.pem", key)] {
-        let file = work.path().join(name);
-        write_secret(&file, &content)?;
-        fs::rename(file, directory.join(name))?;
+        durable::replace(&directory.join(name), content, Access::PRIVATE)?;
     }
     Ok(())
-}
-
-fn write_secret(path: &Path, content: &[u8]) -> std::io::Result<()> {
-    use std::io::Write;
-    use std::os::unix::fs::OpenOptionsExt;
-    let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
-    file.write_all(content)?;
-    file.sync_all()
 }
 
 fn run(command: &mut Command) -> anyhow::Result<Vec<u8>> {

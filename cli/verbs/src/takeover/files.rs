@@ -1,14 +1,13 @@
 //! The node's files during a switch: the backup, and the files that differ between the stacks.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io::ErrorKind;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use admin_base::dates::Date;
-use admin_base::files::write_atomically;
 use admin_ops::settings::CONF;
 use anyhow::Context;
+use common_fs::durable::{self, Access};
 use membership_conf::Config;
 
 use super::program::{command, output};
@@ -76,7 +75,7 @@ pub(super) fn at_boot() -> anyhow::Result<Option<bool>> {
 pub(super) fn set_at_boot(at_boot: Option<bool>) -> anyhow::Result<()> {
     match at_boot {
         Some(at_boot) => write(AT_BOOT, at_boot.to_string().as_bytes(), 0o600),
-        None => removed(AT_BOOT, fs::remove_file(AT_BOOT)),
+        None => removed(AT_BOOT, durable::remove(Path::new(AT_BOOT))),
     }
 }
 
@@ -105,12 +104,13 @@ fn existing<'a>(paths: &'a [&'a str]) -> impl Iterator<Item = &'a Path> {
 }
 
 fn create_directory(path: &str) -> anyhow::Result<()> {
-    let created = DirBuilder::new().recursive(true).mode(0o700).create(path);
+    let created = durable::create_directories(Path::new(path), 0o700);
     created.with_context(|| format!("cannot create {path}"))
 }
 
 fn write(path: &str, content: &[u8], mode: u32) -> anyhow::Result<()> {
-    write_atomically(Path::new(path), content, mode).with_context(|| format!("cannot write {path}"))
+    durable::replace(Path::new(path), content, Access::Mode(mode))
+        .with_context(|| format!("cannot write {path}"))
 }
 
 fn removed(path: &str, result: std::io::Result<()>) -> anyhow::Result<()> {

@@ -5,9 +5,10 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use common_fs::durable;
 use crm_history::{Entry, missed};
 use crm_runner::fs::if_exists;
 
@@ -49,7 +50,7 @@ impl Record {
         if size > 0 && size + line.len() as u64 > self.file_max {
             drop(file);
             for number in (0..FULL_FILES).rev() {
-                if_exists(fs::rename(self.path(number), self.path(number + 1)))?;
+                if_exists(durable::rename(&self.path(number), &self.path(number + 1)))?;
             }
             (file, size) = self.open()?;
         }
@@ -66,7 +67,7 @@ impl Record {
 /// Opens a file of lines, creating it and its directory if necessary. Also returns its size.
 pub(super) fn open_for_append(path: &Path) -> io::Result<(File, u64)> {
     // The history may contain passwords.
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(path.parent().unwrap_or(path))?;
+    durable::create_directories(path.parent().unwrap_or(path), 0o700)?;
     let mut options = File::options();
     options.read(true).append(true).create(true).mode(0o600);
     // Do not follow a planted symlink.

@@ -3,13 +3,14 @@
 //! The cluster never waits for this thread. Inputs that do not fit into its queue are dropped; the node gets
 //! the missing events from its peers after the next membership change.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};
 use std::time::Duration;
 
 use cib_model::base_name;
+use common_fs::durable::{self, Access};
 use crm_api::{Response, exit};
 use crm_history::incident::{Effect, Event, Input, Kind, LINES_MAX, Replica};
 use crm_history::{Entry, missed};
@@ -217,21 +218,26 @@ impl Worker {
     }
 
     fn rewrite(&self) -> io::Result<()> {
-        let temporary = self.directory.join("incidents.new");
-        if_exists(fs::remove_file(&temporary))?;
-        append(&temporary, self.replica.events())?;
-        fs::rename(temporary, self.directory.join(FILE))?;
-        File::open(&self.directory)?.sync_all()
+        durable::replace(
+            &self.directory.join(FILE),
+            to_lines(self.replica.events())?,
+            Access::PRIVATE,
+        )
     }
 }
 
-/// Returns the new size of the file.
-fn append<'a>(path: &Path, events: impl IntoIterator<Item = &'a Event>) -> io::Result<u64> {
+fn to_lines<'a>(events: impl IntoIterator<Item = &'a Event>) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     for event in events {
         serde_json::to_writer(&mut bytes, event)?;
         bytes.push(b'\n');
     }
+    Ok(bytes)
+}
+
+/// Returns the new size of the file.
+fn append<'a>(path: &Path, events: impl IntoIterator<Item = &'a Event>) -> io::Result<u64> {
+    let bytes = to_lines(events)?;
     let (mut file, size) = open_for_append(path)?;
     file.write_all(&bytes)?;
     file.sync_all()?;

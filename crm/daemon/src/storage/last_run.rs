@@ -8,6 +8,7 @@ use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use common_fs::durable;
 use common_text::{shortened, single_line};
 use crm_history::incident::{LINE_BYTES_MAX, LINES_MAX, UncleanExit};
 use crm_runner::fs::if_exists;
@@ -25,7 +26,7 @@ pub(super) fn begin(directory: &Path, follows_crash: bool) -> io::Result<Option<
     let failed = if_exists(fs::remove_file(directory.join(FAILED)))?.is_some();
     let was_running = directory.join(RUNNING).exists();
     open_for_append(&directory.join(RUNNING))?;
-    File::open(directory)?.sync_all()?;
+    durable::sync_directory(directory)?;
     Ok(match (failed, follows_crash) {
         (true, _) => Some(UncleanExit::Error),
         (_, true) => Some(UncleanExit::Crash),
@@ -34,11 +35,12 @@ pub(super) fn begin(directory: &Path, follows_crash: bool) -> io::Result<Option<
 }
 
 pub(super) fn end(directory: &Path, is_clean: bool) -> io::Result<()> {
-    match is_clean {
-        true => fs::remove_file(directory.join(RUNNING))?,
-        false => fs::rename(directory.join(RUNNING), directory.join(FAILED))?,
+    let running = directory.join(RUNNING);
+    if is_clean {
+        durable::remove(&running)
+    } else {
+        durable::rename(&running, &directory.join(FAILED))
     }
-    File::open(directory)?.sync_all()
 }
 
 /// The last lines of a log file. Call this before the daemon appends to it.

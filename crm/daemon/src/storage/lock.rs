@@ -38,7 +38,7 @@ pub(crate) fn share(run_dir: &Path) -> anyhow::Result<File> {
 }
 
 fn lock(dir: &Path, way: fn(&File) -> Result<(), TryLockError>) -> anyhow::Result<File> {
-    std::fs::create_dir_all(dir)
+    common_fs::durable::create_directories(dir, 0o777)
         .with_context(|| format!("cannot create the directory {}", dir.display()))?;
     let path = dir.join(NAME);
     let mut file = File::options()
