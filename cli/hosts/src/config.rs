@@ -46,6 +46,8 @@ pub struct HostConfig {
     pub env: Vec<(OsString, OsString)>,
     /// Persistent directories, such as `/var/lib/pacemaker`. Each is stored below the host's directory.
     pub persistent: Vec<PathBuf>,
+    /// The persistent directories that are separate file systems, and lose unsynced writes in a power cut.
+    pub lossy: Vec<PathBuf>,
     /// Files mounted over the machine's, as path on the host and source path.
     pub files: Vec<(PathBuf, PathBuf)>,
     /// Whether the host has a BMC (if the configuration has any).
@@ -63,6 +65,7 @@ impl HostConfig {
             command_is_init: false,
             env: vec![("PATH".into(), path), ("HOME".into(), "/root".into())],
             persistent: Vec::new(),
+            lossy: Vec::new(),
             files: Vec::new(),
             has_bmc: true,
         }

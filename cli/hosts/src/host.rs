@@ -18,6 +18,7 @@ use resource_agents_netlink::{Netlink, NewAddress};
 
 use crate::config::{HostConfig, Plan};
 use crate::init::{self, InitCommand, InitPlan, READY_WITHOUT_PROC};
+use crate::lossy::LossyDisk;
 use crate::namespace::{NetworkNamespace, on_thread};
 use crate::switch::Switch;
 use crate::{Context, Error, mounts};
@@ -30,6 +31,7 @@ pub(crate) struct Host {
     /// The host's network partition.
     pub(crate) group: usize,
     running: Option<Running>,
+    disks: Vec<LossyDisk>,
 }
 
 struct Running {
@@ -40,7 +42,15 @@ struct Running {
 
 impl Host {
     pub(crate) fn new(config: HostConfig, number: u8, directory: PathBuf) -> Self {
-        Self { config, number, plan: Plan::new(number), directory, group: 0, running: None }
+        Self {
+            config,
+            number,
+            plan: Plan::new(number),
+            directory,
+            group: 0,
+            running: None,
+            disks: Vec::new(),
+        }
     }
 
     /// The pid of the host's init in the creator's namespace; `None` if the host is off. A host stays off
@@ -65,7 +75,14 @@ impl Host {
         }
         // Clean up after a host that halted on its own.
         self.power_off(switch)?;
-        let started = on_thread(|| self.start(switch));
+
+        let mut disks = Vec::new();
+        let started = on_thread(|| self.start(switch, &mut disks));
+        for disk in &disks {
+            disk.detach_when_unused()?;
+        }
+        self.disks = disks;
+
         match started {
             Ok(running) => {
                 self.running = Some(running);
@@ -80,11 +97,17 @@ impl Host {
     }
 
     /// Runs on its own thread, which enters the host's namespaces.
-    fn start(&self, switch: &mut Switch) -> Result<Running, Error> {
+    fn start(&self, switch: &mut Switch, disks: &mut Vec<LossyDisk>) -> Result<Running, Error> {
         let console_path = self.directory.join("console.log");
         let console = OpenOptions::new().create(true).append(true).open(&console_path);
         let console = console.context(|| format!("open {}", console_path.display()))?;
         let command = self.command()?;
+
+        // This runs programs. After `unshare`, the first of them would become the host's PID 1.
+        for directory in &self.config.lossy {
+            disks.push(LossyDisk::attach(&mounts::disk_directory(&self.directory, directory))?);
+        }
+
         unshare(
             CloneFlags::CLONE_NEWNET
                 | CloneFlags::CLONE_NEWNS
@@ -97,7 +120,7 @@ impl Host {
         let network = NetworkNamespace::current()?;
         switch.connect(self.plan, self.number, &network)?;
         self.set_up_network()?;
-        mounts::set_up(&self.config, &self.directory)?;
+        mounts::set_up(&self.config, &self.directory, disks)?;
         let pipe = || pipe2(nix::fcntl::OFlag::O_CLOEXEC).context(|| "create a pipe".into());
         let (life_read, life) = pipe()?;
         let (ready_read, ready) = pipe()?;
@@ -175,6 +198,9 @@ impl Host {
             let _ = kill(init, Signal::SIGKILL);
             let _ = waitpid(init, None);
             let _ = std::fs::remove_file(self.process_file());
+        }
+        for disk in self.disks.drain(..) {
+            disk.cut_power()?;
         }
         Ok(())
     }

@@ -127,7 +127,7 @@ impl Hosts {
         Ok(self.work.join(&self.inner.names[self.at(name)?]))
     }
 
-    /// Location on the machine of a host's persistent directory.
+    /// Location on the machine of a host's persistent directory. For a lossy one, it has the initial files.
     pub fn disk(&self, name: &str, path: &Path) -> Result<PathBuf, Error> {
         Ok(crate::mounts::disk_directory(&self.directory(name)?, path))
     }

@@ -22,6 +22,7 @@ mod host;
 mod hosts;
 mod init;
 mod inner;
+mod lossy;
 mod mounts;
 mod namespace;
 mod power;

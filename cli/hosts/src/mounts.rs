@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use nix::mount::{MsFlags, mount};
 
 use crate::config::HostConfig;
+use crate::lossy::LossyDisk;
 use crate::{Context, Error};
 
 const NONE: Option<&str> = None;
@@ -29,10 +30,18 @@ pub(crate) fn disk_directory(host_directory: &Path, target: &Path) -> PathBuf {
 
 /// Mounts a private empty `/run` and `/dev/shm`, the persistent directories from the host's disk, and single
 /// files over the machine's. All mounts stay within this namespace.
-pub(crate) fn set_up(config: &HostConfig, host_directory: &Path) -> Result<(), Error> {
+pub(crate) fn set_up(
+    config: &HostConfig,
+    host_directory: &Path,
+    disks: &mut [LossyDisk],
+) -> Result<(), Error> {
     // Keep the following mounts from propagating to the machine.
     mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_PRIVATE, NONE)
         .context(|| "make the host's mounts private".into())?;
+    for disk in disks {
+        disk.mount()?;
+    }
+
     let directories =
         config.persistent.iter().map(|target| (target, disk_directory(host_directory, target)));
     let mut directories: Vec<_> = directories.collect();

@@ -1,13 +1,19 @@
 //! Sequential random faults on a database with concurrent writers.
 //!
-//! After each fault, full redundancy must return without intervention, and every acknowledged row must be
-//! present.
+//! Every power cut and fence loses unsynced writes, and one node at a time may return with damaged data. After
+//! each fault, full redundancy must return without intervention, and every acknowledged row, CIB change, secret
+//! and key must be present.
+
+mod damage;
+mod promises;
 
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use tests_lab::Database;
 
+use self::damage::{DAMAGES, DISKS, Damage, WalPlace};
+use self::promises::Promises;
 use crate::random::Random;
 
 #[derive(Clone, Copy, Debug)]
@@ -82,28 +88,133 @@ fn inject(db: &Database, fault: Fault, node: &str, random: &mut Random) -> anyho
     Ok(())
 }
 
+/// The state of a run.
+struct Run<'a> {
+    db: &'a Database,
+    random: Random,
+    promises: Promises,
+    primary: String,
+}
+
+impl Run<'_> {
+    /// Injects one fault.
+    fn round(&mut self) -> anyhow::Result<()> {
+        let db = self.db;
+        let node = if self.random.chance(3) { self.random.pick(db.nodes()) } else { &self.primary }
+            .clone();
+
+        if self.random.chance(2) {
+            let fault = *self.random.pick(&FAULTS);
+            self.announce(&format!("{fault:?}"), &node);
+            self.make_promises()?;
+            inject(db, fault, &node, &mut self.random)?;
+            return Ok(());
+        }
+
+        let damage = *self.random.pick(&DAMAGES);
+        if matches!(damage, Damage::Revert(_)) && !damage::snapshot(db, &node)?.exists() {
+            self.cut_and_hold(&node, false)?;
+            damage::take_snapshot(db, &node)?;
+            self.release(&node)?;
+            self.recover()?;
+        }
+
+        let is_blackout = self.random.chance(3);
+        let cut = if is_blackout { Fault::Blackout } else { Fault::PowerCut };
+        self.announce(&format!("{cut:?} and {damage:?}"), &node);
+        let wal = WalPlace::next(db, &self.primary)?;
+        self.cut_and_hold(&node, is_blackout)?;
+        damage.apply(db, &node, &wal, &mut self.random)?;
+        if matches!(damage, Damage::Wipe(_) | Damage::Revert(_)) {
+            // The next revert gets a newer snapshot.
+            let _ = std::fs::remove_file(damage::snapshot(db, &node)?);
+        }
+
+        if is_blackout {
+            // The damaged node comes last: a revert cannot be detected while the other copy is offline.
+            db.power_on_nodes()?;
+            for other in db.nodes().iter().filter(|other| **other != node) {
+                db.until("a daemon starts", || db.json(other, "cluster status").is_ok());
+            }
+        }
+        self.release(&node)
+    }
+
+    fn announce(&self, fault: &str, node: &str) {
+        let role = if node == self.primary { "primary" } else { "standby" };
+        println!("{fault} of {node} ({role})");
+    }
+
+    fn make_promises(&mut self) -> anyhow::Result<()> {
+        let node = self.random.pick(self.db.nodes());
+        self.promises.make(self.db, node)?;
+        if self.random.chance(5) {
+            self.promises.change_key(self.db, node)?;
+        }
+        Ok(())
+    }
+
+    /// Cuts the power of the node, or of all. Afterwards that node is on, without its daemon.
+    fn cut_and_hold(&mut self, node: &str, is_blackout: bool) -> anyhow::Result<()> {
+        let db = self.db;
+        db.run(node, "touch /etc/corosync/hold; sync /etc/corosync")?;
+        self.make_promises()?;
+        db.power_off(node)?;
+
+        if is_blackout {
+            for host in db.nodes() {
+                db.power_off(host)?;
+            }
+            return Ok(db.power_on(node)?);
+        }
+
+        db.until("the fence has restarted the node", || db.is_on(node).unwrap_or(false));
+        db.wait_for_writes();
+        self.promises.make(db, db.another(&[node]))
+    }
+
+    fn release(&self, node: &str) -> anyhow::Result<()> {
+        self.db.run(node, "rm /etc/corosync/hold; sync /etc/corosync").map(drop)
+    }
+
+    fn recover(&mut self) -> anyhow::Result<()> {
+        // Let the cluster detect the fault before checking the recovery.
+        std::thread::sleep(Duration::from_secs(1));
+        self.db.wait_formed();
+        self.db.settle();
+        self.primary = self.db.wait_redundant();
+
+        for node in self.db.nodes() {
+            self.promises.check(self.db, node)?;
+        }
+        Ok(())
+    }
+}
+
 /// Injects `count` faults, and prints a line for each.
 ///
 /// # Errors
-/// If a fault cannot be injected.
+/// If the cluster cannot be created.
 ///
 /// # Panics
-/// With the logs, if a row is lost or redundancy does not return.
+/// With the logs, if anything is lost or redundancy does not return.
 pub fn database_faults(hosts: usize, count: u64, seed: u64) -> anyhow::Result<()> {
-    let db = Database::start(Database::lab("chaos-db", hosts), "")?;
-    let (mut random, mut primary) = (Random::new(seed), db.wait_redundant());
+    let db = Database::start(Database::lab("chaos-db", hosts).lossy(&DISKS), "")?;
+    let promises = Promises::new(&db)?;
+    let mut run =
+        Run { db: &db, random: Random::new(seed), promises, primary: db.wait_redundant() };
+
+    println!(
+        "To repeat these faults: cargo xtask chaos --database {count} --hosts {hosts} --seed {seed}"
+    );
     for number in 1..=count {
-        let fault = *random.pick(&FAULTS);
-        let node = if random.chance(3) { random.pick(db.nodes()) } else { &primary }.clone();
-        let (since, role) = (Instant::now(), if node == primary { "primary" } else { "standby" });
-        inject(&db, fault, &node, &mut random)?;
-        // Let the cluster detect the fault before checking the recovery.
-        std::thread::sleep(Duration::from_secs(1));
-        db.wait_formed();
-        db.settle();
-        primary = db.wait_redundant();
+        let since = Instant::now();
+        if let Err(error) = run.round().and_then(|()| run.recover()) {
+            // A panic keeps the lab's directory.
+            panic!("{error:#}\n{}", db.logs());
+        }
         println!(
-            "fault {number}: {fault:?} of {node} ({role}): no writes for {:.1} s, redundant after {:.1} s",
+            "  fault {number}: no writes for {:.1} s, redundant after {:.1} s",
             db.writers().longest_gap(since).as_secs_f64(),
             since.elapsed().as_secs_f64()
         );
@@ -114,12 +225,11 @@ pub fn database_faults(hosts: usize, count: u64, seed: u64) -> anyhow::Result<()
             "{node} lacks rows"
         );
     }
-    let copies: usize =
-        db.nodes().iter().map(|node| db.agent_log(node).matches("Repair(Copy").count() / 2).sum();
+
     println!(
-        "seed {seed}, {hosts} hosts: {count} faults, {} acknowledged rows, none lost, {} full copies after the first",
+        "seed {seed}, {hosts} hosts: {count} faults; none of {} rows and {} CIB changes and secrets was lost",
         db.writers().numbers().len(),
-        copies + 1 - hosts
+        run.promises.count
     );
     Ok(())
 }

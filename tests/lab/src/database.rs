@@ -42,7 +42,12 @@ impl Database {
 
     /// Hosts that each have their own `/var/lib/postgresql`.
     pub fn lab(name: &str, nodes: usize) -> LabBuilder {
-        Lab::cluster(name, nodes)
+        Database::lab_of(name, nodes, &crate::systole())
+    }
+
+    /// Like `lab`, with another program at this path on the hosts.
+    pub fn lab_of(name: &str, nodes: usize, program: &std::path::Path) -> LabBuilder {
+        Lab::cluster_of(name, nodes, "", program)
             .bmc(Bmc::Embedded)
             .persistent("/var/lib/postgresql")
             .command(["sh", "-c", BOOT])
@@ -201,8 +206,10 @@ impl Database {
 
     /// The agent's log on a node.
     pub fn agent_log(&self, node: &str) -> String {
-        let file = self.disk(node, format!("{}/log/agent.log", Database::HOME).as_ref());
-        file.ok().and_then(|file| std::fs::read_to_string(file).ok()).unwrap_or_default()
+        // A lossy disk is visible only through its running host.
+        let root = self.root(node).or_else(|_| self.disk(node, "/".as_ref())).unwrap_or_default();
+        let file = format!("{}{}/log/agent.log", root.display(), Database::HOME);
+        String::from_utf8_lossy(&std::fs::read(file).unwrap_or_default()).into_owned()
     }
 
     /// The status, and the tails of the daemons' and agents' logs.

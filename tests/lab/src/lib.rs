@@ -98,6 +98,7 @@ pub struct LabBuilder {
     command: Vec<OsString>,
     env: Vec<(OsString, OsString)>,
     persistent: Vec<PathBuf>,
+    lossy: Vec<PathBuf>,
     files: Vec<(PathBuf, PathBuf)>,
     bmc: Bmc,
     /// Symlinks in a directory that comes first in the hosts' PATH: name and target.
@@ -133,6 +134,13 @@ impl LabBuilder {
     /// Adds a per-host directory that survives power cycles.
     pub fn persistent(mut self, directory: impl Into<PathBuf>) -> Self {
         self.persistent.push(directory.into());
+        self
+    }
+
+    /// Makes each of these persistent directories a file system that loses its unsynced writes in every power
+    /// cut and fence.
+    pub fn lossy(mut self, directories: &[&str]) -> Self {
+        self.lossy.extend(directories.iter().map(PathBuf::from));
         self
     }
 
@@ -207,6 +215,7 @@ impl LabBuilder {
             command_is_init: self.systemd,
             env: env.clone(),
             persistent: self.persistent.clone(),
+            lossy: self.lossy.clone(),
             files: files.clone(),
             has_bmc: true,
         };
@@ -295,6 +304,7 @@ impl Lab {
             command: Vec::new(),
             env: Vec::new(),
             persistent: Vec::new(),
+            lossy: Vec::new(),
             files: Vec::new(),
             bmc: Bmc::Embedded,
             tools: Vec::new(),

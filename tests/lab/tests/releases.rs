@@ -7,7 +7,7 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 use membership_base::PROTOCOL;
-use tests_lab::{ArpWatch, Bmc, Cluster, Lab, LabBuilder, Postgresql, systole};
+use tests_lab::{ArpWatch, Bmc, Cluster, Database, Lab, LabBuilder, Postgresql, systole};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 
@@ -129,14 +129,53 @@ fn a_cluster_is_upgraded_under_load_and_rejects_incompatible_nodes() {
     assert!(cluster.fenced(since).is_empty());
 }
 
+/// The earlier program and the current one.
+fn programs() -> [PathBuf; 2] {
+    let earlier = std::env::var_os("SYSTOLE_PREVIOUS");
+    let earlier = earlier.expect("SYSTOLE_PREVIOUS is set, as by 'cargo xtask previous'");
+    [PathBuf::from(earlier), systole()].map(|program| program.canonicalize().unwrap())
+}
+
+/// The primary moves between the versions in both directions, and the earlier version begins each reboot.
+#[test]
+fn a_database_of_an_earlier_version_is_upgraded_by_reboots() {
+    let [earlier, current] = programs();
+    let tools = tempfile::tempdir().unwrap();
+    let lab = Database::lab_of("previous-db", 3, Path::new(PROGRAM)).link(PROGRAM, &earlier);
+    let db = Database::start(lab.reboots(tools.path()).unwrap(), "").unwrap();
+    db.wait_redundant();
+    let since = Instant::now();
+
+    let upgrade = |nodes: &str| {
+        let install = format!("ln -sfn {} {PROGRAM}", current.display());
+        db.must_sh(
+            "node1",
+            &format!("systole node reboot {nodes} --run '{install}' --yes --no-wait"),
+        );
+        db.wait_says("node3", "node reboot --status", "No reboot is in progress");
+        db.wait_redundant()
+    };
+    for node in ["node3", "node2"] {
+        upgrade(node);
+        for target in [node, "node1"] {
+            if db.wait_redundant() != target {
+                db.must_sh(target, &format!("systole database switchover pg --to {target}"));
+            }
+        }
+        db.wait_redundant();
+    }
+    let primary = upgrade("node1");
+    assert!(db.fenced(since).is_empty());
+
+    db.power_off(&primary).unwrap();
+    assert_ne!(db.wait_redundant(), primary);
+}
+
 /// At first, the DC runs the earlier version and controls nodes of this one. After its restart, the roles are
 /// reversed.
 #[test]
 fn a_cluster_of_an_earlier_version_is_upgraded_node_by_node() {
-    let earlier = std::env::var_os("SYSTOLE_PREVIOUS");
-    let earlier = earlier.expect("SYSTOLE_PREVIOUS is set, as by 'cargo xtask previous'");
-    let [earlier, current] =
-        [PathBuf::from(earlier), systole()].map(|program| program.canonicalize().unwrap());
+    let [earlier, current] = programs();
     let lab = lab_of("previous", Path::new(PROGRAM)).link(PROGRAM, &earlier);
     let cluster = Cluster::start_lab(lab.build().unwrap());
     let watch = put_to_use(&cluster);
