@@ -73,6 +73,17 @@ pub(crate) fn prepare(has_systemd: bool) -> anyhow::Result<()> {
     cover(INIT.0)?;
     let (script, names) = FENCE;
     names.iter().try_for_each(|name| write_script(AGENTS, name, script))?;
+
+    // The fencer would prefer the agent of the same name from the package `fence-agents`.
+    for name in names {
+        let installed = Path::new("/usr/sbin").join(name);
+        if installed.exists() {
+            let mock = Path::new(AGENTS).join(name);
+            mount(Some(&mock), &installed, None::<&str>, MsFlags::MS_BIND, None::<&str>)
+                .with_context(|| format!("cannot hide {}", installed.display()))?;
+        }
+    }
+
     write_script(INIT.0, INIT.1, INIT.2)
 }
 

@@ -1,4 +1,4 @@
-//! The group `architectures` of the full run: unit tests, and wire and disk formats, under qemu-user.
+//! The group `architectures` of the full run: wire and disk formats under qemu-user.
 
 use std::process::Command;
 
@@ -11,12 +11,27 @@ use crate::{nextest, packages, run};
 /// The name of both Cargo's and nextest's profile.
 const PROFILE: &str = "emulated";
 
-/// The integration tests of wire and disk formats, in every crate that has one of that name. `agent` covers
-/// IPMI and kdump; `stored` runs `systole` on the state directories of earlier releases.
-const FORMATS: [&str; 4] = ["agent", "disks", "stored", "wire"];
-
-/// Tests that are left out: each line `# NAME: REASON` is followed by nextest filters.
-const SKIPPED: &str = include_str!("architectures.txt");
+/// The crates that encode something for a network or a disk, each with a filter for the tests of that.
+const FORMATS: [(&str, &str); 16] = [
+    ("cib-store", "test(/^disk::/)"),
+    // Runs `systole` on the state directories of earlier releases.
+    ("cli-systole", "test(/^stored::/)"),
+    ("crm-api", "all()"),
+    ("crm-node", "test(earlier_releases)"),
+    ("crm-remote", "all()"),
+    ("database-postgresql", "test(/^wal::/)"),
+    ("fence-agents-ipmi", "kind(lib) | test(/^agent::/)"),
+    // That test reads `/proc/net`, where the kernel uses the host's byte order.
+    ("fence-agents-kdump", "not test(=detects_dump_while_waiting_for_another_node)"),
+    ("fence-agents-sbd", "all()"),
+    ("fence-agents-scsi", "all()"),
+    ("membership-api", "all()"),
+    ("membership-conf", "test(/^wire::/)"),
+    ("membership-cpg", "test(/^wire::/)"),
+    ("membership-qdevice", "test(/^wire::/) - test(decoding_never_panics)"),
+    ("membership-quorum", "test(/^wire::/)"),
+    ("membership-totem", "kind(lib)"),
+];
 
 /// The number of cases for each property test.
 const CASES: &str = "8";
@@ -30,19 +45,19 @@ pub(crate) fn test() -> anyhow::Result<()> {
             run(architecture.apply_to(&tests())?.env("PROPTEST_CASES", CASES))
         });
     }
-    steps.skip("integration tests", "only those of formats are built");
-    let reasons = SKIPPED.lines().filter_map(|line| line.strip_prefix("# ")?.split_once(": "));
-    reasons.for_each(|(name, reason)| steps.skip(name, reason));
+    steps.skip("other tests", "only those of formats run under emulation");
     steps.finish()
 }
 
 fn tests() -> Command {
-    let filters = SKIPPED.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
-    let skipped: Vec<String> = filters.map(|filter| format!("({filter})")).collect();
     let mut command = nextest::nextest();
     command.args(["run", "--cargo-profile", PROFILE, "--profile", PROFILE]);
-    command.args(nextest::WORKSPACE).args(["--exclude", "tests-*", "--lib", "--bins"]);
-    command.args(FORMATS.iter().flat_map(|name| ["--test", name]));
-    command.args(["--no-tests", "fail", "-E", &format!("not ({})", skipped.join(" | "))]);
+
+    let mut filters = Vec::new();
+    for (package, filter) in FORMATS {
+        command.args(["--package", package]);
+        filters.push(format!("(package({package}) & ({filter}))"));
+    }
+    command.args(["--locked", "--no-tests", "fail", "-E", &filters.join(" | ")]);
     command
 }

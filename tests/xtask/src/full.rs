@@ -1,12 +1,12 @@
 //! `cargo xtask test --full`: all tests, in groups. Those that run programs use the release build.
 //!
+//! Only repeatable tests belong here: random searches are in `soak.rs`.
 //! A test that lacks root, a package or the conformance suites fails. Only `architectures` skips tests.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::time::{SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, anyhow, bail, ensure};
 
 use crate::gate::{self, Missing};
 use crate::nextest::{self, Ignored};
@@ -14,10 +14,6 @@ use crate::steps::Steps;
 use crate::{PROFILE, RELEASE, built, cargo, in_repository, output, root, run, target};
 use crate::{architectures, conformance, debian_13, package, packages, previous};
 
-/// The number of new seeds for the simulator. Each runs on three or four cluster sizes.
-const FRESH_SEEDS: &str = "150";
-/// The number of mutated inputs for each fuzz target.
-const MUTATIONS: &str = "20000";
 /// The end-to-end tests that need Debian 13.
 const ONLY_DEBIAN_13: &str = "test(/^debian_13::/)";
 
@@ -46,11 +42,10 @@ const GROUPS: &[Group] = &[
         tests: Tests::Plain(|| gate::test(Missing::Fail)),
     },
     Group {
-        name: "seeds",
-        contents: "the simulator and the property tests with new seeds",
-        tests: Tests::Plain(fresh_seeds),
+        name: "docs",
+        contents: "'cargo doc' without warnings",
+        tests: Tests::Plain(documentation),
     },
-    Group { name: "fuzz", contents: "new mutations of the fuzz corpus", tests: Tests::Plain(fuzz) },
     Group {
         name: "mutants",
         contents: "deliberate defects that the simulator must detect",
@@ -58,7 +53,7 @@ const GROUPS: &[Group] = &[
     },
     Group {
         name: "architectures",
-        contents: "unit tests, and wire and disk formats, on emulated s390x and aarch64",
+        contents: "wire and disk formats on emulated s390x and aarch64",
         tests: Tests::Plain(architectures::test),
     },
     Group {
@@ -146,15 +141,15 @@ pub(crate) fn list() {
     GROUPS.iter().for_each(|group| println!("{:15}{}", group.name, group.contents));
 }
 
-/// Runs the named groups, or all. With `resume`, skips the groups that have passed since the last fresh run.
+/// Runs the named groups, or all. With `resume`, skips the groups that have passed on this source tree.
 pub(crate) fn test(names: &[&str], resume: bool) -> anyhow::Result<()> {
     let groups = select(names)?;
     let mut record = Record::open(target().join("full-test.txt"))?;
     if !resume {
         record.forget(groups.iter().map(|group| group.name))?;
     }
-    let version = source_version();
-    let is_open = |group: &&&Group| !record.passed.contains_key(group.name);
+    let tree = source_tree(&root())?;
+    let is_open = |group: &&&Group| !record.has_passed(group.name, &tree);
     let needs_release = groups.iter().filter(is_open).any(|g| !matches!(g.tests, Tests::Plain(_)));
 
     let mut steps = Steps::new();
@@ -162,12 +157,21 @@ pub(crate) fn test(names: &[&str], resume: bool) -> anyhow::Result<()> {
         return steps.finish();
     }
     for group in groups {
-        if let Some(earlier) = record.passed.get(group.name) {
-            steps.passed_earlier(group.name, earlier);
-        } else if steps.run(group.name, || group.run()) {
-            record.add(group.name, &version)?;
+        if record.has_passed(group.name, &tree) {
+            steps.passed_earlier(group.name, &tree);
+            continue;
+        }
+
+        let passed = steps.run(group.name, || group.run());
+        ensure!(
+            source_tree(&root())? == tree,
+            "the source has changed during the run: start it again"
+        );
+        if passed {
+            record.add(group.name, &tree)?;
         }
     }
+
     steps
         .finish()
         .context("'cargo xtask test --full --resume' runs the groups that have not passed")
@@ -202,7 +206,7 @@ impl Group {
             Tests::Modules(modules) => end_to_end(&in_modules(modules)),
             Tests::OtherModules => {
                 let taken = in_modules(&listed_modules());
-                end_to_end(&format!("not ({taken} | {ONLY_DEBIAN_13} | test(={}))", previous::TEST))
+                end_to_end(&format!("not ({taken} | {ONLY_DEBIAN_13} | {})", previous::TESTS))
             }
         }
     }
@@ -239,27 +243,9 @@ fn suites(names: &[&'static str]) -> anyhow::Result<()> {
     conformance::check(&suites, &built(RELEASE).join("systole"))
 }
 
-fn new_seed() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |time| time.as_secs())
-}
-
-fn fresh_seeds() -> anyhow::Result<()> {
-    let simulated = run(gate::simulator().args(["--seeds", FRESH_SEEDS, "--record", gate::SEEDS]));
-    let seed = new_seed();
-    let mut database = in_repository(built(PROFILE).join("tests-database"));
-    run(database.args(["--seeds", "2000", "--from", &seed.to_string()]))?;
-    let ring_seeds = format!("{seed}-{}", seed + 60);
-    println!("Property tests with PROPTEST_RNG_SEED={seed} SEEDS={ring_seeds}");
-    let filter = "package(membership-totem) | test(/^(random|plans)::/)";
-    let mut properties = nextest::unit_tests(filter, Ignored::Skip);
-    run(properties.env("PROPTEST_RNG_SEED", seed.to_string()).env("SEEDS", ring_seeds))?;
-    simulated
-}
-
-fn fuzz() -> anyhow::Result<()> {
-    let mut tests = nextest::tests("full", "package(tests-fuzz)", Ignored::Skip, &built(PROFILE));
-    tests.env("SYSTOLE_FUZZ_SEED", new_seed().to_string()).env("SYSTOLE_FUZZ_MUTATIONS", MUTATIONS);
-    run(&mut tests)
+fn documentation() -> anyhow::Result<()> {
+    let mut doc = cargo(&["doc", "--profile", PROFILE, "--no-deps", "--keep-going"]);
+    run(doc.args(nextest::WORKSPACE).env("RUSTDOCFLAGS", "--deny warnings"))
 }
 
 fn mutants() -> anyhow::Result<()> {
@@ -293,12 +279,24 @@ fn install() -> anyhow::Result<()> {
     Ok(())
 }
 
-fn source_version() -> String {
-    let described = output(in_repository("git").args(["describe", "--always", "--dirty"]));
-    described.map_or_else(|_| "an unknown commit".to_owned(), |text| text.trim().to_owned())
+/// The hash of the working tree, including files that are not committed yet.
+fn source_tree(repository: &Path) -> anyhow::Result<String> {
+    // A separate index leaves the user's staged changes alone.
+    let scratch = tempfile::tempdir()?;
+    let git = |words: &[&str]| {
+        let mut git = in_repository("git");
+        output(
+            git.current_dir(repository)
+                .env("GIT_INDEX_FILE", scratch.path().join("index"))
+                .args(words),
+        )
+    };
+
+    git(&["add", "--all"])?;
+    Ok(git(&["write-tree"])?.trim().to_owned())
 }
 
-/// The groups that have passed, each with the version of the source. The file has a line for each.
+/// The groups that have passed, each with its source tree. The file has a line for each.
 struct Record {
     file: PathBuf,
     passed: BTreeMap<String, String>,
@@ -313,6 +311,10 @@ impl Record {
         let lines = text.lines().filter_map(|line| line.split_once(' '));
         let passed = lines.map(|(group, version)| (group.to_owned(), version.to_owned())).collect();
         Ok(Record { file, passed })
+    }
+
+    fn has_passed(&self, group: &str, tree: &str) -> bool {
+        self.passed.get(group).is_some_and(|passed| passed == tree)
     }
 
     fn forget<'a>(&mut self, groups: impl Iterator<Item = &'a str>) -> anyhow::Result<()> {
@@ -342,10 +344,26 @@ mod tests {
     #[test]
     fn groups_are_selected_by_name() {
         assert_eq!(select(&[]).unwrap().len(), GROUPS.len());
-        let names: Vec<_> = select(&["fuzz", "gate"]).unwrap().iter().map(|g| g.name).collect();
-        assert_eq!(names, ["gate", "fuzz"]);
-        let error = select(&["fuz"]).err().unwrap().to_string();
-        assert!(error.contains("no group 'fuz'") && error.contains("fuzz"), "{error}");
+        let names: Vec<_> = select(&["mutants", "gate"]).unwrap().iter().map(|g| g.name).collect();
+        assert_eq!(names, ["gate", "mutants"]);
+        let error = select(&["mutant"]).err().unwrap().to_string();
+        assert!(error.contains("no group 'mutant'") && error.contains("mutants"), "{error}");
+    }
+
+    #[test]
+    fn a_result_counts_only_for_its_source_tree() {
+        let source = tempfile::tempdir().unwrap();
+        output(in_repository("git").arg("init").arg(source.path())).unwrap();
+        let tree_with = |content: &str| {
+            std::fs::write(source.path().join("file"), content).unwrap();
+            source_tree(source.path()).unwrap()
+        };
+
+        let mut record = Record::open(source.path().join(".git/record")).unwrap();
+        record.add("gate", &tree_with("tested")).unwrap();
+
+        assert!(!record.has_passed("gate", &tree_with("edited")));
+        assert!(record.has_passed("gate", &tree_with("tested")));
     }
 
     #[test]
@@ -360,10 +378,10 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let open = || Record::open(directory.path().join("record")).unwrap();
         let mut record = open();
-        record.add("fuzz", "1234-dirty").unwrap();
+        record.add("mutants", "1234-dirty").unwrap();
         record.add("gate", "an unknown commit").unwrap();
         assert_eq!(open().passed["gate"], "an unknown commit");
         open().forget(["gate"].into_iter()).unwrap();
-        assert_eq!(open().passed.keys().collect::<Vec<_>>(), ["fuzz"]);
+        assert_eq!(open().passed.keys().collect::<Vec<_>>(), ["mutants"]);
     }
 }

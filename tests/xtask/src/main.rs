@@ -15,6 +15,7 @@ mod nextest;
 mod package;
 mod packages;
 mod previous;
+mod soak;
 mod steps;
 
 use std::ffi::OsStr;
@@ -31,10 +32,11 @@ usage: cargo xtask COMMAND
   test                    the gate; reports steps that lack root or the conformance suites as skipped
   test --no-skip          the same, but fails instead of skipping
   test --full [GROUP]...  all tests or these groups, against the release build
-  test --full --resume    the groups that have not passed yet
+  test --full --resume    the groups that have not passed on this source tree
   test --full --list      lists the groups
   quick                   the gate without the steps that need root
   advisories [--no-fetch] checks the dependencies against the RustSec database
+  soak --minutes N [NAME] searches with new seeds: simulators, property tests, fuzzing and chaos
   chaos --minutes N       random faults on real daemons
   chaos --database N      N faults on a PostgreSQL database with writers
   debian-13 COMMAND...    runs a command with the programs of Debian 13; needs mmdebstrap
@@ -61,6 +63,7 @@ fn main() -> ExitCode {
         ["quick"] => gate::test(Missing::SkipRoot),
         ["advisories"] => deny::advisories(true),
         ["advisories", "--no-fetch"] => deny::advisories(false),
+        ["soak", "--minutes", minutes, ref names @ ..] => soak::search(minutes, names),
         ["ratchet"] => ratchet(),
         ["chaos", ..] => chaos(rest),
         ["debian-13", program, ref words @ ..] => {

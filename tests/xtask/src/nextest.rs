@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::{PROFILE, built, cargo, quiet, run, target};
+use crate::{PROFILE, built, cargo, conda, quiet, run, target};
 
 /// The version to install if nextest is missing.
-const VERSION: &str = "0.9.143";
+const VERSION: &str = "0.9.132";
 
 /// Every command selects the whole workspace. With fewer packages Cargo would enable other features of the
 /// dependencies, and build most of them again.
@@ -18,7 +18,11 @@ pub(crate) const END_TO_END: [&str; 2] = ["--test", "end-to-end"];
 
 /// The install location of `cargo-nextest` if the user does not have it.
 fn own_copy() -> PathBuf {
-    target().join("tools/bin/cargo-nextest")
+    prefix().join("bin/cargo-nextest")
+}
+
+fn prefix() -> PathBuf {
+    target().join(format!("tools/cargo-nextest-{VERSION}"))
 }
 
 pub(crate) fn nextest() -> Command {
@@ -35,9 +39,7 @@ pub(crate) fn install() -> anyhow::Result<()> {
     if quiet(nextest().args(["show-config", "version"])).is_ok() {
         return Ok(());
     }
-    println!("Installing cargo-nextest {VERSION} as {}", own_copy().display());
-    let words = ["install", "--locked", "--debug", "cargo-nextest", "--version", VERSION, "--root"];
-    run(cargo(&words).arg(target().join("tools")))
+    conda::install_cargo_tool("cargo-nextest", VERSION, &prefix())
 }
 
 /// Builds all programs and tests with the profile for tests.

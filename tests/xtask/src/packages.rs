@@ -26,10 +26,19 @@ pub(crate) const GATE: Packages = Packages { installed: FOR_GATE, unpacked: &[],
 pub(crate) const FULL: Packages =
     Packages { installed: FOR_FULL, unpacked: UNPACKED, fetched: FETCHED };
 
+/// Additional packages for the chaos tests.
+pub(crate) const CHAOS: Packages = Packages { installed: FOR_CHAOS, unpacked: &[], fetched: &[] };
+
+const FOR_CHAOS: &[(&str, &str)] = &[
+    ("libfaketime", "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1"),
+    ("postgresql-15", "/usr/lib/postgresql/15/bin/initdb"),
+];
+
 const FOR_GATE: &[(&str, &str)] = &[
     ("busybox-static", "/usr/bin/busybox"),
     ("conmon", "/usr/bin/conmon"),
     ("curl", "/usr/bin/curl"),
+    ("e2fsprogs", "/usr/sbin/mkfs.ext4"),
     ("ipmitool", "/usr/bin/ipmitool"),
     ("iproute2", "/usr/bin/ip"),
     ("iptables", "/usr/sbin/iptables"),

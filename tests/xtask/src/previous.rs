@@ -9,14 +9,13 @@ use crate::{RELEASE, built, cargo, in_repository, output, quiet, run, target};
 
 /// The commit of the last release.
 pub(crate) const LAST_RELEASE: &str = "d7a4b6bc";
-/// The upgrade test in `tests/lab`.
-pub(crate) const TEST: &str = "releases::a_cluster_of_an_earlier_version_is_upgraded_node_by_node";
+/// The upgrade tests in `tests/lab`, as a filter.
+pub(crate) const TESTS: &str = "test(/^releases::.*_of_an_earlier_version_/)";
 
 /// Upgrades a cluster of this commit to the release build.
 pub(crate) fn upgrade_from(name: &str) -> anyhow::Result<()> {
     let earlier = build(name)?;
-    let filter = format!("test(={TEST})");
-    let mut test = nextest::end_to_end("full", &filter, &built(RELEASE));
+    let mut test = nextest::end_to_end("full", TESTS, &built(RELEASE));
     run(test.env("SYSTOLE_PREVIOUS", earlier)).with_context(|| {
         format!(
             "a cluster of {name} was not upgraded to this version. If nodes or tools of the two did \
@@ -26,7 +25,7 @@ pub(crate) fn upgrade_from(name: &str) -> anyhow::Result<()> {
     })
 }
 
-/// Builds the `systole` of a commit and returns its path.
+/// Builds the `systole` of a commit and returns its path. Optimizing would not change its messages or files.
 fn build(name: &str) -> anyhow::Result<PathBuf> {
     let mut find = in_repository("git");
     let commit = output(find.args(["rev-parse", "--verify", &format!("{name}^{{commit}}")]));
@@ -35,9 +34,10 @@ fn build(name: &str) -> anyhow::Result<PathBuf> {
     })?;
     let (source, results) = (target().join("previous/source"), target().join("previous/target"));
     check_out(commit.trim(), &source)?;
-    let mut build = cargo(&["build", "--release", "--locked", "-p", "cli-systole"]);
+    let mut build = cargo(&["build", "--locked", "-p", "cli-systole"]);
+    build.env("CARGO_PROFILE_DEV_DEBUG", "false").env("CARGO_INCREMENTAL", "0");
     run(build.current_dir(&source).env("CARGO_TARGET_DIR", &results))?;
-    Ok(results.join(RELEASE).join("systole"))
+    Ok(results.join("debug").join("systole"))
 }
 
 /// Checks out a commit in a directory, which is kept for reuse.

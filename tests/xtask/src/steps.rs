@@ -77,7 +77,7 @@ impl fmt::Display for Outcome {
             Outcome::Passed(time) => write!(f, "passed in {} s", time.as_secs()),
             Outcome::Failed(reason) => write!(f, "FAILED: {reason}"),
             Outcome::Skipped(reason) => write!(f, "SKIPPED: {reason}"),
-            Outcome::PassedEarlier(version) => write!(f, "passed earlier, at {version}"),
+            Outcome::PassedEarlier(version) => write!(f, "passed earlier, on tree {version}"),
         }
     }
 }
