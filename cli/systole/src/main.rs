@@ -14,6 +14,9 @@ use admin_base::print::{eprint, exit_status, print};
 use cli_verbs::BinaryCommand;
 use crm_daemon::Log;
 
+/// The version, with the commit of a development build. Only this crate has it, so a commit rebuilds no other.
+const BUILD: &str = env!("SYSTOLE_BUILD");
+
 /// Runs an agent with its name and arguments, and returns the exit status.
 type Agent = fn(&str, &[String]) -> i32;
 
@@ -56,7 +59,7 @@ fn main() -> ExitCode {
             return exit(status);
         }
     }
-    match cli_verbs::run(args, &tool_tables::TABLES) {
+    match cli_verbs::run(args, BUILD, &tool_tables::TABLES) {
         Ok(status) => exit(status),
         Err(BinaryCommand::Daemon(args)) => exit(daemon(args)),
         Err(BinaryCommand::Witness(args)) => exit(witness(args)),
@@ -77,6 +80,7 @@ fn resource_agent(name: &str, words: &[String]) -> i32 {
 
 /// Machine checks that need system calls or daemon code.
 const PROBES: cli_verbs::Probes = cli_verbs::Probes {
+    build: BUILD,
     clock: is_clock_synchronized,
     local: |config| match membership_transport::find_local(config, None) {
         Ok(id) => Ok(config.node(id).cloned()),
@@ -156,6 +160,7 @@ fn daemon(args: cli_verbs::DaemonArgs) -> i32 {
         state_dir: args.state_dir,
         run_dir: args.run_dir.unwrap_or(defaults.run_dir),
         node: args.node,
+        build: BUILD,
         on_corosync: args.on_corosync,
         ..defaults
     };

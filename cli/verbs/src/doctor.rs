@@ -36,6 +36,8 @@ pub struct Args {
 
 /// Checks supplied by the binary, some using daemon code. Errors have the form `reason; remedy`.
 pub struct Probes {
+    /// The version of the binary, with the commit of a development build.
+    pub build: &'static str,
     /// Whether the clock is synchronized, if known.
     pub clock: fn() -> Option<bool>,
     /// Finds the configured node for this host.
@@ -56,6 +58,8 @@ struct Facts {
     has_daemon: bool,
     /// The running daemon's version, if reported.
     running: Option<String>,
+    /// The version of this program.
+    installed: &'static str,
     /// Running processes of another cluster manager.
     others: Vec<String>,
     /// Whether Systole runs on top of the local Corosync.
@@ -258,7 +262,7 @@ fn examine(facts: &Facts) -> Vec<Finding> {
             "check its power, its network and its parameters",
         );
     }
-    if let Some(release) = facts.running.as_deref().filter(|r| *r != env!("CARGO_PKG_VERSION")) {
+    if let Some(release) = facts.running.as_deref().filter(|r| *r != facts.installed) {
         add(
             Severity::Warning,
             format!("the daemon is still running release {release}"),
@@ -343,12 +347,20 @@ mod tests {
     #[test]
     fn a_machine_that_is_ready_has_no_findings() {
         let links = vec![on("192.0.2.1")];
-        let running = Some(env!("CARGO_PKG_VERSION").to_owned());
+        let installed = "0.2.0-dev+12345678";
+        let running = Some(installed.to_owned());
         let space = vec![("/var", SPACE_LOW)];
         let watchdog = Watchdog { device: "w".into(), exists: true, nowayout: false };
         let watchdog = Some(watchdog);
-        let facts =
-            Facts { links, running, space, watchdog, firewall_allows: Some(true), ..fine() };
+        let facts = Facts {
+            links,
+            running,
+            installed,
+            space,
+            watchdog,
+            firewall_allows: Some(true),
+            ..fine()
+        };
         assert_eq!(examine(&facts), []);
     }
 

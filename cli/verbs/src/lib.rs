@@ -368,11 +368,12 @@ fn command() -> clap::Command {
 /// binary has to run itself.
 pub fn run(
     args: impl IntoIterator<Item = OsString>,
+    build: &'static str,
     tools: &ToolTables,
 ) -> Result<i32, BinaryCommand> {
     let args: Vec<OsString> = args.into_iter().collect();
     let wants_json = args.iter().skip(1).take_while(|a| *a != "--").any(|a| a == "--json");
-    let parsed = command().try_get_matches_from(args);
+    let parsed = command().version(build).try_get_matches_from(args);
     let parsed =
         parsed.and_then(|found| Ok((Options::read(&found), Cli::from_arg_matches(&found)?)));
     let (options, cli) = match parsed {

@@ -46,6 +46,8 @@ pub struct Options {
     pub on_corosync: bool,
     /// The node protocol versions to offer. Differs from [`PROTOCOL`] only in mixed-release tests.
     pub versions: Versions,
+    /// The version that the daemon reports to tools.
+    pub build: &'static str,
 }
 
 impl Default for Options {
@@ -58,6 +60,7 @@ impl Default for Options {
             node: None,
             on_corosync: false,
             versions: PROTOCOL,
+            build: env!("CARGO_PKG_VERSION"),
         }
     }
 }

@@ -17,7 +17,7 @@ use std::process::Command;
 
 use anyhow::{Context, bail, ensure};
 
-use crate::{RELEASE, built, cargo, root, run};
+use crate::{RELEASE, built, cargo, output, root, run};
 use contents::{PACKAGES, Package};
 
 /// The repository directory with the packaging files.
@@ -55,7 +55,7 @@ impl Options {
             product: Product::DebAndRpm,
             profile: None,
             is_for_tests: false,
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: default_version(),
             to: root().join("target/package"),
         };
         let mut words = words.iter();
@@ -75,6 +75,17 @@ impl Options {
         options.is_for_tests = options.profile.as_ref().is_some_and(|name| name != RELEASE);
         Ok(options)
     }
+}
+
+/// dpkg and RPM sort `0.2.0~dev.TIME.gCOMMIT` by the commit's time, and before `0.2.0`.
+fn default_version() -> String {
+    let version = env!("CARGO_PKG_VERSION").replace('-', "~");
+    if version.contains('~')
+        && let Ok(commit) = output(&mut git("%ct.g%h"))
+    {
+        return format!("{version}.{}", commit.trim());
+    }
+    version
 }
 
 /// Builds the packages' contents, and this program, which tests use to build packages and libraries.

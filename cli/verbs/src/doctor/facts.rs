@@ -50,6 +50,7 @@ pub(super) fn gather(conf: &Path, cib: Option<&Path>, probes: &Probes) -> Facts 
         clock: (probes.clock)(),
         has_daemon,
         running: info.ok().map(|info| info.version),
+        installed: probes.build,
         others: others(),
         on_corosync: Path::new(ON_COROSYNC).exists(),
         firewall_allows: firewall_allows(),

@@ -106,7 +106,7 @@ impl Daemon {
             // the node is fenced through those and need not reset on quorum loss.
             watchdog: (watchdog.as_ref().filter(|_| disks.is_none()))
                 .map(|device| 2 * device.timeout + token + SILENCE_NOTICED),
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: options.build.to_owned(),
         })
         .with_attributes(attributes)
         .with_readiness_checks()
