@@ -82,18 +82,9 @@ fn tools_and_verbs_match_transcripts() {
         directories.into_iter().flatten().map(|entry| entry.unwrap().path()).collect();
     files.sort();
     assert!(files.len() > 5);
-    let mut wrong = String::new();
     for path in files {
         let expected = fs::read_to_string(&path).unwrap();
         let now = replay(&expected, tools.path());
-        if now == expected {
-            continue;
-        }
-        if std::env::var_os("UPDATE_EXPECT").is_some() {
-            fs::write(&path, now).unwrap();
-        } else {
-            wrong += &format!("=== {}: now\n{now}\n", path.display());
-        }
+        expect_test::expect_file![path].assert_eq(&now);
     }
-    assert!(wrong.is_empty(), "{wrong}");
 }

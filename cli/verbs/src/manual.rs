@@ -277,11 +277,6 @@ mod tests {
     #[test]
     fn the_operators_manual_has_all_settings() {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../manual/src/settings.md");
-        let now = reference();
-        if std::env::var_os("UPDATE_EXPECT").is_some() {
-            std::fs::write(&path, &now).unwrap();
-        }
-        let is_current = std::fs::read_to_string(&path).unwrap() == now;
-        assert!(is_current, "{}: run this test again with UPDATE_EXPECT=1", path.display());
+        expect_test::expect_file![path].assert_eq(&reference());
     }
 }

@@ -43,21 +43,9 @@ fn explanations_match_the_snapshots() {
         entries.map(|e| e.expect("a directory can be read").path()).collect();
     files.sort();
     assert!(files.len() >= 30, "{} explanations", files.len());
-    let mut wrong = Vec::new();
     for file in files {
         let text = std::fs::read_to_string(&file).expect("a file can be read");
-        let (input, expected) = text.split_once("----\n").unwrap_or((&text, ""));
-        let is = answer(input);
-        if is == expected {
-            continue;
-        }
-        if std::env::var_os("UPDATE_EXPECT").is_some() {
-            let text = format!("{}\n----\n{is}", input.trim_end());
-            std::fs::write(&file, text).expect("a file can be written");
-        } else {
-            let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            wrong.push(format!("{name}: expected\n{expected}\nbut it is\n{is}"));
-        }
+        let (input, _) = text.split_once("----\n").unwrap_or((&text, ""));
+        expect_test::expect_file![file].assert_eq(&format!("{input}----\n{}", answer(input)));
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }

@@ -55,13 +55,12 @@ fn rule_files_meet_their_expectations() {
     let mut all = Vec::new();
     files(&directory, &mut all);
     assert!(all.len() >= CASES_MIN, "only {} rules", all.len());
-    let update = std::env::var_os("UPDATE_EXPECT").is_some();
     let cibs = std::env::var_os("SAVE_CIBS").map(PathBuf::from);
     let mut wrong = Vec::new();
     for file in all {
         let name = file.strip_prefix(&directory).unwrap_or(&file).display().to_string();
         let text = std::fs::read_to_string(&file).expect("a file can be read");
-        let (input, expected) = text.split_once("----\n").unwrap_or((&text, ""));
+        let (input, _) = text.split_once("----\n").unwrap_or((&text, ""));
         let cib = small::cib(&cluster(input));
         if let Some(cibs) = &cibs {
             let xml = cib.root().to_xml(cib_xml::Style::Pretty);
@@ -75,13 +74,7 @@ fn rule_files_meet_their_expectations() {
                 wrong.push(format!("{name}: expected {expected}: {why}\n{}", told.text()));
             }
         }
-        let is = told.text();
-        if is != expected && update {
-            let text = format!("{}\n----\n{is}", input.trim_end());
-            std::fs::write(&file, text).expect("a file can be written");
-        } else if is != expected {
-            wrong.push(format!("{name}: expected\n{expected}\nbut it is\n{is}"));
-        }
+        expect_test::expect_file![file].assert_eq(&format!("{input}----\n{}", told.text()));
     }
     assert!(wrong.is_empty(), "{} wrong\n{}", wrong.len(), wrong.join("\n"));
 }

@@ -63,7 +63,7 @@ impl File {
         }
     }
 
-    fn write(&self) {
+    fn text(&self) -> String {
         let mut text = format!("{}{RECORDING}{}", self.script, self.recording);
         if !self.newer.is_empty() {
             text.extend([NEWER, &self.newer]);
@@ -73,7 +73,11 @@ impl File {
             text.extend(self.reasons.iter().map(|reason| format!("{REASON}{reason}\n")));
             text += &self.difference;
         }
-        std::fs::write(&self.path, text).expect("a writable scenario");
+        text
+    }
+
+    fn write(&self) {
+        std::fs::write(&self.path, self.text()).expect("a writable scenario");
     }
 
     /// The scenario, with `suffix` appended to every id.
@@ -116,11 +120,11 @@ impl File {
         }
     }
 
-    /// Stores the diff of Systole's transcript, if the file gives a reason for a difference.
-    pub fn accept(&mut self, transcript: &str) {
+    /// Compares the diff of Systole's transcript with its snapshot, if the file gives a reason for a difference.
+    pub fn expect_difference(&mut self, transcript: &str) {
         if !self.reasons.is_empty() {
             self.difference = diff(&self.recording, transcript);
-            self.write();
+            expect_test::expect_file![&self.path].assert_eq(&self.text());
         }
     }
 

@@ -6,13 +6,13 @@ use tests_oracle::File;
 /// Agent durations on each node, in milliseconds. The transcripts must not depend on them.
 const SPEEDS: [[u64; 3]; 2] = [[20, 60, 150], [150, 40, 10]];
 
-fn check(speeds: [u64; 3], accepts: bool) {
+fn check(speeds: [u64; 3], compares_file: bool) {
     let all = move || {
         let check = |mut file: File| {
             let played = tests_sim::play_recorded(&file.scenario(""), speeds);
             let transcript = played.map_err(|why| format!("{}: {why}", file.name))?;
-            if accepts {
-                file.accept(&transcript);
+            if compares_file {
+                file.expect_difference(&transcript);
             }
             file.check(&transcript)
         };
@@ -26,6 +26,6 @@ fn check(speeds: [u64; 3], accepts: bool) {
 
 #[test]
 fn agents_see_what_they_see_under_pacemaker() {
-    check(SPEEDS[0], std::env::var_os("UPDATE_EXPECT").is_some());
+    check(SPEEDS[0], true);
     check(SPEEDS[1], false);
 }

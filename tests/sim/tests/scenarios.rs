@@ -26,7 +26,6 @@ fn text_scenarios_match_their_expected_traces() {
         entries.map(|e| e.expect("a directory can be read").path()).collect();
     files.sort();
     assert!(files.len() >= STORIES_MIN, "only {} stories", files.len());
-    let update = std::env::var_os("UPDATE_EXPECT").is_some();
     let only = std::env::var("ONLY").unwrap_or_default();
     let mut wrong = Vec::new();
     for file in files {
@@ -35,16 +34,11 @@ fn text_scenarios_match_their_expected_traces() {
             continue;
         }
         let text = std::fs::read_to_string(&file).expect("a file can be read");
-        let (story, expected) = text.split_once("----\n").unwrap_or((&text, ""));
+        let (story, _) = text.split_once("----\n").unwrap_or((&text, ""));
         assert!(story.contains(" expect "), "{name} expects nothing");
         let Told { log, wrong: unmet } = with_room(story);
         wrong.extend(unmet.iter().map(|why| format!("{name}: {why}\n{log}")));
-        if log != expected && update {
-            let text = format!("{}\n----\n{log}", story.trim_end());
-            std::fs::write(&file, text).expect("a file can be written");
-        } else if log != expected {
-            wrong.push(format!("{name}: it was to go\n{expected}\nbut it goes\n{log}"));
-        }
+        expect_test::expect_file![file].assert_eq(&format!("{story}----\n{log}"));
     }
     assert!(wrong.is_empty(), "{} wrong\n{}", wrong.len(), wrong.join("\n"));
 }

@@ -55,15 +55,14 @@ pub fn check(
     if changed.is_empty() {
         return since;
     }
-    assert!(
-        std::env::var_os("UPDATE_EXPECT").is_some(),
+    println!(
         "{place}: these messages are new, have changed or are gone: {}. Has any release been made \
          that has version {version} of this protocol? If so, undo the change, raise the highest \
          version, and add a new variant at the end of the enum instead; see \"Change a message\" in \
          CONTRIBUTING.md. If not, run this test again with UPDATE_EXPECT=1",
         changed.join(", ")
     );
-    std::fs::write(file, lines).expect("the file can be written");
+    expect_test::expect_file![file].assert_eq(&lines);
     since
 }
 

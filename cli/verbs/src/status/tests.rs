@@ -104,7 +104,6 @@ fn picture(screen: &Screen) -> String {
 
 #[test]
 fn screens_match_snapshots() {
-    let mut wrong = String::new();
     for entry in fs::read_dir(directory()).unwrap() {
         let path = entry.unwrap().path();
         if path.extension().is_none_or(|end| end != "txt") {
@@ -117,16 +116,8 @@ fn screens_match_snapshots() {
             keys.split_whitespace().for_each(|word| user.follow(word));
             now += &format!("--- {keys}\n{}", picture(&user.screen));
         }
-        if now == expected {
-            continue;
-        }
-        if std::env::var_os("UPDATE_EXPECT").is_some() {
-            fs::write(&path, now).unwrap();
-        } else {
-            wrong += &format!("=== {}: now\n{now}\n", path.display());
-        }
+        expect_test::expect_file![path].assert_eq(&now);
     }
-    assert!(wrong.is_empty(), "{wrong}");
 }
 
 #[test]
