@@ -59,6 +59,8 @@ fn write(path: &Path, key: &[u8]) -> std::io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
     use super::*;
 
     fn keygen(words: &[&str]) -> Result<(), String> {

@@ -306,8 +306,8 @@ impl World {
                 }
                 Effect::NotStored(problems) => unreachable!("no timer runs: {problems:?}"),
                 Effect::Adopt(adoption) => {
-                    node.agreement.stored(adoption, None);
                     self.adopt(view, id);
+                    self.nodes.get_mut(&id).expect("a node").agreement.stored(adoption, None);
                 }
                 Effect::Discard { in_doubt: false } => {
                     self.nodes.get_mut(&id).expect("a node").counter.keep();

@@ -145,7 +145,8 @@ mod tests {
         assert!(first > Incarnation(1_000_000_000_000_000), "{first}: microseconds");
         assert_eq!(load(&inner).incarnation, first);
         let incarnation = Incarnation(Incarnation::MAX.0 - 1);
-        let far = Saved { ring_seq: 7, incarnation, generation: 3, configuration: 5 };
+        let far =
+            Saved { ring_seq: 7, incarnation, generation: 3, configuration: 5, is_edited: true };
         save(&inner, far).unwrap();
         assert_eq!(begin_incarnation(&inner).unwrap(), Incarnation(Incarnation::MAX.0));
         let saved = load(&inner);
