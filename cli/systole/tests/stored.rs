@@ -356,3 +356,33 @@ fn a_newer_runtime_format_is_refused_and_nothing_changes() {
     assert!(error.contains(RUN.marker) && error.contains("reboot the host"), "{error}");
     assert!(files(node.dir.path()) == before);
 }
+
+#[test]
+fn an_update_and_a_reboot_in_progress_are_read_as_their_release_read_them() {
+    let recorded = fixtures().join("d7a4b6bc/cluster");
+    for (name, words) in
+        [("update", "update show --json"), ("reboot", "node reboot --status --json")]
+    {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_systole"));
+        command.args(words.split(' ')).env("CIB_file", recorded.join(format!("{name}.xml")));
+
+        let shown = serde_json::from_slice(&command.output().unwrap().stdout).unwrap();
+        let expected = serde_json::from_str(&read(recorded.join(format!("{name}.json")))).unwrap();
+        assert!(contains(&shown, &expected), "{shown}");
+    }
+}
+
+#[test]
+fn a_backup_and_the_incident_log_open_whole() {
+    let recorded = fixtures().join("d7a4b6bc/cluster");
+    let json = |text: &str| serde_json::from_str::<Value>(text).unwrap();
+
+    let text = read(recorded.join("site.backup"));
+    let backup = admin_ops::backup::Backup::parse(&text).unwrap();
+    assert!(contains(&json(&backup.to_text()), &json(&text)));
+
+    for line in read(recorded.join("incidents.jsonl")).lines() {
+        let event: crm_history::incident::Event = serde_json::from_str(line).unwrap();
+        assert!(contains(&serde_json::to_value(event).unwrap(), &json(line)), "{line}");
+    }
+}

@@ -315,6 +315,26 @@ mod tests {
     }
 
     #[test]
+    fn the_state_of_an_earlier_release_opens_whole() {
+        for text in [
+            include_str!("../../../tests/fixtures/d7a4b6bc/cluster/primary-state.json"),
+            include_str!("../../../tests/fixtures/d7a4b6bc/cluster/standby-state.json"),
+        ] {
+            let marker: Marker =
+                serde_json::from_value(checksummed::decode(text.as_bytes()).unwrap()).unwrap();
+            let opened = serde_json::to_value(&marker).unwrap();
+            for (name, value) in
+                serde_json::from_str::<BTreeMap<String, serde_json::Value>>(text).unwrap()
+            {
+                assert_eq!(opened[&name], value, "{name}");
+            }
+
+            let record = marker.record.unwrap();
+            assert_eq!(record.parse::<Record>().unwrap().to_string(), record);
+        }
+    }
+
+    #[test]
     fn a_backup_in_place_of_the_agents_replica_is_not_deleted() {
         let data = tempfile::tempdir().unwrap();
         put_database(data.path());
