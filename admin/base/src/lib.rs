@@ -3,6 +3,7 @@
 //!
 //! `admin/ops` builds the operator's commands on this crate. No front end is a dependency of either.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))]
 

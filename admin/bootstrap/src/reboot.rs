@@ -21,7 +21,7 @@ struct LocalHost;
 /// See [`worker::run`].
 pub fn work(boot_id: &str, state_dir: &Path) -> anyhow::Result<()> {
     // The user's command must not inherit the daemon's exemption from the OOM killer, if it has one.
-    let _ = std::fs::write("/proc/self/oom_score_adj", "0");
+    let _ = common_fs::volatile::write("/proc/self/oom_score_adj", "0");
     worker::run(&LocalHost, boot_id, state_dir)
 }
 

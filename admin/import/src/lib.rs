@@ -4,6 +4,7 @@
 //! module does not consume becomes a warning with its line: see `words` for pcs and crm, and `yaml` for
 //! Compose.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))]
 

@@ -214,7 +214,7 @@ impl Host {
         if let Some(init) = self.init()
             && let Some(started) = start_time(init)
         {
-            let _ = std::fs::write(self.process_file(), format!("{init} {started}\n"));
+            let _ = common_fs::volatile::write(self.process_file(), format!("{init} {started}\n"));
         }
     }
 

@@ -327,7 +327,7 @@ fn signal_each(pids: &[i32], signal: Signal) {
 /// Only one run may use a directory at a time.
 fn lock_directory(work: &Path) -> Result<Flock<File>, Error> {
     let path = work.join("lock");
-    let file = File::create(&path).context(|| format!("open {}", path.display()))?;
+    let file = common_fs::volatile::create(&path).context(|| format!("open {}", path.display()))?;
     Flock::lock(file, FlockArg::LockExclusiveNonblock)
         .map_err(|_| Error::Busy(work.display().to_string()))
 }
@@ -336,7 +336,7 @@ fn lock_directory(work: &Path) -> Result<Flock<File>, Error> {
 fn write_hosts_file(config: &Config) -> Result<(), Error> {
     let path = config.work.join("hosts");
     let write = || -> std::io::Result<()> {
-        let mut file = File::create(&path)?;
+        let mut file = common_fs::volatile::create(&path)?;
         writeln!(file, "127.0.0.1 localhost\n::1 localhost")?;
         for (number, host) in (1_u8..).zip(&config.hosts) {
             let plan = Plan::new(number);

@@ -16,6 +16,8 @@
 //! Addresses, which only exist in the namespaces: host N has 10.77.0.N/24 and fd77::N/64 on `eth0` and
 //! 10.77.1.(100+N)/24 on `eth1`; its BMC is 10.77.1.N port 623.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
+
 mod config;
 mod exec;
 mod host;

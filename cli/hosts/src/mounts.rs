@@ -75,6 +75,7 @@ pub(crate) fn set_up(
         if let Some(directory) = target.parent() {
             cover.create_directory(directory)?;
         }
+        #[allow(clippy::disallowed_methods, reason = "the copy ends with the host")]
         fs::copy(content, target)
             .context(|| format!("copy {} to {}", content.display(), target.display()))?;
     }
@@ -158,7 +159,7 @@ fn bind_entries(over: &Path, scratch: &Path) -> Result<(), Error> {
             copied.context(|| format!("copy the link {}", at.display()))?;
             continue;
         } else {
-            fs::File::create(&at).map(|_| ())
+            common_fs::volatile::create(&at).map(|_| ())
         };
         made.context(|| format!("create {}", at.display()))?;
         bind(&from, &at)?;

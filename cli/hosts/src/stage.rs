@@ -22,7 +22,7 @@ pub fn become_root() -> Result<(), Error> {
         ("uid_map", format!("0 {user} 1")),
         ("gid_map", format!("0 {group} 1")),
     ] {
-        std::fs::write(format!("/proc/self/{file}"), text)
+        common_fs::volatile::write(format!("/proc/self/{file}"), text)
             .context(|| format!("write {file} of the user namespace"))?;
     }
     Ok(())

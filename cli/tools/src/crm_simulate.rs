@@ -86,7 +86,7 @@ pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> i32 {
 }
 
 fn write_file(path: &str, text: &str) -> Result<(), ToolError> {
-    std::fs::write(path, text)
+    common_fs::volatile::write(path, text)
         .map_err(|e| ToolError::new(exit::CANTCREAT, format!("Couldn't write {path}: {e}")))
 }
 

@@ -3,6 +3,7 @@
 //! [`run`] takes the binary's invocation name and its arguments. Each tool is a module with an option table
 //! and an entry function; results go to [`output::Out`], which prints them as text or XML.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))]
 
 /// Prints a line on the standard error.

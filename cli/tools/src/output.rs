@@ -204,7 +204,7 @@ impl Out {
         };
         let path = given.get("output-to").filter(|path| *path != "-").map(str::to_string);
         if let Some(path) = &path {
-            std::fs::write(path, "").map_err(|e| format!("Cannot open {path}: {e}"))?;
+            common_fs::volatile::write(path, "").map_err(|e| format!("Cannot open {path}: {e}"))?;
         }
         Ok(Out {
             tool: tool.into(),
@@ -411,8 +411,8 @@ impl Out {
             // The file is replaced atomically, so that readers always see a complete one.
             Some(path) => {
                 let new = format!("{path}.new");
-                std::fs::write(&new, text)?;
-                std::fs::rename(&new, path)
+                common_fs::volatile::write(&new, text)?;
+                common_fs::volatile::rename(&new, path)
             }
             None => print_out(&text),
         }

@@ -174,12 +174,13 @@ pub(crate) fn schemas(directory: &Path, tools: &ToolTables) -> anyhow::Result<()
     while let Some(schema) = next {
         let file = directory.join(format!("{schema}.rng"));
         let text = cib_schema::relax_ng(schema).unwrap_or_default();
-        std::fs::write(&file, text).with_context(|| format!("cannot write {}", file.display()))?;
+        common_fs::volatile::write(&file, text)
+            .with_context(|| format!("cannot write {}", file.display()))?;
         next = schema.next();
     }
     let file = directory.join("api/api-result.rng");
     std::fs::create_dir_all(directory.join("api"))
-        .and_then(|()| std::fs::write(&file, (tools.results_schema)()))
+        .and_then(|()| common_fs::volatile::write(&file, (tools.results_schema)()))
         .with_context(|| format!("cannot write {}", file.display()))
 }
 

@@ -3,6 +3,7 @@
 //! With `--json`, results go to standard output; errors, warnings and progress go to standard error, one
 //! object per line. A verb makes its change in one CIB operation. Error messages include a remedy.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))]
 

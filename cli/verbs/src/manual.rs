@@ -45,7 +45,7 @@ pub(crate) fn show(cli: Command, tools: &ToolTables, name: &str) -> anyhow::Resu
 pub(crate) fn write_all(cli: Command, tools: &ToolTables, directory: &Path) -> anyhow::Result<()> {
     for page in pages(cli, tools)? {
         let file = directory.join(format!("{}.{}", page.name, page.section));
-        let written = std::fs::write(&file, &page.text);
+        let written = common_fs::volatile::write(&file, &page.text);
         written.with_context(|| format!("cannot write {}", file.display()))?;
     }
     Ok(())

@@ -2,6 +2,8 @@
 //!
 //! It authenticates, translates and routes. Decisions, including authorization, are made in `crm-node` and below.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
+
 mod clock;
 mod daemon;
 mod environment;

@@ -7,6 +7,7 @@
 //! fields for their subject. A cluster node also keeps recent messages in memory for cluster-wide log
 //! queries.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
 #![forbid(unsafe_code)]
 
 mod file;

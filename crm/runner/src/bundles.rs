@@ -178,9 +178,9 @@ fn write_scripts(directory: &Path, loader: &str) -> std::io::Result<()> {
     );
     for (name, text) in [("start", start), ("run", run)] {
         let (file, new) = (directory.join(name), directory.join(format!("{name}.new")));
-        fs::write(&new, text)?;
+        common_fs::volatile::write(&new, text)?;
         fs::set_permissions(&new, Permissions::from_mode(0o755))?;
-        fs::rename(new, file)?;
+        common_fs::volatile::rename(new, file)?;
     }
     for name in NAMES {
         match symlink("run", directory.join(name)) {

@@ -1,6 +1,6 @@
 //! File operations that several kinds of state share.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
@@ -20,5 +20,5 @@ pub fn replace_json(path: &Path, temporary: &Path, value: &impl Serialize) -> io
     let mut options = File::options();
     options.write(true).create(true).truncate(true).mode(0o600);
     options.open(temporary)?.write_all(&serde_json::to_vec(value)?)?;
-    fs::rename(temporary, path)
+    common_fs::volatile::rename(temporary, path)
 }

@@ -4,6 +4,8 @@
 //! agents. All child processes go through [`process`]. Results and detected failures are sent to the caller's
 //! main loop as node inputs ([`Inputs`]); the decisions are made there.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
+
 mod address_watcher;
 pub mod alerts;
 mod bundles;

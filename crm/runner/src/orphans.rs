@@ -142,7 +142,9 @@ impl Actions {
         let path = self.directory.join(&marker);
         let (host, since) = (self.host.clone(), self.daemon.started);
         let action = Action { host, marker, resource: resource_of(command), since };
-        let file = File::create(&path).inspect_err(|error| not_written(&path, error)).ok()?;
+        let file = common_fs::volatile::create(&path)
+            .inspect_err(|error| not_written(&path, error))
+            .ok()?;
         let mut recorded = Recorded { path, file };
         recorded.append(&action);
         Some(recorded)

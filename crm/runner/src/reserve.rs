@@ -2,7 +2,7 @@
 //!
 //! A file is overwritten and renamed. If it were deleted to make room, another process could take the space.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{DirBuilder, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
@@ -41,7 +41,7 @@ impl Reserve {
         let last = self.ready.load(Relaxed).checked_sub(1).ok_or(io::ErrorKind::StorageFull)?;
         let file = self.overwrite(last, contents)?;
         self.ready.store(last, Relaxed);
-        fs::rename(file, path)
+        common_fs::volatile::rename(file, path)
     }
 
     fn overwrite(&self, number: usize, contents: &[u8]) -> io::Result<PathBuf> {

@@ -354,7 +354,7 @@ fn settings(unit: &str, phase: Phase) -> String {
 fn write_drop_in(unit: &str, text: &str) -> io::Result<()> {
     let path = drop_in(unit);
     std::fs::create_dir_all(path.with_file_name(""))
-        .and_then(|()| std::fs::write(&path, text))
+        .and_then(|()| common_fs::volatile::write(&path, text))
         .map_err(|error| io::Error::other(format!("cannot write {}: {error}", path.display())))
 }
 

@@ -5,6 +5,8 @@
 //! bytes, while Pacemaker's documentation generates 4096-byte keys. The library is loaded on the first
 //! connection, so nothing else depends on it.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
+
 mod access;
 mod connection;
 mod gnutls;

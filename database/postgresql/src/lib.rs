@@ -4,6 +4,8 @@
 //! server (`server.rs`, `directory.rs`) and the cluster (`cluster.rs`), and executes the decisions of
 //! `database-replication`. The other actions only send it commands (`control.rs`).
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
+
 mod actions;
 mod archive;
 mod checksummed;

@@ -1,7 +1,5 @@
 //! The fence agent as a process against the embedded BMC on the loopback interface.
 
-#![expect(clippy::unwrap_used, reason = "a failing test panics")]
-
 use crate::common;
 
 use common::{Switch, agent, bmc, lines};

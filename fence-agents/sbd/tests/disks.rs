@@ -1,5 +1,6 @@
 //! Disks, the sender and the fence agent, on files in place of block devices.
 
+#![allow(clippy::disallowed_methods, reason = "scratch files")]
 #![expect(clippy::unwrap_used, reason = "a failing test panics")]
 
 use std::fs::File;

@@ -5,6 +5,8 @@
 //! that thread, which must hand them off without blocking. Requests go through [`Transport`], which is cheap
 //! to clone and never blocks (except [`Transport::status`], which waits for the thread's reply).
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
+
 mod address;
 mod conf_files;
 mod driver;

@@ -1,5 +1,6 @@
 //! Three ring members in one process, over real sockets on the loopback interface.
 
+#![allow(clippy::disallowed_methods, reason = "scratch files")]
 #![allow(clippy::unwrap_used)]
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};

@@ -110,7 +110,7 @@ pub(crate) fn export(place: CertLocation) -> anyhow::Result<()> {
     };
     let (ca, own) = (certificate(CA)?, certificate(place.name)?);
     let (bundle, secret) = (work.path().join("key.p12"), work.path().join("password"));
-    fs::write(&secret, "export\n")?;
+    common_fs::volatile::write(&secret, "export\n")?;
     let mut command = Command::new("pk12util");
     command.args(["-n", place.name, "-d"]).arg(&database).arg("-o").arg(&bundle);
     run(command.arg("-k").arg(&password).arg("-w").arg(&secret))?;

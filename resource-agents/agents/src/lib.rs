@@ -16,6 +16,8 @@
 //!   them is not running (if a stop failed because of a typo, the node would be fenced);
 //! - a parameter is never executed by a shell unless its description says so.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
+
 mod container;
 mod dummy;
 pub mod metadata;

@@ -89,7 +89,7 @@ impl Tokens {
         let failed =
             || format!("cannot write {}; run this as root or hacluster", self.path.display());
         let dir = self.directory();
-        fs::create_dir_all(dir).with_context(failed)?;
+        common_fs::durable::create_directories(dir, 0o777).with_context(failed)?;
         let lock = File::open(dir).with_context(failed)?;
         lock.lock().with_context(failed)?;
         let mut all = self.all()?;

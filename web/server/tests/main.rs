@@ -1,5 +1,7 @@
 //! The integration tests of this crate. They are one program, because each program takes time to link.
 
+#![allow(clippy::disallowed_methods, reason = "scratch files")]
+
 mod addresses;
 mod stored;
 mod write_path;

@@ -2,7 +2,6 @@
 //!
 //! The daemon starts this as a process of its own, which outlives it: a package upgrade may restart the daemon.
 
-use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
@@ -53,7 +52,8 @@ fn attempt(reboot: &Reboot) -> Attempt {
 /// If the daemon stays unreachable or keeps refusing the changes.
 pub fn run(host: &dyn Host, boot_id: &str, state_dir: &Path) -> anyhow::Result<()> {
     let path = crm_ipc::run_dir().join("reboot.lock");
-    let lock = File::create(&path).with_context(|| format!("cannot create {}", path.display()))?;
+    let lock = common_fs::volatile::create(&path)
+        .with_context(|| format!("cannot create {}", path.display()))?;
     if lock.try_lock().is_err() {
         return Ok(());
     }

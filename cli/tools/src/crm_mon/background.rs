@@ -45,7 +45,7 @@ pub(super) fn start(given: &ParsedArgs) -> Result<(), ToolError> {
     let failed = |e: std::io::Error| ToolError::new(exit::ERROR, format!("cannot daemonize: {e}"));
     let mut child = command.spawn().map_err(failed)?;
     // Write the pid file only once the process is running.
-    std::fs::write(&pid_file, format!("{}\n", child.id())).map_err(|e| {
+    common_fs::volatile::write(&pid_file, format!("{}\n", child.id())).map_err(|e| {
         // Without a pid file the process cannot be found, so kill it; it may have already exited.
         let _ = child.kill();
         ToolError::new(exit::CANTCREAT, format!("{pid_file}: {e}"))

@@ -36,7 +36,8 @@ pub(crate) fn graph(program: &Path, input: &str) -> anyhow::Result<Doc> {
     let private = Permissions::from_mode(0o700);
     let directory = tempfile::Builder::new().prefix("systole-").permissions(private).tempdir()?;
     let [from, to] = ["input.xml", "graph.xml"].map(|name| directory.path().join(name));
-    fs::write(&from, input).with_context(|| format!("cannot write {}", from.display()))?;
+    common_fs::volatile::write(&from, input)
+        .with_context(|| format!("cannot write {}", from.display()))?;
     let mut command = Command::new("timeout");
     command.arg(LIMIT).arg(program).args(["--quiet", "--run", "--xml-file"]).arg(&from);
     command.arg("--save-graph").arg(&to).stdin(Stdio::null()).stdout(Stdio::null());

@@ -130,7 +130,8 @@ pub(super) fn write_configuration(work: &Path) -> anyhow::Result<()> {
          to_syslog: no\n}}\n",
         key.display()
     );
-    fs::write(work.join("corosync.conf"), text).context("cannot write corosync.conf")?;
+    common_fs::volatile::write(work.join("corosync.conf"), text)
+        .context("cannot write corosync.conf")?;
     write_key(&key, &new_key()?)
 }
 

@@ -45,7 +45,8 @@ pub(super) fn has_witness() -> bool {
 /// Excludes other switches on this node while the result exists.
 pub(super) fn lock() -> anyhow::Result<File> {
     const LOCK: &str = "/run/systole-takeover.lock";
-    let file = File::create(LOCK).with_context(|| format!("cannot create {LOCK}"))?;
+    let file =
+        common_fs::volatile::create(LOCK).with_context(|| format!("cannot create {LOCK}"))?;
     file.try_lock()
         .ok()
         .context("another 'systole takeover' is running on this node; wait for it")?;

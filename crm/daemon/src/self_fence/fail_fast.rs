@@ -43,7 +43,8 @@ impl CrashMarker {
             error!("cannot reboot this host ({error}): the daemon continues");
         }
         orphans::take_over(directory)?;
-        fs::write(&file, "").with_context(|| format!("cannot write {}", file.display()))?;
+        common_fs::volatile::write(&file, "")
+            .with_context(|| format!("cannot write {}", file.display()))?;
         Ok(CrashMarker { file, follows_crash })
     }
 }

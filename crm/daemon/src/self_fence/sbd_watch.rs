@@ -1,6 +1,5 @@
 //! `systole sbd watch`: the disks and the watchdog of a host without a cluster.
 
-use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Context, bail};
@@ -25,7 +24,8 @@ pub fn watch_disks(paths: &[PathBuf], node: Option<String>) -> anyhow::Result<()
     // been acted on.
     let watched = directory.join("sbd-watched");
     let continues = watched.exists();
-    fs::write(&watched, "").with_context(|| format!("cannot write {}", watched.display()))?;
+    common_fs::volatile::write(&watched, "")
+        .with_context(|| format!("cannot write {}", watched.display()))?;
     runtime::block_on(runtime::with_workers(), async |mut signals| {
         let mut environment = environment::read()?;
         if !paths.is_empty() {

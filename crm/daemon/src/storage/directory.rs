@@ -34,6 +34,7 @@ impl Directory {
     }
 
     /// Renames a file, replacing the one with the new name.
+    #[allow(clippy::disallowed_methods, reason = "for scheduler inputs, which need not be durable")]
     pub(crate) fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         Ok(renameat(&self.fd, from, &self.fd, to)?)
     }

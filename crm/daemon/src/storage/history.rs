@@ -3,7 +3,7 @@
 //!
 //! Entries are not fsynced individually: a power failure may lose the last ones.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -126,6 +126,8 @@ fn read(dir: &Path, id: Option<&str>, limit: usize) -> io::Result<Vec<Entry>> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;

@@ -3,7 +3,6 @@
 //! The cluster never waits for this thread. Inputs that do not fit into its queue are dropped; the node gets
 //! the missing events from its peers after the next membership change.
 
-use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};

@@ -1,6 +1,6 @@
 //! A BMC on the loopback interface, and the agent as a process.
 
-#![allow(dead_code, reason = "each test file uses its part")]
+#![expect(clippy::unwrap_used, reason = "a failing test panics")]
 #![allow(unreachable_pub, reason = "shared between test files")]
 
 use std::io::Write;

@@ -22,7 +22,7 @@ fn unless_mistaken(file: &Path, admit: impl FnOnce() -> Result<(), Error>) -> Re
     let result = admit();
     if result == Err(Error::OtherKey) {
         // Unlikely to fail, since this host's key was just written to the same directory.
-        let _ = std::fs::write(file, "");
+        let _ = common_fs::volatile::write(file, "");
     }
     result
 }

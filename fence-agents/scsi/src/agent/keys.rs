@@ -153,7 +153,8 @@ pub(super) fn own(options: &Options) -> Result<Key, String> {
 pub(super) fn remember(key: Key, disks: &[SharedDisk]) -> Result<(), String> {
     let names: String = disks.iter().map(|disk| format!("{}\n", disk.name())).collect();
     for (path, content) in [(KEY_FILE, format!("{:x}\n", key.0)), (DISKS_FILE, names)] {
-        std::fs::write(path, content).map_err(|error| format!("cannot write {path}: {error}"))?;
+        common_fs::volatile::write(path, content)
+            .map_err(|error| format!("cannot write {path}: {error}"))?;
     }
     Ok(())
 }

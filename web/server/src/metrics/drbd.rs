@@ -243,7 +243,8 @@ pub(super) fn recorded() -> Vec<Resource> {
         "peer-disk-state": "Inconsistent", "sent": 7, "percent-in-sync": 99.5}]}]}]"#;
     let mut all: Vec<Resource> = serde_json::from_str(status).expect("it is valid");
     let directory = tempfile::tempdir().expect("a directory");
-    std::fs::write(directory.path().join("drbd-split-brain-detected-data-0"), "").expect("a file");
+    common_fs::volatile::write(directory.path().join("drbd-split-brain-detected-data-0"), "")
+        .expect("a file");
     find_split_brains(&mut all, directory.path());
     all
 }
