@@ -208,12 +208,17 @@ impl Draw {
 
     /// One node repeatedly returns with less than it had stored.
     fn lose_stored_data(&mut self, end: Duration) {
+        // Amid other faults, the cluster rarely acknowledges a change at the moments that matter here.
+        if self.rng.chance(500) {
+            self.all.clear();
+        }
+
         let id = self.node();
         self.at = ms(CALM_MS) + self.within(0, 5000);
         while self.at < end {
             let how = Forgetting::ALL[self.rng.below(Forgetting::ALL.len() as u64) as usize];
             self.add(Fault::Snapshot(id));
-            if self.rng.chance(600) {
+            if self.rng.chance(750) {
                 self.forget_beside_stale_nodes(id, how);
             } else {
                 self.pass(500, 6000);
