@@ -81,7 +81,8 @@ fn numbers(text: &str) -> Vec<u64> {
 /// The numbers in the term comment: view, admin epoch, epoch, and in format 2 the generation.
 fn term(xml: &str) -> Vec<u64> {
     let (_, comment) = xml.split_once("<!-- quorate term ").expect("a term comment");
-    numbers(comment.split_once("-->").unwrap().0)
+    // The provenance follows as JSON.
+    numbers(comment.split_once(['{', '-']).unwrap().0)
 }
 
 /// A copy of a recorded state directory.
