@@ -18,6 +18,7 @@ mod bans;
 mod cache;
 mod constraint;
 pub mod container;
+pub mod database;
 mod duration;
 pub mod exit;
 mod fence_agent;

@@ -3,6 +3,7 @@
 //! Their reports and commands travel as node attributes, but belong to the resource: the user's access to its
 //! primitive decides, not the access to the node's attributes.
 
+use cib_model::database::{databases, settings_of};
 use cib_model::{PROBLEM_PREFIX, section};
 use cib_store::Requester;
 use cib_store::acl::{self, Access};
@@ -11,19 +12,6 @@ use crm_api::secret::{Change, Place};
 use database_replication::{Report, names};
 
 const PASSWORD: &str = "password";
-
-/// The ids and primitives of all databases.
-fn databases(cib: &Doc) -> impl Iterator<Item = (&str, Node<'_>)> {
-    let is_database = |primitive: &Node<'_>| {
-        let template = primitive.attr("template").and_then(|id| cib.root().find_id(id));
-        let agent = template.unwrap_or(*primitive);
-        agent.attr("provider") == Some("systole") && agent.attr("type") == Some("postgresql")
-    };
-    let all = section(cib.root(), "resources").into_iter().flat_map(Node::descendants);
-    all.filter(|element| element.name() == "primitive")
-        .filter(is_database)
-        .filter_map(|primitive| Some((primitive.attr("id")?, primitive)))
-}
 
 fn attributes_of(id: &str) -> [String; 4] {
     [names::report(id), names::request(id), names::score(id), format!("{PROBLEM_PREFIX}{id}")]
@@ -116,8 +104,7 @@ impl<'a> DatabaseAccess<'a> {
         }
 
         let primitive = self.readable_database(name)?;
-        let mut settings =
-            primitive.descendants().filter(|pair| pair.attr("name") == Some("settings")).peekable();
+        let mut settings = settings_of(primitive).peekable();
         if settings.peek().is_some() && settings.all(|pair| self.reads(pair)) {
             return Some(value);
         }

@@ -34,7 +34,7 @@ impl Directory {
     }
 
     /// Renames a file, replacing the one with the new name.
-    #[allow(clippy::disallowed_methods, reason = "for scheduler inputs, which need not be durable")]
+    #[allow(clippy::disallowed_methods, reason = "must not resolve the path again; callers sync")]
     pub(crate) fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         Ok(renameat(&self.fd, from, &self.fd, to)?)
     }
