@@ -364,8 +364,13 @@ fn an_update_and_a_reboot_in_progress_are_read_as_their_release_read_them() {
     for (name, words) in
         [("update", "update show --json"), ("reboot", "node reboot --status --json")]
     {
+        // A leading digit moves the reboot's deadline centuries ahead, so that today's date does not matter.
+        let cib = read(recorded.join(format!("{name}.xml")));
+        let copy = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&copy, cib.replace("deadline_s&quot;:", "deadline_s&quot;:1")).unwrap();
+
         let mut command = Command::new(env!("CARGO_BIN_EXE_systole"));
-        command.args(words.split(' ')).env("CIB_file", recorded.join(format!("{name}.xml")));
+        command.args(words.split(' ')).env("CIB_file", copy.path());
 
         let shown = serde_json::from_slice(&command.output().unwrap().stdout).unwrap();
         let expected = serde_json::from_str(&read(recorded.join(format!("{name}.json")))).unwrap();

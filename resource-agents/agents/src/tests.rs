@@ -29,7 +29,7 @@ fn unknown_actions_are_unimplemented() {
         check(agent, "", &[], ExitCode::Unimplemented);
     }
     check("vip", "promote", &[], ExitCode::Unimplemented);
-    check("nobody", "start", &[], ExitCode::NotInstalled);
+    assert_eq!(run("nobody", &["start".to_owned()], &[]), ExitCode::NotInstalled.code());
 }
 
 #[test]
