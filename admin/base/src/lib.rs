@@ -37,6 +37,7 @@ pub mod preference;
 pub mod print;
 pub mod qdevice;
 pub mod report;
+pub mod secret_parameter;
 pub mod secrets;
 pub mod simulation;
 pub mod takeover;

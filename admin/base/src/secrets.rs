@@ -1,8 +1,5 @@
 //! The secrets that are stored on this machine.
 
-mod configured;
-pub mod parameter;
-
 use std::path::{Path, PathBuf};
 
 use common_fs::{SETTINGS_MAX, bounded};

@@ -1,7 +1,7 @@
 //! `cibsecret`: resource parameters whose values are stored outside of the CIB.
 
 use admin_base::error::ToolError;
-use admin_base::secrets::parameter::{self, Parameter};
+use admin_base::secret_parameter::{self, Parameter};
 
 use crate::args::{Opt, ParsedArgs, flag};
 use crate::common::usage;
@@ -17,7 +17,7 @@ pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     let words: Vec<&str> = given.rest.iter().map(String::as_str).collect();
     let warn = &mut |text: &str| out.error(text);
     let (command, resource, name, value) = match words[..] {
-        ["sync"] => return parameter::sync(warn).map(|summary| out.line(&summary)),
+        ["sync"] => return secret_parameter::sync(warn).map(|summary| out.line(&summary)),
         ["set", resource, name, value] => ("set", resource, name, Some(value.to_owned())),
         [command, resource, name] => (command, resource, name, None),
         _ => return Err(usage(USAGE)),
@@ -29,7 +29,7 @@ pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
             let text = format!("'{command}' requires the CIB and cannot be used with -C");
             Err(usage(text))
         }
-        "set" => parameter.set(value.map_or_else(parameter::read_value, Ok)?, warn),
+        "set" => parameter.set(value.map_or_else(secret_parameter::read_value, Ok)?, warn),
         "get" => parameter.get().map(|secret| out.line(secret.expose_unterminated())),
         "check" => parameter.get().map(drop),
         "stash" => parameter.stash(warn),

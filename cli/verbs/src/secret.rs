@@ -1,7 +1,7 @@
 //! `systole secret`: resource parameters whose values are stored outside the CIB.
 
 use admin_base::error::ToolError;
-use admin_base::secrets::parameter;
+use admin_base::secret_parameter;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
@@ -42,7 +42,7 @@ pub(crate) fn run(verb: &Verb, json: bool) -> anyhow::Result<()> {
 fn perform(verb: &Verb, json: bool) -> Result<(), ToolError> {
     let warn = &mut |text: &str| print_tool_warning(json, text);
     match verb {
-        Verb::Set(of) => of.open()?.set(parameter::read_value()?, warn),
+        Verb::Set(of) => of.open()?.set(secret_parameter::read_value()?, warn),
         Verb::Get(of) => of.open()?.get().map(|secret| match json {
             true => print_json(&json!({ "name": of.parameter, "value": secret.expose() })),
             false => outln!("{}", secret.expose_unterminated()),
@@ -51,12 +51,12 @@ fn perform(verb: &Verb, json: bool) -> Result<(), ToolError> {
         Verb::Stash(of) => of.open()?.stash(warn),
         Verb::Unstash(of) => of.open()?.unstash(warn),
         Verb::Delete(of) => of.open()?.delete(warn),
-        Verb::Sync => parameter::sync(warn).map(|summary| progress!(json, "{summary}")),
+        Verb::Sync => secret_parameter::sync(warn).map(|summary| progress!(json, "{summary}")),
     }
 }
 
 impl Parameter {
-    fn open(&self) -> Result<parameter::Parameter<'_>, ToolError> {
-        parameter::Parameter::new(&self.resource, &self.parameter, true)
+    fn open(&self) -> Result<secret_parameter::Parameter<'_>, ToolError> {
+        secret_parameter::Parameter::new(&self.resource, &self.parameter, true)
     }
 }

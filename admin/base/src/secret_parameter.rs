@@ -2,6 +2,8 @@
 //!
 //! Changes go through the local daemon to all members; values are read from this machine's files.
 
+mod configured;
+
 use std::io::{ErrorKind, IsTerminal};
 
 use common_fs::bounded;
@@ -9,7 +11,7 @@ use crm_api::secret::{Change, FILE_MAX, MARK, Place, Secret};
 use crm_api::{Request, Response};
 use nix::sys::termios::{LocalFlags, SetArg, SpecialCharacterIndices, tcgetattr, tcsetattr};
 
-use super::configured::Configured;
+use self::configured::Configured;
 use crate::connect::connect;
 use crate::error::ToolError;
 use crate::live::ask;
