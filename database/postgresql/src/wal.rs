@@ -5,9 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use common_fs::durable::{self, Access};
 use database_replication::{History, Position};
-
-use super::directory::write_file;
 
 /// A history file for a timeline that is skipped. A server promotes onto the first number that has no file, and does not
 /// follow a timeline without a parent.
@@ -104,9 +103,13 @@ impl Wal {
 
     /// Makes the next promotion from `current` begin `timeline`.
     pub(super) fn skip_to(&self, current: u32, timeline: u32) -> anyhow::Result<()> {
-        let mut missing =
-            (current + 1..timeline).filter(|skipped| !self.histories.contains(skipped));
-        missing.try_for_each(|skipped| write_file(&self.history_file(skipped), SKIPPED))
+        let missing = (current + 1..timeline).filter(|skipped| !self.histories.contains(skipped));
+        for skipped in missing {
+            let file = self.history_file(skipped);
+            durable::replace(&file, SKIPPED, Access::PRIVATE)
+                .with_context(|| format!("cannot write {}", file.display()))?;
+        }
+        Ok(())
     }
 
     /// Removes the segments of timelines after `timeline`. `pg_rewind` keeps those that it has read, and

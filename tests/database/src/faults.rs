@@ -1,11 +1,13 @@
 //! Faults, and random runs with them.
 
+pub(crate) mod forgetting;
+
 use std::time::Duration;
 
 use database_replication::{Durability, Request, Role, State};
 use membership_base::Rng;
 
-use crate::forgetting::Damage;
+use self::forgetting::Damage;
 use crate::server::{Disk, Entry, Phase};
 use crate::world::{Mutant, World};
 

@@ -7,11 +7,10 @@
 
 mod check;
 mod faults;
-mod forgetting;
 mod host;
 mod server;
 mod world;
 
+pub use faults::forgetting::Damage;
 pub use faults::{Fault, run};
-pub use forgetting::Damage;
 pub use world::{Mutant, World};
