@@ -146,13 +146,14 @@ fn a_database_of_an_earlier_version_is_upgraded_by_reboots() {
     db.wait_redundant();
     let since = Instant::now();
 
-    let upgrade = |nodes: &str| {
+    let upgrade = |node: &str| {
         let install = format!("ln -sfn {} {PROGRAM}", current.display());
         db.must_sh(
             "node1",
-            &format!("systole node reboot {nodes} --run '{install}' --yes --no-wait"),
+            &format!("systole node reboot {node} --run '{install}' --yes --no-wait"),
         );
-        db.wait_says("node3", "node reboot --status", "No reboot is in progress");
+        let other = db.another(&[node]);
+        db.wait_says(other, "node reboot --status", "No reboot is in progress");
         db.wait_redundant()
     };
     for node in ["node3", "node2"] {
