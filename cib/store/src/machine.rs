@@ -237,13 +237,14 @@ enum Phase {
     /// Waiting for the state of the winner.
     Adopting {
         winner: NodeId,
-        lost: bool,
+        /// Whether the local configuration differs from the winner's.
+        is_superseded: bool,
         /// The acknowledged changes that the winner lacks.
         losses: Vec<Loss>,
         /// Members that cannot read the winner's state.
         unreadable: BTreeMap<NodeId, String>,
         /// The parts received so far.
-        heard: String,
+        received: String,
         /// On the winner: the data still to send, and the CIB's new version.
         unsent: Option<(String, Version)>,
     },
@@ -279,9 +280,11 @@ pub struct Store {
     generation: Generation,
     /// Whether this view has logged that acknowledgements are waiting for other nodes to be confirmed down.
     logged_unsettled: bool,
+    /// The `committed` version of the view's winner.
     view_committed: Version,
     /// The version of the last change in a quorate view, or of the CIB at the start of one.
     committed: Version,
+    /// See [`State::lived`].
     lived: bool,
     provenance: Provenance,
     vouching: Vouching,
@@ -411,7 +414,8 @@ impl Store {
             Input::DismissLosses => self.dismiss_losses(),
             Input::Votes { votes, expected_votes } => {
                 self.met.retain(|node| votes.contains_key(node));
-                (self.votes, self.expected_votes) = (votes, expected_votes);
+                self.votes = votes;
+                self.expected_votes = expected_votes;
                 self.settle();
                 self.acknowledge();
             }
@@ -451,26 +455,33 @@ impl Store {
 
     fn on_view(&mut self, view: View) {
         self.vouching.view_changed(&self.view, &view);
-        self.evidence.clear();
         self.durable.retain(|node, _| view.members.contains(node));
         self.met.extend(view.members.iter().chain(&view.met).filter(|node| **node != self.local));
+
+        // From here on, `quorate` means that the view may change the configuration.
         let outnumbered = view.quorate && view.outnumbered;
         self.view = View { quorate: view.quorate && !outnumbered, outnumbered, ..view };
-        (self.generation, self.logged_unsettled) = (Generation::Inherited, false);
-        self.states_due = Some((self.now + STATES_WAIT, STATES_WAIT));
+        self.generation = Generation::Inherited;
+        self.logged_unsettled = false;
+
+        // Internal writes describe the old view. Those of clients wait for `resolve_pending`.
+        for pending in std::mem::take(&mut self.pending) {
+            if pending.write.who.internal {
+                self.reply_overtaken(pending.request);
+            } else {
+                self.pending.push_back(pending);
+            }
+        }
+
         self.phase = Phase::Comparing { states: BTreeMap::new() };
-        let pending = std::mem::take(&mut self.pending);
-        let (overtaken, repeated) = pending.into_iter().partition(|p| p.write.who.internal);
-        self.pending = repeated;
-        self.overtaken(overtaken);
+        self.evidence.clear();
+        self.states_due = Some((self.now + STATES_WAIT, STATES_WAIT));
         self.broadcast_state();
     }
 
-    /// Fails the writes that are not resent in the new view.
-    fn overtaken(&mut self, writes: VecDeque<Pending>) {
-        for pending in writes {
-            self.reply(pending.request, Err(ErrorKind::Overtaken.into()));
-        }
+    /// Fails a write that is not resent in the new view.
+    fn reply_overtaken(&mut self, request: u64) {
+        self.reply(request, Err(ErrorKind::Overtaken.into()));
     }
 
     fn on_message(&mut self, sender: NodeId, message: Message) {
@@ -480,7 +491,10 @@ impl Store {
                 self.on_state(sender, state, Some(*evidence));
             }
             Message::StopWaiting { view } => {
-                self.vouching.is_waived |= view == self.view.id;
+                // The order applies only to the members that the operator saw.
+                if view == self.view.id {
+                    self.vouching.is_waived = true;
+                }
                 self.release_quorum();
             }
             Message::Dismiss(losses) => self.on_dismiss(losses),
@@ -493,32 +507,41 @@ impl Store {
             }
             Message::Part { view, xml } => self.on_part(sender, view, &xml),
             Message::Write(write) => {
+                // Otherwise the members might apply it to different CIBs. Its origin resends or fails it.
                 if self.is_synced() && write.view == self.view.id {
                     self.on_write(write);
                 }
             }
-            Message::Persisted { term, version } => {
-                let known = self.durable.entry(sender).or_insert((term, version));
-                if *known < (term, version) {
-                    *known = (term, version);
-                    self.written_by(sender);
-                }
-                self.on_read_by(sender);
-                self.settle();
-                self.acknowledge();
-            }
+            Message::Persisted { term, version } => self.on_member_persisted(sender, term, version),
             Message::Reserved { generation } => self.reserved = self.reserved.max(generation),
         }
     }
 
+    fn on_member_persisted(&mut self, member: NodeId, term: Term, version: Version) {
+        let reported = (term, version);
+        let known = self.durable.entry(member).or_insert(reported);
+        if *known < reported {
+            *known = reported;
+            self.written_by(member);
+        }
+
+        self.fail_if_left_behind_by(member);
+        self.settle();
+        self.acknowledge();
+    }
+
+    /// Ends the agreement. All members get here at the same point in the total order.
     fn synced(&mut self) {
         self.phase = Phase::Synced;
         self.lived = true;
         self.states_due = None;
+
+        // The term comes first, so that no disk's report from an earlier term acknowledges a write below.
         self.begin_term();
         self.release_quorum();
         self.settle();
         self.emit(Effect::Synced { version: self.version });
+
         self.resolve_pending();
         self.persist();
         self.broadcast_durable();
@@ -528,29 +551,23 @@ impl Store {
     /// Looks up this node's pending writes in the shared state, and rebroadcasts client writes that are not
     /// part of it.
     fn resolve_pending(&mut self) {
-        let applying = std::mem::take(&mut self.applying);
-        let applied = applying.into_iter().map(|a| Pending {
-            request: a.request,
-            write: a.write,
-            sent: true,
-        });
-        let mut all: Vec<Pending> = applied.chain(self.pending.drain(..)).collect();
-        all.sort_by_key(|p| p.write.id.seq);
-        for mut pending in all {
-            match self.done.result(pending.write.id) {
-                Some(Some(kind)) => self.reply(pending.request, Err(kind.into())),
-                Some(None) => self.applying.push(Applying {
-                    request: pending.request,
-                    write: pending.write,
-                    version: self.version,
-                }),
-                None if pending.sent && pending.write.who.internal => {
-                    self.overtaken([pending].into());
+        // A write that this node has applied is in doubt too: the winner's state may not have it.
+        let mut unanswered = Vec::new();
+        for Applying { request, write, .. } in self.applying.drain(..) {
+            unanswered.push(Pending { request, write, sent: true });
+        }
+        unanswered.extend(self.pending.drain(..));
+        unanswered.sort_by_key(|pending| pending.write.id.seq);
+
+        for Pending { request, write, sent } in unanswered {
+            match self.done.result(write.id) {
+                Some(Some(error)) => self.reply(request, Err(error.into())),
+                // The write succeeded, and is durable once the agreed state is.
+                Some(None) => {
+                    self.applying.push(Applying { request, write, version: self.version })
                 }
-                None => {
-                    pending.sent = false;
-                    self.pending.push_back(pending);
-                }
+                None if sent && write.who.internal => self.reply_overtaken(request),
+                None => self.pending.push_back(Pending { request, write, sent: false }),
             }
         }
         self.acknowledge();
@@ -576,6 +593,8 @@ impl Store {
         if let Err(error) = crate::fits_declared_schema(&self.doc, &op, &who) {
             return self.reply(id, Err(error));
         }
+
+        // `view` and `quorate` are set each time the write is sent.
         let write = Write {
             id: WriteId { origin: self.local, incarnation: self.incarnation, seq: self.next_seq },
             view: 0,
@@ -597,44 +616,48 @@ impl Store {
         if !self.is_synced() {
             return;
         }
-        let view = &self.view;
-        // A partition that runs resources must be able to revoke a ticket.
-        let has_quorum =
-            |write: &Write| view.quorate || view.outnumbered && write.op.is_status_only();
+
         let mut refused = Vec::new();
-        self.pending.retain(|p| {
-            let may = has_quorum(&p.write) || p.sent || p.write.force || p.write.who.internal;
-            if !may {
-                refused.push(p.request);
+        self.pending.retain(|Pending { request, write, sent }| {
+            // A write that is in flight may still be applied, so it cannot be refused any more.
+            let is_refused = !sent && needs_quorum(write) && !has_quorum_for(&self.view, write);
+            if is_refused {
+                refused.push(*request);
             }
-            may
+            !is_refused
         });
-        let first = self.pending.front().map_or(0, |p| p.write.id.seq);
-        let mut messages = Vec::new();
-        for pending in &mut self.pending {
-            if pending.write.id.seq >= first + WINDOW {
+
+        // The window keeps every write in flight among the results that `Done` remembers.
+        let oldest_seq = self.pending.front().map_or(0, |pending| pending.write.id.seq);
+        for Pending { write, sent, .. } in &mut self.pending {
+            if write.id.seq >= oldest_seq + WINDOW {
                 break;
             }
-            if !pending.sent {
-                pending.sent = true;
-                (pending.write.view, pending.write.quorate) = (view.id, has_quorum(&pending.write));
-                messages.push(Message::Write(pending.write.clone()));
+            if !*sent {
+                *sent = true;
+                write.view = self.view.id;
+                write.quorate = has_quorum_for(&self.view, write);
+                self.effects.push_back(Effect::Broadcast(Message::Write(write.clone())));
             }
         }
-        messages.into_iter().for_each(|m| self.emit(Effect::Broadcast(m)));
+
         let reason = if self.view.outnumbered { OUTNUMBERED } else { "" };
-        for id in refused {
-            self.reply(id, Err(StoreError::new(ErrorKind::NoQuorum, reason)));
+        for request in refused {
+            self.reply(request, Err(StoreError::new(ErrorKind::NoQuorum, reason)));
         }
     }
 
     /// Applies a write, in the same way on every member.
     fn on_write(&mut self, write: Write) {
-        if !self.done.begin(write.id) {
+        let is_first_delivery = self.done.begin(write.id);
+        if !is_first_delivery {
             return;
         }
-        let result = if write.quorate || write.force || write.who.internal {
-            let cx = Context {
+
+        let result = if needs_quorum(&write) && !write.quorate {
+            Err(ErrorKind::NoQuorum.into())
+        } else {
+            let context = Context {
                 who: &write.who,
                 origin: &write.uname,
                 now_seconds: Some(write.now_seconds),
@@ -642,15 +665,11 @@ impl Store {
                 valid: self.valid,
                 check_features: true,
             };
-            apply(&mut self.doc, &write.op, &cx)
-        } else {
-            Err(ErrorKind::NoQuorum.into())
+            apply(&mut self.doc, &write.op, &context)
         };
-        self.done.finish(write.id, result.as_ref().err().map(|e| e.kind));
-        let request = match self.pending.iter().position(|p| p.write.id == write.id) {
-            Some(at) => self.pending.remove(at).map(|p| p.request),
-            None => None,
-        };
+        self.done.finish(write.id, result.as_ref().err().map(|error| error.kind));
+
+        let request = self.take_request(write.id);
         match result {
             Ok(applied) => self.applied(write, applied, request),
             Err(error) => {
@@ -662,32 +681,43 @@ impl Store {
         self.send_pending();
     }
 
+    /// Removes a write from the queue, and returns its request. `None` if no local client waits for it.
+    fn take_request(&mut self, id: WriteId) -> Option<u64> {
+        let index = self.pending.iter().position(|pending| pending.write.id == id)?;
+        self.pending.remove(index).map(|pending| pending.request)
+    }
+
     fn applied(&mut self, write: Write, applied: Applied, request: Option<u64>) {
         let Applied { old, new, config_changed, patch, edits, .. } = applied;
-        let reported_down =
-            if write.who.internal { disks::reported_down(&write.op) } else { Vec::new() };
         assert!(new.config() >= old.config(), "a write would lower the version {old} to {new}");
+
         self.version = new;
-        self.valid |= config_changed && !write.op.is_status_only();
         if self.view.quorate {
             self.committed = new;
         }
-        if mutant(Mutant::Diverging)
-            && config_changed
-            && self.votes.keys().max() == Some(&self.local)
-        {
-            let root = self.doc.root_id();
-            self.doc.set_attr(root, "diverges", "true");
-        }
         if config_changed {
+            self.valid |= !write.op.is_status_only();
+            if mutant(Mutant::Diverging) && self.votes.keys().max() == Some(&self.local) {
+                let root = self.doc.root_id();
+                self.doc.set_attr(root, "diverges", "true");
+            }
             self.remember_lineage();
         }
-        // A client may raise only the version.
-        let stored = config_changed || !old.same_config(new);
-        if stored && !write.who.internal {
+
+        // Only the cluster's own writes can show that a node is down.
+        if write.who.internal {
+            for node in disks::reported_down(&write.op) {
+                self.met.remove(&node);
+            }
+        }
+
+        // The status is not stored. A version is, even if a client has raised it without another change.
+        let must_store = config_changed || !old.same_config(new);
+        if must_store && !write.who.internal {
             self.note_client_change(write.now_seconds);
         }
-        self.note_unsaved(edits, stored);
+        self.note_unsaved(edits, must_store);
+
         if let Some(patch) = patch {
             self.emit(Effect::Changed {
                 old,
@@ -702,17 +732,16 @@ impl Store {
                 }),
             });
         }
-        match request {
-            Some(request) if stored => {
+
+        if must_store {
+            // `acknowledge` replies once enough disks have the change.
+            if let Some(request) = request {
                 self.applying.push(Applying { request, write, version: new });
             }
-            Some(request) => self.reply(request, Ok(())),
-            None => {}
-        }
-        if stored {
             self.persist_soon();
+        } else if let Some(request) = request {
+            self.reply(request, Ok(()));
         }
-        self.reported_down(&reported_down);
         self.settle();
     }
 
@@ -725,6 +754,15 @@ impl Store {
             self.history.pop_front();
         }
     }
+}
+
+fn needs_quorum(write: &Write) -> bool {
+    !write.force && !write.who.internal
+}
+
+/// An outnumbered partition runs resources, so it must be able to revoke a ticket, which is in the status.
+fn has_quorum_for(view: &View, write: &Write) -> bool {
+    view.quorate || (view.outnumbered && write.op.is_status_only())
 }
 
 /// Identifies a configuration state within its own history.

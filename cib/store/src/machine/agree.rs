@@ -21,9 +21,11 @@ const RECEIVED_BYTES_MAX: usize = 1 << 30;
 
 impl Store {
     pub(super) fn broadcast_state(&mut self) {
+        // The reservation goes first, so that all members know of it when they have all states.
         if self.has_reservation() {
             self.emit(Effect::Broadcast(Message::Reserved { generation: self.reserved }));
         }
+
         let state = State {
             view: self.view.id,
             version: self.version,
@@ -63,43 +65,56 @@ impl Store {
             return;
         }
         let Phase::Comparing { states } = &mut self.phase else { return };
+
         states.insert(sender, state);
-        self.evidence.extend(evidence.map(|evidence| (sender, evidence)));
+        if let Some(evidence) = evidence {
+            self.evidence.insert(sender, evidence);
+        }
+
+        // Any member may be the only one with an acknowledged change, so a majority of states is not enough.
         if states.len() < self.view.members.len() {
             return;
         }
         let states = std::mem::take(states);
         self.states_due = None;
         self.check_quorum(&states);
+        self.choose_winner(&states);
+    }
 
-        let mut ranking: Vec<NodeId> = states.keys().copied().collect();
-        ranking.sort_by_key(|node| {
-            let state = &states[node];
-            (Reverse((state.term, state.committed.config(), state.version, state.lived)), *node)
-        });
-        let Some(&first) = ranking.first() else { return };
-        let winner = self.late_winner(&ranking, &states).unwrap_or(first);
+    /// Chooses the state that all members adopt. They all choose the same, because they have the same reports.
+    fn choose_winner(&mut self, states: &BTreeMap<NodeId, State>) {
+        let ranking = rank(states);
+        let Some(&highest) = ranking.first() else { return };
+        let winner = self.late_winner(&ranking, states).unwrap_or(highest);
         let best = &states[&winner];
-        self.view_term = states[&first].term;
+
+        // No member's term may decrease, even if the winner has a lower one.
+        self.view_term = states[&highest].term;
         self.view_committed = best.committed;
 
+        // A node that any member has seen may be running, whatever the winner's CIB says.
         let met = states.values().flat_map(|state| &state.met);
         self.met = met.filter(|node| self.votes.contains_key(node)).copied().collect();
-        if states.values().all(|s| s.digest == best.digest) {
+
+        if states.values().all(|state| state.digest == best.digest) {
             self.adopt_provenance(winner, &[]);
             self.synced();
             return;
         }
-        let mine = &states[&self.local];
-        let lost = mine.digest != best.digest && mine.config_digest != best.config_digest;
-        let full = || (self.doc.root().to_xml(Style::Compact), merged_version(best, &states));
+
+        let own = &states[&self.local];
+        let unsent = if winner == self.local {
+            Some((self.doc.root().to_xml(Style::Compact), merged_version(best, states)))
+        } else {
+            None
+        };
         self.phase = Phase::Adopting {
             winner,
-            lost,
-            losses: self.find_losses(winner, &states),
+            is_superseded: own.digest != best.digest && own.config_digest != best.config_digest,
+            losses: self.find_losses(winner, states),
             unreadable: BTreeMap::new(),
-            heard: String::new(),
-            unsent: (winner == self.local).then(full),
+            received: String::new(),
+            unsent,
         };
         self.send_part();
     }
@@ -115,107 +130,132 @@ impl Store {
             *unsent = Some((rest, version));
             return self.emit(Effect::Broadcast(Message::Part { view, xml }));
         }
-        let (done, history) = (self.done.clone(), self.history.iter().cloned().collect());
+
+        let done = self.done.clone();
+        let history = self.history.iter().cloned().collect();
         self.emit(Effect::Broadcast(Message::Full { view, xml, version, done, history }));
     }
 
     pub(super) fn on_part(&mut self, sender: NodeId, view: u64, xml: &str) {
-        let Phase::Adopting { winner, heard, .. } = &mut self.phase else { return };
+        let Phase::Adopting { winner, received, .. } = &mut self.phase else { return };
         if sender != *winner || view != self.view.id {
             return;
         }
-        if heard.len() < RECEIVED_BYTES_MAX {
-            heard.push_str(xml);
+
+        if received.len() < RECEIVED_BYTES_MAX {
+            received.push_str(xml);
         }
         if sender == self.local {
             self.send_part();
         }
     }
 
+    /// Adopts the winner's state, as the winner itself does.
     pub(super) fn on_full(
         &mut self,
         sender: NodeId,
         view: u64,
-        xml: &str,
+        last_part: &str,
         version: Version,
         done: Done,
         history: Vec<Lineage>,
     ) {
-        let Phase::Adopting { winner, lost, losses, heard, .. } = &mut self.phase else { return };
-        let (winner, lost) = (*winner, *lost);
+        let Phase::Adopting { winner, is_superseded, ref mut losses, ref mut received, .. } =
+            self.phase
+        else {
+            return;
+        };
         if sender != winner || view != self.view.id {
             return;
         }
         let losses = std::mem::take(losses);
+
         // The winner serialized this from memory, so only a faulty peer or another release can send
         // unreadable data.
-        let mut doc = match Doc::parse(&(std::mem::take(heard) + xml)) {
+        let doc = match Doc::parse(&(std::mem::take(received) + last_part)) {
             Ok(doc) => doc,
             Err(error) => {
-                let (view, reason) = (self.view.id, error.to_string());
+                let reason = error.to_string();
                 return self.emit(Effect::Broadcast(Message::Unreadable { view, reason }));
             }
         };
+
         // The CIB with the highest term has every acknowledged change; crashing is better than losing one.
         assert!(self.term <= self.view_term, "a CIB of an earlier term would replace this one");
-        version.write(&mut doc);
-        if lost {
+        if is_superseded {
             let loss = losses.iter().find(|loss| loss.node == self.local);
             self.set_aside(winner, &history, loss.copied());
         }
-        let config_before = self.config_digest();
-        let old = self.version;
-        let patch = patch::make(&self.doc, &doc, Positions::Count);
-        (self.doc, self.version, self.valid) = (doc, version, false);
-        self.unsaved.changes = None;
-        (self.done, self.history) = (done, history.into());
-        if let Some(patch) = patch {
-            let config_changed = config_before != self.config_digest() || !old.same_config(version);
-            self.emit(Effect::Changed {
-                old,
-                new: version,
-                patch: Arc::new(patch),
-                config_changed,
-                origin: winner,
-                asked: None,
-            });
-        }
+
+        self.replace_cib(doc, version, winner);
+        self.done = done;
+        self.history = history.into();
         self.remember_lineage();
         self.adopt_provenance(winner, &losses);
         self.synced();
+    }
+
+    fn replace_cib(&mut self, mut doc: Doc, version: Version, origin: NodeId) {
+        version.write(&mut doc);
+        let old_version = self.version;
+        let old_digest = self.config_digest();
+        let patch = patch::make(&self.doc, &doc, Positions::Count);
+
+        self.doc = doc;
+        self.version = version;
+        self.valid = false;
+        // The journal continues the former CIB, so the next write must be a whole one.
+        self.unsaved.changes = None;
+
+        if let Some(patch) = patch {
+            let config_changed =
+                old_digest != self.config_digest() || !old_version.same_config(version);
+            self.emit(Effect::Changed {
+                old: old_version,
+                new: version,
+                patch: Arc::new(patch),
+                config_changed,
+                origin,
+                asked: None,
+            });
+        }
     }
 
     /// Handles a member that cannot read the winner's CIB. There is no fallback, because only the winner's
     /// has all acknowledged writes. If no member can read it, resources are left as they are and the reason
     /// is logged.
     pub(super) fn on_unreadable(&mut self, sender: NodeId, reason: String) {
-        let members = self.view.members.len();
         let Phase::Adopting { winner, unreadable, .. } = &mut self.phase else { return };
         unreadable.insert(sender, reason.clone());
+        let is_unreadable_for_all = unreadable.len() == self.view.members.len();
+
         let text = format!("node {sender} cannot read the CIB sent by node {winner}: {reason}");
-        let all = unreadable.len() == members;
         self.emit(Effect::Warning(text));
-        if all {
+        if is_unreadable_for_all {
             let text = "no member can read the CIB that all members must adopt, so scheduling and changes \
                 are blocked: restart the cluster's daemons with a release that can read it, or with \
                 another cib.xml";
             self.emit(Effect::Warning(text.to_owned()));
         }
+
         // Other members may have adopted it already.
-        let others: Vec<NodeId> = self.durable.keys().copied().collect();
-        others.into_iter().for_each(|node| self.on_read_by(node));
+        let members: Vec<NodeId> = self.durable.keys().copied().collect();
+        for member in members {
+            self.fail_if_left_behind_by(member);
+        }
     }
 
-    /// Handles another member adopting the CIB. If this node cannot read it, it cannot stay in the cluster
-    /// with members that can.
-    pub(super) fn on_read_by(&mut self, node: NodeId) {
-        let Phase::Adopting { winner, unreadable, .. } = &self.phase else { return };
-        let Some(reason) = unreadable.get(&self.local).filter(|_| node != self.local) else {
+    /// Leaves the cluster if another member has adopted a CIB that this node cannot read.
+    pub(super) fn fail_if_left_behind_by(&mut self, member: NodeId) {
+        if member == self.local {
             return;
-        };
+        }
+        let Phase::Adopting { winner, unreadable, .. } = &self.phase else { return };
+        let Some(reason) = unreadable.get(&self.local) else { return };
+
         // Reports from an earlier view have an earlier term.
-        let taken = self.durable.get(&node).is_some_and(|(term, _)| *term > self.view_term);
-        if taken {
+        let has_adopted = self.durable.get(&member).is_some_and(|(term, _)| *term > self.view_term);
+        if has_adopted {
             let text = format!(
                 "this node cannot read the CIB of node {winner}, which the other nodes have adopted: \
                  {reason}"
@@ -227,8 +267,12 @@ impl Store {
     /// Logs the members that have not reported their state and asks them again. None can be skipped: it may
     /// hold acknowledged writes, and would continue as a member with a different CIB.
     pub(super) fn request_states(&mut self) {
-        let Some((_, waited)) = self.states_due.filter(|(at, _)| *at <= self.now) else { return };
         let Phase::Comparing { states } = &self.phase else { return };
+        let Some((due, waited)) = self.states_due else { return };
+        if self.now < due {
+            return;
+        }
+
         let silent = self.view.members.iter().filter(|member| !states.contains_key(member));
         let silent: Vec<String> = silent.map(NodeId::to_string).collect();
         let text = format!(
@@ -268,32 +312,45 @@ impl Store {
 
     /// Derives the view's term from the states of all members.
     pub(super) fn begin_term(&mut self) {
-        (self.term, self.committed) = match self.view.quorate {
-            true => {
-                let Term { generation, view } = self.view_term;
-                let view = self.view.id.max(view.saturating_add(1));
-                (Term { generation, view }, self.version)
-            }
-            false => (self.view_term, self.view_committed),
-        };
-
         if self.view.quorate {
+            // The new term must exceed every member's, even if view ids have started over.
+            let view = self.view.id.max(self.view_term.view.saturating_add(1));
+            self.term = Term { view, ..self.view_term };
+            self.committed = self.version;
             self.caught_up();
+        } else {
+            // A view without quorum gains no rank over the partitions that have it.
+            self.term = self.view_term;
+            self.committed = self.view_committed;
         }
+
         if !self.exchanges_evidence() {
             self.forget_ancestry();
         }
     }
 }
 
+/// The members, best state first. Within a term, changes with quorum outrank forced ones, which raise only
+/// the version.
+fn rank(states: &BTreeMap<NodeId, State>) -> Vec<NodeId> {
+    let mut ranking: Vec<NodeId> = states.keys().copied().collect();
+    ranking.sort_by_key(|node| {
+        let state = &states[node];
+        (Reverse((state.term, state.committed.config(), state.version, state.lived)), *node)
+    });
+    ranking
+}
+
 /// The winning state's new version. No member's version may decrease, and no version may refer to two
 /// configurations.
 fn merged_version(best: &State, states: &BTreeMap<NodeId, State>) -> Version {
-    let highest = states.values().map(|s| s.version).max().unwrap_or(best.version);
-    let same_number_other_config = states
-        .values()
-        .any(|s| s.version.same_config(best.version) && s.config_digest != best.config_digest);
-    if highest.config() > best.version.config() || same_number_other_config {
+    let highest = states.values().map(|state| state.version).max().unwrap_or(best.version);
+    let would_decrease = highest.config() > best.version.config();
+    let is_ambiguous = states.values().any(|state| {
+        state.version.same_config(best.version) && state.config_digest != best.config_digest
+    });
+
+    if would_decrease || is_ambiguous {
         Version { epoch: highest.epoch + 1, num_updates: 0, ..highest }
     } else {
         Version { num_updates: highest.num_updates + 1, ..best.version }

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use cib_model::RecordedNode;
 use cib_xml::{Doc, Edit};
 use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Instant, NodeId};
 
 use super::{
-    ACKNOWLEDGED_DELAY, BEHIND_MAX, Effect, JOURNAL_MAX, Message, REST, STREAM, Store,
+    ACKNOWLEDGED_DELAY, Applying, BEHIND_MAX, Effect, JOURNAL_MAX, Message, REST, STREAM, Store,
     WRITE_INTERVAL, WRITE_MAX,
 };
 use crate::disk::{self, Change, Save};
@@ -43,8 +44,8 @@ impl Unsaved {
 /// A disk write in progress.
 #[derive(Debug)]
 pub(super) struct Writing {
-    /// The term and version being written.
-    what: (Term, Version),
+    term: Term,
+    version: Version,
     /// Start time, and the number of configuration changes in the write.
     began: Instant,
     changes: u32,
@@ -94,30 +95,51 @@ impl Store {
         if !self.view.quorate || !self.is_synced() {
             return;
         }
+
         if self.generation == Generation::Inherited && self.needs_generation() {
             let last = if self.has_reservation() { self.reserved } else { self.term.generation };
+            let next = last.saturating_add(1);
+
+            // With one member, a generation cannot reach only some of the disks.
             if self.view.members.len() == 1 || self.view.version < Message::RESERVED_SINCE {
-                return self.begin_generation(last.saturating_add(1));
+                self.begin_generation(next);
+            } else {
+                self.reserve_generation(next);
             }
-            (self.generation, self.reserved) = (Generation::Reserved, last.saturating_add(1));
-            // Raise the term so that the members persist it and their reports show when they have.
-            self.term.view = self.term.view.saturating_add(1);
-            self.persist();
         }
-        if self.generation == Generation::Reserved {
-            let has = |node: &&NodeId| self.durable.get(node).is_some_and(|d| d.0 >= self.term);
-            if self.votes_of(self.view.members.iter().filter(has)) >= self.votes_needed() {
-                self.begin_generation(self.reserved);
-            }
+
+        if self.generation == Generation::Reserved && self.is_reservation_durable() {
+            self.begin_generation(self.reserved);
         }
     }
 
     fn needs_generation(&self) -> bool {
-        if self.view.exclusive { self.has_reservation() } else { self.rivals().is_empty() }
+        if self.view.exclusive {
+            // An absent node may have begun the reserved generation, and would win with it.
+            self.has_reservation()
+        } else {
+            // While a rival may be running, it could begin the same generation.
+            self.rivals().is_empty()
+        }
+    }
+
+    fn reserve_generation(&mut self, generation: u64) {
+        self.generation = Generation::Reserved;
+        self.reserved = generation;
+        // Raise the term so that the members persist it and their reports show when they have.
+        self.term.view = self.term.view.saturating_add(1);
+        self.persist();
+    }
+
+    fn is_reservation_durable(&self) -> bool {
+        let has_term =
+            |node: &&NodeId| self.durable.get(node).is_some_and(|(term, _)| *term >= self.term);
+        self.votes_of(self.view.members.iter().filter(has_term)) >= self.votes_needed()
     }
 
     fn begin_generation(&mut self, generation: u64) {
-        (self.generation, self.term.generation) = (Generation::Begun, generation);
+        self.generation = Generation::Begun;
+        self.term.generation = generation;
         self.persist();
     }
 
@@ -152,28 +174,27 @@ impl Store {
     /// confirmed fence or a clean shutdown, until a member sees it again; it may be lost again before the CIB
     /// records its return.
     pub fn rivals(&self) -> Vec<NodeId> {
-        let states = self.doc.root().child("status");
-        let is_down = |node: NodeId| {
-            let mut states = states.iter().flat_map(|s| s.children_named("node_state"));
-            let id = node.to_string();
-            let state = states.find(|state| state.attr("id") == Some(&id));
-            let down = state.is_some_and(|state| state.attr("expected") == Some("down"));
-            down && !self.met.contains(&node)
-        };
-        let missing = self.votes.iter().filter(|(node, votes)| {
-            **votes > 0 && !self.view.members.contains(node) && !is_down(**node)
-        });
-        missing.map(|(node, _)| *node).collect()
+        let mut rivals = Vec::new();
+        for (&node, &votes) in &self.votes {
+            if votes == 0 || self.view.members.contains(&node) {
+                continue;
+            }
+            if self.met.contains(&node) || !self.is_recorded_as_down(node) {
+                rivals.push(node);
+            }
+        }
+        rivals
+    }
+
+    fn is_recorded_as_down(&self, node: NodeId) -> bool {
+        let id = node.to_string();
+        let state = RecordedNode::all(self.doc.root()).find(|state| state.id() == Some(&id));
+        state.is_some_and(RecordedNode::is_expected_down)
     }
 
     /// Whether non-members may also be quorate until they are fenced.
     pub fn is_contested(&self, now_seconds: i64) -> bool {
         !self.view.exclusive && self.is_fencing(now_seconds) && !self.rivals().is_empty()
-    }
-
-    /// The CIB now records these nodes as down.
-    pub(super) fn reported_down(&mut self, nodes: &[NodeId]) {
-        self.met.retain(|node| !nodes.contains(node));
     }
 
     /// Whether fencing is enabled. Without it, a lost node's state is never known.
@@ -182,19 +203,24 @@ impl Store {
         cib_model::cluster_options(self.doc.root(), now).flag("fencing-enabled")
     }
 
-    /// Queues a CIB change for the next disk write. Without `stored`, the change does not trigger a write
+    /// Queues a CIB change for the next disk write. Without `must_store`, the change does not trigger a write
     /// itself.
-    pub(super) fn note_unsaved(&mut self, edits: Option<Vec<Edit>>, stored: bool) {
-        self.unsaved.count += u32::from(stored);
+    pub(super) fn note_unsaved(&mut self, edits: Option<Vec<Edit>>, must_store: bool) {
+        if must_store {
+            self.unsaved.count += 1;
+        }
+
         let standing = self.standing();
         let Some(changes) = &mut self.unsaved.changes else { return };
         let Some(edits) = edits else {
+            // The journal cannot express this change.
             self.unsaved.changes = None;
             return;
         };
-        if !stored && edits.is_empty() {
+        if !must_store && edits.is_empty() {
             return;
         }
+
         let change = Change::new(&self.doc, standing, &self.provenance, edits);
         self.unsaved.size += change.size();
         changes.push(change);
@@ -205,10 +231,14 @@ impl Store {
 
     /// When a write is due even without new changes.
     pub(super) fn save_due(&self) -> Option<Instant> {
-        let cib_xml = self.journal.as_ref().filter(|_| self.persisting.is_none()).map(Journal::due);
-        let is_idle = self.persisting.is_none() && self.write_after.is_none();
-        let provenance = self.unsaved.provenance_due.filter(|_| is_idle);
-        [self.write_after, cib_xml, provenance].into_iter().flatten().min()
+        if self.persisting.is_some() {
+            return self.write_after;
+        }
+
+        // A deferred write also stores the provenance.
+        let write_due = self.write_after.or(self.unsaved.provenance_due);
+        let checkpoint_due = self.journal.as_ref().map(Journal::due);
+        [write_due, checkpoint_due].into_iter().flatten().min()
     }
 
     /// Requests a disk write if the disk has another configuration or term, or if a checkpoint to `cib.xml`
@@ -218,28 +248,42 @@ impl Store {
         if self.persisting.is_some() {
             return;
         }
-        let (term, version) = self.local_durable;
-        let is_due = self.unsaved.provenance_due.is_some_and(|at| at <= self.now);
-        let on_disk = term == self.term && version.same_config(self.version) && !is_due;
-        let whole = self.journal.as_ref().is_some_and(|journal| journal.due() <= self.now);
-        if on_disk && !whole {
+
+        let is_checkpoint_due =
+            self.journal.as_ref().is_some_and(|journal| journal.due() <= self.now);
+        if is_checkpoint_due {
+            self.unsaved.changes = None;
+            return self.begin_write();
+        }
+
+        let (stored_term, stored_version) = self.local_durable;
+        let is_stored = stored_term == self.term && stored_version.same_config(self.version);
+        let is_provenance_due = self.unsaved.provenance_due.is_some_and(|due| due <= self.now);
+        if is_stored && !is_provenance_due {
             return;
         }
-        if self.rest_until.is_some_and(|until| self.now < until) && !whole {
+
+        if self.rest_until.is_some_and(|until| self.now < until) {
             self.write_after = self.rest_until;
-            return;
+        } else {
+            self.begin_write();
         }
+    }
+
+    fn begin_write(&mut self) {
         let unsaved = std::mem::replace(&mut self.unsaved, Unsaved::nothing());
         let version = Version { num_updates: 0, ..self.version };
         self.persisting = Some(Writing {
-            what: (self.term, version),
+            term: self.term,
+            version,
             began: self.now,
             changes: unsaved.count,
             due: self.now + WRITE_MAX,
             is_late: false,
             writers: BTreeSet::new(),
         });
-        let save = match unsaved.changes.filter(|_| !whole) {
+
+        let save = match unsaved.changes {
             Some(changes) => Save::Changes(self.with_standing(changes)),
             None => {
                 self.journal = None;
@@ -253,9 +297,12 @@ impl Store {
     /// Like [`Store::persist`], but during a stream of changes it defers the write at least to an immediate
     /// timeout, so that the driver's other pending inputs join the batch.
     pub(super) fn persist_soon(&mut self) {
-        match self.rest_until.filter(|_| self.persisting.is_none()) {
-            Some(until) => self.write_after = Some(until.max(self.now)),
-            None => self.persist(),
+        if self.persisting.is_none()
+            && let Some(until) = self.rest_until
+        {
+            self.write_after = Some(until.max(self.now));
+        } else {
+            self.persist();
         }
     }
 
@@ -276,20 +323,28 @@ impl Store {
     }
 
     pub(super) fn on_persisted(&mut self, version: Version) {
-        let Some(written) = self.persisting.take_if(|writing| writing.what.1 == version) else {
+        let Some(written) = self.persisting.take_if(|writing| writing.version == version) else {
             return;
         };
-        self.local_durable = written.what;
-        let took = self.now - written.began;
-        let rest_until = (self.now + took).min(written.began + WRITE_INTERVAL);
-        self.rest_until = (written.changes >= STREAM).then_some(rest_until);
+
+        // The disk has the term in which the write began, which may no longer be the current one.
+        self.local_durable = (written.term, written.version);
         self.broadcast_durable();
+
+        self.rest_until = if written.changes >= STREAM {
+            let took = self.now - written.began;
+            Some((self.now + took).min(written.began + WRITE_INTERVAL))
+        } else {
+            None
+        };
         self.persist();
     }
 
     /// Records that a member has completed a disk write.
     pub(super) fn written_by(&mut self, member: NodeId) {
-        if let Some(writing) = self.persisting.as_mut().filter(|_| member != self.local) {
+        if member != self.local
+            && let Some(writing) = &mut self.persisting
+        {
             writing.writers.insert(member);
         }
     }
@@ -298,27 +353,30 @@ impl Store {
     /// continue as if it did. If too many disks hang, as with shared storage, no node leaves, because the
     /// cluster would lose quorum.
     pub(super) fn check_write(&mut self) {
-        let now = self.now;
-        let Some(writing) = self.persisting.as_mut().filter(|writing| writing.due <= now) else {
+        let Some(writing) = &mut self.persisting else { return };
+        if self.now < writing.due {
             return;
-        };
-        writing.due = now + WRITE_MAX;
+        }
+        writing.due = self.now + WRITE_MAX;
         let writers = std::mem::take(&mut writing.writers);
-        // Extend the deadline once, in case the whole host was paused.
-        let was_late = std::mem::replace(&mut writing.is_late, true);
         let seconds = WRITE_MAX.as_secs();
-        // The cluster must keep quorum without this node. With two nodes, one is enough.
-        let votes = |node: &NodeId| self.votes.get(node).map_or(0, |votes| u64::from(*votes));
-        let (all, own) = (self.votes.keys().map(votes).sum::<u64>(), votes(&self.local));
-        let needed = (all / 2 + 1).min(all - own).max(1);
-        if was_late && writers.iter().map(votes).sum::<u64>() >= needed {
-            let reason = format!("the disk: a write did not complete within {} s", 2 * seconds);
-            self.emit(Effect::CannotWrite(reason));
-        } else if !was_late {
-            self.emit(Effect::Warning(format!(
+
+        // Extend the deadline once, in case the whole host was paused.
+        if !writing.is_late {
+            writing.is_late = true;
+            return self.emit(Effect::Warning(format!(
                 "the disk has not completed a write of the CIB for {seconds} s: check the disk; if this \
                  persists while other nodes can write, this node will leave the cluster"
             )));
+        }
+
+        // The cluster must keep quorum without this node. With two nodes, one is enough.
+        let all_votes = self.votes_of(self.votes.keys());
+        let other_votes = self.votes_of(self.votes.keys().filter(|node| **node != self.local));
+        let needed = (all_votes / 2 + 1).min(other_votes).max(1);
+        if self.votes_of(writers.iter()) >= needed {
+            let reason = format!("the disk: a write did not complete within {} s", 2 * seconds);
+            self.emit(Effect::CannotWrite(reason));
         }
     }
 
@@ -327,7 +385,8 @@ impl Store {
         self.emit(Effect::Broadcast(Message::Persisted { term, version }));
     }
 
-    /// The votes of the members whose disks have this version of the configuration in the view's term.
+    /// The votes of the members whose disks have this version of the configuration in the view's term. The
+    /// same version in another term may be a different state.
     fn votes_storing(&self, version: (u64, u64)) -> u64 {
         let stores = |node: &&NodeId| {
             let durable = self.durable.get(node);
@@ -336,78 +395,111 @@ impl Store {
         self.votes_of(self.view.members.iter().filter(stores))
     }
 
+    /// Whether another quorate partition could still supersede this one's changes, and fencing will rule that
+    /// out. Rules in the cluster options are evaluated at `now_seconds`.
+    fn awaits_fencing(&self, now_seconds: i64) -> bool {
+        let outranks_others = self.view.exclusive || self.generation == Generation::Begun;
+        self.view.quorate && !outranks_others && self.is_fencing(now_seconds)
+    }
+
     /// Records which changes any member may have acknowledged by now, so that their loss can be recognized.
-    fn note_acknowledged(&mut self, is_sole: bool) {
+    fn note_acknowledged(&mut self) {
+        if !self.view.quorate {
+            return;
+        }
+
         while let Some(&change) = self.unacknowledged.front() {
             let is_stored = self.votes_storing(change.version) >= self.votes_needed();
-            if !self.view.quorate || !is_stored || !is_sole && self.is_fencing(self.changed_at_s) {
+            if !is_stored || self.awaits_fencing(self.changed_at_s) {
                 return;
             }
 
             self.unacknowledged.pop_front();
-            if self.provenance.acknowledged.replace(change) != Some(change) {
+            if self.provenance.acknowledged != Some(change) {
+                self.provenance.acknowledged = Some(change);
                 self.unsaved.provenance_due.get_or_insert(self.now + ACKNOWLEDGED_DELAY);
             }
         }
     }
 
-    /// Acknowledges the requests that are durable on enough disks: a majority by votes, or all members of a
-    /// smaller partition that is the only quorate one by other rules. Without quorum only forced changes are
-    /// acknowledged, since the other partition may continue without them. Versions are only comparable within
-    /// a term; the same version in another term may be a different state.
+    /// Acknowledges the requests that are durable on enough disks.
     pub(super) fn acknowledge(&mut self) {
+        // Until its own generation has begun, this view could lose against one that an absent node has begun.
         if !self.is_synced() || self.generation == Generation::Reserved {
             return;
         }
-        let sole = self.view.exclusive || self.generation == Generation::Begun;
-        self.note_acknowledged(sole);
-        let asked_at = self.applying.last().map(|a| a.write.now_seconds);
-        let waits = self.view.quorate && !sole && asked_at.is_some_and(|at| self.is_fencing(at));
-        let quorate = self.view.quorate && !waits;
-        let mut answered = Vec::new();
-        let mut applying = std::mem::take(&mut self.applying);
-        applying.retain(|a| {
-            if self.vouching.doubt.is_some() && !a.write.force {
-                return true;
-            }
-            let may_act = quorate || a.write.force;
-            let needed = if may_act { self.votes_needed() } else { self.majority() };
-            let enough = self.votes_storing(a.version.config()) >= needed || mutant(Mutant::NoDisk);
-            if enough {
-                answered.push(a.request);
-            }
-            !enough
-        });
-        self.applying = applying;
-        if waits && !self.applying.is_empty() && !self.logged_unsettled {
-            self.logged_unsettled = true;
-            let rivals: Vec<String> = self.rivals().iter().map(NodeId::to_string).collect();
-            self.emit(Effect::Warning(format!(
-                "configuration changes are not acknowledged yet: node {} is not known to be down and may \
-                 also have quorum, so its configuration could supersede this one later; fence it, or \
-                 confirm that it is down (stonith_admin --confirm)",
-                rivals.join(", ")
-            )));
+        self.note_acknowledged();
+
+        let Some(latest) = self.applying.last() else { return };
+        let awaits_fencing = self.awaits_fencing(latest.write.now_seconds);
+
+        let mut waiting = std::mem::take(&mut self.applying);
+        let durable = waiting.extract_if(.., |change| self.may_acknowledge(change, awaits_fencing));
+        let requests: Vec<u64> = durable.map(|change| change.request).collect();
+        self.applying = waiting;
+
+        if awaits_fencing && !self.applying.is_empty() {
+            self.warn_of_rivals();
         }
-        answered.into_iter().for_each(|id| self.reply(id, Ok(())));
+        for request in requests {
+            self.reply(request, Ok(()));
+        }
+    }
+
+    fn may_acknowledge(&self, change: &Applying, awaits_fencing: bool) -> bool {
+        let needed = if change.write.force {
+            // The client accepts that another partition may continue without the change.
+            self.votes_needed()
+        } else if self.vouching.doubt.is_some() {
+            // An absent node may have a later term, which wins however many disks have this change.
+            return false;
+        } else if self.view.quorate && !awaits_fencing {
+            self.votes_needed()
+        } else {
+            // Other nodes may continue on their own, so the disks of a smaller partition are not enough.
+            self.majority()
+        };
+
+        self.votes_storing(change.version.config()) >= needed || mutant(Mutant::NoDisk)
+    }
+
+    fn warn_of_rivals(&mut self) {
+        if self.logged_unsettled {
+            return;
+        }
+        self.logged_unsettled = true;
+
+        let rivals: Vec<String> = self.rivals().iter().map(NodeId::to_string).collect();
+        self.emit(Effect::Warning(format!(
+            "configuration changes are not acknowledged yet: node {} is not known to be down and may \
+             also have quorum, so its configuration could supersede this one later; fence it, or \
+             confirm that it is down (stonith_admin --confirm)",
+            rivals.join(", ")
+        )));
     }
 }
 
 /// The nodes that an operation on the status reports as down, whether or not that changes anything.
 pub(super) fn reported_down(op: &Operation) -> Vec<NodeId> {
-    let Operation::Modify { target: Target::Section(section), xml, .. } = op else {
-        return match op {
-            Operation::Transaction(steps) => steps.iter().flat_map(reported_down).collect(),
-            _ => Vec::new(),
-        };
-    };
-    // Fast path: most writes do not contain `expected`.
-    if section != "status" || !xml.contains("expected") {
-        return Vec::new();
+    match op {
+        Operation::Transaction(steps) => steps.iter().flat_map(reported_down).collect(),
+        Operation::Modify { target: Target::Section(section), xml, .. } if section == "status" => {
+            Vec::from_iter(node_reported_down(xml))
+        }
+        _ => Vec::new(),
     }
-    let Ok(doc) = Doc::parse(xml) else { return Vec::new() };
+}
+
+fn node_reported_down(xml: &str) -> Option<NodeId> {
+    // Fast path: most writes do not contain `expected`.
+    if !xml.contains("expected") {
+        return None;
+    }
+
+    let doc = Doc::parse(xml).ok()?;
     let state = doc.root();
-    let down = state.name() == "node_state" && state.attr("expected") == Some("down");
-    let id = state.attr("id").filter(|_| down).and_then(|id| id.parse().ok());
-    id.map(NodeId).into_iter().collect()
+    if state.name() != "node_state" || state.attr("expected") != Some("down") {
+        return None;
+    }
+    state.attr("id")?.parse().ok().map(NodeId)
 }

@@ -23,6 +23,7 @@ impl Store {
     }
 
     pub(super) fn own_evidence(&mut self) -> Evidence {
+        // Adopting another CIB would discard the record of what has run under this one.
         let status = self.doc.root().child("status");
         let mut elements = status.iter().flat_map(|status| status.descendants());
         if elements.any(|element| matches!(element.name(), "lrm_rsc_op" | "ticket_state")) {
@@ -53,7 +54,8 @@ impl Store {
         }
     }
 
-    /// A member to which all those yield that precede it in `ranking`.
+    /// A member that wins in spite of its rank, because all members before it in `ranking` [yield](yields_to)
+    /// to it. This saves the changes of an intact node that starts shortly after a reverted one.
     pub(super) fn late_winner(
         &self,
         ranking: &[NodeId],
@@ -67,7 +69,8 @@ impl Store {
         for (place, node) in ranking.iter().enumerate().skip(1).rev() {
             let ancestry = &self.evidence.get(node)?.provenance.ancestry;
             let yields = |ahead: &NodeId| {
-                self.evidence.get(ahead).is_some_and(|e| yields_to(e, &states[node], ancestry))
+                let evidence = self.evidence.get(ahead);
+                evidence.is_some_and(|evidence| yields_to(evidence, &states[node], ancestry))
             };
             if ranking[..place].iter().all(yields) {
                 return Some(*node);
@@ -92,6 +95,7 @@ impl Store {
             }
             let Some(change) = acknowledged else { continue };
 
+            // Nothing is lost if both histories have led to the same configuration.
             let differs = states[node].config_digest != states[&winner].config_digest;
             if differs && best.provenance.ancestry.lacks(change) && !mutant(Mutant::SilentLoss) {
                 losses.push(Loss { node: *node, change, is_dismissed: false });
@@ -112,24 +116,33 @@ impl Store {
     /// Takes over the members' knowledge, now that this node has the winner's CIB.
     pub(super) fn adopt_provenance(&mut self, winner: NodeId, losses: &[Loss]) {
         let evidence = std::mem::take(&mut self.evidence);
-        let starts: Vec<_> = evidence.values().map(|member| member.incarnation).collect();
-        self.branch = branch_of(&(self.view.id, &self.view.members, starts));
-        self.unacknowledged.clear();
-        let Some(best) = evidence.get(&winner) else { return };
 
+        // A view id can recur after a loss of state, so the members' incarnations are part of the branch.
+        let incarnations: Vec<_> = evidence.values().map(|member| member.incarnation).collect();
+        self.branch = branch_of(&(self.view.id, &self.view.members, incarnations));
+        self.unacknowledged.clear();
+
+        let Some(best) = evidence.get(&winner) else { return };
         let before = self.provenance.clone();
         let ancestry = &best.provenance.ancestry;
+        self.provenance.ancestry = ancestry.clone();
+        self.unused_since = best.unused_since;
+
+        // Another member may have recorded an acknowledgement that the winner missed.
         let acknowledged = evidence.values().filter_map(|member| member.provenance.acknowledged);
         let kept = acknowledged.filter(|change| ancestry.contains(*change));
         self.provenance.acknowledged = kept.max_by_key(|change| change.version);
-        self.provenance.ancestry = ancestry.clone();
-        self.unacknowledged.extend(ancestry.latest());
-        self.unused_since = best.unused_since;
 
-        let known = evidence.values().flat_map(|member| &member.provenance.losses);
-        for loss in known.chain(losses) {
+        // The client of the latest change may still be waiting, and get its reply in this view.
+        if let Some(latest) = ancestry.latest() {
+            self.unacknowledged.push_back(latest);
+        }
+
+        let earlier_losses = evidence.values().flat_map(|member| &member.provenance.losses);
+        for loss in earlier_losses.chain(losses) {
             self.provenance.note_loss(*loss);
         }
+
         if self.provenance.ancestry != before.ancestry || self.provenance.losses != before.losses {
             self.unsaved.require_whole();
         }
@@ -168,8 +181,9 @@ impl Store {
 /// it was never configured, or if it has only started earlier and done nothing yet.
 fn yields_to(member: &Evidence, other: &State, other_ancestry: &Ancestry) -> bool {
     let own = &member.provenance.ancestry;
-    if !other_ancestry.includes(own) || own.includes(other_ancestry) {
-        return false;
-    }
-    own.latest().is_none() || member.unused_since.is_some_and(|term| term <= other.term)
+    let other_has_more = other_ancestry.includes(own) && !own.includes(other_ancestry);
+    let was_never_configured = own.latest().is_none();
+    let only_started_earlier = member.unused_since.is_some_and(|term| term <= other.term);
+
+    other_has_more && (was_never_configured || only_started_earlier)
 }

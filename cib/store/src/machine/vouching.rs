@@ -42,10 +42,18 @@ impl Vouching {
     pub(super) fn view_changed(&mut self, old: &View, new: &View) {
         let stayed = new.transitional_members.len();
         let has_newcomers = stayed < new.members.len();
-        let was_apart = has_newcomers && 2 * stayed <= old.members.len();
 
-        self.is_current &= new.quorate && !was_apart;
-        self.is_waived &= !has_newcomers && new.members == old.members;
+        // A node that was paused sees no view without quorum, although the others went on without it.
+        let was_apart = has_newcomers && 2 * stayed <= old.members.len();
+        if !new.quorate || was_apart {
+            self.is_current = false;
+        }
+
+        // An operator's order applies only to the members that it was given for.
+        if has_newcomers || new.members != old.members {
+            self.is_waived = false;
+        }
+
         self.doubt = None;
         self.withheld = None;
     }
@@ -71,22 +79,33 @@ impl Store {
     }
 
     fn find_doubt(&self, states: &BTreeMap<NodeId, State>) -> Option<Doubt> {
-        let members = &self.view.members;
-        let incomplete = self.members_with(|e| e.provenance.integrity != Integrity::Complete);
-        let absent = self.votes.keys().filter(|node| !members.contains(node));
-        let absent: Vec<NodeId> = absent.copied().collect();
-        if incomplete.is_empty() || absent.is_empty() || mutant(Mutant::ForgetfulVouches) {
+        let incomplete =
+            self.members_with(|member| member.provenance.integrity != Integrity::Complete);
+        if incomplete.is_empty() || mutant(Mutant::ForgetfulVouches) {
             return None;
         }
 
+        // With all nodes present, there is no better CIB to wait for.
+        let members = &self.view.members;
+        let absent = self.votes.keys().filter(|node| !members.contains(node));
+        let absent: Vec<NodeId> = absent.copied().collect();
+        if absent.is_empty() {
+            return None;
+        }
+
+        // A member that never lost quorum has missed nothing, as when a node of a running cluster is replaced.
+        if self.evidence.values().any(|member| member.is_current) {
+            return None;
+        }
+
+        // A majority of intact members shares one of them with every earlier majority.
         let complete = members.iter().filter(|node| !incomplete.contains(node));
-        let is_running = self.evidence.values().any(|member| member.is_current);
-        if is_running || self.votes_of(complete) >= self.majority() {
+        if self.votes_of(complete) >= self.majority() {
             return None;
         }
 
         // Without any trace of an earlier quorum, this is a new cluster.
-        let damaged = self.members_with(|e| e.provenance.integrity == Integrity::Damaged);
+        let damaged = self.members_with(|member| member.provenance.integrity == Integrity::Damaged);
         if damaged.is_empty() && states.values().all(|state| state.term == Term::default()) {
             return None;
         }
