@@ -79,7 +79,9 @@ impl Fencer {
                 return self.answer(query.id, query.device, Ok(covers == Some(true)));
             }
         };
-        let target = Some(query.target.clone()).filter(|_| query.check == HostCheck::Status);
+
+        let target =
+            if query.check == HostCheck::Status { Some(query.target.clone()) } else { None };
         let timeout_ms = device.timeout_ms(action).unwrap_or(QUERY_TIMEOUT_MS);
         self.start_run(RunFor::Query(query), device, action, target.as_deref(), timeout_ms);
     }
@@ -105,7 +107,9 @@ impl Fencer {
             (_, Err(failure)) => {
                 let other = device.other_check(self.agents.get(&device.agent));
                 // An agent that was killed may just have failed to reach its device.
-                if let Some(check) = other.filter(|_| failure.code.is_some()) {
+                if failure.code.is_some()
+                    && let Some(check) = other
+                {
                     return self.query_device(Query { check, ..query }, &device);
                 }
                 Err(format!("fence agent action 'list' failed: {}", failure.reason))

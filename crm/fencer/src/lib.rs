@@ -47,8 +47,9 @@ use coverage::Query;
 use device::Agents;
 pub use device::{Configuration, Device, HostCheck, complaint, listens_for_dumps};
 pub use interface::{AgentFailure, Effect, Input, Message, RunId};
-use operation::{Known, Operation};
+use operation::{Known, Operation, Step};
 pub use readiness::{Check, Problem, Readiness, Ready, Verdict};
+use record::MANUAL;
 pub use record::{Cause, OperationId, Record, State};
 pub use targets::SharedTarget;
 use verify::Verifier;
@@ -56,8 +57,6 @@ use verify::Verifier;
 /// The exit status of a fence agent's `status` if the target is off.
 const STATUS_OFF: i32 = 2;
 
-/// The device name recorded for a manual confirmation, as in Pacemaker.
-const MANUAL: &str = "manual_ack";
 /// Maximum number of entries in the history.
 const HISTORY_MAX: usize = 500;
 
@@ -72,7 +71,9 @@ pub struct Fencer {
     config: Configuration,
     agents: Agents,
     members: BTreeSet<String>,
+    /// The last [`OperationId::number`] of this node.
     counter: u64,
+    /// The last [`RunId`].
     runs: u64,
     /// Operations in progress, as known to all members.
     pending: BTreeMap<OperationId, Record>,
@@ -184,23 +185,10 @@ impl Fencer {
                 self.devices_changed(now, &before);
             }
             Input::View(names) => self.view(now, names),
-            Input::Newcomers(names) => {
-                self.accepts_pending = !names.is_empty();
-                self.stop_watching(|(target, _)| names.contains(target));
-                self.uuids.retain(|node, _| *node == self.local || !names.contains(node));
-                self.abandon(now, |owner| names.contains(owner));
-                for operation in self.owned.values_mut() {
-                    operation.members_restarted(now, &names);
-                }
-                let meant = self.pending.values().filter(|r| names.contains(&r.target));
-                self.outdated.extend(meant.map(|r| r.id.clone()));
-                self.send_checks(&names);
-                self.report_lockouts(&names);
-            }
+            Input::Newcomers(names) => self.newcomers(now, &names),
             Input::Returned { target } => {
-                self.stop_watching(|supply| supply.0 == target);
-                let meant = self.pending.values().filter(|record| record.target == target);
-                self.outdated.extend(meant.map(|record| record.id.clone()));
+                self.stop_watching(|(node, _)| *node == target);
+                self.outdate_operations_on(&[target]);
             }
             Input::Delivered(sender, message) => self.delivered(now, &sender, message),
             Input::Request {
@@ -215,6 +203,7 @@ impl Fencer {
             } => {
                 let id = self.new_id(&target);
                 self.tickets.push((ticket, id.clone()));
+                // A member is not fenced for being missing, so its presence cancels nothing.
                 let unless_returned = unless_returned && !self.members.contains(&target);
                 let message = Message::Begin {
                     id,
@@ -229,9 +218,9 @@ impl Fencer {
                 self.effects.push_back(Effect::Broadcast(message));
             }
             Input::Withdraw { ticket } => {
-                let id = self.tickets.iter().find(|known| known.0 == ticket).map(|t| t.1.clone());
-                let message = id.map(|id| Effect::Broadcast(Message::Withdraw { id }));
-                self.effects.extend(message);
+                if let Some((_, id)) = self.tickets.iter().find(|(known, _)| *known == ticket) {
+                    self.effects.push_back(Effect::Broadcast(Message::Withdraw { id: id.clone() }));
+                }
             }
             Input::Confirm { target, incarnation, client } => {
                 let id = OperationId { owner: String::new(), ..self.new_id(&target) };
@@ -262,8 +251,9 @@ impl Fencer {
 
     /// When [`Fencer::handle_timeout`] should be called.
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let first = self.owned.iter().filter(|(id, _)| self.is_first(id));
-        first.filter_map(|(_, operation)| operation.deadline()).chain(self.verification_due()).min()
+        let active = self.owned.iter().filter(|(id, _)| self.may_advance(id));
+        let deadlines = active.filter_map(|(_, operation)| operation.deadline());
+        deadlines.chain(self.verification_due()).min()
     }
 
     /// Finished operations, oldest first, followed by pending ones.
@@ -306,31 +296,64 @@ impl Fencer {
     }
 
     fn view(&mut self, now: Instant, names: Vec<String>) {
-        let before = std::mem::replace(&mut self.members, names.into_iter().collect());
-        let teller = before.intersection(&self.members).next().cloned();
-        let alone = self.members.is_subset(&before);
-        let members = self.members.clone();
+        let members = BTreeSet::from_iter(names);
+        let before = std::mem::replace(&mut self.members, members.clone());
+
         self.abandon(now, |owner| !members.contains(owner));
         for operation in self.owned.values_mut() {
-            operation.members_changed(now, &self.members);
+            operation.members_changed(now, &members);
         }
+
+        // A member is neither off nor missing.
         self.off.retain(|(node, _)| !members.contains(node));
         self.withdraw_for_missing(|record| members.contains(&record.target));
+
         self.plan_checks(now);
         self.announce_uuid();
+
         // One of the transitional members informs those that joined.
-        if teller.as_ref() == Some(&self.local) && !alone {
+        let has_new_members = !members.is_subset(&before);
+        let first_transitional = before.intersection(&members).next();
+        if has_new_members && first_transitional == Some(&self.local) {
             self.sync_new_members();
         }
     }
 
+    /// Handles members that have restarted, or come from another view.
+    fn newcomers(&mut self, now: Instant, names: &[String]) {
+        self.accepts_pending = !names.is_empty();
+        self.stop_watching(|(target, _)| names.contains(target));
+        self.uuids.retain(|node, _| *node == self.local || !names.contains(node));
+
+        // They may have forgotten what they coordinated or ran.
+        self.abandon(now, |owner| names.contains(owner));
+        for operation in self.owned.values_mut() {
+            operation.members_restarted(now, names);
+        }
+
+        self.outdate_operations_on(names);
+        self.send_checks(names);
+        self.report_lockouts(names);
+    }
+
+    /// The device may have acted before these targets returned, so a success no longer shows that they are down.
+    fn outdate_operations_on(&mut self, targets: &[String]) {
+        for (id, record) in &self.pending {
+            if targets.contains(&record.target) {
+                self.outdated.insert(id.clone());
+            }
+        }
+    }
+
     fn sync_new_members(&mut self) {
-        let current = self.pending.values().filter(|r| !self.outdated.contains(&r.id));
+        // The new members could not tell that an operation is outdated, and would trust its result.
+        let current = self.pending.values().filter(|record| !self.outdated.contains(&record.id));
         let mut current: Vec<&Record> = current.collect();
-        current.sort_by_key(|r| self.order.get(&r.id));
-        let all: Vec<Record> = self.history.iter().chain(current).cloned().collect();
-        if !all.is_empty() {
-            self.effects.push_back(Effect::Broadcast(Message::History(all)));
+        current.sort_by_key(|record| self.order.get(&record.id));
+
+        let records: Vec<Record> = self.history.iter().chain(current).cloned().collect();
+        if !records.is_empty() {
+            self.effects.push_back(Effect::Broadcast(Message::History(records)));
         }
     }
 
@@ -348,14 +371,18 @@ impl Fencer {
     /// Abandons operations whose owner is lost, because they would never end.
     fn abandon(&mut self, now: Instant, is_lost: impl Fn(&String) -> bool) {
         self.take_over_power_ons(now, &is_lost);
-        let lost = |r: &&Record| r.id.owner != self.local && is_lost(&r.id.owner);
-        let orphaned: Vec<Record> = self.pending.values().filter(lost).cloned().collect();
+
+        let is_orphaned =
+            |record: &&Record| record.id.owner != self.local && is_lost(&record.id.owner);
+        let orphaned: Vec<Record> = self.pending.values().filter(is_orphaned).cloned().collect();
         for mut record in orphaned {
             let owner = &record.id.owner;
             record.state =
                 State::Failed(format!("node {owner}, which coordinated the operation, was lost"));
             record.cause = Some(Cause::Refused);
             record.at_s = self.wall_s(now);
+
+            // The owner may have run any device before it was lost.
             self.note_end(&record, true);
             self.end(record);
         }
@@ -373,26 +400,18 @@ impl Fencer {
                 unless_returned,
                 delay_ms,
             } => {
-                let returned = unless_returned && self.members.contains(&target);
-                let state = match returned {
-                    true => State::Failed("the node has rejoined".to_owned()),
-                    false => State::Pending,
-                };
                 let record = Record {
                     id,
                     target,
                     action,
                     incarnation,
                     client,
-                    state,
-                    cause: returned.then_some(Cause::Refused),
+                    state: State::Pending,
+                    cause: None,
                     device: None,
                     executor: None,
                     at_s: self.wall_s(now),
                 };
-                if returned {
-                    return self.end(record);
-                }
                 let order = operation::Order {
                     target: record.target.clone(),
                     action: record.action.clone(),
@@ -435,12 +454,26 @@ impl Fencer {
                 }
             }
             Message::Confirm { id, target, incarnation, client, at_s } => {
-                self.confirmed((id, incarnation), target, client, at_s);
+                self.confirmed(Record {
+                    id,
+                    target,
+                    action: "off".to_owned(),
+                    incarnation,
+                    client,
+                    state: State::Done,
+                    cause: None,
+                    device: Some(MANUAL.to_owned()),
+                    executor: None,
+                    at_s,
+                });
             }
             Message::History(records) => self.learn(records),
             Message::Forget { target } => {
                 self.accepts_pending = false;
-                self.history.retain(|r| target.as_ref().is_some_and(|t| *t != r.target));
+                match target {
+                    Some(target) => self.history.retain(|record| record.target != target),
+                    None => self.history.clear(),
+                }
             }
             Message::Verify { device } => self.claimed(now, sender, device),
             Message::Verified(found) => self.learn_checks(now, sender, found),
@@ -449,32 +482,37 @@ impl Fencer {
         }
     }
 
-    /// Merges operations that began before this node joined. Operations against this node itself are not
-    /// added to the history.
+    /// Merges operations that began before this node joined.
     fn learn(&mut self, records: Vec<Record>) {
         // An earlier message may have listed an operation as pending whose end this node missed. It would
         // block all later operations on its target. The target's state since then is unknown.
-        for record in records.iter().filter(|r| r.state != State::Pending) {
+        for record in records.iter().filter(|record| record.state != State::Pending) {
             if self.pending.contains_key(&record.id) && !self.owned.contains_key(&record.id) {
                 self.outdated.insert(record.id.clone());
                 self.end(record.clone());
             }
         }
-        let known: BTreeSet<OperationId> = self.history().map(|r| r.id.clone()).collect();
-        for record in records.into_iter().filter(|r| !known.contains(&r.id)) {
+
+        let known: BTreeSet<OperationId> = self.history().map(|record| record.id.clone()).collect();
+        for record in records.into_iter().filter(|record| !known.contains(&record.id)) {
             if record.state == State::Pending {
                 if self.accepts_pending && self.members.contains(&record.id.owner) {
                     self.add_pending(record);
                 }
                 continue;
             }
+
+            // This node must learn that it counts as fenced, because its resources may run elsewhere by now.
             if self.is_outlived(&record) {
-                let (tickets, incarnation) = (Vec::new(), Some(self.incarnation));
-                let record = Record { incarnation, ..record.clone() };
-                self.effects.push_back(Effect::Ended { tickets, record, outdated: false });
+                self.effects.push_back(Effect::Ended {
+                    tickets: Vec::new(),
+                    record: Record { incarnation: Some(self.incarnation), ..record.clone() },
+                    outdated: false,
+                });
             }
             self.history.push_back(record);
         }
+
         self.history.make_contiguous().sort_by(|a, b| (a.at_s, &a.id).cmp(&(b.at_s, &b.id)));
         let excess = self.history.len().saturating_sub(HISTORY_MAX);
         self.history.drain(..excess);
@@ -483,47 +521,69 @@ impl Fencer {
     /// Whether the operation's target is still alive here: this daemon, or resources that the fenced daemon
     /// left running. A host that was only fenced from its storage must not regain access in that state.
     fn is_outlived(&self, record: &Record) -> bool {
-        let is_fence = record.state == State::Done && record.action != "on";
-        let is_left = |(incarnation, left_by): (Incarnation, Incarnation)| {
-            (left_by..self.incarnation).contains(&incarnation)
-        };
-        record.target == self.local
-            && (record.incarnation == Some(self.incarnation)
-                || is_fence && record.incarnation.zip(self.left_by).is_some_and(is_left))
+        if record.target != self.local {
+            return false;
+        }
+        let Some(incarnation) = record.incarnation else { return false };
+        if incarnation == self.incarnation {
+            return true;
+        }
+
+        let has_left_resources =
+            self.left_by.is_some_and(|first| (first..self.incarnation).contains(&incarnation));
+        has_left_resources && record.is_fencing() && record.state == State::Done
     }
 
     fn begin(&mut self, now: Instant, record: Record, order: operation::Order) {
-        let is_twin = |r: &&Record| {
-            (&r.target, &r.action, r.incarnation)
-                == (&record.target, &record.action, record.incarnation)
-        };
-        let mut current = self.pending.values().filter(|r| !self.outdated.contains(&r.id));
-        let twin = current.find(is_twin);
-        if let Some(twin) = twin {
-            // The ticket is attached to the operation in progress; there is nothing to start.
-            for ticket in self.tickets.iter_mut().filter(|t| t.1 == record.id) {
-                ticket.1 = twin.id.clone();
-            }
-            self.shared.insert(twin.id.clone());
-            if twin.id.owner == self.local {
-                let Record { target, action, client, .. } = &record;
-                let text = format!(
-                    "Merging fencing action '{action}' targeting {target} originating from client \
-                     {client} with identical request from {}",
-                    twin.client
-                );
-                self.effects.push_back(Effect::Log(text));
-            }
-            return;
+        // The target returned while the request was in flight.
+        if order.if_missing && self.members.contains(&record.target) {
+            let state = State::Failed("the node has rejoined".to_owned());
+            return self.end(Record { state, cause: Some(Cause::Refused), ..record });
         }
+
+        if let Some(existing) = self.equivalent_operation(&record).cloned() {
+            return self.share(&existing, &record);
+        }
+
         let id = record.id.clone();
         self.add_pending(record);
-        // The owner was lost while the request was in flight.
+
+        // The owner may have been lost while the request was in flight.
         let members = self.members.clone();
         self.abandon(now, |owner| !members.contains(owner));
+
         if id.owner == self.local {
             let operation = Operation::new(&self.members, &self.local, order, now);
             self.owned.insert(id, operation);
+        }
+    }
+
+    /// A pending operation whose result also answers `request`.
+    fn equivalent_operation(&self, request: &Record) -> Option<&Record> {
+        self.pending.values().find(|pending| {
+            pending.target == request.target
+                && pending.action == request.action
+                && pending.incarnation == request.incarnation
+                && !self.outdated.contains(&pending.id)
+        })
+    }
+
+    /// Attaches a request to an operation in progress, which no single requester can withdraw from then on.
+    fn share(&mut self, existing: &Record, request: &Record) {
+        for (_, id) in &mut self.tickets {
+            if *id == request.id {
+                id.clone_from(&existing.id);
+            }
+        }
+        self.shared.insert(existing.id.clone());
+
+        if existing.id.owner == self.local {
+            let Record { target, action, client, .. } = request;
+            self.effects.push_back(Effect::Log(format!(
+                "Merging fencing action '{action}' targeting {target} originating from client \
+                 {client} with identical request from {}",
+                existing.client
+            )));
         }
     }
 
@@ -534,37 +594,24 @@ impl Fencer {
         self.interrupt_verification();
     }
 
-    fn confirmed(
-        &mut self,
-        entry: (OperationId, Option<Incarnation>),
-        target: String,
-        client: String,
-        at_s: u64,
-    ) {
-        // A confirmation does not affect unfencing.
-        let meant = self.pending.values().filter(|r| r.target == target && r.action != "on");
-        let ids: Vec<_> = meant.map(|r| (r.id.clone(), r.incarnation)).collect();
-        let done = |(id, incarnation)| Record {
-            id,
-            target: target.clone(),
-            action: "off".to_owned(),
-            incarnation,
-            client: client.clone(),
-            state: State::Done,
-            cause: None,
-            device: Some(MANUAL.to_owned()),
-            executor: None,
-            at_s,
-        };
-        if ids.is_empty() {
+    /// An operator's confirmation ends all pending fencing of its target, but no unfencing.
+    fn confirmed(&mut self, mut confirmation: Record) {
+        let is_answered =
+            |record: &&Record| record.target == confirmation.target && record.is_fencing();
+        let answered: Vec<Record> = self.pending.values().filter(is_answered).cloned().collect();
+
+        if answered.is_empty() {
             // If the target has rejoined since, the confirmation applies to an earlier incarnation.
-            let (id, incarnation) = entry;
-            self.end(done((id, incarnation.filter(|_| !self.members.contains(&target)))));
+            if self.members.contains(&confirmation.target) {
+                confirmation.incarnation = None;
+            }
+            return self.end(confirmation);
         }
-        for (id, incarnation) in ids {
-            // The confirmation answers this operation.
+
+        for Record { id, incarnation, .. } in answered {
+            // Unlike a device's result, the confirmation describes the present.
             self.outdated.remove(&id);
-            self.end(done((id, incarnation)));
+            self.end(Record { id, incarnation, ..confirmation.clone() });
         }
     }
 
@@ -609,8 +656,13 @@ impl Fencer {
         // The owner may lack the agent's metadata.
         let options = device.options(device.possible(action, agent), target, agent);
         let run = self.new_run(purpose);
-        let (device, agent) = (device.id.clone(), device.agent.clone());
-        self.effects.push_back(Effect::Run { run, device, agent, options, timeout_ms });
+        self.effects.push_back(Effect::Run {
+            run,
+            device: device.id.clone(),
+            agent: device.agent.clone(),
+            options,
+            timeout_ms,
+        });
         run
     }
 
@@ -629,7 +681,8 @@ impl Fencer {
                     }
                 };
                 self.effects.push_back(Effect::Log(text));
-                let error = error.filter(|_| !mutant(Mutant::FailedFence));
+
+                let error = if mutant(Mutant::FailedFence) { None } else { error };
                 if let Some(operation) = self.owned.get_mut(&id) {
                     operation.ran(now, attempt, error);
                 } else {
@@ -660,58 +713,59 @@ impl Fencer {
 
     /// Returns true as soon as an operation releases a device, without advancing the later ones.
     fn advance_until_release(&mut self, now: Instant) -> bool {
-        let first = |id: &&OperationId| self.is_first(id);
-        let mut ids: Vec<OperationId> = self.owned.keys().filter(first).cloned().collect();
+        let mut ids: Vec<OperationId> =
+            self.owned.keys().filter(|id| self.may_advance(id)).cloned().collect();
         // Power-ons have no request order and come last, so fencing gets a device first.
         ids.sort_by_key(|id| self.order.get(id).copied().unwrap_or(u64::MAX));
-        ids.iter().any(|id| {
-            let before = self.device_used_by(id);
+
+        for id in &ids {
+            let used_before = self.device_used_by(id);
             self.advance_one(now, id);
-            before.is_some() && before != self.device_used_by(id)
-        })
+            if used_before.is_some() && used_before != self.device_used_by(id) {
+                return true;
+            }
+        }
+        false
     }
 
     fn device_used_by(&self, id: &OperationId) -> Option<String> {
         self.owned.get(id)?.device_in_use().map(str::to_owned)
     }
 
+    /// Carries out the steps of an operation until it waits or ends.
     fn advance_one(&mut self, now: Instant, id: &OperationId) {
-        let reading = self.is_reading_agents();
-        let others = self.owned.iter().filter(|(other, _)| *other != id);
-        let in_use: Vec<String> =
-            others.filter_map(|(_, other)| other.device_in_use().map(str::to_owned)).collect();
-        let busy = |device: &Device| {
+        if !self.prepare(now, id) {
+            return;
+        }
+
+        let others = self.owned.keys().filter(|other| *other != id);
+        let in_use: Vec<String> = others.filter_map(|other| self.device_used_by(other)).collect();
+        let is_busy = |device: &Device| {
             in_use.iter().filter(|used| **used == device.id).count() >= device.action_limit()
         };
-        let begins = self.owned.get(id).filter(|operation| operation.is_new());
-        let is_off = begins.is_some_and(|operation| self.is_off(operation.target()));
+
         while let Some(operation) = self.owned.get_mut(id) {
-            if operation.is_new() {
-                if reading && operation.waits_for_agents(now) {
-                    return;
-                }
-                let (config, agents, listed) = (&self.config, &self.agents, &self.listed);
-                operation.prepare(&Known { config, agents, listed, is_off }, &mut self.rng);
-            }
+            let id = id.clone();
             let target = operation.target().to_owned();
-            let step = operation.next(now, busy);
+            let step = operation.next(now, is_busy);
             self.effects.extend(operation.pending_logs().into_iter().map(Effect::Log));
+
             match step {
-                operation::Step::Wait => return,
-                operation::Step::Ask { device, executor } if executor == self.local => {
-                    self.ask(id.clone(), device, target);
+                Step::Wait => return,
+                Step::Ask { device, executor } => {
+                    if executor == self.local {
+                        self.ask(id, device, target);
+                    } else {
+                        let message = Message::Ask { id, executor, device, target };
+                        self.effects.push_back(Effect::Broadcast(message));
+                    }
                 }
-                operation::Step::Ask { device, executor } => {
-                    let message = Message::Ask { id: id.clone(), executor, device, target };
-                    self.effects.push_back(Effect::Broadcast(message));
-                }
-                operation::Step::Run { attempt, executor, device, action, timeout_ms } => {
-                    let id = id.clone();
+                Step::Run { attempt, executor, device, action, timeout_ms } => {
                     self.note_attempt(&device, &action, &target);
                     if executor == self.local {
                         self.run(id, attempt, &device, &action, &target, timeout_ms);
                     } else {
-                        self.effects.push_back(Effect::Broadcast(Message::Run {
+                        let message = Message::Run {
                             id,
                             attempt,
                             executor,
@@ -719,17 +773,24 @@ impl Fencer {
                             action,
                             target,
                             timeout_ms,
-                        }));
+                        };
+                        self.effects.push_back(Effect::Broadcast(message));
                     }
                 }
-                operation::Step::End { state, cause, device, executor } => {
-                    if let Some(operation) = self.owned.remove(id).filter(|_| state == State::Done)
+                Step::End { state, cause, device, executor } => {
+                    let operation = self.owned.remove(&id);
+                    if state == State::Done
+                        && let Some(operation) = &operation
                     {
-                        self.power_on_later(id, &operation);
+                        self.power_on_later(&id, operation);
                     }
-                    let Some(record) = self.pending.get(id) else {
-                        return self.power_on_ended(now, id, (state, cause), executor);
+
+                    // Only a power-on has no record.
+                    let Some(record) = self.pending.get(&id) else {
+                        return self.power_on_ended(now, &id, (state, cause), executor);
                     };
+
+                    // The operation stays pending, and blocks later ones, until its end is delivered.
                     let at_s = self.wall_s(now);
                     let record = Record { state, cause, device, executor, at_s, ..record.clone() };
                     self.effects.push_back(Effect::Broadcast(Message::End(record)));
@@ -738,45 +799,73 @@ impl Fencer {
         }
     }
 
-    /// Whether no earlier operation on the same target is in progress, or this one is ending.
-    fn is_first(&self, id: &OperationId) -> bool {
-        let withdrawn = self.owned.get(id).is_some_and(Operation::is_withdrawn);
-        let Some(record) = self.pending.get(id).filter(|_| !withdrawn) else { return true };
-        let order = |id: &OperationId| self.order.get(id);
-        let earlier = |r: &&Record| r.target == record.target && order(&r.id) < order(id);
-        !self.pending.values().any(|r| earlier(&r))
+    /// Gives a new operation the current configuration. Returns whether the operation can take steps.
+    fn prepare(&mut self, now: Instant, id: &OperationId) -> bool {
+        let Some(operation) = self.owned.get(id) else { return false };
+        if !operation.is_new() {
+            return true;
+        }
+        let is_off = self.is_off(operation.target());
+        let is_reading_agents = self.is_reading_agents();
+
+        let Some(operation) = self.owned.get_mut(id) else { return false };
+        if is_reading_agents && operation.waits_for_agents(now) {
+            return false;
+        }
+        let known =
+            Known { config: &self.config, agents: &self.agents, listed: &self.listed, is_off };
+        operation.prepare(&known, &mut self.rng);
+        true
     }
 
+    /// Serializes the operations on one target, whichever members own them.
+    fn may_advance(&self, id: &OperationId) -> bool {
+        // A withdrawn operation only has to end.
+        if self.owned.get(id).is_some_and(Operation::is_withdrawn) {
+            return true;
+        }
+        // A power-on has no record, and is suspended instead.
+        let Some(record) = self.pending.get(id) else { return true };
+
+        let is_earlier = |other: &Record| self.order.get(&other.id) < self.order.get(id);
+        !self.pending.values().any(|other| other.target == record.target && is_earlier(other))
+    }
+
+    /// Moves an operation to the history, and answers this node's requests for it.
     fn end(&mut self, record: Record) {
-        let by_device = record.device.as_deref().is_some_and(|device| device != MANUAL);
-        // This node joined after the operation began, so it missed any membership changes in between.
-        let unknown = self.pending.remove(&record.id).is_none() && by_device;
+        let was_pending = self.pending.remove(&record.id).is_some();
+        let has_target_returned = self.outdated.remove(&record.id);
         self.order.remove(&record.id);
         self.shared.remove(&record.id);
         self.owned.remove(&record.id);
-        let outdated = self.outdated.remove(&record.id) || unknown;
-        let answered = |t: &(u64, OperationId)| t.1 == record.id;
-        let tickets = self.tickets.iter().filter(|t| answered(t)).map(|t| t.0).collect();
-        self.tickets.retain(|t| !answered(t));
-        if self.history.len() == HISTORY_MAX {
-            self.history.pop_front();
-        }
+
+        // If this node joined after the operation began, it may have missed a return of the target.
+        let outdated = has_target_returned || (!was_pending && record.is_by_device());
+        let has_failed = matches!(record.state, State::Failed(_));
         self.effects.push_back(Effect::Log(record.summary()));
-        let failed = matches!(record.state, State::Failed(_));
-        if !failed && !outdated && record.action != "on" {
-            // A second operation would power the node back on, or restart it twice.
-            let same = |r: &Record| r.target == record.target && r.action != "on";
-            let incarnation = record.incarnation;
-            self.withdraw_for_missing(|r| {
-                same(r) && (incarnation.is_none() || incarnation == r.incarnation)
+
+        // A second operation would power the node back on, or restart it twice.
+        if record.is_fencing() && !has_failed && !outdated {
+            self.withdraw_for_missing(|other| {
+                let covers_incarnation =
+                    record.incarnation.is_none() || record.incarnation == other.incarnation;
+                other.target == record.target && other.is_fencing() && covers_incarnation
             });
         }
         self.supersede_power_ons(&record);
-        self.history.push_back(record.clone());
         self.note_end(&record, record.device.is_some());
+
+        if self.history.len() == HISTORY_MAX {
+            self.history.pop_front();
+        }
+        self.history.push_back(record.clone());
+
+        let answered = self.tickets.extract_if(.., |(_, id)| *id == record.id);
+        let tickets = answered.map(|(ticket, _)| ticket).collect();
         self.effects.push_back(Effect::Ended { tickets, record, outdated });
-        if failed {
-            // The operation may have failed because a metadata call was too slow.
+
+        // The operation may have failed because a metadata call was too slow.
+        if has_failed {
             self.read_agents();
         }
     }

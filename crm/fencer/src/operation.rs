@@ -1,4 +1,8 @@
 //! One fencing operation from its owner's point of view: levels, devices, attempts.
+//!
+//! An operation finds the devices that can fence its target, and plans them as levels of tasks. It tries each
+//! task on one member after another. A failed task fails its level, and the first level that completes is the
+//! only way to succeed.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -135,7 +139,8 @@ pub(crate) struct Operation {
     cause: Option<Cause>,
     /// Pending log messages.
     pending_logs: Vec<String>,
-    last: (Option<String>, Option<String>),
+    /// The device and the executor of the last attempt that ended.
+    last: Option<(String, String)>,
     outcome: Option<State>,
 }
 
@@ -171,7 +176,7 @@ impl Operation {
             errors: Vec::new(),
             cause: None,
             pending_logs: Vec::new(),
-            last: (None, None),
+            last: None,
             outcome: None,
         }
     }
@@ -183,8 +188,11 @@ impl Operation {
         config: &Configuration,
         agents: &Agents,
     ) -> Operation {
-        (self.config, self.agents) = (config.clone(), agents.clone());
-        (self.prepared, self.planned) = (true, true);
+        self.config = config.clone();
+        self.agents = agents.clone();
+        self.prepared = true;
+        self.planned = true;
+
         if config.devices.contains_key(device) {
             let steps = self.steps(&[device.to_owned()]);
             self.levels.push_back(steps);
@@ -217,26 +225,32 @@ impl Operation {
     /// is not queried: only its own configuration can exclude the target.
     pub(crate) fn prepare(&mut self, known: &Known<'_>, rng: &mut Rng) {
         self.prepared = true;
-        (self.config, self.agents) = (known.config.clone(), known.agents.clone());
+        self.config = known.config.clone();
+        self.agents = known.agents.clone();
         self.is_off = known.is_off;
-        let target = self.order.target.clone();
-        let levels = known.config.usable_levels(&target, known.agents).map(|(usable, _)| usable);
+
+        let target = &self.order.target;
+        let levels = known.config.usable_levels(target, known.agents).map(|(usable, _)| usable);
         for device in known.config.devices.values() {
-            let agent = self.agents.get(&device.agent);
-            let in_levels =
-                levels.as_ref().map(|all| all.iter().any(|l| l.devices.contains(&device.id)));
+            let agent = known.agents.get(&device.agent);
+
+            // A topology excludes all other devices, except those that have to unfence the target.
+            let is_in_level =
+                levels.iter().flatten().any(|level| level.devices.contains(&device.id));
             let unfences = self.order.action == "on" && device.must_unfence(agent);
-            if in_levels == Some(false) && !unfences {
+            if levels.is_some() && !is_in_level && !unfences {
                 continue;
             }
-            self.delays.insert(device.id.clone(), device.delay(&target, rng));
-            let listed = known.listed.get(&device.id);
-            let covered = listed.is_some_and(|hosts| device.listed_covers(hosts, &target));
-            match device.covers(&target, agent) {
-                _ if in_levels == Some(true) => _ = self.capable.insert(device.id.clone()),
-                Some(false) => {}
-                None if !covered => self.questions.push(self.question(device, agent)),
-                _ => _ = self.capable.insert(device.id.clone()),
+            self.delays.insert(device.id.clone(), device.delay(target, rng));
+
+            // A cached list counts only if it has the target, which may have been added since.
+            let hosts = known.listed.get(&device.id);
+            let is_listed = hosts.is_some_and(|hosts| device.listed_covers(hosts, target));
+            let covers = device.covers(target, agent);
+            if is_in_level || covers.unwrap_or(is_listed) {
+                self.capable.insert(device.id.clone());
+            } else if covers.is_none() {
+                self.questions.push(self.question(device, agent));
             }
         }
     }
@@ -262,7 +276,8 @@ impl Operation {
     }
 
     pub(crate) fn device_in_use(&self) -> Option<&str> {
-        self.current_task().filter(|_| self.run.is_some()).map(|task| task.device.as_str())
+        let task = self.current_task()?;
+        if self.run.is_some() { Some(&task.device) } else { None }
     }
 
     /// Drains the pending log messages.
@@ -271,15 +286,20 @@ impl Operation {
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        match &self.run {
-            Some(run) => Some(run.deadline),
-            None if !self.prepared => self.agents_until,
-            None if self.planned => Some(self.not_before).filter(|_| !self.held),
-            None => {
-                let answers = self.questions.iter().filter_map(|q| Some(q.asking.as_ref()?.1));
-                answers.chain(self.query_deadline.filter(|_| self.is_ready())).min()
-            }
+        if let Some(run) = &self.run {
+            return Some(run.deadline);
         }
+        if !self.prepared {
+            return self.agents_until;
+        }
+        if self.planned {
+            // The release of the device advances a held operation.
+            return if self.held { None } else { Some(self.not_before) };
+        }
+
+        let in_flight = self.questions.iter().filter_map(|question| question.asking.as_ref());
+        let grace_end = if self.is_ready() { self.query_deadline } else { None };
+        in_flight.map(|(_, deadline)| *deadline).chain(grace_end).min()
     }
 
     /// Handles the result of a device query.
@@ -328,39 +348,55 @@ impl Operation {
 
     /// Handles the result of an attempt.
     pub(crate) fn ran(&mut self, now: Instant, attempt: u64, failure: Option<AgentFailure>) {
-        let Some(run) = self.run.take_if(|f| f.attempt == attempt) else { return };
+        // The late result of an abandoned attempt must not count for the current one.
+        let Some(run) = self.run.take_if(|run| run.attempt == attempt) else { return };
         let Some(task) = self.current_task().cloned() else { return };
-        self.last = (Some(task.device.clone()), Some(run.executor.clone()));
+        self.last = Some((task.device.clone(), run.executor.clone()));
         self.not_before = now;
-        let failure = failure.or_else(|| self.contradicts(&task));
-        let Some(AgentFailure { cause, reason, .. }) = failure else {
-            if self.listens_for_dumps(&task.device) {
-                let target = &self.order.target;
-                self.pending_logs.push(format!(
-                    "{target} is writing a crash dump, as reported by {}, so it no longer runs any \
-                     resources. It stays powered on so that the dump can complete",
-                    task.device
-                ));
+
+        if let Some(failure) = failure {
+            return self.attempt_failed(&task, &run, failure);
+        }
+
+        if self.listens_for_dumps(&task.device) {
+            let target = &self.order.target;
+            // The listener has done nothing to the target, and its notification may be old or spoofed.
+            if self.members.contains(target) {
+                let reason = "the node has rejoined, so it is not writing a crash dump".to_owned();
+                return self.attempt_failed(&task, &run, reason.into());
             }
-            return self.task_done();
-        };
+            self.pending_logs.push(format!(
+                "{target} is writing a crash dump, as reported by {}, so it no longer runs any \
+                 resources. It stays powered on so that the dump can complete",
+                task.device
+            ));
+        }
+        self.task_done();
+    }
+
+    fn attempt_failed(&mut self, task: &Task, run: &AgentRun, failure: AgentFailure) {
         if self.order.if_missing && self.members.contains(&self.order.target) {
             // The target has rejoined; another attempt would restart it needlessly.
             self.outcome = Some(State::Failed("the node has rejoined".to_owned()));
             return;
         }
-        if self.cause.is_none() || cause != Cause::Missing {
-            self.cause = Some(cause);
+
+        // A missing agent on one member does not hide what the device told another one.
+        if self.cause.is_none() || failure.cause != Cause::Missing {
+            self.cause = Some(failure.cause);
         }
-        self.note(format!("{} on {}: {reason}", task.device, run.executor));
+        self.note(format!("{} on {}: {}", task.device, run.executor, failure.reason));
+
         let attempts = self.spent.as_ref().map_or(0, |spent| spent.attempts);
-        if attempts > 1 && self.executors.front() != Some(&run.executor) {
+        let will_retry = self.executors.front() == Some(&run.executor);
+        if attempts > 1 && !will_retry {
             let agent = &self.config.devices[&task.device].agent;
             self.pending_logs.push(format!(
                 "Attempted to execute agent {agent} ({}) the maximum number of times ({attempts})",
                 task.action
             ));
         }
+
         if self.executors.is_empty() {
             self.task_failed("all attempts failed");
         }
@@ -374,25 +410,24 @@ impl Operation {
     /// any host on the network, so they are trusted only for a lost node.
     fn writes_no_dump(&self) -> Option<&'static str> {
         if self.members.contains(&self.order.target) {
-            return Some("it is a cluster member");
+            Some("it is a cluster member")
+        } else if self.is_off {
+            Some("it is powered off")
+        } else {
+            None
         }
-        self.is_off.then_some("it is powered off")
     }
 
-    /// Returns a failure if a device received a crash dump notification but the target has since rejoined.
-    fn contradicts(&self, task: &Task) -> Option<AgentFailure> {
-        let returned = self.members.contains(&self.order.target);
-        let is_wrong = self.listens_for_dumps(&task.device) && returned;
-        is_wrong
-            .then(|| "the node has rejoined, so it is not writing a crash dump".to_owned().into())
-    }
-
+    /// Completes the current task. It has succeeded, or is an optional `on` after all devices were off.
     fn task_done(&mut self) {
         self.fresh_task = true;
         let target = &self.order.target;
         let Some(level) = self.levels.front_mut() else { return };
         level.tasks.pop_front();
-        if let Some(split) = level.split.as_mut().filter(|split| split.offs > 0) {
+
+        if let Some(split) = &mut level.split
+            && split.offs > 0
+        {
             split.offs -= 1;
             if split.offs == 0 {
                 self.pending_logs
@@ -402,6 +437,7 @@ impl Operation {
                 }));
             }
         }
+
         if level.tasks.is_empty() {
             // On this result, the target's resources are started elsewhere.
             assert!(self.attempts > 0, "fencing was confirmed although no agent was run");
@@ -413,7 +449,8 @@ impl Operation {
     fn task_failed(&mut self, reason: &str) {
         let Some(task) = self.current_task() else { return };
         if task.optional {
-            let (device, target) = (&task.device, &self.order.target);
+            let device = &task.device;
+            let target = &self.order.target;
             let text = format!("Ignoring {device} 'on' failure ({reason}) targeting {target}");
             self.pending_logs.push(text);
             self.task_done();
@@ -454,27 +491,33 @@ impl Operation {
         for question in &mut self.questions {
             question.asking.take_if(|(executor, _)| is_silent(executor));
         }
-        if let Some(run) = self.run.as_ref().filter(|run| is_silent(&run.executor)) {
-            let (attempt, executor) = (run.attempt, run.executor.clone());
-            self.ran(now, attempt, Some(format!("node {executor} {why}").into()));
+
+        if let Some(run) = &self.run
+            && is_silent(&run.executor)
+        {
+            let reason = format!("node {} {why}", run.executor);
+            self.ran(now, run.attempt, Some(reason.into()));
         }
     }
 
-    /// `busy` returns whether other operations have reached a device's concurrency limit.
-    pub(crate) fn next(&mut self, now: Instant, busy: impl Fn(&Device) -> bool) -> Step {
+    /// `is_busy` returns whether other operations have reached a device's concurrency limit.
+    pub(crate) fn next(&mut self, now: Instant, is_busy: impl Fn(&Device) -> bool) -> Step {
         self.held = false;
         loop {
             if let Some(state) = self.outcome.take() {
                 return self.end(state);
             }
+
             if !self.planned {
                 if let Some(step) = self.ask(now) {
                     return step;
                 }
                 self.plan(now);
             }
-            if let Some(run) = self.run.clone() {
-                if run.deadline > now {
+
+            // One agent runs at a time, and silence counts as its failure.
+            if let Some(run) = &self.run {
+                if now < run.deadline {
                     return Step::Wait;
                 }
                 let reason = format!("no response from node {}", run.executor);
@@ -482,26 +525,29 @@ impl Operation {
                 self.ran(now, run.attempt, Some(failure));
                 continue;
             }
+
             let Some(task) = self.current_task().cloned() else {
-                if !self.questions.is_empty() || !self.capable.is_empty() {
-                    // All planned devices have failed. Plan again with the remaining ones.
-                    self.planned = false;
-                    continue;
+                if self.questions.is_empty() && self.capable.is_empty() {
+                    return self.end(State::Failed(self.failure()));
                 }
-                let state = State::Failed(self.failure());
-                return self.end(state);
+                // All planned devices have failed. Plan again with the remaining ones.
+                self.planned = false;
+                continue;
             };
-            if std::mem::take(&mut self.fresh_task) {
+            if self.fresh_task {
+                self.fresh_task = false;
                 self.begin_task(now, &task);
             }
-            if self.not_before > now {
+
+            // An attempt needs the end of the delay, a member and the device.
+            if now < self.not_before {
                 return Step::Wait;
             }
             if self.executors.is_empty() {
                 self.task_failed("no capable peers");
                 continue;
             }
-            if busy(&self.config.devices[&task.device]) {
+            if is_busy(&self.config.devices[&task.device]) {
                 self.held = true;
                 return Step::Wait;
             }
@@ -520,25 +566,35 @@ impl Operation {
     /// Returns the next query or a wait for results; `None` once enough are known. If a device is ready, each
     /// remaining device is queried by one member only, with a short timeout.
     fn ask(&mut self, now: Instant) -> Option<Step> {
-        let ready = self.is_ready();
-        let mut at = 0;
-        while let Some(question) = self.questions.get_mut(at) {
+        let is_ready = self.is_ready();
+        let mut index = 0;
+        while let Some(question) = self.questions.get_mut(index) {
             let device = question.device.clone();
             if let Some((executor, _)) = question.asking.take_if(|(_, until)| *until <= now) {
+                // The next iteration handles the same question again.
                 self.note(format!("{device}: no response from node {executor}"));
-            } else if question.asking.is_some() || ready && question.asked {
-                at += 1;
+            } else if question.asking.is_some() || (is_ready && question.asked) {
+                index += 1;
             } else if let Some(executor) = question.executors.pop_front() {
                 question.asked = true;
                 question.asking = Some((executor.clone(), now + question.timeout));
                 return Some(Step::Ask { device, executor });
             } else {
-                self.questions.remove(at);
+                // No member has got an answer, so the device is not used.
+                self.questions.remove(index);
             }
         }
-        let waits = self.questions.iter().any(|question| question.asking.is_some());
-        let enough = ready && *self.query_deadline.get_or_insert(now + QUERY_GRACE_PERIOD) <= now;
-        (waits && !enough).then_some(Step::Wait)
+
+        if is_ready {
+            let grace_end = *self.query_deadline.get_or_insert(now + QUERY_GRACE_PERIOD);
+            if now >= grace_end {
+                return None;
+            }
+        }
+        if self.questions.iter().any(|question| question.asking.is_some()) {
+            return Some(Step::Wait);
+        }
+        None
     }
 
     fn begin_task(&mut self, now: Instant, task: &Task) {
@@ -569,10 +625,12 @@ impl Operation {
             self.pending_logs
                 .push(format!("{id} has an action ({action}) to be executed on target {target}"));
         }
+
         self.executors = self.executors_for(device, action, &task.configured_as);
         self.spent = None;
         let wait = delay.drawn + *requested;
         self.not_before = now + wait;
+
         if self.executors.is_empty() {
             let text = self.no_executor_reason(device, action);
             self.note(text);
@@ -595,53 +653,57 @@ impl Operation {
         let executor = self.executors.pop_front()?;
         // Only the first executor has waited for the delay.
         let longest = if self.spent.is_none() { task.longest() } else { task.timeout() };
-        let spent = self.spent.take().filter(|spent| spent.executor == executor);
-        let mut spent = spent.unwrap_or_else(|| AttemptCount {
-            executor: executor.clone(),
-            until: now + task.timeout(),
-            attempts: 0,
-        });
-        let (until, timeout) = (spent.until, spent.until.since(now));
-        let enough = timeout >= ATTEMPT_MIN.min(task.timeout());
-        spent.attempts += u32::from(enough);
-        let number = spent.attempts;
-        self.spent = Some(spent);
-        if !enough {
+        let grace = (longest / 5).max(GRACE_MIN);
+
+        let spent = match &mut self.spent {
+            Some(spent) if spent.executor == executor => spent,
+            other => other.insert(AttemptCount {
+                executor: executor.clone(),
+                until: now + task.timeout(),
+                attempts: 0,
+            }),
+        };
+        let remaining = spent.until.since(now);
+        if remaining < ATTEMPT_MIN.min(task.timeout()) {
             return None;
         }
-        let Task { device, action, .. } = task;
-        let grace = (longest / 5).max(GRACE_MIN);
-        self.pending_logs.push(match number {
+        spent.attempts += 1;
+
+        let Task { device: id, action, .. } = task;
+        let device = &self.config.devices[&id];
+        let target = &self.order.target;
+        assert!(self.run.is_none(), "two agents would run for one fencing operation");
+        assert!(
+            executor != *target
+                || is_harmless(&action)
+                || device.works_on_target_only(&action, self.agents.get(&device.agent)),
+            "{executor} would be asked to fence itself with {id}"
+        );
+
+        self.pending_logs.push(match spent.attempts {
             1 => format!(
-                "Requesting that {executor} perform '{action}' action targeting {} using {device} \
+                "Requesting that {executor} perform '{action}' action targeting {target} using {id} \
                  within {}s",
-                self.order.target,
                 (longest + grace).as_secs()
             ),
-            _ => {
-                let agent = &self.config.devices[&device].agent;
-                format!("Attempt {number} to execute {agent} ({action})")
-            }
+            number => format!("Attempt {number} to execute {} ({action})", device.agent),
         });
-        assert!(self.run.is_none(), "two agents would run for one fencing operation");
-        let used = &self.config.devices[&device];
-        assert!(
-            executor != self.order.target
-                || is_harmless(&action)
-                || used.works_on_target_only(&action, self.agents.get(&used.agent)),
-            "{executor} would be asked to fence itself with {device}"
-        );
+
         self.attempts += 1;
         let attempt = self.attempts;
-        self.run = Some(AgentRun { attempt, executor: executor.clone(), deadline: until + grace });
-        let timeout_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
-        Some(Step::Run { attempt, executor, device, action, timeout_ms })
+        let deadline = spent.until + grace;
+        self.run = Some(AgentRun { attempt, executor: executor.clone(), deadline });
+
+        let timeout_ms = u64::try_from(remaining.as_millis()).unwrap_or(u64::MAX);
+        Some(Step::Run { attempt, executor, device: id, action, timeout_ms })
     }
 
     fn end(&self, state: State) -> Step {
-        let failed = matches!(state, State::Failed(_));
-        let cause = failed.then(|| self.cause.unwrap_or(Cause::Missing));
-        let (device, executor) = self.last.clone();
+        let cause = match state {
+            State::Failed(_) => Some(self.cause.unwrap_or(Cause::Missing)),
+            State::Done | State::Pending => None,
+        };
+        let (device, executor) = self.last.clone().unzip();
         Step::End { state, cause, device, executor }
     }
 
@@ -666,33 +728,41 @@ impl Operation {
         configured_as: &str,
     ) -> VecDeque<String> {
         let target = &self.order.target;
-        let members = self.members.iter().filter(|member| !device.banned.contains(*member));
+        let may_use_device =
+            |node: &String| self.members.contains(node) && !device.banned.contains(node);
         let tries = device.tries(configured_as) as usize;
+        let mut executors = VecDeque::new();
+
         if device.works_on_target_only(action, self.agents.get(&device.agent)) {
-            let target = members.filter(|member| *member == target);
-            return target.flat_map(|target| std::iter::repeat_n(target.clone(), tries)).collect();
+            if may_use_device(target) {
+                executors.extend(std::iter::repeat_n(target.clone(), tries));
+            }
+            return executors;
         }
-        let mut out = VecDeque::new();
-        for member in members {
-            if *member == self.local && member != target {
-                (0..tries).for_each(|_| out.push_front(member.clone()));
-            } else if member != target {
-                out.push_back(member.clone());
+
+        if self.local != *target && may_use_device(&self.local) {
+            executors.extend(std::iter::repeat_n(self.local.clone(), tries));
+        }
+        for member in &self.members {
+            if *member != self.local && member != target && may_use_device(member) {
+                executors.push_back(member.clone());
             }
         }
-        let harmless = is_harmless(action);
-        let itself = self.members.get(target).filter(|t| harmless && !device.banned.contains(*t));
-        out.extend(itself.cloned());
-        if device.listens_for_dumps() {
-            // The target notifies all members, so one listener is enough.
-            out.truncate(1);
+        if is_harmless(action) && may_use_device(target) {
+            executors.push_back(target.clone());
         }
-        out
+
+        // The target notifies all members, so one listener is enough.
+        if device.listens_for_dumps() {
+            executors.truncate(1);
+        }
+        executors
     }
 
     /// Explains why an action has no executor.
     fn no_executor_reason(&self, device: &Device, action: &str) -> String {
-        let (id, target) = (&device.id, &self.order.target);
+        let id = &device.id;
+        let target = &self.order.target;
         if device.works_on_target_only(action, self.agents.get(&device.agent)) {
             return format!(
                 "'{action}' of {id} must run on node {target} itself, which is not a member or is not \
@@ -714,78 +784,98 @@ impl Operation {
         device.must_unfence(self.agents.get(&device.agent))
     }
 
-    /// Plans the topology levels if they cover the target, otherwise each capable device on its own.
-    /// Unfencing uses exactly the devices that require it.
+    /// Turns the capable devices into levels of tasks.
     fn plan(&mut self, now: Instant) {
         self.planned = true;
-        let capable = std::mem::take(&mut self.capable);
         self.not_before = now;
-        let unfencing = self.order.action == "on";
-        let unfencing: Vec<String> =
-            capable.iter().filter(|id| unfencing && self.must_unfence(id)).cloned().collect();
-        let levels: Vec<Vec<String>> =
-            match self.config.usable_levels(&self.order.target, &self.agents) {
-                _ if !unfencing.is_empty() => vec![unfencing],
-                Some((levels, flaws)) => {
-                    self.errors.extend(flaws);
-                    levels.into_iter().map(|level| level.devices).collect()
-                }
-                None => {
-                    let mut ids: Vec<&String> = capable.iter().collect();
-                    ids.sort_by_key(|id| (Reverse(self.config.devices[*id].priority()), *id));
-                    ids.into_iter().map(|id| vec![id.clone()]).collect()
-                }
-            };
-        let silent = self.writes_no_dump();
-        for devices in levels {
-            let listener = devices.iter().find(|device| self.listens_for_dumps(device));
-            if let (Some(device), Some(why)) = (listener, silent) {
-                let target = &self.order.target;
+        let target = self.order.target.clone();
+
+        for devices in self.choose_levels() {
+            if let Some(listener) = devices.iter().find(|device| self.listens_for_dumps(device))
+                && let Some(why) = self.writes_no_dump()
+            {
                 let text = format!(
-                    "skipping {device}: {target} is not writing a crash dump, because {why}"
+                    "skipping {listener}: {target} is not writing a crash dump, because {why}"
                 );
                 self.pending_logs.push(text.clone());
                 self.note(text);
                 continue;
             }
-            let steps = self.steps(&devices);
-            self.levels.push_back(steps);
+            self.levels.push_back(self.steps(&devices));
         }
+
+        // The requested delay applies once, even if the operation is planned again.
         if let Some(first) = self.levels.front_mut().and_then(|level| level.tasks.front_mut()) {
-            let once = self.order.delay_ms.as_mut().map_or(0, std::mem::take);
-            first.requested = Duration::from_millis(once);
+            let delay_ms = self.order.delay_ms.as_mut().map_or(0, std::mem::take);
+            first.requested = Duration::from_millis(delay_ms);
         }
+
         if !self.levels.is_empty() {
-            let (target, total_s) = (&self.order.target, self.total().as_secs());
+            let total_s = self.total().as_secs();
             self.pending_logs.push(format!(
                 "Total timeout set to {total_s}s for peer's fencing targeting {target}"
             ));
         }
     }
 
-    /// The runs of a level. An unfencing device runs `on` only after the node has rejoined.
-    fn steps(&mut self, devices: &[String]) -> Steps {
-        let is_later = |id: &&String| {
+    /// Takes the capable devices, and returns the devices of each level in the order in which they are tried.
+    fn choose_levels(&mut self) -> Vec<Vec<String>> {
+        let mut capable = Vec::from_iter(std::mem::take(&mut self.capable));
+
+        // Unfencing uses exactly the devices that require it, and all of them have to succeed.
+        if self.order.action == "on" && capable.iter().any(|id| self.must_unfence(id)) {
+            capable.retain(|id| self.must_unfence(id));
+            return vec![capable];
+        }
+
+        if let Some((levels, flaws)) = self.config.usable_levels(&self.order.target, &self.agents) {
+            self.errors.extend(flaws);
+            return levels.into_iter().map(|level| level.devices).collect();
+        }
+
+        // Without a topology, any one device is enough. Those of equal priority stay sorted by id.
+        capable.sort_by_key(|id| Reverse(self.config.devices[id].priority()));
+        capable.into_iter().map(|id| vec![id]).collect()
+    }
+
+    /// The runs of a level.
+    fn steps(&self, devices: &[String]) -> Steps {
+        let action = &self.order.action;
+        let powers_on_later = |id: &&String| {
             let device = &self.config.devices[*id];
-            self.order.action == "reboot" && device.powers_on_later(self.agents.get(&device.agent))
+            action == "reboot" && device.powers_on_later(self.agents.get(&device.agent))
         };
-        let left_off: Vec<String> = devices.iter().filter(is_later).cloned().collect();
-        if let ([device], false) = (devices, left_off.is_empty()) {
-            let mut off = Task { action: "off".to_owned(), ..self.task(device, "reboot", false) };
-            let config = &self.config.devices[device];
-            off.timeout_ms =
-                config.timeout_ms("reboot").or(config.timeout_ms("off")).unwrap_or(off.timeout_ms);
+        let left_off: Vec<String> = devices.iter().filter(powers_on_later).cloned().collect();
+
+        if action == "reboot" && devices.len() > 1 {
+            return self.split_reboot(devices, left_off);
+        }
+
+        // The `off` stands in for the reboot, and uses its settings.
+        if let [id] = &left_off[..] {
+            let device = &self.config.devices[id];
+            let reboot = self.task(id, "reboot", false);
+            let configured_ms = device.timeout_ms("reboot").or(device.timeout_ms("off"));
+            let timeout_ms = configured_ms.unwrap_or(reboot.timeout_ms);
+            let off = Task { action: "off".to_owned(), timeout_ms, ..reboot };
             return Steps { tasks: [off].into(), split: None, left_off };
         }
-        if devices.len() < 2 || self.order.action != "reboot" {
-            let action = self.order.action.clone();
-            let tasks = devices.iter().map(|device| self.task(device, &action, false)).collect();
-            return Steps { tasks, split: None, left_off };
-        }
+
+        let tasks = devices.iter().map(|id| self.task(id, action, false)).collect();
+        Steps { tasks, split: None, left_off }
+    }
+
+    /// A node would keep running if its redundant power supplies were cycled one after another.
+    fn split_reboot(&self, devices: &[String], left_off: Vec<String>) -> Steps {
         let mut split = Split::new(devices.len());
         let mut tasks: VecDeque<Task> =
-            devices.iter().map(|device| self.task(device, "off", false)).collect();
-        for id in devices.iter().filter(|id| !self.must_unfence(id) && !left_off.contains(id)) {
+            devices.iter().map(|id| self.task(id, "off", false)).collect();
+
+        for id in devices {
+            // An unfencing device runs `on` only after the node has rejoined.
+            if self.must_unfence(id) || left_off.contains(id) {
+                continue;
+            }
             let device = &self.config.devices[id];
             match device.stays_off(self.agents.get(&device.agent)) {
                 Some(why) => split.stay_off.push((id.clone(), why)),
@@ -797,23 +887,25 @@ impl Operation {
 
     /// Total timeout of all agent runs, plus 20% for overhead.
     fn total(&self) -> Duration {
-        let longest = |task: &Task| {
+        let mut total = Duration::ZERO;
+        for task in self.levels.iter().flat_map(|level| &level.tasks) {
             let device = &self.config.devices[&task.device];
-            let executors =
-                BTreeSet::from_iter(self.executors_for(device, &task.action, &task.configured_as));
-            let others = u32::try_from(executors.len()).unwrap_or(u32::MAX).checked_sub(1)?;
-            Some(task.timeout().saturating_mul(others).saturating_add(task.longest()))
-        };
-        let all = self.levels.iter().flat_map(|level| &level.tasks).filter_map(longest);
-        let all = all.fold(Duration::ZERO, Duration::saturating_add);
-        all.saturating_add(all / 5)
+            let executors = self.executors_for(device, &task.action, &task.configured_as);
+
+            // The attempts of one member share a timeout, and only the first member waits for the delay.
+            for index in 0..BTreeSet::from_iter(executors).len() {
+                let longest = if index == 0 { task.longest() } else { task.timeout() };
+                total = total.saturating_add(longest);
+            }
+        }
+        total.saturating_add(total / 5)
     }
 
     fn task(&self, device: &str, action: &str, optional: bool) -> Task {
         let config = &self.config.devices[device];
         let action = config.possible(action, self.agents.get(&config.agent));
-        let delayed = !optional && action != "on" && self.order.delay_ms.is_some();
-        let delay = self.delays.get(device).filter(|_| delayed);
+        let is_delayed = !optional && action != "on" && self.order.delay_ms.is_some();
+        let delay = if is_delayed { self.delays.get(device) } else { None };
         Task {
             device: device.to_owned(),
             action: action.to_owned(),

@@ -1,7 +1,7 @@
 //! Queries fence devices for the power state of a missing node.
 
 use crate::device::Device;
-use crate::{Effect, Fencer, RunFor};
+use crate::{Effect, Fencer, Level, RunFor};
 
 /// Timeout of a query whether a node is off, unless the device sets one.
 const STATUS_TIMEOUT_MS: u64 = 5000;
@@ -9,30 +9,19 @@ const STATUS_TIMEOUT_MS: u64 = 5000;
 const STATUS_ECHOES_COMMAND: [&str; 3] = ["external/sbd", "fence_sbd", "fence_systole_sbd"];
 
 impl Fencer {
-    /// Queries the devices that would fence the node, unless a query is already in flight. Skips devices with
-    /// an unknown host list (they may report an unknown node as off), storage fencing devices (the node may
-    /// run without access), and devices that only report their last command. Fencing does not wait for these
-    /// queries, so they do not count towards `pcmk_action_limit`.
+    /// Queries the devices that would fence the node, unless a query is already in flight. Fencing does not wait
+    /// for these queries, so they do not count towards `pcmk_action_limit`.
     pub(crate) fn check_power(&mut self, target: &str, limit_ms: u64) {
         self.off.retain(|(node, _)| node != target);
+
         let levels = self.config.usable_levels(target, &self.agents).map(|(usable, _)| usable);
-        let covers = |device: &&Device| {
-            let agent = self.agents.get(&device.agent);
-            if device.must_unfence(agent)
-                || agent.is_some_and(|agent| !agent.has("status"))
-                || STATUS_ECHOES_COMMAND.contains(&device.agent.as_str())
-            {
-                return false;
-            }
-            let covered = device.covers(target, agent);
-            match (&levels, self.listed.get(&device.id)) {
-                _ if device.banned.contains(&self.local) => false,
-                (Some(levels), _) => levels.iter().any(|l| l.devices.contains(&device.id)),
-                (None, Some(hosts)) if covered.is_none() => device.listed_covers(hosts, target),
-                (None, _) => covered == Some(true),
-            }
-        };
-        let devices: Vec<Device> = self.config.devices.values().filter(covers).cloned().collect();
+        let devices = self.config.devices.values().filter(|device| {
+            !device.banned.contains(&self.local)
+                && self.reports_power(device)
+                && self.is_known_to_cover(device, target, levels.as_deref())
+        });
+        let devices: Vec<Device> = devices.cloned().collect();
+
         for device in devices {
             let purpose = RunFor::Power { target: target.to_owned(), device: device.id.clone() };
             if self.running.values().any(|known| *known == purpose) {
@@ -41,6 +30,25 @@ impl Fencer {
             let timeout_ms = device.timeout_ms("status").unwrap_or(STATUS_TIMEOUT_MS);
             self.start_run(purpose, &device, "status", Some(target), timeout_ms.min(limit_ms));
         }
+    }
+
+    /// Whether the status "off" means that a node is not running. It may run without access to its storage.
+    fn reports_power(&self, device: &Device) -> bool {
+        let agent = self.agents.get(&device.agent);
+        !device.must_unfence(agent)
+            && agent.is_none_or(|agent| agent.has("status"))
+            && !STATUS_ECHOES_COMMAND.contains(&device.agent.as_str())
+    }
+
+    /// A device may report a node that it does not know as off.
+    fn is_known_to_cover(&self, device: &Device, target: &str, levels: Option<&[Level]>) -> bool {
+        if let Some(levels) = levels {
+            return levels.iter().any(|level| level.devices.contains(&device.id));
+        }
+        if let Some(covers) = device.covers(target, self.agents.get(&device.agent)) {
+            return covers;
+        }
+        self.listed.get(&device.id).is_some_and(|hosts| device.listed_covers(hosts, target))
     }
 
     /// Whether the device results show that a node is off. A node with several power supplies has a level

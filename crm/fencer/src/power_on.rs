@@ -15,7 +15,7 @@ use membership_base::Instant;
 
 use crate::operation::{Operation, Order};
 use crate::record::POWER_ON_CLIENT;
-use crate::{Cause, Effect, Fencer, MANUAL, Message, OperationId, Record, RunFor, State};
+use crate::{Cause, Effect, Fencer, Message, OperationId, Record, RunFor, State};
 
 /// How long other members stay ready to take over without a completion message. An owner that ran a stock
 /// agent or runs an older release sends none.
@@ -48,8 +48,12 @@ impl Fencer {
     pub(crate) fn power_on_later(&mut self, fence: &OperationId, operation: &Operation) {
         for device in operation.left_off() {
             let supply = (operation.target().to_owned(), device.clone());
-            let (fence, timeout_ms) = (fence.clone(), operation.timeout_ms());
-            self.power_ons.insert(supply, PowerOn { fence, timeout_ms, stage: Stage::Due });
+            let power_on = PowerOn {
+                fence: fence.clone(),
+                timeout_ms: operation.timeout_ms(),
+                stage: Stage::Due,
+            };
+            self.power_ons.insert(supply, power_on);
         }
     }
 
@@ -62,6 +66,8 @@ impl Fencer {
         if record.action != "reboot" || record.state != State::Done || id.owner == self.local {
             return;
         }
+
+        // The record names only the last device, but all devices of its level are off.
         let levels = self.config.levels_for(target).into_iter().flatten();
         let level = levels.map(|level| level.devices).find(|devices| devices.contains(last));
         for device in level.unwrap_or_else(|| vec![last.clone()]) {
@@ -81,14 +87,19 @@ impl Fencer {
     }
 
     pub(crate) fn stop_watching(&mut self, is_meant: impl Fn(&Supply) -> bool) {
-        self.power_ons
-            .retain(|supply, it| !(matches!(it.stage, Stage::Watching { .. }) && is_meant(supply)));
+        self.power_ons.retain(|supply, power_on| match power_on.stage {
+            Stage::Watching { .. } => !is_meant(supply),
+            Stage::Due | Stage::Running(_) => true,
+        });
     }
 
     /// The first remaining member takes over from a lost owner.
     pub(crate) fn take_over_power_ons(&mut self, now: Instant, is_lost: impl Fn(&String) -> bool) {
-        self.power_ons
-            .retain(|_, it| !matches!(it.stage, Stage::Watching { until, .. } if until <= now));
+        self.power_ons.retain(|_, power_on| match power_on.stage {
+            Stage::Watching { until, .. } => now < until,
+            Stage::Due | Stage::Running(_) => true,
+        });
+
         for ((target, _), power_on) in &mut self.power_ons {
             let Stage::Watching { director, .. } = &power_on.stage else { continue };
             if !is_lost(director) {
@@ -104,15 +115,16 @@ impl Fencer {
 
     /// Later fencing of the node supersedes its outstanding power-ons.
     pub(crate) fn supersede_power_ons(&mut self, record: &Record) {
-        let by_device = record.device.as_deref().is_some_and(|device| device != MANUAL);
-        if record.state == State::Done && record.action != "on" && by_device {
-            let is_older = |supply: &Supply, it: &mut PowerOn| {
-                supply.0 == record.target && it.fence != record.id
-            };
-            let older: Vec<_> = self.power_ons.extract_if(.., is_older).collect();
-            for (_, power_on) in older {
-                self.interrupt(&power_on.stage);
-            }
+        if record.state != State::Done || !record.is_fencing() || !record.is_by_device() {
+            return;
+        }
+
+        let superseded = self.power_ons.extract_if(.., |(target, _), power_on| {
+            *target == record.target && power_on.fence != record.id
+        });
+        let superseded: Vec<_> = superseded.collect();
+        for (_, power_on) in superseded {
+            self.interrupt(&power_on.stage);
         }
     }
 
@@ -126,21 +138,22 @@ impl Fencer {
         }
     }
 
-    /// The power-ons at a stage, with or without another pending fence of their node.
-    fn power_ons_at(&self, is_at: fn(&Stage) -> bool, is_contested: bool) -> Vec<Supply> {
-        let contests = |target: &String, it: &PowerOn| {
-            self.pending
-                .values()
-                .any(|r| r.target == *target && r.action != "on" && r.id != it.fence)
-        };
-        let all = self.power_ons.iter();
-        let meant = all
-            .filter(|((target, _), it)| is_at(&it.stage) && contests(target, it) == is_contested);
-        meant.map(|(supply, _)| supply.clone()).collect()
+    /// Whether another fence of the node is pending, whose `off` the power-on could undo.
+    fn is_contested(&self, (target, _): &Supply, power_on: &PowerOn) -> bool {
+        self.pending.values().any(|record| {
+            record.target == *target && record.is_fencing() && record.id != power_on.fence
+        })
     }
 
     pub(crate) fn suspend_power_ons(&mut self) {
-        for supply in self.power_ons_at(|stage| matches!(stage, Stage::Running(_)), true) {
+        let mut contested = Vec::new();
+        for (supply, power_on) in &self.power_ons {
+            if matches!(power_on.stage, Stage::Running(_)) && self.is_contested(supply, power_on) {
+                contested.push(supply.clone());
+            }
+        }
+
+        for supply in contested {
             let Some(power_on) = self.power_ons.get_mut(&supply) else { continue };
             let stage = std::mem::replace(&mut power_on.stage, Stage::Due);
             self.interrupt(&stage);
@@ -149,20 +162,28 @@ impl Fencer {
 
     /// Returns whether an operation was started.
     pub(crate) fn begin_power_ons(&mut self, now: Instant) -> bool {
-        let due = self.power_ons_at(|stage| matches!(stage, Stage::Due), false);
+        let mut due = Vec::new();
+        for (supply, power_on) in &self.power_ons {
+            if matches!(power_on.stage, Stage::Due) && !self.is_contested(supply, power_on) {
+                due.push(supply.clone());
+            }
+        }
+
         for supply in &due {
-            let id = OperationId { owner: self.local.clone(), ..self.new_id(&supply.0) };
+            let (target, device) = supply;
+            let id = OperationId { owner: self.local.clone(), ..self.new_id(target) };
             let Some(power_on) = self.power_ons.get_mut(supply) else { continue };
             power_on.stage = Stage::Running(id.clone());
+
             let order = Order {
-                target: supply.0.clone(),
+                target: target.clone(),
                 action: "on".to_owned(),
                 timeout_ms: power_on.timeout_ms,
                 delay_ms: None,
                 if_missing: false,
             };
             let operation = Operation::new(&self.members, &self.local, order, now);
-            self.owned.insert(id, operation.by_device(&supply.1, &self.config, &self.agents));
+            self.owned.insert(id, operation.by_device(device, &self.config, &self.agents));
         }
         !due.is_empty()
     }

@@ -3,6 +3,8 @@
 use membership_base::Incarnation;
 use serde::{Deserialize, Serialize};
 
+/// The device name recorded for a manual confirmation, as in Pacemaker.
+pub(crate) const MANUAL: &str = "manual_ack";
 /// The client name of the `on` that completes a reboot.
 pub(crate) const POWER_ON_CLIENT: &str = "power-on-after-reboot";
 
@@ -74,13 +76,24 @@ impl Record {
     /// The operator message if [`Record::is_failed_power_on`].
     pub fn left_off(&self) -> Option<String> {
         let State::Failed(reason) = &self.state else { return None };
-        self.is_failed_power_on().then(|| {
-            format!(
-                "Node {} was fenced, but could not be powered on again: {reason}. Recovery is not affected. Power it \
-                 on with its BMC or its power button.",
-                self.target
-            )
-        })
+        if !self.is_failed_power_on() {
+            return None;
+        }
+        Some(format!(
+            "Node {} was fenced, but could not be powered on again: {reason}. Recovery is not affected. Power it \
+             on with its BMC or its power button.",
+            self.target
+        ))
+    }
+
+    /// Whether the action cuts its target off, as opposed to unfencing it or powering it on.
+    pub(crate) fn is_fencing(&self) -> bool {
+        self.action != "on"
+    }
+
+    /// Whether the result comes from a device, and not from an operator or a refusal.
+    pub(crate) fn is_by_device(&self) -> bool {
+        self.device.as_deref().is_some_and(|device| device != MANUAL)
     }
 
     /// Log message for the result.
