@@ -210,9 +210,14 @@ impl Archiver {
 
     pub fn step(&mut self, view: &View<'_>) -> Decision {
         self.update_ledger(view);
-        self.primary_since = view.is_primary().then(|| self.primary_since.unwrap_or(view.now));
+        if view.is_primary() {
+            self.primary_since.get_or_insert(view.now);
+        } else {
+            self.primary_since = None;
+        }
         let stalled = self.server_head.age(view.now, view.files.ready.first());
 
+        // Without the settings, nothing can be archived, and all pending files are retained.
         let Some(settings) = view.settings else {
             if self.running.is_none() {
                 self.turn_since = None;
@@ -226,6 +231,7 @@ impl Archiver {
             };
         };
 
+        // The backlog has the pending files that no running server will archive.
         let mut decision = Decision::default();
         let mut backlog = view.files.saved.clone();
         match (settings.mode, view.server.role()) {
@@ -236,15 +242,16 @@ impl Archiver {
             }
             _ => {
                 decision.needs = view.first_ready_offset();
-                if is_overdue(stalled, settings.is_failing) {
-                    decision
-                        .problems
-                        .extend(view.files.ready.first().cloned().map(Problem::Server));
+                if is_overdue(stalled, settings.is_failing)
+                    && let Some(first) = view.files.ready.first()
+                {
+                    decision.problems.push(Problem::Server(first.clone()));
                 }
             }
         }
 
         if view.is_primary() {
+            // In the other modes, the primaries do not fill one archive in turn.
             if view.accepts_gap || settings.mode != Mode::AsPrimary {
                 for (timeline, numbers) in self.gaps(view) {
                     self.memory.ledger.add(timeline, numbers);
@@ -262,39 +269,58 @@ impl Archiver {
         decision
     }
 
+    /// An entry allows every member to discard the file, so each needs evidence that it was archived.
     fn update_ledger(&mut self, view: &View<'_>) {
-        let Memory { ledger, leads } = &mut self.memory;
+        self.merge_ledgers(view);
+        self.note_server_progress(view);
+        self.note_finished_files(view);
+    }
 
-        if let Some(Shared { record, reports }) = view.shared {
-            for report in reports.values().filter(|report| report.system == view.own.system) {
-                ledger.merge(&report.archive.ledger);
-            }
-            // A restored backup that is adopted may use the same timeline numbers again.
-            ledger.forget_after(record.as_ref().map_or(0, |record| record.timeline));
+    fn merge_ledgers(&mut self, view: &View<'_>) {
+        let Some(Shared { record, reports }) = view.shared else { return };
+        let ledger = &mut self.memory.ledger;
+        for report in reports.values().filter(|report| report.system == view.own.system) {
+            ledger.merge(&report.archive.ledger);
         }
 
+        // A restored backup that is adopted may use the same timeline numbers again.
+        ledger.forget_after(record.as_ref().map_or(0, |record| record.timeline));
+    }
+
+    /// Enters the files that this node's server has archived as the primary.
+    fn note_server_progress(&mut self, view: &View<'_>) {
+        let Memory { ledger, leads } = &mut self.memory;
         if view.is_primary()
             && let Some(settings) = view.settings
         {
-            let timeline = view.own.position.map(|position| position.timeline);
-            *leads = timeline.filter(|_| settings.mode == Mode::AsPrimary);
+            *leads = match settings.mode {
+                Mode::AsPrimary => view.own.position.map(|position| position.timeline),
+                Mode::Off | Mode::Always => None,
+            };
         }
+
         if let Some(timeline) = *leads
             && let Some(next) = view.next_to_archive(timeline)
         {
             let history = Segment { timeline, number: 0 }.name(view.segment_bytes);
-            let first = u64::from(view.files.ready.contains(&history));
+            let is_history_pending = view.files.ready.contains(&history);
+            let first = if is_history_pending { 1 } else { 0 };
             ledger.add(timeline, first..next);
         }
+
+        // This comes last, so that the marks are read once more after the primary has stopped.
         if view.server.role() != Some(Role::Primary) {
             *leads = None;
         }
+    }
 
-        // A file stops being pending when the server or a task has archived it, or the operator deletes it.
+    /// A file stops being pending when the server or a task has archived it, or the operator deletes it.
+    fn note_finished_files(&mut self, view: &View<'_>) {
         let pending = &view.files.ready | &view.files.saved;
         for segment in self.pending.difference(&pending).filter_map(|name| view.segment(name)) {
-            ledger.add_segment(segment);
+            self.memory.ledger.add_segment(segment);
         }
+
         // Data without a position may have been promoted by hand, onto a number that the cluster also uses.
         if view.own.position.is_some() {
             self.pending = pending;
@@ -305,8 +331,8 @@ impl Archiver {
     fn gaps(&self, view: &View<'_>) -> Vec<(u32, Range<u64>)> {
         let mut gaps = Vec::new();
         for end in view.own.history.ancestors() {
-            for numbers in self.memory.ledger.missing(end.timeline, end.offset / view.segment_bytes)
-            {
+            let fork_segment = end.offset / view.segment_bytes;
+            for numbers in self.memory.ledger.missing(end.timeline, fork_segment) {
                 gaps.push((end.timeline, numbers));
             }
         }
@@ -348,8 +374,11 @@ impl Archiver {
             self.failures = 0;
             return None;
         };
-        is_overdue(stalled, self.error.is_some())
-            .then(|| Problem::Backlog { first: first.clone(), error: self.error.clone() })
+
+        if !is_overdue(stalled, self.error.is_some()) {
+            return None;
+        }
+        Some(Problem::Backlog { first: first.clone(), error: self.error.clone() })
     }
 
     fn next_task(
@@ -358,9 +387,11 @@ impl Archiver {
         settings: Settings,
         backlog: &BTreeSet<String>,
     ) -> Option<Task> {
+        // The member gives up its turn, unless it claims it again below.
         let turn_since = self.turn_since.take();
+
         // Without a primary this node may be promoted, and an election must not see the archive change.
-        let current = view.current_timeline()?;
+        let current_timeline = view.current_timeline()?;
         if settings.mode == Mode::Off || view.own.position.is_none() {
             return None;
         }
@@ -373,29 +404,49 @@ impl Archiver {
             return None;
         }
 
-        let is_due = |name: &&String| {
-            settings.mode == Mode::Always
-                || timeline_of(name).is_some_and(|timeline| timeline < current)
-        };
-        let mut due = backlog.iter().filter(is_due);
-        let name = due.clone().find(|name| **name > self.failed_at).or_else(|| due.next())?.clone();
+        let name = self.next_file(backlog, settings.mode, current_timeline)?.clone();
         // An inherited file that could not be saved has no mark whose removal would enter it in the ledger.
         if !self.pending.contains(&name) {
             self.failed_at.clear();
             return None;
         }
+
+        // Only the server can use an archive library.
         if !settings.has_command {
             let server_archives = view.is_primary() || settings.mode == Mode::Always;
-            return (server_archives && may_change_files).then_some(Task::HandOver(name));
+            if server_archives && may_change_files {
+                return Some(Task::HandOver(name));
+            }
+            return None;
         }
 
         if view.now < self.command_after || view.must_yield(turn_since.is_some()) {
             return None;
         }
-        let since = *self.turn_since.insert(turn_since.unwrap_or(view.now));
-        let timeout =
-            COMMAND_TIME.saturating_mul(self.failures.saturating_add(1)).min(COMMAND_TIME_MAX);
-        (view.now >= since + ANNOUNCE_TIME).then_some(Task::Archive(name, timeout))
+        let announced_at = turn_since.unwrap_or(view.now);
+        self.turn_since = Some(announced_at);
+        if view.now < announced_at + ANNOUNCE_TIME {
+            return None;
+        }
+
+        let timeout = COMMAND_TIME.saturating_mul(self.failures.saturating_add(1));
+        Some(Task::Archive(name, timeout.min(COMMAND_TIME_MAX)))
+    }
+
+    /// The next file after the last failure, wrapping around. In a shared archive, the current timeline is
+    /// left to its primary's server.
+    fn next_file<'a>(
+        &self,
+        backlog: &'a BTreeSet<String>,
+        mode: Mode,
+        current_timeline: u32,
+    ) -> Option<&'a String> {
+        let mut due = backlog.iter().filter(|name| {
+            mode == Mode::Always
+                || timeline_of(name).is_some_and(|timeline| timeline < current_timeline)
+        });
+        let after_failure = due.clone().find(|name| **name > self.failed_at);
+        after_failure.or_else(|| due.next())
     }
 
     fn file_task(
@@ -443,7 +494,8 @@ impl View<'_> {
     fn current_timeline(&self) -> Option<u32> {
         let Shared { record, reports } = self.shared?;
         let record = record.as_ref()?;
-        election::running_primary(record, reports).map(|_| record.timeline)
+        election::running_primary(record, reports)?;
+        Some(record.timeline)
     }
 
     /// The server archives in order. A power cut can lose marks, so a file without one is not archived.
