@@ -49,16 +49,23 @@ pub(crate) fn positions<'a>(
     reports: &'a Reports,
     counts: impl Fn(&str, &Report) -> bool,
 ) -> Vec<(Position, &'a str)> {
-    let own = reports.iter().filter(|(_, report)| report.system.as_ref() == Some(&record.system));
-    let counted = own.filter(|(node, report)| counts(node, report));
-    counted.filter_map(|(node, report)| Some((report.position?, node.as_str()))).collect()
+    let mut positions = Vec::new();
+    for (node, report) in reports {
+        if report.has_data_of(record)
+            && counts(node, report)
+            && let Some(position) = report.position
+        {
+            positions.push((position, node.as_str()));
+        }
+    }
+    positions
 }
 
 /// The furthest position that `node` has had on the record's timeline, according to the other members.
 pub(crate) fn witnessed(record: &Record, reports: &Reports, node: &str) -> Option<Position> {
     let mut known = Vec::new();
     for (witness, report) in reports {
-        if witness == node || report.system.as_ref() != Some(&record.system) {
+        if witness == node || !report.has_data_of(record) {
             continue;
         }
         known.extend(report.seen.get(node).copied());
@@ -73,7 +80,7 @@ pub(crate) fn witnessed(record: &Record, reports: &Reports, node: &str) -> Optio
 
 /// Whether a member says that it has no data of this database, or less than before.
 pub(crate) fn has_forgotten(record: &Record, report: &Report) -> bool {
-    report.has_lost_log || report.system.as_ref() != Some(&record.system)
+    report.has_lost_log || !report.has_data_of(record)
 }
 
 /// Whether the position of `node` covers all that it has acknowledged, as far as any member knows.
@@ -94,56 +101,108 @@ pub fn winner<'a>(
     reports: &'a Reports,
     counts: impl Fn(&str, &Report) -> bool,
 ) -> Result<(Position, &'a str), Obstacle> {
-    let knows_more = |report: &Report| {
-        report.stored > record.serial && report.system.as_ref() == Some(&record.system)
-    };
-    if let Some((node, _)) = reports.iter().find(|(_, report)| knows_more(report)) {
-        return Err(Obstacle::Outdated(node.clone()));
+    // An outdated record may name other voters than those that have the latest commits.
+    for (node, report) in reports {
+        if report.has_data_of(record) && report.stored > record.serial {
+            return Err(Obstacle::Outdated(node.clone()));
+        }
     }
 
     let counted = positions(record, reports, counts);
-    let is_counted = |node: &String| counted.iter().any(|(_, known)| known == node);
-    let is_witness = |node: &String| is_counted(node) && vouches(record, reports, node);
-    let voters = &record.quorum.voters;
-    let others = [&record.primary].into_iter().chain(voters).filter(|node| !is_witness(node));
-    let (forgetful, missing): (Vec<String>, Vec<String>) = others
-        .cloned()
-        .partition(|node| reports.get(node).is_some_and(|report| has_forgotten(record, report)));
+    let turnout = Turnout::new(record, reports, &counted);
 
+    // A restored record may itself be outdated, which only its other members can tell.
     if record.is_restored {
-        if !missing.is_empty() {
-            return Err(Obstacle::NeedsAll(missing));
+        if !turnout.missing.is_empty() {
+            return Err(Obstacle::NeedsAll(turnout.missing));
         }
+
         // A member without data cannot tell whether it shared a later record with some other node.
         let instances = reports.values().filter_map(|report| report.instances).max();
-        if !forgetful.is_empty() && instances.is_none_or(|instances| reports.len() < instances) {
+        let have_all_reported = instances.is_some_and(|instances| reports.len() >= instances);
+        if !turnout.forgetful.is_empty() && !have_all_reported {
             return Err(Obstacle::NeedsAll(vec!["a node whose instance is stopped".to_owned()]));
         }
     }
 
-    let witnesses = voters.iter().filter(|node| is_witness(node)).count();
-    let copies = record.quorum.copies as usize;
-    let is_complete = is_witness(&record.primary)
-        || (copies > 0 && witnesses + copies > voters.len())
-        || (record.is_async && witnesses > 0);
-    // With zero required copies, no standby is guaranteed to have the commits.
-    let needs_primary = missing.is_empty() || (copies == 0 && !record.is_async);
-    match counted.into_iter().max() {
-        Some(best) if is_complete && best.0 >= record.floor => Ok(best),
-        _ if needs_primary && forgetful.contains(&record.primary) => Err(Obstacle::Lost(forgetful)),
-        _ if needs_primary => Err(Obstacle::NeedsAny(vec![record.primary.clone()])),
-        _ => Err(Obstacle::NeedsAny(missing)),
+    // The witnesses cover the commits of the latest timeline, and the floor those of earlier ones.
+    if turnout.is_sufficient(record)
+        && let Some((position, node)) = counted.into_iter().max()
+        && position >= record.floor
+    {
+        return Ok((position, node));
+    }
+    Err(turnout.obstacle(record))
+}
+
+/// The record's primary and voters, by what they contribute to an election. The primary comes first.
+#[derive(Default)]
+struct Turnout {
+    /// Their positions count, and cover all that they have acknowledged.
+    witnesses: Vec<String>,
+    /// They say that they have lost data, so waiting for them does not help.
+    forgetful: Vec<String>,
+    /// They may still become witnesses.
+    missing: Vec<String>,
+}
+
+impl Turnout {
+    fn new(record: &Record, reports: &Reports, counted: &[(Position, &str)]) -> Turnout {
+        let mut turnout = Turnout::default();
+        for node in record.primary_and_voters() {
+            let is_counted = counted.iter().any(|(_, name)| name == node);
+            if is_counted && vouches(record, reports, node) {
+                turnout.witnesses.push(node.clone());
+            } else if reports.get(node).is_some_and(|report| has_forgotten(record, report)) {
+                turnout.forgetful.push(node.clone());
+            } else {
+                turnout.missing.push(node.clone());
+            }
+        }
+        turnout
+    }
+
+    /// Whether some witness has each commit of the latest timeline that must not be lost.
+    fn is_sufficient(&self, record: &Record) -> bool {
+        if self.witnesses.contains(&record.primary) {
+            return true;
+        }
+        if record.is_async && !self.witnesses.is_empty() {
+            return true;
+        }
+
+        // R + W > N. All witnesses are voters here.
+        let copies = record.quorum.copies as usize;
+        copies > 0 && self.witnesses.len() + copies > record.quorum.voters.len()
+    }
+
+    /// What an election without a winner waits for.
+    fn obstacle(self, record: &Record) -> Obstacle {
+        // With zero required copies, no standby is guaranteed to have the commits.
+        let can_voters_decide = record.quorum.copies > 0 || record.is_async;
+
+        if can_voters_decide && !self.missing.is_empty() {
+            Obstacle::NeedsAny(self.missing)
+        } else if self.forgetful.contains(&record.primary) {
+            Obstacle::Lost(self.forgetful)
+        } else {
+            Obstacle::NeedsAny(vec![record.primary.clone()])
+        }
     }
 }
 
 /// The report of the record's primary, if it accepts writes.
 pub fn running_primary<'a>(record: &Record, reports: &'a Reports) -> Option<&'a Report> {
-    let is_current = |report: &&Report| {
+    // An election begins only after the primary is stopped or fenced, whatever its last report says.
+    if record.candidate.is_some() {
+        return None;
+    }
+
+    reports.get(&record.primary).filter(|report| {
         report.state == State::Primary
-            && report.system.as_ref() == Some(&record.system)
+            && report.has_data_of(record)
             && report.position.is_some_and(|position| position.timeline == record.timeline)
-    };
-    reports.get(&record.primary).filter(is_current).filter(|_| record.candidate.is_none())
+    })
 }
 
 /// The [`winner`] if the running primary failed now or, without a primary, if an election began now.

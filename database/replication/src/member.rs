@@ -194,7 +194,8 @@ impl Member {
     /// Changes the settings. Operations that failed with the old ones are retried immediately.
     pub fn configure(&mut self, policy: Policy) {
         self.policy = policy;
-        (self.starts.next, self.jobs.next) = (Duration::ZERO, Duration::ZERO);
+        self.starts.next = Duration::ZERO;
+        self.jobs.next = Duration::ZERO;
     }
 
     /// Called when the cluster manager promotes or demotes this instance.
@@ -202,10 +203,18 @@ impl Member {
         if role == self.wanted {
             return;
         }
-        (self.wanted, self.written, self.failure) = (role, None, None);
-        self.promotion = promotion::Promotion::new(now, self.bids(now, Request::AcceptDataLoss));
-        (self.bid, self.waiting_since) = (None, None);
+        self.wanted = role;
+        self.failure = None;
+        self.waiting_since = None;
         self.recovery = Recovery::default();
+
+        // Every promotion has its own election, and an operator's consent to a loss covers only one.
+        let is_forced = self.bids(now, Request::AcceptDataLoss);
+        self.promotion = promotion::Promotion::new(now, is_forced);
+        self.bid = None;
+        self.written = None;
+
+        // A demotion keeps the term until the server has stopped.
         if role == Role::Primary {
             self.term = None;
         }
@@ -221,16 +230,25 @@ impl Member {
                 self.bid = Some((request, now + REQUEST_TIME));
             }
         }
-        (self.starts, self.jobs) = Default::default();
+        self.reset_backoff();
+    }
+
+    fn reset_backoff(&mut self) {
+        self.starts = Attempts::default();
+        self.jobs = Attempts::default();
     }
 
     /// Reports the result of [`Action::Write`].
     pub fn write_ended(&mut self, now: Duration, succeeded: bool) {
         let record = self.writing.take();
         self.is_in_doubt = !succeeded;
-        match succeeded {
-            true => self.written = record.filter(|_| self.wanted == Role::Primary),
-            false => self.write_after = now + WRITE_PAUSE,
+
+        if !succeeded {
+            self.write_after = now + WRITE_PAUSE;
+        } else if self.wanted == Role::Primary {
+            self.written = record;
+        } else {
+            self.written = None;
         }
     }
 
@@ -240,9 +258,10 @@ impl Member {
             (Job::Checkpoint, result) => self.voters.checkpoint_ended(result.is_ok()),
             (Job::Verify(_), result) => self.verification_ended(result),
             (_, Ok(())) => {
+                // The data was created, copied or rewound, so the remembered positions describe another log.
                 self.progress = Progress::default();
                 self.is_confirmed = false;
-                (self.starts, self.jobs) = Default::default();
+                self.reset_backoff();
                 self.waiting_since = None;
                 self.standby.repaired(job);
             }
@@ -256,15 +275,19 @@ impl Member {
 
     /// Reports that the server exited or could not be started.
     pub fn server_ended(&mut self, now: Duration, reason: String) {
-        if std::mem::take(&mut self.should_run) {
-            if let Some(term) = &mut self.term
-                && self.wanted == Role::Primary
-            {
-                term.crashed(now);
-                self.recovery = Recovery::Asking { since: now };
-            }
-            self.is_confirmed = false;
-            self.starts.failed(now, reason);
+        if !self.should_run {
+            return;
+        }
+        self.should_run = false;
+        self.starts.failed(now, reason);
+
+        // Crash recovery may find less log than the server had.
+        self.is_confirmed = false;
+        if self.wanted == Role::Primary
+            && let Some(term) = &mut self.term
+        {
+            term.crashed(now);
+            self.recovery = Recovery::Asking { since: now };
         }
     }
 
@@ -280,11 +303,12 @@ impl Member {
         self.track(local, shared);
 
         // The cluster's copy of this member's own report may be stale.
-        let shared = shared.cloned().map(|mut shared| {
-            let own = self.report(local, Some(&shared));
+        let mut shared = shared.cloned();
+        if let Some(shared) = &mut shared {
+            let own = self.report(local, Some(shared));
             shared.reports.insert(self.name.clone(), own);
-            shared
-        });
+        }
+
         let view = View { now, local, shared: shared.as_ref() };
         let next = match self.wanted {
             Role::Standby => self.be_standby(view),
@@ -292,24 +316,32 @@ impl Member {
             Role::Primary if self.term.is_some() => self.be_primary(view),
             Role::Primary => self.promote(view),
         };
-        let (is_steady, mut problem) = (matches!(next, Next::Steady | Next::Stuck(_)), None);
-        let action = match next {
-            Next::Do(action) => self.began(now, action),
-            Next::Steady => self.waiting_since.take().and(None),
-            Next::Wait(text) | Next::Stuck(text) => {
-                // For a standby, all reasons count as one problem: it is not streaming.
-                let is_new = self.wanted == Role::Primary && text != self.waiting_for;
-                self.waiting_since = self.waiting_since.filter(|_| !is_new);
-                self.waiting_for.clone_from(&text);
-                let since = *self.waiting_since.get_or_insert(now);
-                problem = (now >= since + PROBLEM_AFTER).then_some(text);
-                None
-            }
-        };
+
+        let is_idle = matches!(next, Next::Steady | Next::Stuck(_));
+        let mut action = None;
+        let mut problem = None;
+        match next {
+            Next::Do(wanted) => action = self.began(now, wanted),
+            Next::Steady => self.waiting_since = None,
+            Next::Wait(reason) | Next::Stuck(reason) => problem = self.note_wait(now, reason),
+        }
+
         self.score = self.score(view);
-        let is_steady = is_steady || problem.is_some();
+        let is_steady = is_idle || problem.is_some();
         let report = Report { problem, ..self.report(local, view.shared) };
         Decision { action, report, score: self.score, health: self.health(local), is_steady }
+    }
+
+    /// Returns the reason for a wait once it has lasted long enough to be a problem.
+    fn note_wait(&mut self, now: Duration, reason: String) -> Option<String> {
+        // For a standby, all reasons count as one problem: it is not streaming.
+        if self.wanted == Role::Primary && reason != self.waiting_for {
+            self.waiting_since = None;
+        }
+        self.waiting_for.clone_from(&reason);
+
+        let since = *self.waiting_since.get_or_insert(now);
+        if now >= since + PROBLEM_AFTER { Some(reason) } else { None }
     }
 
     /// `local` with its data marked as tainted, if the server has followed its upstream onto a timeline that
@@ -330,7 +362,11 @@ impl Member {
             && files.unfinished.is_none()
             && local.server.role() != Some(Role::Primary)
             && !is_recorded;
-        let data = is_tainted.then(|| Data::Present(Files { is_tainted, ..files.clone() }))?;
+        if !is_tainted {
+            return None;
+        }
+
+        let data = Data::Present(Files { is_tainted, ..files.clone() });
         Some(Local { data, ..local.clone() })
     }
 
@@ -345,7 +381,8 @@ impl Member {
             Action::Write(_) if self.writing.is_some() || now < self.write_after => return None,
             Action::Write(record) => self.writing = Some(record.clone()),
             Action::Start(_) => {
-                (self.should_run, self.wants_restart) = (true, false);
+                self.should_run = true;
+                self.wants_restart = false;
                 self.voters = Voters::default();
                 self.confirmed_at = None;
                 self.standby.started_at = now;
@@ -391,64 +428,82 @@ impl Member {
         }
     }
 
-    fn report(&self, local: &Local, shared: Option<&Shared>) -> Report {
-        let record = shared.and_then(|shared| shared.record.as_ref());
-        let (files, is_leading) = (local.files(), self.term.is_some() && self.failure.is_none());
+    fn state(&self, local: &Local, record: Option<&Record>) -> State {
+        let is_leading = self.term.is_some() && self.failure.is_none();
         let is_foreign = |files: &Files| record.is_some_and(|record| record.system != files.system);
-        let state = match (&local.job, &local.server) {
+
+        match (&local.job, &local.server) {
             (Some(Job::Initialize), _) => State::Initializing,
             (Some(Job::Repair(Repair::Copy, _)), _) => State::Copying,
             (Some(Job::Repair(Repair::Rewind, _)), _) => State::Rewinding,
             (_, Server::Primary { .. }) if is_leading => State::Primary,
             (_, Server::Standby { is_streaming: true, .. }) => State::Streaming,
             (_, Server::Standby { .. }) => State::Detached,
-            (_, Server::Down) if files.is_none_or(is_foreign) => State::Waiting,
+            (_, Server::Down) if local.files().is_none_or(is_foreign) => State::Waiting,
             (_, Server::Down) if self.starts.failures > 1 => State::Waiting,
             _ => State::Starting,
-        };
-        let is_trusted = self.is_trusted(local, record) || self.promotion.is_forced;
-        let log = local.server.log().filter(|_| is_trusted && state != State::Starting);
-        let is_final = matches!(local.server, Server::Standby { is_settled: true, .. })
-            && local.upstream.is_none();
-        let election = record.filter(|record| record.candidate.is_some() && is_final);
+        }
+    }
+
+    fn report(&self, local: &Local, shared: Option<&Shared>) -> Report {
+        let record = shared.and_then(|shared| shared.record.as_ref());
+        let files = local.files();
         let mut report = Report {
-            state,
+            state: self.state(local, record),
             system: files.map(|files| files.system.clone()),
-            position: log.map(|log| log.position),
-            history: log.map(|log| log.history.clone()).unwrap_or_default(),
-            final_for: election.map(|record| record.serial),
             newest_timeline: files.map_or(0, |files| files.newest_timeline),
             stored: self.stored_serial(local, record),
             has_lost_log: self.progress.has_lost_log,
             is_unconfirmed: !self.is_confirmed,
             inquiry: self.inquiry(),
             instances: Some(self.policy.instances),
-            oldest: log.map_or(0, |log| log.oldest),
-            needs: log.map_or(0, |log| log.needs),
             is_candidate: self.score.is_some(),
             ..Report::default()
         };
 
-        if let Some((stored, record)) = local.stored.as_ref().zip(record)
-            && stored.system == record.system
+        // Without a position, a member can neither win an election nor vouch for the winner.
+        let is_trusted = self.is_trusted(local, record) || self.promotion.is_forced;
+        if is_trusted
+            && report.state != State::Starting
+            && let Some(log) = local.server.log()
         {
-            report.reserved_timeline = stored.timeline;
+            report.position = Some(log.position);
+            report.history = log.history.clone();
+            report.oldest = log.oldest;
+            report.needs = log.needs;
         }
-        if let Some((shared, record)) = shared.zip(record)
-            && is_trusted
-            && election::running_primary(record, &shared.reports).is_none()
+
+        if let Some(shared) = shared
+            && let Some(record) = record
         {
-            report.seen = self.progress.seen.clone();
-            report.answer = recovery::answer(local, shared);
+            // A server that still has an upstream could reconnect, and acknowledge more commits.
+            let is_settled = matches!(local.server, Server::Standby { is_settled: true, .. });
+            if record.candidate.is_some() && is_settled && local.upstream.is_none() {
+                report.final_for = Some(record.serial);
+            }
+
+            if let Some(stored) = &local.stored
+                && stored.system == record.system
+            {
+                report.reserved_timeline = stored.timeline;
+            }
+
+            if is_trusted && election::running_primary(record, &shared.reports).is_none() {
+                report.seen = self.progress.seen.clone();
+                report.answer = recovery::answer(local, shared);
+            }
         }
+
         if let Server::Primary { log, links, has_checkpoint, .. } = &local.server {
-            let acknowledged =
-                self.progress.acknowledged.filter(|at| at.timeline == log.position.timeline);
-            report.acknowledged = acknowledged.unwrap_or_default().offset;
+            if let Some(acknowledged) = self.progress.acknowledged
+                && acknowledged.timeline == log.position.timeline
+            {
+                report.acknowledged = acknowledged.offset;
+            }
             report.is_rewind_source = *has_checkpoint;
-            let lag = |flushed: u64| log.position.offset.saturating_sub(flushed);
-            report.lag =
-                links.iter().map(|(node, link)| (node.clone(), lag(link.flushed))).collect();
+            for (node, link) in links {
+                report.lag.insert(node.clone(), log.position.offset.saturating_sub(link.flushed));
+            }
         }
         report
     }
@@ -457,8 +512,11 @@ impl Member {
     /// copy, because elections wait for that. Serials alone do not tell once the record has been reverted.
     fn stored_serial(&self, local: &Local, record: Option<&Record>) -> u64 {
         let Some(stored) = self.stored(local) else { return 0 };
+        if self.has_other_history(local, record) {
+            return 0;
+        }
+
         match record {
-            _ if self.has_other_history(local, record) => 0,
             Some(record) if stored.supersedes(record) => stored.serial.max(record.serial + 1),
             Some(record) => stored.serial.min(record.serial),
             None => stored.serial,

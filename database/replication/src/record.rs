@@ -63,6 +63,11 @@ pub struct Record {
 }
 
 impl Record {
+    /// The nodes whose copies count for a commit of the latest timeline.
+    pub(crate) fn primary_and_voters(&self) -> impl Iterator<Item = &String> {
+        [&self.primary].into_iter().chain(&self.quorum.voters)
+    }
+
     /// Whether this is a later record of the same history as `other`.
     pub(crate) fn supersedes(&self, other: &Record) -> bool {
         self.system == other.system
@@ -113,7 +118,9 @@ impl fmt::Display for Record {
              floor={floor} voters={voters} copies={}",
             quorum.copies
         )?;
-        self.candidate.iter().try_for_each(|node| write!(f, " candidate={node}"))?;
+        if let Some(node) = &self.candidate {
+            write!(f, " candidate={node}")?;
+        }
         if self.waived > 0 {
             write!(f, " waived={}", self.waived)?;
         }
@@ -125,10 +132,12 @@ impl fmt::Display for Record {
 
         let flags =
             [("async", self.is_async), ("restored", self.is_restored), ("sealed", self.is_sealed)];
-        flags
-            .iter()
-            .filter(|(_, is_set)| *is_set)
-            .try_for_each(|(name, _)| write!(f, " {name}=true"))
+        for (name, is_set) in flags {
+            if is_set {
+                write!(f, " {name}=true")?;
+            }
+        }
+        Ok(())
     }
 }
 

@@ -7,7 +7,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{History, Position};
+use crate::{History, Position, Record};
 
 /// Reports by node. A node without a running instance has none.
 pub type Reports = BTreeMap<String, Report>;
@@ -139,6 +139,17 @@ impl Report {
     pub fn continues(&self, position: Position) -> bool {
         self.position.is_some_and(|own| own.timeline == position.timeline)
             || self.history.contains(position)
+    }
+
+    /// Whether the member's data belongs to the database that `record` describes.
+    pub(crate) fn has_data_of(&self, record: &Record) -> bool {
+        self.system.as_ref() == Some(&record.system)
+    }
+
+    /// Whether the member has stopped streaming for the election that `record` announces. Until then, it can
+    /// acknowledge commits beyond the position that it reports.
+    pub(crate) fn is_final_for(&self, record: &Record) -> bool {
+        self.final_for == Some(record.serial)
     }
 
     /// Parses the attribute value.

@@ -30,6 +30,7 @@ enum Barrier {
     Unknown,
     /// A server only begins to wait for standbys once its checkpointer has read the setting.
     AwaitsCheckpoint,
+    /// Until this time, a replication process may still release commits under an earlier quorum.
     AwaitsTime(Duration),
     /// All commits under earlier quorums are before this offset.
     At(u64),
@@ -68,19 +69,21 @@ impl Voters {
         server: &Observed<'_>,
     ) -> Step {
         if self.enforced != *server.enforced {
-            (self.enforced, self.barrier) = (server.enforced.clone(), Barrier::Unknown);
+            self.enforced = server.enforced.clone();
+            self.barrier = Barrier::Unknown;
         }
+
         let wanted = self.wanted(now, policy, record, reports, server);
-        let (recorded, is_async) = (&record.quorum, policy.durability == Durability::Async);
-        let weaker = Quorum {
-            voters: &recorded.voters | &wanted.voters,
-            copies: recorded.copies.min(wanted.copies),
-        };
-        // With zero required copies the voters guarantee nothing, so they can change immediately.
-        let weaker = if wanted.copies == 0 { wanted.clone() } else { weaker };
-        if weaker != *recorded || is_async != record.is_async {
-            return Step::Write { quorum: weaker, is_async };
+        let recorded = &record.quorum;
+        let is_async = policy.durability == Durability::Async;
+
+        // 1. Weaken the record, so that it holds for the commits under both quorums.
+        let interim = interim_quorum(recorded, &wanted);
+        if interim != *recorded || is_async != record.is_async {
+            return Step::Write { quorum: interim, is_async };
         }
+
+        // 2. Change the server.
         if !server.enforced.acts_like(&wanted) {
             self.barrier = Barrier::Unknown;
             return Step::Enforce(wanted);
@@ -88,7 +91,24 @@ impl Voters {
         if wanted == *recorded {
             return Step::Done;
         }
+
+        // 3. Find the offset at which the commits under earlier quorums end.
+        let Barrier::At(offset) = self.barrier else {
+            return self.advance_barrier(now, recorded, server);
+        };
+
+        // 4. Strengthen the record, once those commits satisfy the new quorum too.
+        let links = wanted.voters.iter().filter_map(|node| server.links.get(node));
+        let copies = links.filter(|link| link.flushed >= offset).count();
+        if copies < wanted.copies as usize {
+            return Step::Wait;
+        }
+        Step::Write { quorum: wanted, is_async }
+    }
+
+    fn advance_barrier(&mut self, now: Duration, recorded: &Quorum, server: &Observed<'_>) -> Step {
         match self.barrier {
+            // The server already waits for standbys, so its checkpointer is not involved.
             Barrier::Unknown if recorded.copies > 0 => {
                 self.barrier = Barrier::AwaitsTime(now + RELOAD_TIME);
             }
@@ -97,17 +117,12 @@ impl Voters {
                 return Step::Checkpoint;
             }
             Barrier::AwaitsTime(end) if now >= end => self.barrier = Barrier::At(server.flushed),
-            Barrier::At(offset) => {
-                let links = wanted.voters.iter().filter_map(|node| server.links.get(node));
-                if links.filter(|link| link.flushed >= offset).count() >= wanted.copies as usize {
-                    return Step::Write { quorum: wanted, is_async };
-                }
-            }
             _ => {}
         }
         Step::Wait
     }
 
+    /// The quorum that suits the standbys' state. Any choice is safe, because of the order in [`Voters::step`].
     fn wanted(
         &mut self,
         now: Duration,
@@ -124,17 +139,20 @@ impl Voters {
             })
         };
         self.unhealthy_since.retain(|node, _| recorded.contains(node) && !is_healthy(node));
+
         // A lost host's connection stays open for a while, but its report disappears immediately.
         let mut voters = BTreeSet::new();
         for node in reports.keys().filter(|node| **node != record.primary) {
-            let mut is_tolerated = || {
-                let since = *self.unhealthy_since.entry(node.clone()).or_insert(now);
-                now < since + GRACE
-            };
-            if is_healthy(node) || (recorded.contains(node) && is_tolerated()) {
+            if is_healthy(node) {
                 voters.insert(node.clone());
+            } else if recorded.contains(node) {
+                let since = *self.unhealthy_since.entry(node.clone()).or_insert(now);
+                if now < since + GRACE {
+                    voters.insert(node.clone());
+                }
             }
         }
+
         let copies = policy.copies_with(voters.len(), record.quorum.copies);
         if voters.len() < copies as usize {
             // Commits block until any of them returns.
@@ -142,4 +160,13 @@ impl Voters {
         }
         Quorum { voters, copies }
     }
+}
+
+/// A quorum that every commit under either `recorded` or `wanted` satisfies.
+fn interim_quorum(recorded: &Quorum, wanted: &Quorum) -> Quorum {
+    // With zero required copies the voters guarantee nothing, so they can change immediately.
+    if wanted.copies == 0 {
+        return wanted.clone();
+    }
+    Quorum { voters: &recorded.voters | &wanted.voters, copies: recorded.copies.min(wanted.copies) }
 }

@@ -29,6 +29,7 @@ impl Member {
                 self.track_primary(log.position, enforced, links);
             }
             Server::Standby { log, is_settled, is_streaming } => {
+                // Only a server that has replayed all of its own log shows where that log ends.
                 if *is_settled && local.upstream.is_none() {
                     self.check_own_log(log.position, record, reports);
                 }
@@ -71,7 +72,12 @@ impl Member {
             self.progress.reached = flushed;
         }
 
-        let Some(written) = self.written.as_ref().filter(|record| !record.is_async) else { return };
+        // Asynchronous commits may be lost, so they are no reason to keep data later.
+        let Some(written) = &self.written else { return };
+        if written.is_async {
+            return;
+        }
+
         let voters = quorum.voters.iter().filter_map(|node| links.get(node));
         let mut copies: Vec<u64> =
             voters.filter(|link| link.has_caught_up).map(|link| link.flushed).collect();
@@ -117,6 +123,8 @@ impl Member {
 
         let mut earlier = vec![self.progress.reached];
         earlier.extend(election::witnessed(record, reports, &self.name));
+
+        // This member wrote all of that timeline, so it once had the log up to its successor's fork.
         if let Some(timeline) = self.progress.led
             && let Some(primary) = election::running_primary(record, reports)
         {
@@ -137,8 +145,11 @@ impl Member {
 
     /// Whether the cluster has gone on without commits or a promotion that this member knows.
     pub(super) fn has_other_history(&self, local: &Local, record: Option<&Record>) -> bool {
-        let both = self.stored(local).zip(record);
-        self.progress.is_kept || both.is_some_and(|(stored, record)| stored.contradicts(record))
+        if self.progress.is_kept {
+            return true;
+        }
+        let Some(record) = record else { return false };
+        self.stored(local).is_some_and(|stored| stored.contradicts(record))
     }
 
     /// Whether the running `primary` lacks acknowledged commits of this member, and nobody has accepted that.
@@ -151,12 +162,15 @@ impl Member {
         let Some(files) = local.files().filter(|files| files.system == record.system) else {
             return false;
         };
+
+        // The primary was elected without knowing of a timeline that this member has stored.
         if let Some(stored) = self.stored(local)
             && (stored.contradicts(record) || stored.timeline > record.timeline)
         {
             return true;
         }
 
+        // The primary's log forks before an acknowledged commit, and no later promotion was allowed to lose it.
         if let Some(acknowledged) = self.progress.acknowledged
             && acknowledged.timeline >= record.waived
             && !primary.continues(acknowledged)

@@ -41,6 +41,7 @@ impl Member {
         if let Some(successor) = visible.and_then(|record| successor(&written, record)) {
             return self.fail(format!("{successor} has been promoted in place of this node"));
         }
+
         let Server::Primary { log, enforced, links, has_checkpoint } = &local.server else {
             let is_late = term.down_since.is_some_and(|at| now >= at + self.policy.restart_within);
             if is_late || term.crashes.len() >= CRASHES_MAX {
@@ -56,6 +57,8 @@ impl Member {
         };
         term.down_since = None;
         term.linked = links.keys().cloned().collect();
+
+        // The server would write different records at positions that its standbys already have.
         if self.progress.has_lost_log {
             let reached = self.progress.reached;
             return self
@@ -64,6 +67,8 @@ impl Member {
         if self.wants_restart {
             return Next::Do(Action::Stop);
         }
+
+        // The quorum only changes while the cluster and the local disk have this member's last record.
         let Some(Shared { reports, .. }) = shared else { return Next::Steady };
         if self.writing.is_some() {
             return Next::Wait("the replication record cannot be written".to_owned());
@@ -76,6 +81,7 @@ impl Member {
         if local.stored.as_ref() != Some(&written) {
             return Next::Do(Action::Store(written));
         }
+
         let has_job = local.job.is_some();
         let server = Observed { flushed: log.position.offset, enforced, links, has_job };
         match self.voters.step(now, &self.policy, &written, reports, &server) {
@@ -88,7 +94,8 @@ impl Member {
             _ if !has_checkpoint && !has_job => Next::Do(Action::Begin(Job::Checkpoint)),
             Step::Wait => Next::Wait("the standbys have not caught up with the primary".to_owned()),
             Step::Done => {
-                let connected = written.quorum.voters.iter().filter(|v| links.contains_key(*v));
+                let connected =
+                    written.quorum.voters.iter().filter(|voter| links.contains_key(*voter));
                 self.redundancy(&written.quorum, connected.count())
             }
         }
@@ -107,16 +114,23 @@ impl Member {
             let why = if is_async { "within max_lag" } else { "streaming" };
             return Next::Stuck(format!("no standby is {why}, so no other node can take over"));
         }
-        match connected < quorum.voters.len() {
-            true => Next::Wait("a standby is not connected".to_owned()),
-            false => Next::Steady,
+        if connected < quorum.voters.len() {
+            return Next::Wait("a standby is not connected".to_owned());
         }
+        Next::Steady
     }
 }
 
 /// The node that has taken over from the writer of `own`, according to the cluster's `record`.
 fn successor<'a>(own: &Record, record: &'a Record) -> Option<&'a str> {
-    let candidate = record.candidate.as_deref().filter(|_| record.serial > own.serial);
-    let is_later = record.system == own.system && record.timeline > own.timeline;
-    candidate.or(is_later.then_some(record.primary.as_str()))
+    // A candidate in an older record stems from a restored configuration, and not from a new election.
+    if record.serial > own.serial
+        && let Some(candidate) = &record.candidate
+    {
+        return Some(candidate);
+    }
+    if record.system == own.system && record.timeline > own.timeline {
+        return Some(&record.primary);
+    }
+    None
 }

@@ -8,8 +8,10 @@
 use std::time::Duration;
 
 use super::primary::Term;
-use super::{Action, Member, Next, Shared, View};
+use super::standby::Standby;
+use super::{Action, Attempts, Member, Next, Shared, View};
 use crate::election::{self, Obstacle};
+use crate::voters::Voters;
 use crate::{Durability, Position, Progress, Quorum, Record, Report, Reports, Server, State};
 
 /// How long a promotion waits for a required member that has no running instance.
@@ -29,7 +31,7 @@ pub(super) struct Promotion {
     /// An operator accepts the loss of commits.
     pub(super) is_forced: bool,
     /// The position while catching up, and when it last advanced.
-    progress: Option<(Position, Duration)>,
+    catching_up: Option<(Position, Duration)>,
     has_told_server: bool,
 }
 
@@ -39,22 +41,39 @@ impl Promotion {
     }
 }
 
+fn wait_for(what: &str) -> Next {
+    Next::Wait(format!("the promotion waits for {what}"))
+}
+
+/// A timeline above all that the record or a member knows. A stored record counts even without its data.
+fn unused_timeline(record: &Record, reports: &Reports) -> u32 {
+    let mut highest = record.timeline;
+    for report in reports.values() {
+        highest = highest.max(report.reserved_timeline);
+        if report.has_data_of(record) {
+            highest = highest.max(report.newest_timeline);
+        }
+    }
+    highest.saturating_add(1)
+}
+
 impl Member {
     pub(super) fn promote(&mut self, view: View<'_>) -> Next {
-        let wait = |what: &str| Next::Wait(format!("the promotion waits for {what}"));
-        let local = view.local;
         if self.promotion.has_told_server {
             return self.finish_promotion(view);
         }
+
+        let local = view.local;
         let log = match &local.server {
             Server::Standby { log, .. } => log,
-            Server::Starting(_) => return wait("the server to start"),
+            Server::Starting(_) => return wait_for("the server to start"),
             _ => return self.fail("the server does not run as a standby".to_owned()),
         };
-        let Some(Shared { record, reports }) = view.shared else { return wait("the cluster") };
+        let Some(Shared { record, reports }) = view.shared else { return wait_for("the cluster") };
         let Some(record) = record else {
             return self.fail("the database has no replication record yet".to_owned());
         };
+
         if self.progress.has_lost_log && !self.promotion.is_forced {
             return self.fail("this node has lost WAL that it once had".to_owned());
         }
@@ -62,66 +81,92 @@ impl Member {
             return self.fail("this node's data is not a replica of the database".to_owned());
         }
         if self.writing.is_some() {
-            return wait("the replication record to be written");
+            return wait_for("the replication record to be written");
         }
+
+        // Step 1. The promotion starts over whenever the record may not be this member's last write.
         if self.is_in_doubt || self.written.as_ref() != Some(record) {
             // Do not overwrite another member's newer record with this stale one.
             if let Err(obstacle @ Obstacle::Outdated(_)) = election::outlook(record, reports) {
                 return self.await_members(view.now, record, reports, &obstacle);
             }
-            let (serial, candidate) = (record.serial + 1, Some(self.name.clone()));
-            return Next::Do(Action::Write(Record { serial, candidate, ..record.clone() }));
+            return Next::Do(Action::Write(Record {
+                serial: record.serial + 1,
+                candidate: Some(self.name.clone()),
+                ..record.clone()
+            }));
         }
+
+        // Steps 2 and 3. Catching up may stream the record's timeline, so that has to be stored first, below.
         if record.candidate.is_some() && !self.lacks_timeline(local, record) {
             return self.elect(view, record, reports, log.position);
         }
+
+        // The local copy keeps the timeline's number in use, even if the cluster's record is lost.
         if local.stored.as_ref() != Some(record) {
             return Next::Do(Action::Store(record.clone()));
         }
+
+        // Step 4.
         self.promotion.has_told_server = true;
         Next::Do(Action::Promote(record.timeline))
     }
 
+    /// Whether this promotion is allowed to lose acknowledged commits.
+    fn may_lose_commits(&self, record: &Record) -> bool {
+        record.is_async || self.promotion.is_forced
+    }
+
+    /// Records a new timeline once the log up to `own` is known to have every acknowledged commit.
     fn elect(&mut self, view: View<'_>, record: &Record, reports: &Reports, own: Position) -> Next {
         let View { now, local, .. } = view;
-        let is_final = |report: &Report| report.final_for == Some(record.serial);
         // This member's own position only advances while it catches up.
         let counts = |node: &str, report: &Report| {
-            is_final(report) || (node == self.name && self.promotion.progress.is_some())
+            report.is_final_for(record)
+                || (node == self.name && self.promotion.catching_up.is_some())
         };
-        let is_lossy = record.is_async || self.promotion.is_forced;
-        let stragglers = election::positions(record, reports, |node, report| !counts(node, report));
-        let awaits_all = is_lossy && now < self.promotion.began + STRAGGLER_TIME;
-        let is_late = |(_, node): &(Position, &str)| awaits_all || *node == self.name;
-        if let Some((_, node)) = stragglers.into_iter().find(is_late) {
-            return match local.upstream {
-                Some(_) => Next::Do(Action::Follow(None)),
-                None => Next::Wait(format!("the promotion waits for the position of {node}")),
-            };
-        }
-        let (best, node) = match election::winner(record, reports, counts) {
-            _ if self.promotion.is_forced => {
-                let ahead =
-                    |node: &str, report: &Report| counts(node, report) && report.continues(own);
-                let best = election::positions(record, reports, ahead).into_iter().max();
-                best.unwrap_or((own, ""))
+
+        // The own position is always needed. Where no quorum protects the commits, any other may reduce the loss.
+        let awaits_all =
+            self.may_lose_commits(record) && now < self.promotion.began + STRAGGLER_TIME;
+        let stragglers = election::positions(record, reports, |node, report| {
+            !counts(node, report) && (awaits_all || node == self.name)
+        });
+        if let Some((_, straggler)) = stragglers.first() {
+            if local.upstream.is_some() {
+                return Next::Do(Action::Follow(None));
             }
-            Ok(winner) => winner,
-            Err(obstacle) => return self.await_members(now, record, reports, &obstacle),
-        };
-        if let Some(node) = self.awaited_witness(now, record, reports, counts)
-            && local.upstream.is_none()
-        {
-            return Next::Wait(format!("the promotion waits for the position of {node}"));
+            return wait_for(&format!("the position of {straggler}"));
         }
-        if best > own {
+
+        let most_advanced = if self.promotion.is_forced {
+            // The operator has chosen this member's history, so only logs that continue it are of use.
+            let is_usable =
+                |node: &str, report: &Report| counts(node, report) && report.continues(own);
+            election::positions(record, reports, is_usable).into_iter().max()
+        } else {
+            match election::winner(record, reports, counts) {
+                Ok(winner) => Some(winner),
+                Err(obstacle) => return self.await_members(now, record, reports, &obstacle),
+            }
+        };
+        if local.upstream.is_none()
+            && let Some(witness) = self.awaited_witness(now, record, reports, counts)
+        {
+            return wait_for(&format!("the position of {witness}"));
+        }
+        if let Some((position, node)) = most_advanced
+            && position > own
+        {
             return self.catch_up(view, node, reports, own);
         }
+
+        // `own` becomes the floor, so the log must not grow any more.
         if local.upstream.is_some() {
             return Next::Do(Action::Follow(None));
         }
-        if !reports.get(&self.name).is_some_and(is_final) {
-            return Next::Wait("the promotion waits for the server to apply its log".to_owned());
+        if !reports.get(&self.name).is_some_and(|report| report.is_final_for(record)) {
+            return wait_for("the server to apply its log");
         }
         Next::Do(Action::Write(self.next_timeline(now, record, reports, own)))
     }
@@ -141,17 +186,15 @@ impl Member {
             return None;
         }
 
-        let is_awaited = |node: &&String| match reports.get(*node) {
-            None => now < BOOT_TIME,
-            Some(report) if counts(node, report) || election::has_forgotten(record, report) => {
-                false
+        record.primary_and_voters().find(|node| {
+            let Some(report) = reports.get(*node) else { return now < BOOT_TIME };
+            if counts(node, report) || election::has_forgotten(record, report) {
+                return false;
             }
-            Some(report) => {
-                let will_report = report.state == State::Starting || report.position.is_some();
-                will_report && now < self.promotion.began + RECOVERY_TIME
-            }
-        };
-        [&record.primary].into_iter().chain(&record.quorum.voters).find(is_awaited)
+
+            let will_report = report.state == State::Starting || report.position.is_some();
+            will_report && now < self.promotion.began + RECOVERY_TIME
+        })
     }
 
     /// Fails after a short timeout unless the missing positions are about to be reported.
@@ -162,9 +205,10 @@ impl Member {
         reports: &Reports,
         obstacle: &Obstacle,
     ) -> Next {
+        // Assume that every recovering server finds all of its log. This decides only whether to wait.
         let mut expected = reports.clone();
         for (node, report) in &mut expected {
-            let is_replaying = report.position.is_some() && report.final_for != Some(record.serial);
+            let is_replaying = report.position.is_some() && !report.is_final_for(record);
             if report.state == State::Starting || is_replaying {
                 let witnessed = election::witnessed(record, reports, node);
                 report.position = report.position.max(witnessed).max(Some(record.floor));
@@ -172,10 +216,10 @@ impl Member {
         }
 
         let is_hopeless = election::winner(record, &expected, |_, _| true).is_err();
-        match is_hopeless && now >= self.promotion.began + ABSENCE_TIME {
-            true => self.fail(obstacle.to_string()),
-            false => Next::Wait(format!("the promotion waits: {obstacle}")),
+        if is_hopeless && now >= self.promotion.began + ABSENCE_TIME {
+            return self.fail(obstacle.to_string());
         }
+        Next::Wait(format!("the promotion waits: {obstacle}"))
     }
 
     fn catch_up(&mut self, view: View<'_>, node: &str, reports: &Reports, own: Position) -> Next {
@@ -183,17 +227,23 @@ impl Member {
             return self
                 .fail(format!("this node has diverged from {node}, which has later commits"));
         }
-        let unchanged = self.promotion.progress.filter(|(position, _)| *position == own);
-        let (_, since) = *self.promotion.progress.insert(unchanged.unwrap_or((own, view.now)));
+
+        let advanced_at = match self.promotion.catching_up {
+            Some((position, since)) if position == own => since,
+            _ => view.now,
+        };
+        self.promotion.catching_up = Some((own, advanced_at));
+
         if view.local.upstream.as_deref() != Some(node) {
             return Next::Do(Action::Follow(Some(node.to_owned())));
         }
-        match view.now >= since + STALL_TIME {
-            true => self.fail(format!("the latest commits cannot be fetched from {node}")),
-            false => Next::Wait(format!("the promotion fetches the latest commits from {node}")),
+        if view.now >= advanced_at + STALL_TIME {
+            return self.fail(format!("the latest commits cannot be fetched from {node}"));
         }
+        Next::Wait(format!("the promotion fetches the latest commits from {node}"))
     }
 
+    /// The record of a timeline that forks at `floor`, with this member as its primary.
     fn next_timeline(
         &self,
         now: Duration,
@@ -201,23 +251,25 @@ impl Member {
         reports: &Reports,
         floor: Position,
     ) -> Record {
-        let own = reports.get(&self.name);
-        let can_follow = |node: &str, report: &Report| {
-            let fits = |at: Position| at <= floor && own.is_some_and(|own| own.continues(at));
-            node != self.name && report.position.is_some_and(fits)
-        };
-        let voters = election::positions(record, reports, can_follow);
-        let copies = self.policy.copies_with(voters.len(), record.quorum.copies);
-        let same = reports.values().filter(|report| report.system.as_ref() == Some(&record.system));
-        let newest = same.map(|report| report.newest_timeline).fold(record.timeline, u32::max);
-        let reserved = reports.values().map(|report| report.reserved_timeline);
-        let timeline = reserved.fold(newest, u32::max).saturating_add(1);
+        let timeline = unused_timeline(record, reports);
+        let may_lose_commits = self.may_lose_commits(record);
 
-        let is_lossy = record.is_async || self.promotion.is_forced;
-        let former = reports.get(&record.primary);
-        let has_whole_log = former.is_some_and(|report| report.final_for == Some(record.serial))
+        // The first voters are the standbys that need no repair.
+        let own = reports.get(&self.name);
+        let mut quorum = Quorum::default();
+        for (position, node) in election::positions(record, reports, |node, _| node != self.name) {
+            if position <= floor && own.is_some_and(|own| own.continues(position)) {
+                quorum.voters.insert(node.to_owned());
+            }
+        }
+        quorum.copies = self.policy.copies_with(quorum.voters.len(), record.quorum.copies);
+
+        // Only the former primary can tell where its timeline ends.
+        let former_primary = reports.get(&record.primary);
+        let has_whole_log = former_primary.is_some_and(|report| report.is_final_for(record))
             && election::vouches(record, reports, &record.primary)
             && floor.timeline == record.timeline;
+
         Record {
             serial: record.serial + 1,
             system: record.system.clone(),
@@ -225,39 +277,40 @@ impl Member {
             primary: self.name.clone(),
             candidate: None,
             floor,
-            quorum: Quorum {
-                voters: voters.into_iter().map(|(_, node)| node.to_owned()).collect(),
-                copies,
-            },
+            quorum,
             is_async: self.policy.durability == Durability::Async,
             is_restored: false,
-            is_sealed: has_whole_log && !is_lossy,
-            waived: if is_lossy { timeline } else { record.waived },
+            is_sealed: has_whole_log && !may_lose_commits,
+            waived: if may_lose_commits { timeline } else { record.waived },
             stamps: record.stamps_with(timeline, self.stamp(now)),
         }
     }
 
+    /// The server still has [`Quorum::closed`], so it acknowledges nothing before the record describes it.
     fn finish_promotion(&mut self, view: View<'_>) -> Next {
-        let (Server::Primary { log, enforced, .. }, Some(written)) =
-            (&view.local.server, &self.written)
-        else {
-            return match view.local.server {
-                Server::Down => self.fail(format!("the server exited: {}", self.starts.reason)),
-                _ => Next::Wait("the promotion waits for the server".to_owned()),
-            };
-        };
+        let server = &view.local.server;
+        if *server == Server::Down {
+            return self.fail(format!("the server exited: {}", self.starts.reason));
+        }
+        let Server::Primary { log, enforced, .. } = server else { return wait_for("the server") };
+        let Some(written) = &self.written else { return wait_for("the server") };
+
         // The server picks a higher number if it finds that timeline's history in an archive.
-        if log.position.timeline != written.timeline {
+        let timeline = log.position.timeline;
+        if timeline != written.timeline {
             let visible = view.shared.and_then(|shared| shared.record.as_ref());
-            if visible != Some(written) || log.position.timeline < written.timeline {
+            if visible != Some(written) || timeline < written.timeline {
                 return self.fail("the new timeline could not be recorded".to_owned());
             }
-            let (serial, timeline) = (written.serial + 1, log.position.timeline);
+            let serial = written.serial + 1;
             return Next::Do(Action::Write(Record { serial, timeline, ..written.clone() }));
         }
+
         if !enforced.acts_like(&written.quorum) {
             return Next::Do(Action::Enforce(written.quorum.clone()));
         }
+
+        // This log is now the reference, so what the member knew of a longer one no longer applies.
         self.progress = Progress {
             system: written.system.clone(),
             reached: if log.position.is_record_end() { log.position } else { written.floor },
@@ -266,7 +319,9 @@ impl Member {
             ..Progress::default()
         };
         self.term = Some(Term::default());
-        (self.starts, self.voters, self.standby) = Default::default();
+        self.starts = Attempts::default();
+        self.voters = Voters::default();
+        self.standby = Standby::default();
         self.be_primary(view)
     }
 }

@@ -69,6 +69,7 @@ impl Member {
         linked: &BTreeSet<String>,
         waited: Duration,
     ) -> Result<u64, String> {
+        // A standby that has vanished since the crash may have received the most.
         if let Some(node) = linked.iter().find(|node| !reports.contains_key(*node)) {
             return Err(node.clone());
         }
@@ -77,9 +78,11 @@ impl Member {
         for (node, report) in reports.iter().filter(|(node, _)| **node != self.name) {
             let answer = report.answer.filter(|answer| Some(answer.inquiry) == self.inquiry());
             let is_restarting = report.state == State::Starting && linked.contains(node);
+            let is_earlier_release = report.instances.is_none();
+
             if let Some(answer) = answer {
                 received = received.max(answer.offset);
-            } else if report.instances.is_none() && waited >= REPORT_TIME {
+            } else if is_earlier_release && waited >= REPORT_TIME {
                 let position = report.position.filter(|at| at.timeline == record.timeline);
                 received = received.max(position.unwrap_or_default().offset);
             } else if report.position.is_some() || is_restarting {

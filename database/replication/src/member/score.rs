@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::{Member, Shared, View};
-use crate::{Report, Request, Role, election};
+use crate::{Request, Role, election};
 
 /// High enough to outweigh the stickiness of resources colocated with the primary.
 const REQUESTED: u32 = 900_000;
@@ -21,38 +21,48 @@ const GRACE: Duration = Duration::from_secs(5);
 impl Member {
     pub(super) fn score(&self, View { now, local, shared }: View<'_>) -> Option<u32> {
         if self.wanted == Role::Primary {
-            return self.failure.is_none().then_some(PRIMARY);
+            return if self.failure.is_none() { Some(PRIMARY) } else { None };
         }
+
         let Some(Shared { record, reports }) = shared else { return self.score };
-        let (record, own) = (record.as_ref()?, reports.get(&self.name)?);
+        let record = record.as_ref()?;
+        let own = reports.get(&self.name)?;
+        if local.server.role() != Some(Role::Standby) || !own.has_data_of(record) {
+            return None;
+        }
+
+        // A forced promotion needs only a server that answers.
         let primary = election::running_primary(record, reports);
-        if local.server.role() != Some(Role::Standby) || own.system.as_ref() != Some(&record.system)
+        if self.bids(now, Request::AcceptDataLoss) && primary.is_none() {
+            return if local.server.log().is_some() { Some(REQUESTED) } else { None };
+        }
+
+        let position = own.position?;
+        if !local.has_room || self.progress.has_lost_log || position < self.progress.reached {
+            return None;
+        }
+        let is_detached = self.waiting_since.is_some_and(|since| now >= since + GRACE);
+        if let Some(primary) = primary
+            && (is_detached || !primary.continues(position))
         {
             return None;
         }
-        if self.bids(now, Request::AcceptDataLoss) && primary.is_none() {
-            return local.server.log().map(|_| REQUESTED);
-        }
-        let position = own.position.filter(|_| local.has_room)?;
-        if self.progress.has_lost_log || position < self.progress.reached {
-            return None;
-        }
-        let is_waiting = self.waiting_since.is_some_and(|since| now >= since + GRACE);
-        if primary.is_some_and(|primary| is_waiting || !primary.continues(position)) {
-            return None;
-        }
+
         // The former primary reports its position after a switchover, so no quorum of voters is needed.
         if self.bids(now, Request::Switchover) && reports.contains_key(&record.primary) {
             return Some(REQUESTED);
         }
-        let (best, node) = election::outlook(record, reports).ok()?;
-        let winner: &Report = reports.get(node)?;
+
         // A promotion fetches the missing log from the winner, which must still have it.
+        let (best, node) = election::outlook(record, reports).ok()?;
+        let winner = reports.get(node)?;
         if !winner.continues(position) || (position < best && position.offset < winner.oldest) {
             return None;
         }
+
+        // Only final positions are compared, or the scores would change with every commit.
         let is_behind = winner.final_for.is_some() && own.final_for.is_some() && position < best;
-        let counts = record.quorum.voters.contains(&self.name) || record.primary == self.name;
-        Some(if is_behind || !counts { BEHIND } else { VOTER })
+        let is_recorded = record.primary_and_voters().any(|node| *node == self.name);
+        Some(if is_recorded && !is_behind { VOTER } else { BEHIND })
     }
 }

@@ -36,9 +36,16 @@ pub(super) struct Standby {
     /// How often the server has rejected the data since then.
     refused_starts: u32,
     pub(super) started_at: Duration,
-    /// While not streaming: the standby's position, its upstream's timeline, and when they last changed.
-    stalled: Option<((Position, u32), Duration)>,
+    stall: Option<Stall>,
     has_restarted: bool,
+}
+
+/// A server that has an upstream, but does not stream.
+struct Stall {
+    position: Position,
+    upstream_timeline: u32,
+    /// When either of them last changed.
+    since: Duration,
 }
 
 impl Standby {
@@ -57,12 +64,32 @@ impl Standby {
     }
 
     pub(super) fn repaired(&mut self, job: &Job) {
-        let is_rewind = matches!(job, Job::Repair(Repair::Rewind, _));
-        let (rewinds, is_condemned) = (self.rewinds + 1, self.is_condemned);
-        *self = Standby::default();
-        if is_rewind {
-            (self.rewinds, self.is_condemned) = (rewinds, is_condemned);
+        let before = std::mem::take(self);
+
+        // A rewind has only succeeded once the server streams, and is not the copy that an operator ordered.
+        if matches!(job, Job::Repair(Repair::Rewind, _)) {
+            self.rewinds = before.rewinds + 1;
+            self.is_condemned = before.is_condemned;
         }
+    }
+
+    fn track_stall(&mut self, view: View<'_>, position: Position, upstream_timeline: u32) {
+        let is_detached = matches!(view.local.server, Server::Standby { is_streaming: false, .. });
+        if !is_detached || view.local.upstream.is_none() {
+            self.stall = None;
+            return;
+        }
+
+        let is_unchanged = self.stall.as_ref().is_some_and(|stall| {
+            stall.position == position && stall.upstream_timeline == upstream_timeline
+        });
+        if !is_unchanged {
+            self.stall = Some(Stall { position, upstream_timeline, since: view.now });
+        }
+    }
+
+    fn has_stalled_for(&self, now: Duration, duration: Duration) -> bool {
+        self.stall.as_ref().is_some_and(|stall| now >= stall.since + duration)
     }
 }
 
@@ -75,11 +102,12 @@ struct Source<'a> {
 
 impl Member {
     pub(super) fn be_standby(&mut self, view: View<'_>) -> Next {
-        let View { now, local, shared } = view;
+        let View { local, shared, .. } = view;
         if local.server.role() == Some(Role::Primary) {
             return self.demote(view);
         }
         self.term = None;
+
         match &local.job {
             Some(Job::Initialize) => return Next::Wait("the database is being created".to_owned()),
             Some(Job::Repair(repair, node)) => {
@@ -89,7 +117,7 @@ impl Member {
                 ));
             }
             Some(Job::Verify(_)) => return Next::Wait("its WAL is being verified".to_owned()),
-            _ => {}
+            Some(Job::Checkpoint) | None => {}
         }
         if matches!(local.server, Server::Stopping(_)) {
             return Next::Wait("the server is stopping".to_owned());
@@ -97,12 +125,15 @@ impl Member {
         let Some(Shared { record, reports }) = shared else {
             return Next::Wait("the cluster daemon is not responding".to_owned());
         };
-        let primary = record.as_ref().and_then(|record| election::running_primary(record, reports));
+
+        // The stored record does not describe files that an operator has put there, so it is not restored.
         let is_initial = self.policy.initial_primary.as_ref() == Some(&self.name);
         if record.is_none() && is_initial && local.is_replaced {
             return self.create(view, reports);
         }
 
+        // The cluster's record was lost or reverted. A running primary would rewrite it itself.
+        let primary = record.as_ref().and_then(|record| election::running_primary(record, reports));
         if let Some(own) = self.stored(local)
             && record.as_ref().is_none_or(|known| own.supersedes(known))
             && primary.is_none()
@@ -111,12 +142,21 @@ impl Member {
             let serial = own.serial.max(record.as_ref().map_or(0, |known| known.serial)) + 1;
             return Next::Do(Action::Write(Record { serial, is_restored: true, ..own.clone() }));
         }
-        let Some(record) = record else { return self.create(view, reports) };
+
+        match record {
+            Some(record) => self.join(view, record, reports),
+            None => self.create(view, reports),
+        }
+    }
+
+    /// Makes this instance a replica of the recorded database.
+    fn join(&mut self, view: View<'_>, record: &Record, reports: &Reports) -> Next {
+        let View { now, local, .. } = view;
+        let primary = election::running_primary(record, reports);
         let source = primary.map(|report| Source { record, report });
-        // The primary only stores a record that is durable.
-        let is_confirmed = primary.is_some_and(|report| report.stored == record.serial);
         let files = local.files().filter(|files| files.system == record.system);
 
+        // This comes first: a repair would destroy such commits, and storing the record the evidence of them.
         if primary.is_some_and(|primary| self.has_unique_commits(local, record, primary)) {
             self.progress.is_kept = true;
         }
@@ -127,35 +167,48 @@ impl Member {
             return self.keep(view, record);
         }
 
-        // Storing the record would hide a timeline that the data got from a promotion by hand.
-        let is_trusted = files.is_some() && self.is_trusted(local, Some(record));
-        if is_confirmed && is_trusted && local.stored.as_ref() != Some(record) {
-            return Next::Do(Action::Store(record.clone()));
-        }
-        if let Some(source) = source
-            && let Some(repair) = self.needed_repair(view, source)
-        {
-            return self.repair(view, source, repair);
-        }
-        let Some(files) = files else { return self.without_data(view, record) };
-        match &local.server {
-            _ if source.is_some() && self.lacks_timeline(local, record) => Next::Wait(
-                "it is not streaming: the primary has not stored the replication record".to_owned(),
-            ),
-            Server::Down if now < self.starts.next => Next::Wait(format!(
-                "the server does not start: {}; if its data is the cause, run '{}'",
-                self.starts.reason,
-                self.rebuild_command()
-            )),
-            Server::Down => Next::Do(Action::Start(Role::Standby)),
-            _ if self.wants_restart => Next::Do(Action::Stop),
-            _ if record.candidate.is_some() && local.upstream.is_some() => {
-                Next::Do(Action::Follow(None))
+        if let Some(source) = source {
+            // The primary only stores a record that is durable.
+            let is_durable = source.report.stored == record.serial;
+            // Storing the record would hide a timeline that the data got from a promotion by hand.
+            let is_trusted = files.is_some() && self.is_trusted(local, Some(record));
+            if is_durable && is_trusted && local.stored.as_ref() != Some(record) {
+                return Next::Do(Action::Store(record.clone()));
             }
-            _ => match source {
-                Some(source) => self.follow(view, source, files),
-                None => self.without_primary(record, reports, files),
-            },
+
+            if let Some(repair) = self.needed_repair(view, source) {
+                return self.repair(view, source, repair);
+            }
+        }
+
+        let Some(files) = files else { return self.without_data(view, record) };
+        if source.is_some() && self.lacks_timeline(local, record) {
+            return Next::Wait(
+                "it is not streaming: the primary has not stored the replication record".to_owned(),
+            );
+        }
+
+        if local.server == Server::Down {
+            if now < self.starts.next {
+                return Next::Wait(format!(
+                    "the server does not start: {}; if its data is the cause, run '{}'",
+                    self.starts.reason,
+                    self.rebuild_command()
+                ));
+            }
+            return Next::Do(Action::Start(Role::Standby));
+        }
+        if self.wants_restart {
+            return Next::Do(Action::Stop);
+        }
+
+        // An election needs this member's final position.
+        if record.candidate.is_some() && local.upstream.is_some() {
+            return Next::Do(Action::Follow(None));
+        }
+        match source {
+            Some(source) => self.follow(view, source, files),
+            None => self.without_primary(record, reports, files),
         }
     }
 
@@ -180,59 +233,57 @@ impl Member {
     /// The checkpoint shortens the shutdown, during which clients cannot write.
     fn demote(&mut self, View { now, local, .. }: View<'_>) -> Next {
         let is_serving = matches!(local.server, Server::Primary { .. });
-        if let Some(term) = self.term.as_mut().filter(|_| is_serving) {
-            if term.leaving_since.is_none() && local.job.is_none() {
+        if is_serving && let Some(term) = &mut self.term {
+            if local.job.is_some() {
+                let since = *term.leaving_since.get_or_insert(now);
+                if now < since + CHECKPOINT_TIME {
+                    return Next::Wait("the demotion waits for a checkpoint".to_owned());
+                }
+            } else if term.leaving_since.is_none() {
                 term.leaving_since = Some(now);
                 return Next::Do(Action::Begin(Job::Checkpoint));
-            }
-            if local.job.is_some() && now < *term.leaving_since.get_or_insert(now) + CHECKPOINT_TIME
-            {
-                return Next::Wait("the demotion waits for a checkpoint".to_owned());
             }
         }
         self.stop_if_primary(local)
     }
 
-    /// Writes the first record. Data is only created if no member has any.
+    /// Writes the first record, for new or adopted data.
     fn create(&mut self, View { now, local, .. }: View<'_>, reports: &Reports) -> Next {
-        let is_forced = self.bids(now, Request::AcceptDataLoss);
-        match &self.policy.initial_primary {
-            Some(node) if *node == self.name => {}
-            _ if is_forced && local.files().is_some() => {}
-            Some(node) => return Next::Wait(format!("it waits for {node} to create the database")),
-            None => {
-                let text = "the database does not exist yet: set the parameter initial_primary to the node \
-                            that creates it, or whose data is adopted";
-                return Next::Stuck(text.to_owned());
+        let is_initial = self.policy.initial_primary.as_ref() == Some(&self.name);
+        let is_forced = self.bids(now, Request::AcceptDataLoss) && local.files().is_some();
+        if !is_initial && !is_forced {
+            if let Some(node) = &self.policy.initial_primary {
+                return Next::Wait(format!("it waits for {node} to create the database"));
             }
+            let text = "the database does not exist yet: set the parameter initial_primary to the node \
+                        that creates it, or whose data is adopted";
+            return Next::Stuck(text.to_owned());
         }
-        if let Some((node, _)) =
-            reports.iter().find(|(node, report)| **node != self.name && report.stored > 0)
-        {
-            return Next::Wait(format!("it waits for {node} to restore the replication record"));
+
+        // The database may exist, and only the cluster's record be lost.
+        for (node, report) in reports {
+            if *node != self.name && report.stored > 0 {
+                return Next::Wait(format!(
+                    "it waits for {node} to restore the replication record"
+                ));
+            }
         }
         if reports.len() < self.policy.instances && now < CENSUS_TIME {
             return Next::Wait("it waits for the other instances to start".to_owned());
         }
+
         if local.is_replaced {
             return Next::Do(Action::Adopt);
         }
+        let files = match &local.data {
+            Data::Present(files) => files,
+            Data::Missing | Data::Unusable => return self.initialize(now, reports),
+            Data::Foreign => return Next::Stuck(FOREIGN.to_owned()),
+        };
 
-        let other = reports.iter().find(|(_, report)| report.system.is_some());
-        match (&local.data, &local.server, other) {
-            (Data::Foreign, ..) => Next::Stuck(FOREIGN.to_owned()),
-            (Data::Missing | Data::Unusable, _, Some((node, _))) => Next::Stuck(format!(
-                "no database is created, because {node} has one: set initial_primary={node} to adopt it"
-            )),
-            (Data::Missing | Data::Unusable, ..) if self.policy.adopts => Next::Stuck(
-                "there is no complete database to adopt: restore one into its data directory"
-                    .to_owned(),
-            ),
-            (Data::Missing | Data::Unusable, ..) if now < self.jobs.next => {
-                Next::Wait(format!("the database cannot be created: {}", self.jobs.reason))
-            }
-            (Data::Missing | Data::Unusable, ..) => Next::Do(Action::Begin(Job::Initialize)),
-            (Data::Present(files), Server::Standby { .. }, _) => {
+        // Data is only recorded once a server has started with it.
+        match local.server {
+            Server::Standby { .. } => {
                 self.progress = Progress::default();
                 Next::Do(Action::Write(Record {
                     serial: 1,
@@ -242,9 +293,7 @@ impl Member {
                     ..Record::default()
                 }))
             }
-            (_, Server::Down, _) if now >= self.starts.next => {
-                Next::Do(Action::Start(Role::Standby))
-            }
+            Server::Down if now >= self.starts.next => Next::Do(Action::Start(Role::Standby)),
             _ if self.starts.failures > 0 => {
                 Next::Wait(format!("the server does not start: {}", self.starts.reason))
             }
@@ -252,60 +301,84 @@ impl Member {
         }
     }
 
-    fn needed_repair(
-        &mut self,
-        View { now, local, .. }: View<'_>,
-        source: Source<'_>,
-    ) -> Option<Repair> {
-        let Source { record, report } = source;
+    /// Creates an empty database, unless a member has data or is meant to have some.
+    fn initialize(&self, now: Duration, reports: &Reports) -> Next {
+        if let Some((node, _)) = reports.iter().find(|(_, report)| report.system.is_some()) {
+            return Next::Stuck(format!(
+                "no database is created, because {node} has one: set initial_primary={node} to adopt it"
+            ));
+        }
+        if self.policy.adopts {
+            let text =
+                "there is no complete database to adopt: restore one into its data directory";
+            return Next::Stuck(text.to_owned());
+        }
+
+        if now < self.jobs.next {
+            return Next::Wait(format!("the database cannot be created: {}", self.jobs.reason));
+        }
+        Next::Do(Action::Begin(Job::Initialize))
+    }
+
+    /// Every reason to rewind or replace the data. The caller has ruled out that the data must be kept.
+    fn needed_repair(&mut self, view: View<'_>, source: Source<'_>) -> Option<Repair> {
+        let View { now, local, .. } = view;
+        let Source { record, report: primary } = source;
+        if self.standby.is_condemned {
+            return Some(Repair::Copy);
+        }
+
         let files = match &local.data {
-            _ if self.standby.is_condemned => return Some(Repair::Copy),
             Data::Missing | Data::Unusable => return Some(Repair::Copy),
             Data::Present(files) if files.system == record.system => files,
-            _ => return None,
+            // Other files are only replaced on an operator's order.
+            Data::Present(_) | Data::Foreign => return None,
         };
         let position = local.server.log().map_or(files.reached, |log| log.position);
-        let is_stalled = match local.server {
-            Server::Standby { is_streaming: false, .. } if local.upstream.is_some() => {
-                let state = (position, record.timeline);
-                let unchanged = self.standby.stalled.filter(|(known, _)| *known == state);
-                now >= self.standby.stalled.insert(unchanged.unwrap_or((state, now))).1 + STALL_TIME
-            }
-            _ => self.standby.stalled.take().is_some_and(|_| false),
-        };
-        let is_known = local.server != Server::Starting(Role::Standby);
-        let repair = match self.standby.needs.filter(|(_, timeline)| *timeline == record.timeline) {
-            // A rewind compares timelines by number, and this data may have used a recorded one.
-            _ if files.is_tainted && files.newest_timeline <= record.timeline => Repair::Copy,
-            _ if self.progress.is_inconsistent() => Repair::Copy,
-            // Another copy would be rejected like the one that was just made.
-            _ if self.standby.refused_starts >= TRIES_MAX
-                && files.unfinished != Some(Repair::Copy) =>
-            {
-                Repair::Copy
-            }
-            Some((repair, _)) => repair,
-            None if files.unfinished.is_some() => return None,
-            None if files.is_tainted => Repair::Rewind,
-            None if is_known && !report.continues(position) => Repair::Rewind,
-            None if is_stalled && position.offset < report.oldest => Repair::Copy,
-            None => return None,
-        };
+        self.standby.track_stall(view, position, record.timeline);
+
+        // A rewind compares timelines by number, and this data may have used a recorded one.
+        let is_ambiguous = files.is_tainted && files.newest_timeline <= record.timeline;
+        // If a copy was just made, another one would be rejected too.
+        let is_rejected =
+            self.standby.refused_starts >= TRIES_MAX && files.unfinished != Some(Repair::Copy);
+        if is_ambiguous || is_rejected || self.progress.is_inconsistent() {
+            return Some(Repair::Copy);
+        }
 
         // A rewind would overwrite files that someone else has put there. A copy moves them aside.
         let may_rewind = self.standby.rewinds < TRIES_MAX
             && self.policy.rejoin != Rejoin::Copy
             && !local.is_replaced;
-        Some(if may_rewind { repair } else { Repair::Copy })
+
+        // The server was stopped for this repair, so it no longer shows the position that called for it.
+        if let Some((repair, timeline)) = self.standby.needs
+            && timeline == record.timeline
+        {
+            return Some(if may_rewind { repair } else { Repair::Copy });
+        }
+
+        // The result of a repair cannot be judged before it has reached consistency.
+        if files.unfinished.is_some() {
+            return None;
+        }
+
+        let is_position_known = local.server != Server::Starting(Role::Standby);
+        let has_diverged = is_position_known && !primary.continues(position);
+        if files.is_tainted || has_diverged {
+            return Some(if may_rewind { Repair::Rewind } else { Repair::Copy });
+        }
+
+        // The primary has recycled the log that this server needs next.
+        if self.standby.has_stalled_for(now, STALL_TIME) && position.offset < primary.oldest {
+            return Some(Repair::Copy);
+        }
+        None
     }
 
-    fn repair(
-        &mut self,
-        View { now, local, .. }: View<'_>,
-        source: Source<'_>,
-        repair: Repair,
-    ) -> Next {
-        let Source { record, report } = source;
+    fn repair(&mut self, view: View<'_>, source: Source<'_>, repair: Repair) -> Next {
+        let View { now, local, .. } = view;
+        let Source { record, report: primary } = source;
         let has_data = local.files().is_some();
         if self.policy.rejoin == Rejoin::Manual && has_data && !self.standby.is_condemned {
             return Next::Stuck(format!(
@@ -313,33 +386,40 @@ impl Member {
                 self.rebuild_command()
             ));
         }
-        let is_rewind = repair == Repair::Rewind;
-        match local.server {
+
+        let is_down = local.server == Server::Down;
+        if repair == Repair::Rewind {
             // A rewind needs a clean shutdown, so crashed data has to be recovered first.
-            Server::Down
-                if is_rewind && self.standby.needs.is_none() && self.starts.failures == 0 =>
-            {
-                Next::Do(Action::Start(Role::Standby))
+            if is_down && self.standby.needs.is_none() && self.starts.failures == 0 {
+                return Next::Do(Action::Start(Role::Standby));
             }
-            Server::Starting(_) | Server::Standby { is_settled: false, .. }
-                if is_rewind && local.upstream.is_none() =>
-            {
-                Next::Wait("it is not streaming: it recovers before a rewind".to_owned())
+            let is_recovering = matches!(
+                local.server,
+                Server::Starting(_) | Server::Standby { is_settled: false, .. }
+            );
+            if is_recovering && local.upstream.is_none() {
+                return Next::Wait("it is not streaming: it recovers before a rewind".to_owned());
             }
-            _ if is_rewind && !report.is_rewind_source => Next::Wait(
-                "it is not streaming: a rewind waits for the primary's checkpoint".to_owned(),
-            ),
-            Server::Down if now < self.jobs.next => Next::Wait(format!(
+
+            if !primary.is_rewind_source {
+                return Next::Wait(
+                    "it is not streaming: a rewind waits for the primary's checkpoint".to_owned(),
+                );
+            }
+        }
+
+        if !is_down {
+            self.standby.needs = Some((repair, record.timeline));
+            return Next::Do(Action::Stop);
+        }
+        if now < self.jobs.next {
+            return Next::Wait(format!(
                 "its data cannot be repaired: {}; this is retried, and '{}' makes a new copy",
                 self.jobs.reason,
                 self.rebuild_command()
-            )),
-            Server::Down => Next::Do(Action::Begin(Job::Repair(repair, record.primary.clone()))),
-            _ => {
-                self.standby.needs = Some((repair, record.timeline));
-                Next::Do(Action::Stop)
-            }
+            ));
         }
+        Next::Do(Action::Begin(Job::Repair(repair, record.primary.clone())))
     }
 
     fn rebuild_command(&self) -> String {
@@ -347,8 +427,11 @@ impl Member {
     }
 
     fn without_data(&self, view: View<'_>, record: &Record) -> Next {
+        if view.local.server != Server::Down {
+            return Next::Do(Action::Stop);
+        }
+
         match view.local.data {
-            _ if view.local.server != Server::Down => Next::Do(Action::Stop),
             Data::Missing | Data::Unusable if record.primary == self.name => Next::Stuck(
                 "its data is missing, and there is no other primary to copy it from".to_owned(),
             ),
@@ -363,12 +446,14 @@ impl Member {
     }
 
     fn without_primary(&self, record: &Record, reports: &Reports, files: &Files) -> Next {
+        if files.is_tainted {
+            let text =
+                "it or its upstream was promoted or started by hand, and it waits for a primary";
+            return Next::Stuck(text.to_owned());
+        }
+
         let id = &self.policy.id;
         match election::outlook(record, reports) {
-            _ if files.is_tainted => Next::Stuck(
-                "it or its upstream was promoted or started by hand, and it waits for a primary"
-                    .to_owned(),
-            ),
             Err(obstacle @ Obstacle::Lost(_)) => Next::Wait(format!(
                 "it cannot be promoted: {obstacle}; see 'systole database promote {id} --node {}'",
                 self.name
@@ -403,20 +488,21 @@ impl Member {
             || needs_log
             || files.unfinished.is_some()
             || local.upstream.is_some();
+        if is_ready && local.upstream.as_ref() != Some(node) {
+            return Next::Do(Action::Follow(Some(node.clone())));
+        }
+
         match local.server {
-            _ if is_ready && local.upstream.as_ref() != Some(node) => {
-                Next::Do(Action::Follow(Some(node.clone())))
-            }
             Server::Standby { is_streaming: true, .. } => {
                 self.standby = Standby::default();
-                (self.starts, self.jobs) = Default::default();
+                self.reset_backoff();
                 Next::Steady
             }
             Server::Standby { .. } => {
-                let is_stalled =
-                    self.standby.stalled.is_some_and(|(_, at)| now >= at + 2 * STALL_TIME);
+                let is_stalled = self.standby.has_stalled_for(now, 2 * STALL_TIME);
                 // A server that was following an abandoned timeline only discovers the new one at startup.
-                if is_stalled && !std::mem::replace(&mut self.standby.has_restarted, true) {
+                if is_stalled && !self.standby.has_restarted {
+                    self.standby.has_restarted = true;
                     return Next::Do(Action::Stop);
                 }
                 Next::Wait(format!("it is not streaming from {node}: see its server log"))
