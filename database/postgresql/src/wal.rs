@@ -26,18 +26,22 @@ impl Wal {
         let directory = data.join("pg_wal");
         let entries = fs::read_dir(&directory);
         let entries = entries.with_context(|| format!("cannot list {}", directory.display()))?;
-        let (segments, histories) = Default::default();
-        let mut wal =
-            Wal { directory, segment_bytes: segment_bytes.clamp(1, 1 << 30), segments, histories };
+
+        let mut wal = Wal {
+            directory,
+            segment_bytes: segment_bytes.clamp(1, 1 << 30),
+            segments: BTreeSet::new(),
+            histories: BTreeSet::new(),
+        };
         for name in entries.flatten().filter_map(|entry| entry.file_name().into_string().ok()) {
             let part = |at: usize| u32::from_str_radix(name.get(at..at + 8)?, 16).ok();
             match (part(0), part(8), part(16)) {
                 (Some(timeline), Some(high), Some(low)) if name.len() == 24 => {
-                    wal.segments
-                        .insert((u64::from(high) * wal.per_group() + u64::from(low), timeline));
+                    let number = u64::from(high) * wal.per_group() + u64::from(low);
+                    wal.segments.insert((number, timeline));
                 }
                 (Some(timeline), ..) if &name[8..] == ".history" => {
-                    _ = wal.histories.insert(timeline)
+                    wal.histories.insert(timeline);
                 }
                 _ => {}
             }
@@ -50,7 +54,8 @@ impl Wal {
     }
 
     fn segment_file(&self, (number, timeline): (u64, u32)) -> PathBuf {
-        let (high, low) = (number / self.per_group(), number % self.per_group());
+        let high = number / self.per_group();
+        let low = number % self.per_group();
         self.directory.join(format!("{timeline:08X}{high:08X}{low:08X}"))
     }
 
@@ -115,8 +120,11 @@ impl Wal {
     /// Removes the segments of timelines after `timeline`. `pg_rewind` keeps those that it has read, and
     /// [`Wal::locate`] would take them for the end of the log.
     pub(super) fn remove_segments_after(&self, timeline: u32) -> std::io::Result<()> {
-        let mut abandoned = self.segments.iter().filter(|(_, own)| *own > timeline);
-        abandoned.try_for_each(|segment| common_fs::durable::remove(&self.segment_file(*segment)))
+        let abandoned = self.segments.iter().filter(|(_, own)| *own > timeline);
+        for segment in abandoned {
+            durable::remove(&self.segment_file(*segment))?;
+        }
+        Ok(())
     }
 
     /// Undoes [`Wal::skip_to`] if no promotion has followed. A server would take the last file as its target, and fail.
@@ -139,7 +147,9 @@ mod tests {
         let wal = data.path().join("pg_wal");
         fs::create_dir(&wal).unwrap();
         fs::write(wal.join("00000002.history"), "1\t1/3000100\tno recovery target\n").unwrap();
-        segments.iter().for_each(|name| fs::write(wal.join(name), "").unwrap());
+        for name in segments {
+            fs::write(wal.join(name), "").unwrap();
+        }
         data
     }
 

@@ -115,7 +115,9 @@ impl World {
             self.settle()?;
             let before = self.record.clone();
             self.run_for(2 * SECOND)?;
-            if let Some(primary) = self.primary().filter(|_| self.record == before) {
+            if self.record == before
+                && let Some(primary) = self.primary()
+            {
                 return Ok(primary);
             }
             if self.now > 3600 * SECOND {
@@ -148,7 +150,11 @@ impl World {
         match rng.below(4) {
             0 if is_data_only => self.inject(victim, Fault::Crash),
             1 => self.inject(victim, Fault::PowerOff),
-            _ => (0..nodes).for_each(|at| self.inject(at, Fault::PowerOff)),
+            _ => {
+                for at in 0..nodes {
+                    self.inject(at, Fault::PowerOff);
+                }
+            }
         }
         self.inject(victim, Fault::Forget(damage));
 
