@@ -454,7 +454,7 @@ impl Store {
     // Membership
 
     fn on_view(&mut self, view: View) {
-        self.vouching.view_changed(&self.view, &view);
+        self.reset_vouching(&view);
         self.durable.retain(|node, _| view.members.contains(node));
         self.met.extend(view.members.iter().chain(&view.met).filter(|node| **node != self.local));
 

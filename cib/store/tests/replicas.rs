@@ -8,7 +8,7 @@ use cib_store::{
     Effect, Input, Message, Operation, Requester, Setup, Store, Target, Version, disk,
 };
 use cib_xml::{Doc, Style};
-use membership_base::{Instant, NodeId, Rng, View};
+use membership_base::{Instant, NodeId, PROTOCOL, Rng, View};
 
 struct Host {
     store: Store,
@@ -150,6 +150,39 @@ impl Cluster {
                 self.input(n, Input::View(view.clone()));
             }
         }
+    }
+
+    /// Forms a majority, and lets it agree. Members of the same former view move to it together. All other
+    /// hosts notice nothing, as if they were paused.
+    fn form_majority(&mut self, members: &[u32]) {
+        let id = self.next_view;
+        self.next_view += 1;
+        let former: BTreeMap<u32, u64> = members.iter().map(|&n| (n, self.host(n).view)).collect();
+
+        for &n in members {
+            let has_just_booted = former[&n] == 0;
+            let together = members
+                .iter()
+                .filter(|&&other| other == n || (!has_just_booted && former[&other] == former[&n]));
+            let view = View {
+                id,
+                members: members.iter().copied().map(NodeId).collect(),
+                transitional_members: together.copied().map(NodeId).collect(),
+                quorate: true,
+                exclusive: true,
+                version: PROTOCOL.highest,
+                ..View::default()
+            };
+            self.host(n).view = id;
+            self.input(n, Input::View(view));
+        }
+        self.deliver_all();
+    }
+
+    fn reinstall(&mut self, n: u32) {
+        self.crash(n);
+        self.disks.insert(n, cib_store::empty_cib());
+        self.boot(n);
     }
 
     fn host(&mut self, n: u32) -> &mut Host {
@@ -804,4 +837,36 @@ fn disks_are_weighted_by_votes() {
         while cluster.deliver_one(view) {}
         assert_eq!(cluster.acknowledged, ["x"]);
     }
+}
+
+#[test]
+fn a_wiped_node_does_not_vouch_for_nodes_that_were_paused_together() {
+    let mut cluster = Cluster::new(5);
+    cluster.form_majority(&[1, 2, 3, 4, 5]);
+    cluster.form_majority(&[1, 2, 3]);
+    cluster.form_majority(&[3, 4, 5]);
+    cluster.request(4, "first", create_op("first"), false);
+    cluster.deliver_all();
+
+    cluster.reinstall(3);
+    cluster.form_majority(&[1, 2, 3]);
+    cluster.request(1, "second", create_op("second"), false);
+    cluster.deliver_all();
+
+    cluster.form_majority(&[1, 2, 3, 4, 5]);
+    assert!(cluster.has(1, "first"), "acknowledged: {:?}", cluster.acknowledged);
+    assert_eq!(cluster.acknowledged, ["first"]);
+}
+
+#[test]
+fn a_node_is_replaced_without_a_wait_if_no_other_majority_was_possible() {
+    let mut cluster = Cluster::new(4);
+    cluster.form_majority(&[1, 2, 3, 4]);
+    cluster.form_majority(&[1, 2, 3]);
+
+    cluster.reinstall(3);
+    cluster.form_majority(&[1, 2, 3]);
+    cluster.request(1, "change", create_op("change"), false);
+    cluster.deliver_all();
+    assert_eq!(cluster.acknowledged, ["change"]);
 }

@@ -38,28 +38,37 @@ pub(super) struct Vouching {
     withheld: Option<View>,
 }
 
-impl Vouching {
-    pub(super) fn view_changed(&mut self, old: &View, new: &View) {
-        let stayed = new.transitional_members.len();
-        let has_newcomers = stayed < new.members.len();
-
-        // A node that was paused sees no view without quorum, although the others went on without it.
-        let was_apart = has_newcomers && 2 * stayed <= old.members.len();
-        if !new.quorate || was_apart {
-            self.is_current = false;
+impl Store {
+    /// Discards what does not hold in the `new` view, before that replaces the current one.
+    pub(super) fn reset_vouching(&mut self, new: &View) {
+        let has_newcomers = new.transitional_members.len() < new.members.len();
+        if !new.quorate || (has_newcomers && self.may_have_missed_quorum(new)) {
+            self.vouching.is_current = false;
         }
 
         // An operator's order applies only to the members that it was given for.
-        if has_newcomers || new.members != old.members {
-            self.is_waived = false;
+        if has_newcomers || new.members != self.view.members {
+            self.vouching.is_waived = false;
         }
 
-        self.doubt = None;
-        self.withheld = None;
+        self.vouching.doubt = None;
+        self.vouching.withheld = None;
     }
-}
 
-impl Store {
+    /// Whether other nodes may have had quorum between the current view and the `new` one. Nodes that were
+    /// paused meanwhile see no view without quorum.
+    fn may_have_missed_quorum(&self, new: &View) -> bool {
+        let stayed = &new.transitional_members;
+        if 2 * stayed.len() <= self.view.members.len() {
+            return true;
+        }
+
+        // Even one member that left may have formed a majority with the nodes that were absent.
+        let has_any_left = stayed.len() < self.view.members.len();
+        let others = self.votes.keys().filter(|node| !stayed.contains(node));
+        has_any_left && self.votes_of(others) >= self.majority()
+    }
+
     /// The reason, if this view has enough votes but must act as if it had no quorum.
     pub fn withholds_quorum(&self) -> Option<&Doubt> {
         self.vouching.withheld.as_ref().and(self.vouching.doubt.as_ref())
