@@ -283,6 +283,11 @@ impl Archiver {
             ledger.merge(&report.archive.ledger);
         }
 
+        // The cluster's record was lost or reverted, and will be restored. A forgotten timeline shows no gaps.
+        if view.own.stored > record.as_ref().map_or(0, |record| record.serial) {
+            return;
+        }
+
         // A restored backup that is adopted may use the same timeline numbers again.
         ledger.forget_after(record.as_ref().map_or(0, |record| record.timeline));
     }

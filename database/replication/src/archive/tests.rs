@@ -138,6 +138,22 @@ impl World {
         node.archiver.task_ended(self.now, result);
     }
 
+    /// `stored` is the serial of the member's own copy of the record, or 0.
+    fn step_without_record(&mut self, name: &str, stored: u64) {
+        let node = self.nodes.get_mut(name).unwrap();
+        node.last = node.archiver.step(&View {
+            now: self.now,
+            node: name,
+            own: &Report { system: Some("1".to_owned()), stored, ..Report::default() },
+            server: &Server::Down,
+            shared: Some(&Shared::default()),
+            settings: None,
+            files: &node.files,
+            segment_bytes: BYTES,
+            accepts_gap: false,
+        });
+    }
+
     #[track_caller]
     fn assert_complete(&self) {
         assert_eq!(self.archive, names(1..5));
@@ -224,4 +240,25 @@ fn the_history_of_a_lost_primary_is_archived() {
     world.is_broken = false;
     world.run(&["a"]);
     assert_eq!(world.archive, &names(1..5) | &BTreeSet::from([history]));
+}
+
+#[test]
+fn a_gap_is_still_reported_after_the_record_was_lost_and_restored() {
+    let mut world = World::after_failover(4..6);
+    world.run(&["b"]);
+    let gap = world.problems("b").to_vec();
+    assert!(matches!(gap[..], [Problem::Gap { .. }]));
+
+    world.step_without_record("b", 1);
+    world.run(&["b"]);
+    assert_eq!(world.problems("b"), gap);
+}
+
+#[test]
+fn an_adoption_starts_with_an_empty_ledger() {
+    let mut world = World::after_failover(4..6);
+    world.run(&["b"]);
+
+    world.step_without_record("b", 0);
+    assert_eq!(world.nodes["b"].archiver.progress().ledger, Ledger::default());
 }
