@@ -115,7 +115,7 @@ impl RemoteNodes {
         let Some(mut handle) = handle else {
             return Err(failed(format!("{what}: this node is not connected to {node}")));
         };
-        let hidden = resource::fill_in(&mut operation, &self.secrets, &self.worker).await?;
+        let hidden = resource::fill_in(&mut operation, &self.secrets, &self.worker).await?.hidden;
         let operation = Box::new(operation);
         if handle.orders.send(Order::Run { run, operation, hidden }).await.is_ok() {
             return Ok(());

@@ -99,8 +99,9 @@ impl Agents {
     }
 
     async fn call(&self, mut operation: Operation, kill: oneshot::Receiver<()>) -> Outcome {
-        let hidden = match fill_in(&mut operation, &self.secrets, &self.worker).await {
-            Ok(hidden) => hidden,
+        let filled = fill_in(&mut operation, &self.secrets, &self.worker).await;
+        let Filled { hidden, missing } = match filled {
+            Ok(filled) => filled,
             Err(outcome) => return outcome,
         };
         if bundles::needs_executor(&operation) {
@@ -129,7 +130,10 @@ impl Agents {
             ),
         };
         self.logs.after(&operation, &hidden, &outcome).await;
-        outcome
+        match missing {
+            Some(reason) if is_probe(&operation) => probed_without_secrets(outcome, reason),
+            _ => outcome,
+        }
     }
 
     /// Calls an OCF agent outside the executor, leaving the watch of the resource's process in place.
@@ -139,7 +143,7 @@ impl Agents {
         kill: oneshot::Receiver<()>,
     ) -> Outcome {
         match fill_in(&mut operation, &self.secrets, &self.worker).await {
-            Ok(hidden) => ocf(&operation, &hidden, &self.log, kill).await,
+            Ok(filled) => ocf(&operation, &filled.hidden, &self.log, kill).await,
             Err(outcome) => outcome,
         }
     }
@@ -226,13 +230,20 @@ async fn with_reminders<T>(work: impl Future<Output = T>, mut remind: impl FnMut
     }
 }
 
-/// Substitutes the values of secret parameters. Returns the values to mask, or the outcome if the agent
-/// cannot be called.
+/// The result of [`fill_in`].
+pub struct Filled {
+    /// The values to mask.
+    pub hidden: Vec<String>,
+    /// Why the operation runs without its secrets, if it does.
+    missing: Option<String>,
+}
+
+/// Substitutes the values of secret parameters. Returns the outcome if the agent cannot be called.
 pub async fn fill_in(
     operation: &mut Operation,
     secrets: &Secrets,
     worker: &FileWorker,
-) -> Result<Vec<String>, Outcome> {
+) -> Result<Filled, Outcome> {
     let (resource, params) = (operation.resource.clone(), operation.params.clone());
     let has_secrets = params.iter().any(|(_, value)| value == crm_api::secret::MARK);
 
@@ -250,12 +261,17 @@ pub async fn fill_in(
     } else {
         secrets.filled_in(resource, params).await
     };
-    let params = match filled {
-        Ok(params) => params,
+    let (params, missing) = match filled {
+        Ok(params) => (params, None),
         // A failed stop causes fencing, and the agent may not need the secret.
         Err(reason) if operation.action == "stop" => {
             warn!("stopping {} without its secrets: {reason}", operation.resource);
-            operation.params.clone()
+            (operation.params.clone(), Some(reason))
+        }
+        // A refused probe counts as "not running", so an active resource would be started a second time.
+        Err(reason) if is_probe(operation) => {
+            warn!("probing {} without its secrets: {reason}", operation.resource);
+            (operation.params.clone(), Some(reason))
         }
         // Other nodes may have the secret.
         Err(reason) => return Err(Outcome::broken(Status::Done, code::ARGS, reason)),
@@ -266,7 +282,25 @@ pub async fn fill_in(
         hidden = used.record(&operation.resource, &operation.action, &hidden);
     }
     operation.params = params;
-    Ok(hidden)
+    Ok(Filled { hidden, missing })
+}
+
+fn is_probe(operation: &Operation) -> bool {
+    operation.action == "monitor" && operation.interval_ms == 0
+}
+
+/// Interprets the answer of an agent that got a placeholder for each secret.
+fn probed_without_secrets(outcome: Outcome, reason: String) -> Outcome {
+    match outcome.code {
+        // The resource is inactive, and cannot start on this node.
+        code::NOT_RUNNING => Outcome::broken(Status::Done, code::ARGS, reason),
+        // The agent may have rejected the placeholder. That neither shows that the resource is inactive, nor
+        // concerns other nodes.
+        code::ERROR | code::ARGS | code::NOT_CONFIGURED => {
+            Outcome::broken(outcome.status, code::ERROR, reason)
+        }
+        _ => outcome,
+    }
 }
 
 fn ocf_command(operation: &Operation) -> Command {
@@ -356,6 +390,20 @@ async fn lsb(operation: &Operation, secrets: &[String], kill: oneshot::Receiver<
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_probe_without_secrets_only_counts_as_inactive_if_the_agent_says_so() {
+        for (answer, expected) in [
+            (code::OK, code::OK),
+            (code::PROMOTED, code::PROMOTED),
+            (code::NOT_RUNNING, code::ARGS),
+            (code::ARGS, code::ERROR),
+            (code::NOT_CONFIGURED, code::ERROR),
+        ] {
+            let outcome = probed_without_secrets(Outcome::done(answer), "damaged".to_owned());
+            assert_eq!(outcome.code, expected, "{answer}");
+        }
+    }
 
     #[test]
     fn last_exit_reason_wins() {

@@ -114,6 +114,23 @@ fn secrets_are_kept_beside_the_cib_and_reach_agents() {
     cluster.wait_formed();
 }
 
+#[test]
+fn a_probe_finds_a_resource_whose_secret_is_damaged() {
+    let tools = Tools::start("probed", 2);
+    let cluster = &tools.0;
+    cluster
+        .must("node1", "resource create r ocf:heartbeat:Dummy state=/run/r op monitor interval=1h");
+    tools.ok("node1", &format!("cibsecret set r fake '{SECRET}'"));
+    cluster.settle();
+    let is_active = |node: &str| tools.run(node, "test -e /run/r").0;
+    let (first, second) = if is_active("node1") { ("node1", "node2") } else { ("node2", "node1") };
+
+    tools.ok(first, &format!("echo thistle > {DIRECTORY}/r/fake"));
+    cluster.must(first, "resource refresh r");
+    cluster.wait("the resource moves", || is_active(second));
+    assert!(!is_active(first));
+}
+
 /// A node that was off gets the new value automatically when it is back.
 fn set_while_a_node_is_away(tools: &Tools) {
     let cluster = &tools.0;
