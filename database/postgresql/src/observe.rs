@@ -71,8 +71,8 @@ impl Observer {
         let log = Log {
             position,
             received: offset(received).unwrap_or_default(),
+            oldest: wal.oldest_offset(&history),
             history,
-            oldest: wal.oldest_offset(),
             needs: offset(redo).unwrap_or_default(),
         };
         if recovers != "t" {

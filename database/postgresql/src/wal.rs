@@ -94,8 +94,21 @@ impl Wal {
         (position, self.history(position.timeline))
     }
 
-    pub(super) fn oldest_offset(&self) -> u64 {
-        self.segments.first().map_or(0, |(number, _)| number * self.segment_bytes)
+    /// The oldest offset from which a server with this history can stream without a gap.
+    ///
+    /// It sends the end of a timeline from the first segment of the next one. If that timeline has also ended
+    /// in this segment, a server with `archive_mode` has renamed the file to `.partial` at its promotion.
+    pub(super) fn oldest_offset(&self, history: &History) -> u64 {
+        let mut oldest = self.segments.first().map_or(0, |(number, _)| number * self.segment_bytes);
+
+        let ends = history.ancestors();
+        for (end, next) in ends.iter().zip(ends.iter().skip(1)) {
+            let has_file = self.timelines_at(end.offset).any(|timeline| timeline == next.timeline);
+            if !has_file && !end.offset.is_multiple_of(self.segment_bytes) {
+                oldest = oldest.max(end.offset);
+            }
+        }
+        oldest
     }
 
     /// The WAL segments between two offsets, and all history files.
@@ -163,6 +176,19 @@ mod tests {
         assert_eq!(locate(&[old], 0x1_0300_0200), "1:1/3000200");
         assert_eq!(locate(&[old, new], 0x1_0300_0200), "2:1/3000200");
         assert_eq!(locate(&[old, new], 0x1_0300_0100), "1:1/3000100");
+    }
+
+    #[test]
+    fn a_timeline_with_only_a_partial_segment_hides_the_wal_before_it() {
+        let ends = ["1:1/3000100", "2:1/3000200"].map(|end| end.parse().unwrap());
+        let history = History::new(ends.to_vec());
+        let oldest = |middle: &str| {
+            let data = data(&["000000010000000100000003", middle, "000000030000000100000003"]);
+            Wal::list(data.path(), SEGMENT).unwrap().oldest_offset(&history)
+        };
+
+        assert_eq!(oldest("000000020000000100000003"), 0x1_0300_0000);
+        assert_eq!(oldest("000000020000000100000003.partial"), 0x1_0300_0100);
     }
 
     #[test]

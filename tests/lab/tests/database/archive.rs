@@ -45,6 +45,26 @@ fn wait_until_clean(db: &Database) {
 }
 
 #[test]
+fn a_standby_returns_after_two_promotions_within_one_segment() {
+    let db = start("db-partial", 3, "");
+    db.must("node1", "database set pg archive_mode=on archive_command=true");
+    let first = db.wait_redundant();
+    let second = db.another(&[&first]).to_owned();
+    let absent = db.another(&[&first, &second]).to_owned();
+    db.must(&first, &format!("node standby {absent} --wait=60"));
+    db.must(&first, &format!("database switchover pg --to {second}"));
+    db.must_sql(&second, "create table on_both_nodes ()");
+
+    // A clean shutdown would complete the segment.
+    db.power_off(&second).unwrap();
+    db.until("it fails over", || {
+        db.sql(&first, "select pg_is_in_recovery()").is_ok_and(|is| is == "f")
+    });
+    db.must(&first, &format!("node unstandby {absent}"));
+    db.wait_redundant();
+}
+
+#[test]
 fn pending_wal_survives_a_rewind_and_a_rebuild() {
     let (db, old, pending) =
         with_backlog("db-archive", &format!("'archive_command=cp %p {ARCHIVE}/%f'"));
