@@ -173,6 +173,12 @@ impl Control {
         self.number("Bytes per WAL segment")
     }
 
+    /// Whether the server completed its shutdown, as a primary or as a standby.
+    pub(super) fn is_shut_down(&self) -> bool {
+        let state = self.0.get("Database cluster state").map(String::as_str);
+        matches!(state, Some("shut down" | "shut down in recovery"))
+    }
+
     /// The offset at which crash recovery begins.
     pub(super) fn redo(&self) -> Option<u64> {
         Position::parse_offset(self.0.get("Latest checkpoint's REDO location")?)

@@ -10,8 +10,9 @@ use super::observe::QUERY_TIME;
 use super::settings::{ROLE, SLOT_PREFIX, slot};
 use super::sql::{Connection, Error};
 
-/// Creates or updates the role, with the functions that `pg_rewind` calls. The server only gets a hash of the password.
-pub(super) fn ensure_role(sql: &Connection, config: &Config) -> Result<(), Error> {
+/// Creates or updates the role, with the functions that `pg_rewind` calls. The server only gets a hash of the password,
+/// which is returned.
+pub(super) fn ensure_role(sql: &Connection, config: &Config) -> Result<String, Error> {
     let hash = scram_sha_256(config.password.as_bytes());
     let statements = format!(
         "do $$ begin
@@ -22,7 +23,15 @@ pub(super) fn ensure_role(sql: &Connection, config: &Config) -> Result<(), Error
          grant execute on function pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),
              pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) to {ROLE}"
     );
-    sql.query(&statements, QUERY_TIME).map(drop)
+    sql.query(&statements, QUERY_TIME)?;
+    Ok(hash)
+}
+
+/// The hash of the role's password, if the role exists. Restoring the dump of another database changes it.
+pub(super) fn role_hash(sql: &Connection) -> Result<Option<String>, Error> {
+    let query = format!("select rolpassword from pg_authid where rolname = '{ROLE}'");
+    let rows = sql.query(&query, QUERY_TIME)?;
+    Ok(rows.into_iter().flatten().next())
 }
 
 /// Keeps a slot for every other member, on standbys too, so that any node has the WAL that the others need after its

@@ -18,7 +18,7 @@ use super::archive::Archive;
 use super::cluster::Cluster;
 use super::config::Config;
 use super::control::{self, Order, Status};
-use super::directory::{Directory, space};
+use super::directory::{Control, Directory, space};
 use super::installation::Installation;
 use super::journal::Journal;
 use super::maintenance::{self, Checked};
@@ -102,7 +102,8 @@ struct Supervisor {
     end: Option<Position>,
     checked: Checked,
     settings_error: Option<String>,
-    has_role: bool,
+    /// The password hash that this supervisor gave the replication role, unless that has to be done again.
+    role_hash: Option<String>,
     upkeep_at: Option<Instant>,
     checked_at: Option<Instant>,
     reloaded_at: Instant,
@@ -163,7 +164,7 @@ pub(super) fn run() -> anyhow::Result<()> {
         end: None,
         checked: Checked::default(),
         settings_error: None,
-        has_role: false,
+        role_hash: None,
         upkeep_at: None,
         checked_at: None,
         reloaded_at: Instant::now(),
@@ -256,6 +257,7 @@ impl Supervisor {
                     if matches!(order, Order::Promote) { Role::Primary } else { Role::Standby };
                 self.journal.note(&format!("the cluster assigned the role {role:?}"));
                 self.member.set_role(now, role);
+                self.role_hash = None;
                 self.taken = number;
             }
             Event::Order(Order::Configure(environment), _) => {
@@ -263,7 +265,8 @@ impl Supervisor {
                     Ok(config) => {
                         self.member.configure(config.policy.clone());
                         self.watchdog.configure(&config);
-                        (self.config, self.has_role) = (config, false);
+                        self.config = config;
+                        self.role_hash = None;
                         self.apply_settings();
                     }
                     Err(error) => self.failed(&error),
@@ -295,22 +298,35 @@ impl Supervisor {
                     result.map_err(|reason| jobs::classify(&job, reason)),
                 );
             }
-            Event::ServerEnded(reason) => {
-                let was_asked = self.postmaster.take().is_some_and(|server| server.is_stopping());
-                self.journal.note(&format!(
-                    "the server exited: {}",
-                    if was_asked { "as requested" } else { &reason }
-                ));
-                (self.sql, self.upstream) = (None, None);
-                self.watchdog.watch(None);
-                self.directory.reopen().unwrap_or_else(|error| self.failed(&error));
-                if !was_asked && diagnosis::is_damage(&reason) {
-                    self.member.server_rejected_data();
-                }
-                self.member.server_ended(now, reason);
-            }
+            Event::ServerEnded(reason) => self.server_ended(reason),
         }
         self.changed_at = Instant::now();
+    }
+
+    fn server_ended(&mut self, reason: String) {
+        let was_asked = self.postmaster.take().is_some_and(|server| server.is_stopping());
+        self.sql = None;
+        self.upstream = None;
+        self.watchdog.watch(None);
+        self.directory.reopen().unwrap_or_else(|error| self.failed(&error));
+
+        // A server may crash or be killed while it shuts down. Its next start is then a crash recovery.
+        if was_asked
+            && let Ok(control) = Control::read(&self.installation, &self.config.place.data)
+            && control.is_shut_down()
+        {
+            self.journal.note("the server exited: as requested");
+            return;
+        }
+
+        self.journal.note(&format!("the server exited: {reason}"));
+        if !was_asked && diagnosis::is_damage(&reason) {
+            self.member.server_rejected_data();
+        }
+        if let Err(error) = settings::retire_rejected_certificate(&self.config, &reason) {
+            self.failed(&error);
+        }
+        self.member.server_ended(self.now(), reason);
     }
 
     /// Returns the time until the next step.
@@ -511,7 +527,7 @@ impl Supervisor {
     ) -> anyhow::Result<()> {
         let is_running = local.server.log().is_some()
             && self.postmaster.as_ref().is_some_and(|p| !p.is_stopping());
-        let needs_role = state == State::Primary && !self.has_role;
+        let needs_role = state == State::Primary && self.role_hash.is_none();
         let is_recent = self.reloaded_at.elapsed() < UPKEEP_EVERY;
         let every = if is_recent { PAUSES[1] } else { UPKEEP_EVERY };
         if !is_running || (!needs_role && self.upkeep_at.is_some_and(|at| at.elapsed() < every)) {
@@ -528,9 +544,9 @@ impl Supervisor {
         self.write_settings(!removed.is_empty())?;
         let Some(sql) = &self.sql else { return Ok(()) };
         if needs_role {
-            maintenance::ensure_role(sql, &self.config)
+            let hash = maintenance::ensure_role(sql, &self.config)
                 .context("cannot create the role for replication")?;
-            self.has_role = true;
+            self.role_hash = Some(hash);
         }
         if self
             .checked_at
@@ -540,6 +556,12 @@ impl Supervisor {
             (self.checked_at, self.replication.is_logical) =
                 (Some(Instant::now()), self.checked.is_logical);
             jobs::expire_diverged(&self.config);
+
+            if state == State::Primary && maintenance::role_hash(sql)? != self.role_hash {
+                self.journal
+                    .note("the replication role was changed by hand, and gets its password again");
+                self.role_hash = None;
+            }
         }
         let Some(Shared { reports, .. }) = shared else { return Ok(()) };
         maintenance::maintain_slots(sql, &self.node, &self.cluster.nodes, reports, local.has_room)

@@ -273,13 +273,14 @@ impl Member {
         }
     }
 
-    /// Reports that the server exited or could not be started.
+    /// Reports that the server exited or could not be started. Only a clean shutdown after [`Action::Stop`]
+    /// is not reported.
     pub fn server_ended(&mut self, now: Duration, reason: String) {
-        if !self.should_run {
-            return;
+        // The forced stop of a standby does not count against its next start, which a rewind needs.
+        if self.should_run || self.wanted == Role::Primary {
+            self.starts.failed(now, reason);
         }
         self.should_run = false;
-        self.starts.failed(now, reason);
 
         // Crash recovery may find less log than the server had.
         self.is_confirmed = false;

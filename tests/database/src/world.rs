@@ -114,6 +114,12 @@ impl World {
         self.promoted.filter(|(_, operation)| *operation == Promoted::Running).map(|(at, _)| at)
     }
 
+    /// Whether the server of a node accepts writes, whatever the cluster believes.
+    pub fn is_writable(&self, node: usize) -> bool {
+        let Some(process) = &self.hosts[node].process else { return false };
+        process.role == Role::Primary && process.phase == Phase::Running
+    }
+
     /// The number of acknowledged commits.
     pub fn commits(&self) -> usize {
         self.acknowledged.count

@@ -167,6 +167,33 @@ fn inject_all(world: &mut World, nodes: &[usize], fault: Fault) {
     }
 }
 
+/// Whether a condition becomes true within ten seconds.
+fn happens(world: &mut World, condition: impl Fn(&World) -> bool) -> bool {
+    for _ in 0..200 {
+        world.run_for(Duration::from_millis(50)).unwrap();
+        if condition(world) {
+            return true;
+        }
+    }
+    false
+}
+
+#[test]
+fn a_primary_that_is_killed_during_a_restart_only_resumes_with_all_its_log() {
+    for lost_entries in [0, 20] {
+        with(3, |world| {
+            wait(world, 5);
+            world.inject(A, Fault::Ask(Request::Restart));
+            assert!(happens(world, |world| !world.is_writable(A)));
+            world.inject(A, Fault::Crash);
+            world.inject(A, Fault::Forget(Damage::LogTail(lost_entries)));
+
+            let has_resumed = happens(world, |world| world.is_writable(A));
+            assert_eq!(has_resumed, lost_entries == 0);
+        });
+    }
+}
+
 #[test]
 fn a_crashed_primary_that_lost_log_fails_over_and_is_copied() {
     with(3, |world| {

@@ -60,6 +60,27 @@ fn a_primary_with_damaged_wal_fails_over_after_a_crash_or_a_blackout() {
 }
 
 #[test]
+fn a_restart_verifies_the_wal_only_if_the_shutdown_fails() {
+    let db = start("db-forced", 2, "");
+    let primary = db.wait_redundant();
+    let request_restart = "attrd_updater --private -n '#database-request-pg' -U restart";
+    let logged = |text: &str| db.agent_log(&primary).matches(text).count();
+
+    db.must_sh(&primary, request_restart);
+    db.until("it restarts", || logged("starting the server as Primary") == 1);
+    assert_eq!(db.wait_redundant(), primary);
+    assert_eq!(logged("Verify("), 0);
+
+    damage_wal(&db, &primary, &primary);
+    db.must_sh(&primary, "pkill -STOP -f 'postgres: checkpointe[r]'");
+    db.must_sh(&primary, request_restart);
+    db.until("it shuts down", || logged("stopping the server") == 2);
+    db.signal_postmaster(&primary, "KILL").unwrap();
+    assert_ne!(db.wait_redundant(), primary);
+    assert_eq!(logged("starting the server as Primary"), 1);
+}
+
+#[test]
 fn a_standby_with_damaged_files_heals() {
     let db = start("db-heal", 3, "");
     let primary = db.wait_redundant();
@@ -75,6 +96,7 @@ fn a_standby_with_damaged_files_heals() {
     damage_wal(&db, &primary, &node);
     restart_after(":");
     restart_after("sed -i s/serial=/serial=9/ state.json; truncate -s 20 progress.json");
+    restart_after("truncate -s 20 server.key");
     assert_eq!(copies(&db, &node), before, "{}", db.logs());
 
     restart_after("printf XXXX | dd of=data/global/pg_control bs=1 seek=24 conv=notrunc");

@@ -35,6 +35,10 @@ fn the_password_is_rotated_while_nodes_are_down_or_failing() {
     let new = db.wait_redundant();
     db.until("the role is altered again", || accepts(&db, &new, "second"));
     assert!(!accepts(&db, &new, "first:1"));
+
+    // The dump of another database has such a statement.
+    db.must_sql(&new, "alter role systole_replication password 'other'");
+    db.until("the secret applies again", || accepts(&db, &new, "second"));
 }
 
 #[test]
