@@ -7,12 +7,20 @@ use std::path::Path;
 
 use serde::Serialize;
 
+/// Records hold parts of the CIB, and have its limit.
+const RECORD_BYTES_MAX: u64 = 256 << 20;
+
 /// Turns the error of a missing file into `None`.
 pub fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         result => result.map(Some),
     }
+}
+
+/// Reads a file of the run directory.
+pub fn read_record(path: &Path) -> io::Result<Vec<u8>> {
+    common_fs::bounded::read(path, RECORD_BYTES_MAX)
 }
 
 /// Atomically replaces `path` by an owner-only JSON file, without fsync.

@@ -91,7 +91,7 @@ impl Actions {
         for entry in fs::read_dir(&directory)? {
             let path = entry?.path();
             // Without a complete first line, the agent was never started.
-            match Record::parse(&String::from_utf8_lossy(&fs::read(&path)?)) {
+            match Record::parse(&String::from_utf8_lossy(&crate::fs::read_record(&path)?)) {
                 Some(record) if record.action.host == host => {
                     interrupted.push(Interrupted { path, record, killed: Vec::new() });
                 }

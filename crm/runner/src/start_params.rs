@@ -15,7 +15,7 @@ use membership_base::Incarnation;
 use serde::{Deserialize, Serialize};
 use tracing::error;
 
-use crate::fs::{if_exists, replace_json};
+use crate::fs::{if_exists, read_record, replace_json};
 use crate::procfs::boot_id;
 use crate::reserve::Reserve;
 
@@ -98,7 +98,7 @@ impl StartParams {
         if path.ends_with(UNFINISHED) {
             return Ok(None);
         }
-        let record: Record = serde_json::from_slice(&fs::read(path)?)?;
+        let record: Record = serde_json::from_slice(&read_record(path)?)?;
         Ok((record.host == self.host).then_some(record))
     }
 

@@ -1,11 +1,11 @@
 //! Persistent state: the reserved ring number, the incarnation and the last effective configuration.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{SystemTime, UNIX_EPOCH};
-use std::{fs, io};
 
 use common_fs::durable::{self, Access};
 use membership_base::Incarnation;
@@ -49,6 +49,9 @@ impl Saved {
     }
 }
 
+/// The file has one line of numbers. A larger one is damaged.
+const BYTES_MAX: u64 = 4096;
+
 fn path_of(dir: &Path) -> PathBuf {
     dir.join("ring-state")
 }
@@ -56,7 +59,7 @@ fn path_of(dir: &Path) -> PathBuf {
 /// Reads the saved values; a file that is missing or damaged counts as zero, and so does an
 /// implausible number.
 pub(crate) fn load(dir: &Path) -> Saved {
-    let text = fs::read_to_string(path_of(dir)).unwrap_or_default();
+    let text = common_fs::bounded::read_to_string(path_of(dir), BYTES_MAX).unwrap_or_default();
     let mut words = text.split_whitespace().map(str::parse);
     let mut next = || words.next().and_then(Result::ok).unwrap_or(0);
     let (ring_seq, incarnation) = (next(), next());
@@ -153,7 +156,7 @@ mod tests {
         assert_eq!(saved.ring_seq, 7);
         assert_eq!([5, 6].map(|file| saved.start_with(file).generation), [3, 3 + EDITED]);
         assert_eq!(Saved::default().start_with(6).generation, 0);
-        fs::write(path_of(&inner), "rubbish").unwrap();
+        std::fs::write(path_of(&inner), "rubbish").unwrap();
         assert_eq!(load(&inner), Saved::default());
     }
 

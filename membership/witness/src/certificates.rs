@@ -13,7 +13,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::{Context, anyhow, ensure};
@@ -126,7 +126,7 @@ pub(crate) fn export(place: CertLocation) -> anyhow::Result<()> {
 
 fn run(command: &mut Command) -> anyhow::Result<Vec<u8>> {
     let program = command.get_program().to_string_lossy().into_owned();
-    let output = command.stdin(Stdio::null()).output().with_context(|| {
+    let output = common_fs::bounded::output(command).with_context(|| {
         format!("cannot run {program}; install the package libnss3-tools or openssl")
     })?;
     let said = String::from_utf8_lossy(&output.stderr);

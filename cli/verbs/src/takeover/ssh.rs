@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use admin_bootstrap::host::{self, Host};
 use anyhow::{Context, anyhow, bail, ensure};
@@ -98,7 +98,13 @@ impl Peer {
         let file = File::open(from).with_context(|| format!("cannot read {from}"))?;
         let limit = LONG.as_secs().to_string();
         let words = ["timeout", &limit, "sh", "-c", r#"cat >"$0" && chmod 700 "$0""#, &to];
-        let done = ssh(&self.address, &words).stdin(file).output().context("cannot run ssh")?;
+        let done = ssh(&self.address, &words)
+            .stdin(file)
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped())
+            .spawn()
+            .and_then(common_fs::bounded::wait_with_output)
+            .context("cannot run ssh")?;
         ensure!(
             done.status.success(),
             "cannot write {to}: {}",

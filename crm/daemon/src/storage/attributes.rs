@@ -30,7 +30,9 @@ impl AttributeFile {
     /// If the boot of the host cannot be identified.
     pub(crate) fn open(directory: &Path, follows_crash: bool) -> io::Result<(Self, Vec<Update>)> {
         let (path, host) = (directory.join("attributes.json"), boot_id()?);
-        let read = || -> io::Result<Record> { Ok(serde_json::from_slice(&fs::read(&path)?)?) };
+        let read = || -> io::Result<Record> {
+            Ok(serde_json::from_slice(&crm_runner::fs::read_record(&path)?)?)
+        };
         let attributes = match read() {
             Ok(record) if follows_crash && record.host == host => record.attributes,
             Err(error) if error.kind() != io::ErrorKind::NotFound => {

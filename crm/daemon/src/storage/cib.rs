@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use cib_store::Loss;
 use cib_store::disk::{self, Change, Recovered, ReplayResult, Save, Tail};
 use cib_xml::{Doc, Style};
+use common_fs::bounded;
 use common_fs::durable::{self, Access, Staged};
 use crm_runner::fs::if_exists;
 use tracing::{error, info};
@@ -23,6 +24,9 @@ use crate::storage::directory::{Directory, Owner};
 
 /// The changes since `cib.xml` was written.
 const JOURNAL: &str = "cib.journal";
+
+/// The ring cannot send a larger CIB to another node.
+const FILE_BYTES_MAX: u64 = 256 << 20;
 
 /// The number of backups.
 const BACKUPS: u32 = 20;
@@ -96,7 +100,7 @@ impl CibFiles {
     /// would lose it.
     pub fn load(&self) -> io::Result<Loaded> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let journal = if_exists(fs::read(self.path(JOURNAL)))?.unwrap_or_default();
+        let journal = read_if_exists(&self.path(JOURNAL))?.unwrap_or_default();
         let mut warnings = Vec::new();
         let path = self.path("cib.xml");
         match read_checked(&path, &journal) {
@@ -214,7 +218,7 @@ impl CibFiles {
     /// If the disk is full or fails. The next daemon then does the checkpoint.
     pub fn finish(&self) -> io::Result<()> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let journal = if_exists(fs::read(self.path(JOURNAL)))?.unwrap_or_default();
+        let journal = read_if_exists(&self.path(JOURNAL))?.unwrap_or_default();
         match read_checked(&self.path("cib.xml"), &journal) {
             Ok(Some(found)) if found.journal != ReplayResult::Foreign && !found.is_damaged => {
                 self.move_journal(&mut state, &found)?;
@@ -232,7 +236,8 @@ impl CibFiles {
         let files = disk::to_bytes(stored);
         let (owner, directory) = (Owner::look_up(), Directory::open(&self.dir)?);
         let mut all = vec![("cib.xml", files.xml), ("cib.xml.sig", files.sig)];
-        let last = fs::read_to_string(self.path("cib.last")).unwrap_or_default();
+        let last =
+            bounded::read_to_string(self.path("cib.last"), FILE_BYTES_MAX).unwrap_or_default();
         if let Ok(number) = last.trim().parse::<u32>() {
             all.push(("cib.last", number.to_string().into_bytes()));
         }
@@ -321,7 +326,10 @@ impl CibFiles {
         if state.backed_up.is_some_and(|at| at.elapsed() < BACKUP_PAUSE) {
             return Ok(());
         }
-        let Ok(last) = if_exists(fs::read_to_string(self.path("cib.last"))) else { return Ok(()) };
+        let Ok(last) = if_exists(bounded::read_to_string(self.path("cib.last"), FILE_BYTES_MAX))
+        else {
+            return Ok(());
+        };
         if !path.exists() {
             return Ok(());
         }
@@ -359,12 +367,22 @@ enum ReadError {
     Damaged(String),
 }
 
+fn read_if_exists(path: &Path) -> io::Result<Option<Vec<u8>>> {
+    match if_exists(bounded::read(path, FILE_BYTES_MAX)) {
+        Err(error) if error.kind() == io::ErrorKind::FileTooLarge => {
+            let remedy = "move its directory aside to get the CIB from the other nodes";
+            Err(io::Error::new(error.kind(), format!("{}: {error}; {remedy}", path.display())))
+        }
+        result => result,
+    }
+}
+
 /// Reads a CIB and replays the journal if it belongs to that CIB.
 fn read_checked(path: &Path, journal: &[u8]) -> Result<Option<Recovered>, ReadError> {
-    let Some(xml) = if_exists(fs::read(path)).map_err(ReadError::Io)? else { return Ok(None) };
+    let Some(xml) = read_if_exists(path).map_err(ReadError::Io)? else { return Ok(None) };
     let mut sig_path = path.as_os_str().to_owned();
     sig_path.push(".sig");
-    let sigs = if_exists(fs::read(sig_path)).map_err(ReadError::Io)?.unwrap_or_default();
+    let sigs = read_if_exists(Path::new(&sig_path)).map_err(ReadError::Io)?.unwrap_or_default();
     let found = disk::recover(&xml, &sigs, journal);
     found.map(Some).map_err(|error| ReadError::Damaged(error.to_string()))
 }
@@ -435,6 +453,25 @@ mod tests {
 
     fn save(files: &CibFiles, doc: &Doc) -> io::Result<()> {
         files.save(&Save::Whole(Arc::new(doc.clone())))
+    }
+
+    #[test]
+    fn an_endless_file_is_refused_by_name_and_kept() {
+        for name in ["cib.xml", "cib.xml.sig", JOURNAL] {
+            let directory = tempfile::tempdir().unwrap();
+            let files = CibFiles::open(directory.path()).unwrap();
+            save(&files, &cib(1)).unwrap();
+            fs::remove_file(files.path(name)).unwrap();
+            std::os::unix::fs::symlink("/dev/zero", files.path(name)).unwrap();
+
+            let error = files.load().err().unwrap().to_string();
+
+            assert!(
+                error.contains(&format!("{name}: the input is larger than 256 MiB")),
+                "{error}"
+            );
+            assert!(files.path(name).is_symlink());
+        }
     }
 
     /// The writes of a single-member cluster: a full CIB followed by `count` changes.

@@ -53,7 +53,9 @@ fn shared_volumes(vgs: &str) -> Result<Vec<String>, String> {
         .args(["--noheadings", "--separator", ":", "--options", "vg_attr,pv_name"])
         .stdin(Stdio::null())
         .stderr(Stdio::inherit())
-        .output()
+        .stdout(Stdio::piped())
+        .spawn()
+        .and_then(common_fs::bounded::wait_with_output)
         .map_err(|error| format!("devices is not set, and {vgs} cannot be run: {error}"))?;
     let volumes = shared(&String::from_utf8_lossy(&output.stdout));
     if volumes.is_empty() {

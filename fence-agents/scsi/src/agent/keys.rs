@@ -118,7 +118,9 @@ fn cluster(options: &Options) -> Result<Cluster, String> {
             .arg(key)
             .stdin(Stdio::null())
             .stderr(Stdio::inherit())
-            .output()
+            .stdout(Stdio::piped())
+            .spawn()
+            .and_then(common_fs::bounded::wait_with_output)
             .map_err(|error| format!("cannot run corosync-cmapctl: {error}"))?;
         text.push_str(&String::from_utf8_lossy(&output.stdout));
     }
