@@ -1,4 +1,4 @@
-//! The build's name, and linker options for the binary.
+//! The build's name, and linker options for `systole` and `systole-web`.
 
 use std::env::var;
 use std::path::Path;

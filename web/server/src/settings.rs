@@ -8,7 +8,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 
 /// Show and change the cluster of this node over HTTP
 #[derive(Parser)]
-#[command(name = "systole-web", version)]
+#[command(name = "systole-web", version = env!("SYSTOLE_BUILD"))]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) settings: Settings,
