@@ -4,7 +4,7 @@ use std::process::Command;
 
 use anyhow::anyhow;
 
-use crate::cross::ARCHITECTURES;
+use crate::cross::{ARCHITECTURES, Architecture};
 use crate::steps::Steps;
 use crate::{nextest, packages, run};
 
@@ -33,6 +33,10 @@ const FORMATS: [(&str, &str); 16] = [
     ("membership-totem", "kind(lib)"),
 ];
 
+/// With the host's byte order, only cipher instructions and the layout of C structures can differ.
+const MACHINE_SPECIFIC: [&str; 4] =
+    ["fence-agents-ipmi", "fence-agents-sbd", "fence-agents-scsi", "membership-totem"];
+
 /// The number of cases for each property test.
 const CASES: &str = "8";
 
@@ -42,19 +46,22 @@ pub(crate) fn test() -> anyhow::Result<()> {
     let mut steps = Steps::new();
     for architecture in &ARCHITECTURES {
         steps.run(architecture.name, || {
-            run(architecture.apply_to(&tests())?.env("PROPTEST_CASES", CASES))
+            run(architecture.apply_to(&tests(architecture))?.env("PROPTEST_CASES", CASES))
         });
     }
     steps.skip("other tests", "only those of formats run under emulation");
     steps.finish()
 }
 
-fn tests() -> Command {
+fn tests(architecture: &Architecture) -> Command {
     let mut command = nextest::nextest();
     command.args(["run", "--cargo-profile", PROFILE, "--profile", PROFILE]);
 
     let mut filters = Vec::new();
     for (package, filter) in FORMATS {
+        if !architecture.is_big_endian && !MACHINE_SPECIFIC.contains(&package) {
+            continue;
+        }
         command.args(["--package", package]);
         filters.push(format!("(package({package}) & ({filter}))"));
     }

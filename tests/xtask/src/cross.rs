@@ -17,6 +17,7 @@ const WITH_HANDLER: &str = "d=/proc/sys/fs/binfmt_misc; mount -n -t binfmt_misc 
 
 pub(crate) struct Architecture {
     pub(crate) name: &'static str,
+    pub(crate) is_big_endian: bool,
     /// The file name of glibc's dynamic loader.
     loader: &'static str,
     /// The ELF header's fields `e_machine` and `e_version`, in the notation of binfmt_misc.
@@ -24,9 +25,15 @@ pub(crate) struct Architecture {
 }
 
 pub(crate) const ARCHITECTURES: [Architecture; 2] = [
-    Architecture { name: "s390x", loader: "ld64.so.1", magic: r"\x00\x16\x00\x00\x00\x01" },
+    Architecture {
+        name: "s390x",
+        is_big_endian: true,
+        loader: "ld64.so.1",
+        magic: r"\x00\x16\x00\x00\x00\x01",
+    },
     Architecture {
         name: "aarch64",
+        is_big_endian: false,
         loader: "ld-linux-aarch64.so.1",
         magic: r"\xb7\x00\x01\x00\x00\x00",
     },

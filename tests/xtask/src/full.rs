@@ -11,7 +11,9 @@ use anyhow::{Context, anyhow, bail, ensure};
 use crate::gate::{self, Missing};
 use crate::nextest::{self, Ignored};
 use crate::steps::Steps;
-use crate::{PROFILE, RELEASE, built, cargo, in_repository, output, root, run, target};
+use crate::{
+    PROFILE, RELEASE, built, cargo, in_repository, output, plain_cargo, root, run, target,
+};
 use crate::{architectures, conformance, debian_13, package, packages, previous};
 
 /// The end-to-end tests that need Debian 13.
@@ -270,8 +272,8 @@ fn install() -> anyhow::Result<()> {
     let url = format!("file://{}", root().canonicalize()?.display());
     for source in [&["--path", "cli/systole"][..], &["--git", &url, "cli-systole"]] {
         let to = target().join("installed");
-        let mut install = cargo(&["install", "--locked", "--debug", "--force"]);
-        run(install.args(source).arg("--target-dir").arg(target()).arg("--root").arg(&to))?;
+        let mut install = plain_cargo(&["install", "--locked", "--debug", "--force"]);
+        run(install.args(source).arg("--root").arg(&to))?;
         // This test runs a copy of the program outside of the checkout.
         let filter = "test(=demo::an_ordinary_user_can_try_it)";
         run(&mut nextest::end_to_end("full", filter, &to.join("bin")))?;

@@ -143,6 +143,18 @@ fn cargo(words: &[&str]) -> Command {
     command
 }
 
+/// Cargo for the unoptimized builds of other source trees, which share their compiled dependencies.
+fn plain_cargo(words: &[&str]) -> Command {
+    let mut command = cargo(words);
+    command.arg("--target-dir").arg(plain_target());
+    command.env("CARGO_PROFILE_DEV_DEBUG", "false").env("CARGO_INCREMENTAL", "0");
+    command
+}
+
+fn plain_target() -> PathBuf {
+    target().join("plain")
+}
+
 /// Runs a command that must succeed, and shows its output.
 fn run(command: &mut Command) -> anyhow::Result<()> {
     let program = Path::new(command.get_program()).file_name().unwrap_or_default();

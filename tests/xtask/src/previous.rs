@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 
 use crate::nextest;
-use crate::{RELEASE, built, cargo, in_repository, output, quiet, run, target};
+use crate::{RELEASE, built, in_repository, output, plain_cargo, quiet, run, target};
 
 /// The commit of the last release.
 pub(crate) const LAST_RELEASE: &str = "d7a4b6bc";
@@ -32,12 +32,18 @@ fn build(name: &str) -> anyhow::Result<PathBuf> {
     let commit = commit.with_context(|| {
         format!("there is no commit {name}; a shallow clone needs 'git fetch --unshallow'")
     })?;
-    let (source, results) = (target().join("previous/source"), target().join("previous/target"));
+
+    let prefix = target().join("previous").join(commit.trim());
+    let program = prefix.join("bin/systole");
+    if program.exists() {
+        return Ok(program);
+    }
+
+    let source = target().join("previous/source");
     check_out(commit.trim(), &source)?;
-    let mut build = cargo(&["build", "--locked", "-p", "cli-systole"]);
-    build.env("CARGO_PROFILE_DEV_DEBUG", "false").env("CARGO_INCREMENTAL", "0");
-    run(build.current_dir(&source).env("CARGO_TARGET_DIR", &results))?;
-    Ok(results.join("debug").join("systole"))
+    let mut install = plain_cargo(&["install", "--locked", "--debug", "--path", "cli/systole"]);
+    run(install.current_dir(&source).arg("--root").arg(&prefix))?;
+    Ok(program)
 }
 
 /// Checks out a commit in a directory, which is kept for reuse.
