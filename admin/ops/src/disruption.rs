@@ -3,7 +3,7 @@
 //! Violations are determined by [`crm_scheduler::disruption`].
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use admin_base::dates::Date;
 use cib_model::Model;
@@ -12,6 +12,9 @@ use crm_scheduler::disruption::{self, Objection};
 
 use crate::change::after;
 use crate::{Cluster, ErrorKind, node};
+
+/// Interval between checks while a change waits for a hold or limit.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The policy for a disruptive change.
 #[derive(Clone, Copy)]
@@ -31,6 +34,44 @@ impl DisruptionPolicy {
     /// Reject immediately.
     pub const NOW: DisruptionPolicy =
         DisruptionPolicy::Wait { max_wait: Duration::ZERO, on_wait: |_| {} };
+
+    pub(crate) fn is_forced(self) -> bool {
+        matches!(self, DisruptionPolicy::Forced)
+    }
+}
+
+/// Applies a policy to the objections against successive attempts of one change.
+pub(crate) struct Waiter {
+    policy: DisruptionPolicy,
+    began: Instant,
+    reported: String,
+}
+
+impl Waiter {
+    pub(crate) fn new(policy: DisruptionPolicy) -> Waiter {
+        Waiter { policy, began: Instant::now(), reported: String::new() }
+    }
+
+    /// Sleeps until the next attempt is due.
+    ///
+    /// # Errors
+    /// If the time is up, or waiting cannot help.
+    pub(crate) fn wait_or_refuse(&mut self, objections: &[Objection]) -> anyhow::Result<()> {
+        let reasons = listed(objections);
+        let DisruptionPolicy::Wait { max_wait, on_wait } = self.policy else {
+            return Err(refused(&reasons));
+        };
+        if self.began.elapsed() >= max_wait || !objections.iter().all(Objection::may_pass) {
+            return Err(refused(&reasons));
+        }
+
+        if self.reported != reasons {
+            on_wait(&reasons);
+            self.reported = reasons;
+        }
+        std::thread::sleep(POLL_INTERVAL);
+        Ok(())
+    }
 }
 
 /// Objections to the change from `before` to `after`.

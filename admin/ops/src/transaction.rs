@@ -5,16 +5,15 @@
 //! steps. That version covers the status too, where holds and running instances are recorded. Other writes
 //! are unconditional, so that they succeed however often the status changes.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use admin_base::checks::{Agents, Installed};
-use cib_store::{Operation, Version};
+use cib_store::{Operation, StoreError, Version};
 use cib_xml::Doc;
-use crm_scheduler::disruption::Objection;
 
-use crate::change::{self, Changed, Preview, after};
+use crate::change::{self, Changed, after};
 use crate::deletion::{self, Stops};
-use crate::disruption::{self, DisruptionPolicy};
+use crate::disruption::{self, DisruptionPolicy, Waiter};
 use crate::edit::{self, refused};
 use crate::{Cluster, ErrorKind};
 
@@ -23,8 +22,6 @@ const ATTEMPTS_MAX: u32 = 50;
 /// The delay after a conflict grows by this much each time, to about 10 s in total. That outlasts a burst of
 /// status updates.
 const BACKOFF: Duration = Duration::from_millis(8);
-/// Interval between checks while a change waits for a hold or limit.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Builds an edit from the current CIB. It is called again whenever the CIB has been read again.
 pub type Plan<'a> = &'a mut dyn FnMut(&mut Cluster, &Doc) -> anyhow::Result<Operation>;
@@ -121,67 +118,78 @@ impl Transaction {
         plan: Plan<'_>,
         stops: &mut Stops,
     ) -> anyhow::Result<Doc> {
-        let (max_wait, on_wait) = match self.policy {
-            // Changing a CIB file disrupts nothing.
-            DisruptionPolicy::Wait { max_wait, on_wait } if cluster.is_live() => {
-                (max_wait, Some(on_wait).filter(|_| !self.is_restricted))
-            }
-            _ => (Duration::ZERO, None),
-        };
-        let (since, mut reported, mut conflicts) = (Instant::now(), String::new(), 0);
+        let is_checked = self.is_checked(cluster);
+        let mut waiter = Waiter::new(self.policy);
+        let mut conflicts = 0;
         let mut before_stops = None;
+
         loop {
             let operation = plan(cluster, &cib)?;
             if operation == edit::NOTHING {
                 return Ok(cib);
             }
-            // If the change is invalid, the daemon reports the error.
+
+            // An invalid change has no result to check. It is sent anyway, and the daemon reports the error.
             let next = after(&cib, &operation);
-            let is_exempt = match &next {
-                Ok(next) => {
-                    self.exempts_status
-                        && Version::of(next) != Version::of(&cib)
-                        && version(next) == version(&cib)
+            let is_exempt = self.is_exempt(&cib, &next);
+            let mut is_conditional = self.is_strict || (is_checked && disruption::is_guarded(&cib));
+            if is_exempt {
+                is_conditional = false;
+            } else if is_checked && let Ok(next) = &next {
+                ensure_update_survives(&cib, next)?;
+
+                let objections = disruption::objections(&cib, next);
+                if !objections.is_empty() {
+                    waiter.wait_or_refuse(&objections)?;
+                    cib = self.read(cluster)?;
+                    continue;
                 }
-                // The operation names an old version itself, so no retry can help.
-                Err(error) => error.kind == cib_store::ErrorKind::OldData,
-            };
-            let checked = next.ok().filter(|_| on_wait.is_some() && !is_exempt);
-            checked.iter().try_for_each(|next| ensure_update_survives(&cib, next))?;
-            let found = checked.as_ref().map(|next| disruption::objections(&cib, next));
-            if let Some((found, on_wait)) = found.filter(|found| !found.is_empty()).zip(on_wait) {
-                let reasons = disruption::listed(&found);
-                if since.elapsed() >= max_wait || !found.iter().all(Objection::may_pass) {
-                    return Err(disruption::refused(&reasons));
+
+                // Stopping the resources to delete takes time, so the change is planned and checked again.
+                if !self.dry_run && stops.prepare(cluster, &cib, next)? {
+                    before_stops.get_or_insert(cib);
+                    cib = self.read(cluster)?;
+                    continue;
                 }
-                if reported != reasons {
-                    on_wait(&reasons);
-                    reported = reasons;
-                }
-                std::thread::sleep(POLL_INTERVAL);
-            } else if self.dry_run {
-                return Ok(cib);
-            } else if checked.map_or(Ok(false), |next| stops.prepare(cluster, &cib, &next))? {
-                before_stops.get_or_insert(cib);
-            } else {
-                let is_guarded = on_wait.is_some() && disruption::is_guarded(&cib);
-                let is_conditional = !is_exempt && (is_guarded || self.is_strict);
-                let operation =
-                    if is_conditional { only_after(&cib, operation) } else { operation };
-                match cluster.write(operation) {
-                    Err(e) if is_conditional && ErrorKind::of(&e) == Some(ErrorKind::Conflict) => {}
-                    result => return result.map(|()| before_stops.unwrap_or(cib)),
-                }
-                conflicts += 1;
-                if conflicts == ATTEMPTS_MAX {
-                    return Err(ErrorKind::Contended.error(
-                        "the cluster status is changing too quickly to apply a conditional change; nothing \
-                         was changed, so try again later",
-                    ));
-                }
-                std::thread::sleep(BACKOFF * conflicts);
             }
+
+            if self.dry_run {
+                return Ok(cib);
+            }
+            if !is_conditional {
+                cluster.write(operation)?;
+                break;
+            }
+            match cluster.write(only_after(&cib, operation)) {
+                Ok(()) => break,
+                Err(error) if ErrorKind::of(&error) == Some(ErrorKind::Conflict) => conflicts += 1,
+                Err(error) => return Err(error),
+            }
+
+            back_off(conflicts)?;
             cib = self.read(cluster)?;
+        }
+
+        Ok(before_stops.unwrap_or(cib))
+    }
+
+    /// Whether changes are checked for disruptions. Changing a CIB file disrupts nothing, and a partial CIB
+    /// yields no plan to check.
+    fn is_checked(&self, cluster: &Cluster) -> bool {
+        !self.policy.is_forced() && cluster.is_live() && !self.is_restricted
+    }
+
+    /// Whether a change is written without a check and without a condition.
+    fn is_exempt(&self, before: &Doc, next: &Result<Doc, StoreError>) -> bool {
+        match next {
+            Ok(next) => {
+                let old = Version::of(before);
+                let new = Version::of(next);
+                let changes_only_status = new != old && new.config() == old.config();
+                self.exempts_status && changes_only_status
+            }
+            // The operation names an old version itself, so no retry can help.
+            Err(error) => error.kind == cib_store::ErrorKind::OldData,
         }
     }
 
@@ -190,17 +198,26 @@ impl Transaction {
     /// # Errors
     /// As [`Transaction::predict`] and [`Transaction::commit`].
     pub fn apply(&self, cluster: &mut Cluster, plan: Plan<'_>) -> anyhow::Result<Changed> {
-        let (cib, mut changed, mut predicted) = (self.read(cluster)?, Changed::default(), None);
+        let cib = self.read(cluster)?;
+        let mut prediction = Changed::default();
+        let mut predicted_for = None;
+
         self.commit(cluster, cib, &mut |cluster, cib| {
             let operation = plan(cluster, cib)?;
+
             // A prediction is slow, and repeating it for a new status would invite the next conflict.
-            let key = Some((version(cib), operation.clone()));
-            if predicted != key {
-                (changed, predicted) = (self.predict(cib, &operation)?, key);
+            let input = Some((version(cib), operation.clone()));
+            if predicted_for != input {
+                prediction = self.predict(cib, &operation)?;
+                predicted_for = input;
             }
-            Ok(if changed.changes.is_empty() { edit::NOTHING } else { operation })
+
+            if prediction.changes.is_empty() {
+                return Ok(edit::NOTHING);
+            }
+            Ok(operation)
         })?;
-        Ok(changed)
+        Ok(prediction)
     }
 
     /// The result that an operation will have.
@@ -208,23 +225,44 @@ impl Transaction {
     /// # Errors
     /// If the operation or its result is invalid.
     pub fn predict(&self, before: &Doc, operation: &Operation) -> anyhow::Result<Changed> {
-        let after = after(before, operation).map_err(|error| match self.is_restricted {
-            true => ErrorKind::Denied.error(format!(
-                "this change requires parts of the configuration that the user cannot read: {error}"
-            )),
-            false => refused(error),
-        })?;
-        let Preview { changes, effects, mut warnings } = match self.is_restricted {
-            // A partial CIB may be invalid; the daemon validates the whole one.
-            true => Preview { changes: change::differences(before, &after), ..Preview::default() },
-            false => change::preview(before, &after, self.agents)?,
+        let after = match after(before, operation) {
+            Ok(after) => after,
+            Err(error) if self.is_restricted => {
+                return Err(ErrorKind::Denied.error(format!(
+                    "this change requires parts of the configuration that the user cannot read: {error}"
+                )));
+            }
+            Err(error) => return Err(refused(error)),
         };
-        warnings.extend(deletion::warning(before, &after).filter(|_| !self.is_restricted));
-        let applied = !self.dry_run && !changes.is_empty();
-        let version = version(if applied { &after } else { before });
-        let effects = Some(effects).filter(|_| !self.is_restricted);
-        Ok(Changed { applied, changes, effects, warnings, left_alone: Vec::new(), version })
+
+        let mut changed = Changed::default();
+        if self.is_restricted {
+            // A partial CIB may be invalid; the daemon validates the whole one.
+            changed.changes = change::differences(before, &after);
+        } else {
+            let preview = change::preview(before, &after, self.agents)?;
+            changed.changes = preview.changes;
+            changed.effects = Some(preview.effects);
+            changed.warnings = preview.warnings;
+            changed.warnings.extend(deletion::warning(before, &after));
+        }
+
+        changed.applied = !self.dry_run && !changed.changes.is_empty();
+        changed.version = version(if changed.applied { &after } else { before });
+        Ok(changed)
     }
+}
+
+/// Delays the next attempt of a conditional write, or gives up.
+pub(crate) fn back_off(conflicts: u32) -> anyhow::Result<()> {
+    if conflicts >= ATTEMPTS_MAX {
+        return Err(ErrorKind::Contended.error(
+            "the cluster status is changing too quickly to apply a conditional change; nothing was changed, \
+             so try again later",
+        ));
+    }
+    std::thread::sleep(BACKOFF * conflicts);
+    Ok(())
 }
 
 /// Rejects a change that would restart or delete the instances of a rolling update.
