@@ -32,7 +32,7 @@ const WELL_KNOWN_BLOCKS: [&str; 5] = [
     "redis_replication",
     "SAPHanaSR",
     database_replication::names::RECORDS,
-    crm_reboot::record::BLOCK,
+    crm_procedures::reboot::record::BLOCK,
 ];
 /// Id prefix of the constraints created by DRBD's fence handler.
 const DRBD_FENCE: &str = "drbd-fence-by-handler";

@@ -1,7 +1,7 @@
 //! Protects an unfinished `systole takeover`, during which the nodes may form two clusters.
 
 use cib_xml::Doc;
-use crm_takeover::record::is_unfinished;
+use crm_procedures::takeover::record::is_unfinished;
 
 use crate::dates::Date;
 
@@ -23,7 +23,7 @@ pub(crate) fn abandoned(before: &Doc, after: &Doc) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use crm_takeover::record::{Nodes, Record};
+    use crm_procedures::takeover::record::{Nodes, Record};
 
     use super::*;
 

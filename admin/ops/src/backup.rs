@@ -63,7 +63,7 @@ impl Backup {
         let mut cib = cluster.cib()?;
         let status = cib.root().child("status").into_iter().flat_map(Node::children);
         let transient: Vec<NodeId> =
-            status.chain(crm_reboot::record::block(&cib)).map(Node::id).collect();
+            status.chain(crm_procedures::reboot::record::block(&cib)).map(Node::id).collect();
         transient.into_iter().for_each(|element| cib.detach(element));
         Ok(Backup {
             systole_backup: FORMAT,

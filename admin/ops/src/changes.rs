@@ -81,7 +81,7 @@ fn procedure(path: &str, change: Node<'_>) -> Option<&'static str> {
     let id = place.entry.map_or_else(|| result(change)?.attr("id"), |(_, id)| id);
     match (place.section, id?) {
         ("crm_config", cib_model::update::BLOCK) => Some("rolling update"),
-        ("crm_config", crm_reboot::record::BLOCK) => Some("rolling reboot"),
+        ("crm_config", crm_procedures::reboot::record::BLOCK) => Some("rolling reboot"),
         _ => None,
     }
 }

@@ -20,7 +20,7 @@ pub fn list(cib: &Doc) -> Vec<(String, String)> {
     let blocks = blocks.filter(|block| {
         !unconfirmed::is_holder(*block)
             && !marks::is_block(*block)
-            && !crm_reboot::record::is_block(*block)
+            && !crm_procedures::reboot::record::is_block(*block)
     });
     let blocks = blocks.filter(|block| !cib_model::update::is_holder(*block));
     let pairs = blocks.flat_map(|block| block.children_named("nvpair"));
@@ -31,8 +31,9 @@ pub fn list(cib: &Doc) -> Vec<(String, String)> {
 pub fn procedures(cib: &Doc) -> Vec<(&'static str, &'static str)> {
     let mut blocks =
         cib_model::section(cib.root(), "crm_config").into_iter().flat_map(Node::children);
-    let is_updating = crm_update::stored::read(cib).is_some_and(|record| !record.state.has_ended());
-    let is_rebooting = crm_reboot::record::block(cib).is_some();
+    let is_updating =
+        crm_procedures::update::stored::read(cib).is_some_and(|record| !record.state.has_ended());
+    let is_rebooting = crm_procedures::reboot::record::block(cib).is_some();
     let all = [
         (blocks.any(unconfirmed::is_holder), "an unconfirmed change", "run 'systole confirm'"),
         (is_updating, "a rolling update", "let it finish, or run 'systole update abort'"),

@@ -1,4 +1,4 @@
-//! Begins, shows, resumes and cancels a rolling reboot. The nodes carry it out; see [`crm_reboot`].
+//! Begins, shows, resumes and cancels a rolling reboot. The nodes carry it out; see [`crm_procedures::reboot`].
 
 mod observe;
 pub mod worker;
@@ -7,7 +7,7 @@ use anyhow::{Context, Error};
 use cib_xml::Doc;
 use crm_api::Request;
 use crm_api::secret::{Change, Place, Secret};
-use crm_reboot::{Phase, Reboot, record};
+use crm_procedures::reboot::{Phase, Reboot, record};
 use crm_scheduler::overview::NodeSort;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -185,10 +185,10 @@ pub fn of(cluster: &mut Cluster) -> anyhow::Result<Status> {
     let attempts_max = attempts_max.and_then(|max| max.trim().parse().ok()).unwrap_or(usize::MAX);
     let away = outage::present(cluster, &info)?;
     let waiting = waiting(&cib, Date::now().epoch());
-    let update = crm_update::stored::status_line(&cib);
+    let update = crm_procedures::update::stored::status_line(&cib);
     let takeover = admin_base::takeover::attention(&cib);
     let blocked = blocked(&cib, &info);
-    let reboot = crm_reboot::record::read(&cib).transpose();
+    let reboot = crm_procedures::reboot::record::read(&cib).transpose();
     let (model, now) = model_of(cib);
     let view = overview(model.clone(), now);
     let ring = cluster.membership_if_allowed()?;

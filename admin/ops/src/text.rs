@@ -135,7 +135,7 @@ fn is_maintained(element: Node<'_>) -> bool {
         || cib_model::update::is_holder(element)
         || unconfirmed::is_holder(element)
         || marks::is_block(element)
-        || crm_reboot::record::is_block(element)
+        || crm_procedures::reboot::record::is_block(element)
 }
 
 /// Whether this kind of entry is a constraint.

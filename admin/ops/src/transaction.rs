@@ -267,13 +267,14 @@ pub(crate) fn back_off(conflicts: u32) -> anyhow::Result<()> {
 
 /// Rejects a change that would restart or delete the instances of a rolling update.
 fn ensure_update_survives(before: &Doc, after: &Doc) -> anyhow::Result<()> {
-    if crm_update::stored::conflict(after).is_none()
-        || crm_update::stored::conflict(before).is_some()
+    if crm_procedures::update::stored::conflict(after).is_none()
+        || crm_procedures::update::stored::conflict(before).is_some()
     {
         return Ok(());
     }
-    let subject =
-        crm_update::stored::read(before).map(|record| record.subject()).unwrap_or_default();
+    let subject = crm_procedures::update::stored::read(before)
+        .map(|record| record.subject())
+        .unwrap_or_default();
     Err(disruption::refused(&format!(
         "a rolling update of {subject} is in progress: wait for it, or run 'systole update abort'"
     )))

@@ -1,4 +1,4 @@
-//! Rolling updates: begins, resumes and aborts them. The DC executes them; see [`crm_update`].
+//! Rolling updates: begins, resumes and aborts them. The DC executes them; see [`crm_procedures::update`].
 
 mod progress;
 
@@ -10,8 +10,8 @@ use anyhow::{Error, bail};
 use cib_model::update::Service;
 use cib_model::{ResourceDef, ResourceKind};
 use cib_xml::Doc;
+use crm_procedures::update::{Record, stored};
 use crm_scheduler::{PlanFlags, schedule_model};
-use crm_update::{Record, stored};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
@@ -20,8 +20,8 @@ use crate::edit::{difference, no_such, refused};
 use crate::transaction::{Transaction, version};
 use crate::{Cluster, ErrorKind, model_of, object, resource, settle, status};
 
-pub use crm_update::Policy;
-pub use crm_update::image::keep_digests;
+pub use crm_procedures::update::Policy;
+pub use crm_procedures::update::image::keep_digests;
 pub use progress::{InstanceProgress, Phase, Progress, follow, latest};
 
 /// The longest healthy time and deadline: one day.
@@ -165,7 +165,7 @@ pub fn plan(before: &Doc, after: &Doc, policy: &Policy) -> anyhow::Result<Planne
     present.expect(&services);
     let idle = present.targets.iter().find(|target| target.instances == 0);
     let idle = idle.map(|target| format!("no instance of {} is running", target.id));
-    if let Some(why) = idle.or_else(|| crm_update::obstacle(&present, &services)) {
+    if let Some(why) = idle.or_else(|| crm_procedures::update::obstacle(&present, &services)) {
         return Err(ErrorKind::Refused.error(format!(
             "nothing was changed: {why}; resolve that first, or make the change without --rolling"
         )));

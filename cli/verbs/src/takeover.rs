@@ -1,6 +1,6 @@
 //! `systole takeover`: switches a running cluster from Pacemaker to Systole, or back.
 //!
-//! `crm_takeover` decides each node's steps. With `--ssh`, this command runs itself on the other nodes, one
+//! `crm_procedures::takeover` decides each node's steps. With `--ssh`, this command runs itself on the other nodes, one
 //! [`Stage`] at a time.
 
 mod checks;
@@ -21,7 +21,7 @@ use admin_ops::edit::refusal;
 use anyhow::ensure;
 use clap::ValueEnum;
 use crm_api::exit;
-use crm_takeover::Action;
+use crm_procedures::takeover::Action;
 
 use self::findings::{Finding, Report};
 use self::packages::Packages;

@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::Value;
 
 /// Crates without clock, socket, file, environment or randomness of their own.
-const PURE: [&str; 31] = [
+const PURE: [&str; 29] = [
     "cib-model",
     "cib-schema",
     "cib-store",
@@ -23,13 +23,11 @@ const PURE: [&str; 31] = [
     "crm-graph",
     "crm-history",
     "crm-node",
-    "crm-reboot",
+    "crm-procedures",
     "crm-readiness",
     "crm-remote",
     "crm-scheduler",
     "crm-settings",
-    "crm-takeover",
-    "crm-update",
     "database-replication",
     "membership-api",
     "membership-base",

@@ -8,7 +8,7 @@ use cib_model::{Role, parse_score};
 use cib_xml::Doc;
 use crm_api::{Info, Membership};
 use crm_failover::{Assessment, Candidate, services, stranded};
-use crm_reboot::{Measure, Redundancy};
+use crm_procedures::reboot::{Measure, Redundancy};
 use crm_scheduler::overview::{NodeSort, NodeView, Overview};
 
 use crate::readiness::{self, Results};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use crm_api::Request;
 use crm_attributes::Update;
-use crm_reboot::{Observation, Phase, Reboot, Step, record};
+use crm_procedures::reboot::{Observation, Phase, Reboot, Step, record};
 
 use super::observe::Snapshot;
 use super::{SUCCEEDED, command_place, discard_command, now_s, read};

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use cib_model::update::{Health, Instance};
 use cib_xml::Doc;
-use crm_update::image::Image;
-use crm_update::{Record, State, label, stored};
+use crm_procedures::update::image::Image;
+use crm_procedures::update::{Record, State, label, stored};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -78,7 +78,7 @@ pub struct InstanceProgress {
 impl Progress {
     /// Whether the update has paused after its first instance, as requested.
     pub fn awaits_approval(&self) -> bool {
-        self.paused.as_deref() == Some(crm_update::AWAITS_APPROVAL)
+        self.paused.as_deref() == Some(crm_procedures::update::AWAITS_APPROVAL)
     }
 
     /// Titles and values for display.
@@ -138,7 +138,7 @@ pub fn latest(cib: &Doc) -> Option<Progress> {
             State::RolledBack => Phase::RolledBack,
         },
         summary: record.step(),
-        waiting: crm_update::obstacle(&record, &services).filter(|_| is_between),
+        waiting: crm_procedures::update::obstacle(&record, &services).filter(|_| is_between),
         started_s: record.started_s,
         healthy_time_ms: record.policy.healthy_ms,
         deadline_ms: record.policy.deadline_ms,

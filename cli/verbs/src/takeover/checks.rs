@@ -7,7 +7,7 @@ mod tests;
 use admin_base::verify::{self, Verification};
 use cib_model::NoQuorumPolicy;
 use cib_xml::Node;
-use crm_takeover::record::{BLOCK, is_leased};
+use crm_procedures::takeover::record::{BLOCK, is_leased};
 
 use super::cluster::{is_ready, model};
 use super::facts::{Facts, agents};

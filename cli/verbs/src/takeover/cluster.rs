@@ -8,10 +8,10 @@ use admin_base::dates::Date;
 use anyhow::Context;
 use cib_model::Model;
 use cib_xml::{Doc, Node};
+use crm_procedures::takeover::Cluster;
+use crm_procedures::takeover::plan::Actions;
+use crm_procedures::takeover::record::{self, Attribute, BLOCK, NodeState, Nodes, Record, Tickets};
 use crm_scheduler::{PlanFlags, schedule};
-use crm_takeover::Cluster;
-use crm_takeover::plan::Actions;
-use crm_takeover::record::{self, Attribute, BLOCK, NodeState, Nodes, Record, Tickets};
 
 use super::files;
 use super::program::{command, output, run};

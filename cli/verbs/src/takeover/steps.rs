@@ -1,12 +1,12 @@
-//! Observes the local node and executes the steps that `crm_takeover` decides.
+//! Observes the local node and executes the steps that `crm_procedures::takeover` decides.
 
 use std::time::{Duration, Instant};
 
 use admin_ops::edit::refusal;
 use anyhow::{Context, ensure};
 use crm_api::exit;
-use crm_takeover::record::Record;
-use crm_takeover::{Action, Cluster, Observation, Step, next};
+use crm_procedures::takeover::record::Record;
+use crm_procedures::takeover::{Action, Cluster, Observation, Step, next};
 
 use super::cluster::{self, Live};
 use super::files;

@@ -27,7 +27,8 @@ impl RebootWorker {
     /// Call in each main loop iteration.
     pub(crate) fn update(&mut self, node: &Node) {
         self.child.take_if(|child| !matches!(child.try_wait(), Ok(None)));
-        let is_due = node.dc().is_some() && crm_reboot::record::is_turn_of(node.cib(), node.name());
+        let is_due = node.dc().is_some()
+            && crm_procedures::reboot::record::is_turn_of(node.cib(), node.name());
         if !is_due
             || self.child.is_some()
             || self.started.is_some_and(|at| at.elapsed() < RESTART_DELAY)

@@ -1,5 +1,5 @@
 //! Rolling updates. While one is in progress, every node pulls its images and monitors its current instance, and
-//! the DC feeds [`crm_update::Machine`] with observations.
+//! the DC feeds [`crm_procedures::update::Machine`] with observations.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use cib_store::{ErrorKind, Requester, StoreError, Version};
 use crm_controller::Level;
 use crm_executor::environment::NATIVE_PROVIDER;
 use crm_executor::{Agent, Operation, Report, Status, Suspect, code};
-use crm_update::{Machine, Observation, Record, image, stored};
+use crm_procedures::update::{Machine, Observation, Record, image, stored};
 use membership_base::Instant;
 
 use super::{Node, Originator};
@@ -144,7 +144,7 @@ impl Node {
         machine.handle(now, &seen);
         for effect in std::iter::from_fn(|| machine.poll_effect()).collect::<Vec<_>>() {
             match effect {
-                crm_update::Effect::Store(record) => {
+                crm_procedures::update::Effect::Store(record) => {
                     let next = stored::with_record(self.cib(), &record);
                     let operation = stored::operation(self.cib(), &next);
                     let command =
@@ -152,13 +152,13 @@ impl Node {
                     let who = Requester { command, ..cib::internal(cib::CONTROLLER) };
                     self.submit_to_store(now, Originator::Update, who, operation, true);
                 }
-                crm_update::Effect::Replan if self.controller.is_idle() => {
+                crm_procedures::update::Effect::Replan if self.controller.is_idle() => {
                     let change =
                         crm_controller::CibChange { history_removed: true, ..Default::default() };
                     self.controller.handle(now, crm_controller::Input::CibChanged(change));
                 }
-                crm_update::Effect::Replan => {}
-                crm_update::Effect::CleanUp { resource, node } => {
+                crm_procedures::update::Effect::Replan => {}
+                crm_procedures::update::Effect::CleanUp { resource, node } => {
                     if let Err(reason) = self.forget(Some(node), Some(resource.clone())) {
                         self.log(Level::Info, format!("cannot clean up {resource}: {reason}"));
                     }

@@ -10,7 +10,7 @@ use cib_xml::Doc;
 use crm_api::Request;
 use crm_executor::{Operation, Outcome, RunId, Status, code};
 use crm_node::Input;
-use crm_update::{Policy, Record, State, stored};
+use crm_procedures::update::{Policy, Record, State, stored};
 use membership_base::{NodeId, Rng};
 
 use super::resources::{PROMOTED, Workload};

@@ -9,8 +9,6 @@
 //! - a phase is recorded before its action, so a node's command is never repeated unless the user resumes;
 //! - nothing is started after a phase's deadline, so a restored old record reboots nothing.
 
-#![forbid(unsafe_code)]
-
 pub mod record;
 mod redundancy;
 

@@ -3,7 +3,7 @@
 use cib_model::update::{Health, Instance, Service};
 use cib_store::{Context, ErrorKind, Requester, StoreError, Target};
 use cib_xml::{Doc, Style};
-use crm_update::{Effect, Machine, Observation, Policy, Record, State, image, stored};
+use crm_procedures::update::{Effect, Machine, Observation, Policy, Record, State, image, stored};
 use membership_base::Instant;
 
 const CIB: &str = "<cib validate-with='pacemaker-4.0' admin_epoch='0' epoch='1' num_updates='0'>\

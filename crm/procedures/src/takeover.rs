@@ -9,8 +9,6 @@
 //! 2. Maintenance mode ends only when all nodes are online in one cluster, have been probed and have their
 //!    attributes and tickets back, and the plan is empty or the operator has accepted it.
 
-#![forbid(unsafe_code)]
-
 pub mod plan;
 pub mod record;
 

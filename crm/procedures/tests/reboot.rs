@@ -4,7 +4,7 @@
 
 use cib_store::{Context, Operation, Requester};
 use cib_xml::Doc;
-use crm_reboot::{Measure, Observation, Phase, Reboot, Redundancy, Step, record};
+use crm_procedures::reboot::{Measure, Observation, Phase, Reboot, Redundancy, Step, record};
 use membership_base::Rng;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];

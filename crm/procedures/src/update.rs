@@ -10,8 +10,6 @@
 //! - no instance gets a new image before every eligible node has it;
 //! - every wait ends at the deadline, with a rollback or a pause.
 
-#![forbid(unsafe_code)]
-
 mod definition;
 pub mod image;
 mod machine;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cib_model::update::{Failure, Health, Instance, Service};
 use serde::{Deserialize, Serialize};
 
-use crate::image::Image;
+use super::image::Image;
 
 /// The reason for the pause that [`Policy::pause_after_first`] asks for.
 pub const AWAITS_APPROVAL: &str = "the first instance awaits approval";

@@ -1,8 +1,8 @@
 //! Switches a modelled cluster in a random order, with crashes, delayed disk writes and changes of
 //! direction, and checks the invariants in the crate's documentation.
 
-use crm_takeover::record::{Attribute, Nodes, Record};
-use crm_takeover::{Action, Cluster, Observation, Step, next};
+use crm_procedures::takeover::record::{Attribute, Nodes, Record};
+use crm_procedures::takeover::{Action, Cluster, Observation, Step, next};
 use membership_base::Rng;
 
 #[derive(Clone, Debug, Default)]

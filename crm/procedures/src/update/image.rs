@@ -123,7 +123,7 @@ pub(crate) fn used_by(target: Node<'_>) -> Vec<Image> {
 /// Adds the digest to the image's name in the definitions.
 pub(crate) fn pin(definitions: &mut Doc, image: &Image) {
     let target =
-        crate::definition::targets(definitions).find(|t| t.attr("id") == Some(&image.target));
+        super::definition::targets(definitions).find(|t| t.attr("id") == Some(&image.target));
     let places = target.into_iter().flat_map(Node::descendants).filter_map(|element| {
         let attribute = if element.attr("name") == Some("image") { "value" } else { "image" };
         (element.attr(attribute) == Some(&image.name)).then_some((element.id(), attribute))
@@ -139,7 +139,7 @@ pub fn keep_digests(live: &Doc, wanted: &mut Doc) {
     if cib_model::update::holder(live.root()).is_none() {
         return;
     }
-    for used in crate::definition::targets(live).flat_map(used_by) {
+    for used in super::definition::targets(live).flat_map(used_by) {
         if let Some((name, digest)) = used.name.split_once('@') {
             let (name, digest) = (name.to_owned(), Some(digest.to_owned()));
             pin(wanted, &Image { name, digest, ..used });

@@ -6,8 +6,8 @@ use std::time::Duration;
 use cib_model::update::{Health, Instance, Service};
 use membership_base::Instant;
 
-use crate::image::{self, Progress, Pulls};
-use crate::record::{AWAITS_APPROVAL, Record, State, label};
+use super::image::{self, Progress, Pulls};
+use super::record::{AWAITS_APPROVAL, Record, State, label};
 
 /// An instance that disappears this often is assumed to take its node down.
 const LOSSES_MAX: u32 = 3;

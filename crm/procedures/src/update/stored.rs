@@ -8,9 +8,9 @@ use cib_store::{Operation, Version, unconfirmed};
 use cib_xml::patch::{self, Positions};
 use cib_xml::{Doc, Node};
 
-use crate::definition::{adopt, counterpart, differ, excerpt, targets};
-use crate::image;
-use crate::record::{Policy, Record, State, Target};
+use super::definition::{adopt, counterpart, differ, excerpt, targets};
+use super::image;
+use super::record::{Policy, Record, State, Target};
 
 /// The path of the option block.
 pub const PATH: &str = "/cib/configuration/crm_config/cluster_property_set[@id='systole-update']";

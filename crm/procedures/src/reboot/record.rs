@@ -3,7 +3,7 @@
 use cib_store::{Operation, Target};
 use cib_xml::{Doc, Node, Style};
 
-use crate::Reboot;
+use super::Reboot;
 
 /// The id of the block. It exists until the reboot has succeeded or is cancelled.
 pub const BLOCK: &str = "systole-reboot";

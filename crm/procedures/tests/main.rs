@@ -1,0 +1,5 @@
+//! The integration tests.
+
+mod reboot;
+mod takeover;
+mod update;
