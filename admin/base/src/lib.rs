@@ -32,7 +32,6 @@ pub mod messages;
 pub mod nodes;
 pub mod nvattrs;
 pub mod overview;
-pub mod pause;
 pub mod preference;
 pub mod print;
 pub mod qdevice;

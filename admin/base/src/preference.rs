@@ -1,7 +1,8 @@
 //! The constraints used to move resources. `crm_resource` and other tools find them by id.
 
 use cib_model::moves;
-use cib_xml::{Doc, NodeId};
+use cib_xml::Doc;
+use crm_procedures::pause::{append_expiry, append_node_test};
 
 /// A preference of a resource for a node.
 #[derive(Clone, Copy, Debug)]
@@ -38,18 +39,6 @@ impl Preference<'_> {
         }
         doc.to_compact_xml()
     }
-}
-
-/// Restricts a rule to one node.
-pub(crate) fn append_node_test(doc: &mut Doc, rule: NodeId, id: &str, node: &str) {
-    let test = [("id", id), ("attribute", "#uname"), ("operation", "eq"), ("value", node)];
-    let expression = doc.append_with(rule, "expression", &test);
-    doc.set_attr(expression, "type", "string");
-}
-
-/// Restricts a rule to the time before `end`.
-pub(crate) fn append_expiry(doc: &mut Doc, rule: NodeId, id: &str, end: &str) {
-    doc.append_with(rule, "date_expression", &[("id", id), ("operation", "lt"), ("end", end)]);
 }
 
 /// The role name for such a constraint in the CIB's schema. Schemas before 1.2 have none for `Started`.

@@ -4,12 +4,15 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use admin_base::agent_state::owned;
+use admin_base::dates::Date;
 use admin_base::{complexity, exit};
 use anyhow::Context;
 use cib_model::section;
 use cib_xml::{Doc, Node, NodeId, Style};
 use crm_api::Info;
 use crm_api::secret::{MARK, Place};
+use crm_procedures::claims::Claims;
+use crm_procedures::registry;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -62,8 +65,9 @@ impl Backup {
             .context("a backup needs a running cluster and access to its whole configuration")?;
         let mut cib = cluster.cib()?;
         let status = cib.root().child("status").into_iter().flat_map(Node::children);
-        let transient: Vec<NodeId> =
-            status.chain(crm_procedures::reboot::record::block(&cib)).map(Node::id).collect();
+        let procedures = crm_procedures::record::blocks(&cib).map(|(_, block)| block);
+        let records = procedures.chain(crm_procedures::reboot::record::block(&cib));
+        let transient: Vec<NodeId> = status.chain(records).map(Node::id).collect();
         transient.into_iter().for_each(|element| cib.detach(element));
         Ok(Backup {
             systole_backup: FORMAT,
@@ -114,7 +118,7 @@ impl Backup {
     /// The live CIB with this backup's configuration. The caller preserves the agents' state.
     ///
     /// # Errors
-    /// Without `force`, if the backup is from another cluster, a rolling update is in progress, or agents must
+    /// Without `force`, if the backup is from another cluster, a procedure is in progress, or agents must
     /// rebuild their state while a node is offline.
     pub fn configuration(&self, live: &Doc, info: &Info, force: bool) -> anyhow::Result<Doc> {
         let mut saved = Doc::parse(&self.cib)?;
@@ -148,11 +152,10 @@ impl Backup {
                 self.cluster, info.cluster
             ));
         }
-        if cib_model::update::is_in_progress(live.root()) {
-            return Some(
-                "a rolling update is in progress: wait for it, or run 'systole update abort'"
-                    .to_owned(),
-            );
+        if let Some(conflict) =
+            registry::conflict(live, Date::now().time(), &Claims::exclusive(), None)
+        {
+            return Some(conflict.reason);
         }
         let (_, offline, _) = info.nodes.iter().find(|(_, _, is_member)| !is_member)?;
         (!owned(&[saved]).is_subset(&owned(&[live]))).then(|| {

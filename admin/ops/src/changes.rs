@@ -65,7 +65,7 @@ pub fn is_agent_state(change: &Change, cib: &Doc) -> bool {
     !items.is_empty() && items.iter().all(|item| owned.contains(item))
 }
 
-/// Whether a recorded change only advances a rolling update or reboot. One that begins it is the user's.
+/// Whether a recorded change only advances a procedure. One that begins it is the user's.
 pub fn is_progress(change: &Change) -> bool {
     let Some(patch) = parse(change.patch.as_deref()) else { return false };
     let mut own = changes(&patch).filter(|(_, path, _)| *path != "/cib").peekable();
@@ -80,8 +80,7 @@ fn procedure(path: &str, change: Node<'_>) -> Option<&'static str> {
     let place = Place::of(path);
     let id = place.entry.map_or_else(|| result(change)?.attr("id"), |(_, id)| id);
     match (place.section, id?) {
-        ("crm_config", cib_model::update::BLOCK) => Some("rolling update"),
-        ("crm_config", crm_procedures::reboot::record::BLOCK) => Some("rolling reboot"),
+        ("crm_config", block) => crm_procedures::registry::recorded_in(block),
         _ => None,
     }
 }

@@ -12,6 +12,7 @@ use cib_xml::Doc;
 use crm_api::{CibProblems, Idle, Info, Membership, Request, Response, exit};
 use crm_fencer::{Readiness, Record};
 use crm_ipc::{Client, Error};
+use crm_readiness::Results;
 
 /// The payload of a response that must be this variant.
 macro_rules! payload {
@@ -160,6 +161,41 @@ impl Cluster {
         }
     }
 
+    /// The latest results of the nodes' checks: empty for a file or an older release, and `None` for a user who
+    /// is restricted by ACLs.
+    ///
+    /// # Errors
+    /// If the connection breaks.
+    pub fn failover_checks(&mut self) -> anyhow::Result<Option<Results>> {
+        if !self.has_failover_checks()? {
+            return Ok(Some(Results::new()));
+        }
+        match self.request_if_allowed(Request::FailoverChecks) {
+            Ok(Some(Response::FailoverChecks(results))) => Ok(Some(results)),
+            Ok(Some(other)) => bail!("unexpected response from the daemon: {other:?}"),
+            Ok(None) => Ok(None),
+            // This is a remote node, and its cluster runs an older release or Pacemaker.
+            Err(error) if matches!(error.downcast_ref(), Some(crm_ipc::Error::Failed { .. })) => {
+                Ok(Some(Results::new()))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The progress of all procedures, as JSON. `None` for a file, and if the daemon or the cluster behind a
+    /// remote node has no procedures.
+    pub(crate) fn procedures(&mut self) -> anyhow::Result<Option<Vec<String>>> {
+        let Source::Daemon(client) = &mut self.source else { return Ok(None) };
+        if !client.supports(crm_api::ProcedureOrder::SINCE)? {
+            return Ok(None);
+        }
+
+        match self.ask(Request::Procedures) {
+            Err(error) if is_unavailable(&error) => Ok(None),
+            answer => Ok(Some(payload!(answer?, Procedures))),
+        }
+    }
+
     /// Whether acknowledged changes are at risk or lost. `None` for a file, a remote node, a daemon of an
     /// earlier release, or a user whom ACLs restrict.
     ///
@@ -251,6 +287,11 @@ impl Cluster {
     }
 }
 
+/// Whether the daemon has refused a query for a reason other than its load.
+pub(crate) fn is_unavailable(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(Error::Failed { code, .. }) if *code != exit::BUSY)
+}
+
 /// Whether a request is read-only.
 fn is_read_only(request: &Request) -> bool {
     match request {
@@ -269,6 +310,7 @@ fn is_read_only(request: &Request) -> bool {
         | Request::RepeatFailoverChecks
         | Request::History { .. }
         | Request::CibProblems
+        | Request::Procedures
         | Request::Incidents
         | Request::ResourceLog(_)
         | Request::Log { .. } => true,

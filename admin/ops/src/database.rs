@@ -11,8 +11,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
 use cib_xml::{Doc, Node};
-use crm_api::Request;
-use crm_attributes::Update;
 use database_replication::{Record, Report, Reports, election, names};
 
 use crate::edit::{pairs_of, unknown};
@@ -20,7 +18,7 @@ use crate::status::view_of;
 use crate::{Cluster, ErrorKind, resource};
 
 pub use create::{Created, New, create, delete, wait_until_ready};
-pub use operate::{loss, promote, rebuild, switchover, switchover_target};
+pub use operate::{check_switchover, loss, promote, rebuild, switchover, switchover_target};
 pub use settings::set;
 pub use status::{Instance, Status, status};
 
@@ -125,8 +123,7 @@ fn request_on_member(
     node: &str,
     request: database_replication::Request,
 ) -> anyhow::Result<()> {
-    let update = Update::set(node, &names::request(id), request.name());
-    cluster.ask(Request::UpdateAttributes(vec![update])).map(drop)
+    cluster.ask(crm_procedures::database::request(id, node, request)).map(drop)
 }
 
 /// Polls a database until `is_done`. The error of a timeout begins with `what`.

@@ -1,14 +1,14 @@
-//! Checks planned changes against holds and disruption limits.
+//! Checks planned changes against holds, disruption limits and the copies of databases.
 //!
-//! Violations are determined by [`crm_scheduler::disruption`].
+//! Violations are determined by [`crm_guard`].
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use admin_base::dates::Date;
-use cib_model::Model;
 use cib_xml::Doc;
-use crm_scheduler::disruption::{self, Objection};
+use crm_guard::Verdict;
+use crm_procedures::guard::{self, Objection, Rule, listed};
+use crm_scheduler::disruption;
 
 use crate::change::after;
 use crate::{Cluster, ErrorKind, node};
@@ -59,10 +59,10 @@ impl Waiter {
     pub(crate) fn wait_or_refuse(&mut self, objections: &[Objection]) -> anyhow::Result<()> {
         let reasons = listed(objections);
         let DisruptionPolicy::Wait { max_wait, on_wait } = self.policy else {
-            return Err(refused(&reasons));
+            return Err(refusal(objections));
         };
         if self.began.elapsed() >= max_wait || !objections.iter().all(Objection::may_pass) {
-            return Err(refused(&reasons));
+            return Err(refusal(objections));
         }
 
         if self.reported != reasons {
@@ -76,16 +76,18 @@ impl Waiter {
 
 /// Objections to the change from `before` to `after`.
 pub fn objections(before: &Doc, after: &Doc) -> Vec<Objection> {
-    if !is_guarded(before) {
-        return Vec::new();
-    }
-    let now = Date::now().time();
-    let model = |cib: &Doc| Arc::new(Model::from_doc(&Arc::new(cib.clone()), now));
-    disruption::objections(&model(before), &model(after), now)
+    check(before, after).objections
 }
 
-/// Whether changes must be checked. Not possible for a user who sees only part of the CIB, and thus no
-/// version.
+pub(crate) fn check(before: &Doc, after: &Doc) -> Verdict {
+    // A user who sees only part of the CIB, and thus no version, cannot plan.
+    if before.root().attr("epoch").is_none() {
+        return Verdict::default();
+    }
+    crm_guard::check_change(before, after, Date::now().time())
+}
+
+/// Whether there are holds or limits, and this user can check them.
 pub(crate) fn is_guarded(cib: &Doc) -> bool {
     cib.root().attr("epoch").is_some() && disruption::is_guarded(cib)
 }
@@ -96,11 +98,11 @@ pub(crate) fn is_guarded(cib: &Doc) -> bool {
 /// Lists the objections.
 pub fn ensure_none(before: &Doc, after: &Doc) -> anyhow::Result<()> {
     let found = objections(before, after);
-    if found.is_empty() { Ok(()) } else { Err(refused(&listed(&found))) }
+    if found.is_empty() { Ok(()) } else { Err(refusal(&found)) }
 }
 
-pub(crate) fn listed(objections: &[Objection]) -> String {
-    objections.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
+pub(crate) fn refusal(objections: &[Objection]) -> anyhow::Error {
+    ErrorKind::Refused.error(format!("nothing was changed: {}", guard::refusal(objections)))
 }
 
 pub(crate) fn refused(reasons: &str) -> anyhow::Error {
@@ -114,14 +116,19 @@ pub(crate) fn refused(reasons: &str) -> anyhow::Error {
 /// Lists the objections.
 pub fn ensure_may_leave(cluster: &mut Cluster, node: Option<&str>) -> anyhow::Result<()> {
     // A node may always leave if the cluster state cannot be read.
-    let Some(cib) = cluster.cib().ok().filter(is_guarded) else { return Ok(()) };
+    let Ok(cib) = cluster.cib() else { return Ok(()) };
     let Ok(info) = cluster.info() else { return Ok(()) };
     let node = node.unwrap_or(&info.name);
     let stop = node::recorded(&cib, &info, node, &[node::shutdown(node)]);
-    match stop.map(|stop| after(&cib, &stop)) {
-        Ok(Ok(after)) => ensure_none(&cib, &after),
-        _ => Ok(()),
+    let Ok(Ok(stopped)) = stop.map(|stop| after(&cib, &stop)) else { return Ok(()) };
+    let mut found = objections(&cib, &stopped);
+
+    // Whoever gives up quorum is shutting the cluster down, and its databases with it.
+    if !found.is_empty() && !cluster.membership().is_ok_and(|ring| ring.has_quorum_without(&[node]))
+    {
+        found.retain(|objection| !matches!(objection.rule, Rule::Copies { .. }));
     }
+    if found.is_empty() { Ok(()) } else { Err(refusal(&found)) }
 }
 
 #[cfg(test)]

@@ -3,27 +3,14 @@
 use admin_base::checks::hint;
 use anyhow::{anyhow, bail};
 use cib_model::{is_secret_name, redaction};
-use cib_store::{Context, Operation, Requester, StoreError, Target};
+use cib_store::{Operation, StoreError, Target};
 use cib_xml::patch::{self, Positions};
 use cib_xml::{Doc, Node, NodeId, Style};
 
 use crate::ErrorKind;
 
 pub use admin_base::checks::KINDS;
-
-/// The CIB after an operation.
-///
-/// # Errors
-/// If the operation cannot be applied.
-pub fn after(before: &Doc, operation: &Operation) -> Result<Doc, StoreError> {
-    let who = Requester { user: "root".to_owned(), ..Requester::default() };
-    let mut after = before.clone();
-    cib_store::apply(&mut after, operation, &Context::of(&who))?;
-    Ok(after)
-}
-
-/// The operation that changes nothing.
-pub const NOTHING: Operation = Operation::Transaction(Vec::new());
+pub use crm_procedures::edit::{NOTHING, after, all, free_id, xml_id};
 
 /// Maximum number of existing names listed in an error.
 const NAMES_MAX: usize = 30;
@@ -98,15 +85,6 @@ pub fn each<T>(
         steps.push(operation);
     }
     Ok(all(steps))
-}
-
-/// Combines operations into one transaction. Transactions cannot be nested, so they are flattened.
-pub fn all(operations: impl IntoIterator<Item = Operation>) -> Operation {
-    let steps = operations.into_iter().flat_map(|operation| match operation {
-        Operation::Transaction(steps) => steps,
-        one => vec![one],
-    });
-    Operation::Transaction(steps.collect())
 }
 
 /// An operation that adds `element` to a section; it fails if the id is taken.
@@ -197,18 +175,6 @@ pub fn fill(doc: &mut Doc, block: NodeId, pairs: &[String]) -> anyhow::Result<()
         append(doc, block, "nvpair", &[("id", &id), ("name", name), ("value", value)]);
     }
     Ok(())
-}
-
-/// Replaces characters that are invalid in an XML id.
-pub fn xml_id(text: &str) -> String {
-    text.chars().map(|c| if c.is_alphanumeric() || "-_.".contains(c) { c } else { '.' }).collect()
-}
-
-/// An unused id derived from `stem`.
-pub fn free_id(cib: &Doc, stem: &str) -> String {
-    let mut names = std::iter::once(stem.to_owned()).chain((2..).map(|n| format!("{stem}-{n}")));
-    // The range is unbounded, so a free id exists.
-    names.find(|name| cib.root().find_id(name).is_none()).unwrap_or_default()
 }
 
 /// The name-value pairs of all blocks called `block` under `parent`.

@@ -3,7 +3,7 @@
 use cib_xml::Doc;
 use crm_fencer::Ready;
 
-use crate::{Cluster, change, node};
+use crate::{Cluster, change};
 
 /// Reasons not to fence a node now.
 ///
@@ -27,7 +27,7 @@ pub fn risks(cluster: &mut Cluster, name: &str) -> anyhow::Result<Vec<String>> {
 
 fn loses_quorum(cluster: &mut Cluster, name: &str) -> anyhow::Result<bool> {
     let ring = cluster.membership_if_allowed()?;
-    Ok(ring.is_some_and(|ring| ring.quorate && !node::others_have_quorum(&ring, &[name])))
+    Ok(ring.is_some_and(|ring| ring.quorate && !ring.has_quorum_without(&[name])))
 }
 
 /// The actions that the cluster takes once a node is known to be down.

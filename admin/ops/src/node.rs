@@ -5,7 +5,7 @@ use cib_model::RecordedNode;
 use cib_model::write::{self, NodeIdentity};
 use cib_store::Operation;
 use cib_xml::{Doc, quoted};
-use crm_api::{Info, Membership};
+use crm_api::Info;
 use crm_attributes::{Change, Update};
 use crm_scheduler::overview::{Overview, RscView};
 
@@ -36,18 +36,6 @@ pub fn spelling(cib: &Doc, info: &Info, node: &str) -> String {
     let similar = names.filter(|name| name.eq_ignore_ascii_case(node));
     // Two names may differ only in case.
     similar.min_by_key(|name| name != node).unwrap_or_else(|| node.to_owned())
-}
-
-/// Whether the remaining members keep quorum without these. Votes of a witness that is down do not count.
-pub fn others_have_quorum(ring: &Membership, without: &[impl AsRef<str>]) -> bool {
-    let is_other = |name: &str| !without.iter().any(|node| node.as_ref() == name);
-    let others = || ring.members.iter().filter(|member| is_other(&member.1));
-    let votes: u32 = others().map(|member| member.2).sum();
-    let device = ring.device.as_ref();
-    let device = device.filter(|(_, holders)| others().any(|member| holders.contains(&member.0)));
-    let device = device.map_or(0, |(votes, _)| *votes);
-    let two_nodes = ring.flags.iter().any(|flag| flag == "2Node") && votes > 0;
-    ring.quorate && (two_nodes || votes + device >= ring.quorum)
 }
 
 /// Resources still active on a node being drained, each with the reason.
@@ -158,7 +146,7 @@ pub fn recorded(
 
 #[cfg(test)]
 mod tests {
-    use crm_api::RingHealth;
+    use crm_api::{Membership, RingHealth};
     use membership_base::NodeId;
 
     use super::*;
@@ -204,9 +192,9 @@ mod tests {
             });
             serde_json::from_value(ring).unwrap()
         };
-        assert!(others_have_quorum(&ring(&[1, 2]), &["b"]));
-        assert!(!others_have_quorum(&ring(&[]), &["b"]));
-        assert!(!others_have_quorum(&ring(&[1, 2]), &["a", "b"]));
+        assert!(ring(&[1, 2]).has_quorum_without(&["b"]));
+        assert!(!ring(&[]).has_quorum_without(&["b"]));
+        assert!(!ring(&[1, 2]).has_quorum_without(&["a", "b"]));
     }
 
     #[test]

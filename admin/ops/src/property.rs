@@ -6,6 +6,7 @@ use anyhow::{Context, ensure};
 use cib_model::{Attrs, OPTIONS, Options};
 use cib_store::{Operation, unconfirmed};
 use cib_xml::{Doc, Node, quoted};
+use crm_procedures::registry;
 
 use crate::edit::{self, append, merge, pair, xml_id};
 use crate::{entry, object};
@@ -18,30 +19,10 @@ pub fn list(cib: &Doc) -> Vec<(String, String)> {
     let section = cib_model::section(cib.root(), "crm_config");
     let blocks = section.into_iter().flat_map(|s| s.children_named("cluster_property_set"));
     let blocks = blocks.filter(|block| {
-        !unconfirmed::is_holder(*block)
-            && !marks::is_block(*block)
-            && !crm_procedures::reboot::record::is_block(*block)
+        !unconfirmed::is_holder(*block) && !marks::is_block(*block) && !registry::is_record(*block)
     });
-    let blocks = blocks.filter(|block| !cib_model::update::is_holder(*block));
     let pairs = blocks.flat_map(|block| block.children_named("nvpair"));
     pairs.filter_map(|p| Some((p.attr("name")?.to_owned(), p.attr("value")?.to_owned()))).collect()
-}
-
-/// The unfinished procedures that are recorded among the options, each with the way to end it.
-pub fn procedures(cib: &Doc) -> Vec<(&'static str, &'static str)> {
-    let mut blocks =
-        cib_model::section(cib.root(), "crm_config").into_iter().flat_map(Node::children);
-    let is_updating =
-        crm_procedures::update::stored::read(cib).is_some_and(|record| !record.state.has_ended());
-    let is_rebooting = crm_procedures::reboot::record::block(cib).is_some();
-    let all = [
-        (blocks.any(unconfirmed::is_holder), "an unconfirmed change", "run 'systole confirm'"),
-        (is_updating, "a rolling update", "let it finish, or run 'systole update abort'"),
-        (is_rebooting, "a rolling reboot", "let it finish, or run 'systole node reboot --cancel'"),
-    ];
-    all.into_iter()
-        .filter_map(|(is_open, what, remedy)| is_open.then_some((what, remedy)))
-        .collect()
 }
 
 /// Builds the operation that sets `NAME=VALUE` options; an empty value removes one.

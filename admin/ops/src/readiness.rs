@@ -5,8 +5,7 @@ pub(crate) mod tests;
 
 use std::time::{Duration, Instant};
 
-use anyhow::bail;
-use crm_api::{Request, Response};
+use crm_api::Request;
 use crm_failover::{Assessment, Candidate, Failover, Survey, assess, stranded};
 use crm_scheduler::overview::Overview;
 use serde::Serialize;
@@ -171,30 +170,9 @@ impl Resource {
     }
 }
 
-/// The latest results of the nodes' checks: empty for a file or an older release, and `None` for a user who
-/// is restricted by ACLs.
-///
-/// # Errors
-/// If the connection breaks.
-pub fn results(cluster: &mut Cluster) -> anyhow::Result<Option<Results>> {
-    if !cluster.has_failover_checks()? {
-        return Ok(Some(Results::new()));
-    }
-    match cluster.request_if_allowed(Request::FailoverChecks) {
-        Ok(Some(Response::FailoverChecks(results))) => Ok(Some(results)),
-        Ok(Some(other)) => bail!("unexpected response from the daemon: {other:?}"),
-        Ok(None) => Ok(None),
-        // This is a remote node, and its cluster runs an older release or Pacemaker.
-        Err(error) if matches!(error.downcast_ref(), Some(crm_ipc::Error::Failed { .. })) => {
-            Ok(Some(Results::new()))
-        }
-        Err(error) => Err(error),
-    }
-}
-
 fn read(cluster: &mut Cluster) -> anyhow::Result<(Overview, Results)> {
     let denied = "failover readiness covers the whole configuration, but ACLs restrict this user";
-    let results = results(cluster)?.ok_or_else(|| ErrorKind::Denied.error(denied))?;
+    let results = cluster.failover_checks()?.ok_or_else(|| ErrorKind::Denied.error(denied))?;
     let (model, now) = model_of(cluster.cib()?);
     Ok((crm_scheduler::overview::overview(model, now), results))
 }
@@ -212,7 +190,7 @@ pub fn report(cluster: &mut Cluster, effort: Effort) -> anyhow::Result<Report> {
 /// # Errors
 /// As [`Cluster::ask`].
 pub fn recheck(cluster: &mut Cluster) -> anyhow::Result<()> {
-    if results(cluster)?.is_none_or(|results| results.is_empty()) {
+    if cluster.failover_checks()?.is_none_or(|results| results.is_empty()) {
         return Ok(());
     }
     cluster.ask(Request::RepeatFailoverChecks)?;
@@ -229,7 +207,7 @@ pub fn recheck(cluster: &mut Cluster) -> anyhow::Result<()> {
 
 /// The status lines for resources that a defect leaves with nowhere to fail over.
 pub(crate) fn attention(cluster: &mut Cluster, view: &Overview) -> anyhow::Result<Vec<String>> {
-    let results = results(cluster)?.filter(|results| !results.is_empty());
+    let results = cluster.failover_checks()?.filter(|results| !results.is_empty());
     Ok(results.map_or_else(Vec::new, |results| warnings(view, &results)))
 }
 

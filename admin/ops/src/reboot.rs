@@ -1,20 +1,26 @@
 //! Begins, shows, resumes and cancels a rolling reboot. The nodes carry it out; see [`crm_procedures::reboot`].
 
-mod observe;
 pub mod worker;
 
+use admin_base::dates::Date;
 use anyhow::{Context, Error};
 use cib_xml::Doc;
 use crm_api::Request;
 use crm_api::secret::{Change, Place, Secret};
+use crm_procedures::claims::Claims;
+use crm_procedures::edit::{if_same_configuration, standby};
+use crm_procedures::guard::{Disruption, Objection, listed};
+use crm_procedures::observation::Observation;
 use crm_procedures::reboot::{Phase, Reboot, record};
+use crm_procedures::registry;
 use crm_scheduler::overview::NodeSort;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use self::observe::Snapshot;
-use crate::edit::no_such;
-use crate::{Cluster, ErrorKind, change, node, now_ms};
+use crate::edit::{self, no_such};
+use crate::procedure::facts;
+use crate::transaction::back_off;
+use crate::{Cluster, ErrorKind, change, disruption, node, now_ms};
 
 /// The default time limit of each phase, in seconds.
 pub const TIMEOUT_S: u32 = 1800;
@@ -82,35 +88,32 @@ fn now_s() -> u64 {
 /// If quorum would be lost; without `force` also for a hold, a limit, or a service that cannot move.
 pub fn plan(cluster: &mut Cluster, new: &New, force: bool) -> anyhow::Result<Plan> {
     cluster.ensure_live()?;
-    let seen = Snapshot::read(cluster)?;
-    if let Some(other) = progress(&seen.cib)? {
-        return Err(
-            ErrorKind::Exists.error(format!("another reboot has not finished: {}", other.text))
-        );
-    }
+    let facts = facts(cluster)?;
+    ensure_unclaimed(&facts.cib)?;
     if new.timeout_s == Some(0) {
         return Err(ErrorKind::Usage.error("the timeout must be at least 1 second"));
     }
-    let (nodes, mut warnings) = select(&seen, new)?;
+
+    let seen = crm_guard::observe(&facts);
+    let (nodes, mut warnings) = select(cluster, &seen, new)?;
     let mut effects = Vec::new();
     for name in &nodes {
-        let refused = |reason| ErrorKind::Refused.error(format!("cannot reboot {name}: {reason}"));
-        if let Some(reason) = seen.obstacle(name) {
-            return Err(refused(reason));
+        let objections = seen.guard.objections(&Disruption::Drain { node: name.clone() });
+        let refusal = format!("cannot reboot {name}: {}", listed(&objections));
+        if !objections.iter().all(Objection::yields_to_force) {
+            return Err(ErrorKind::Refused.error(refusal));
         }
-        match seen.objection(name)? {
-            Some(reason) if force => warnings.push(reason),
-            Some(reason) => {
-                return Err(refused(format!(
-                    "{reason}; use --force on the command line to accept that"
-                )));
-            }
-            None => {}
+        if !objections.is_empty() && !force {
+            return Err(ErrorKind::Refused
+                .error(format!("{refusal}; use --force on the command line to accept that")));
         }
-        effects.extend(
-            change::effects(&seen.drained(name)?).iter().map(|line| format!("{name}: {line}")),
-        );
+        warnings.extend(objections.into_iter().map(|objection| objection.reason));
+
+        let drained =
+            edit::after(&facts.cib, &standby(&facts.cib, name, true)).map_err(edit::refused)?;
+        effects.extend(change::effects(&drained).iter().map(|line| format!("{name}: {line}")));
     }
+
     let (first, pending) = nodes.split_first().context("the cluster has no node to reboot")?;
     let reboot = Reboot {
         id: now_ms(),
@@ -118,21 +121,43 @@ pub fn plan(cluster: &mut Cluster, new: &New, force: bool) -> anyhow::Result<Pla
         pending: pending.to_vec(),
         timeout_s: new.timeout_s.unwrap_or(TIMEOUT_S).into(),
         is_forced: force,
-        baseline: seen.redundancy(),
+        baseline: seen.redundancy.clone(),
         ..Reboot::default()
     };
     Ok(Plan { nodes, effects, warnings, reboot })
 }
 
+fn ensure_unclaimed(cib: &Doc) -> anyhow::Result<()> {
+    if let Some(other) = progress(cib)? {
+        return Err(
+            ErrorKind::Exists.error(format!("another reboot has not finished: {}", other.text))
+        );
+    }
+    match registry::conflict(cib, Date::now().time(), &Claims::exclusive(), None) {
+        Some(conflict) => Err(disruption::refusal(&[conflict])),
+        None => Ok(()),
+    }
+}
+
 /// The nodes in order, and warnings about those that `all` leaves out.
-fn select(seen: &Snapshot, new: &New) -> anyhow::Result<(Vec<String>, Vec<String>)> {
-    let remote = seen.view.nodes.iter().filter(|node| node.sort == NodeSort::Remote);
-    let voters = seen.ring.votes_only.iter().map(|(_, name)| name.clone());
+fn select(
+    cluster: &mut Cluster,
+    seen: &Observation<'_>,
+    new: &New,
+) -> anyhow::Result<(Vec<String>, Vec<String>)> {
+    let cib: &Doc = &seen.facts.cib;
+    let info = cluster.info()?;
+    let ring = cluster.membership()?;
+    let view = crate::status::view_of(cib.clone());
+    let has_promoted =
+        |name: &str| seen.instances.iter().any(|one| one.node == name && one.is_promoted);
+
+    let remote = view.nodes.iter().filter(|node| node.sort == NodeSort::Remote);
+    let voters = ring.votes_only.iter().map(|(_, name)| name.clone());
     let others: Vec<String> = remote.map(|node| node.name.to_string()).chain(voters).collect();
     let unsupported =
         |name: &String| format!("{name} is not a full cluster node: reboot it by hand");
-    let mut members: Vec<String> =
-        seen.info.nodes.iter().map(|(_, name, _)| name.clone()).collect();
+    let mut members: Vec<String> = info.nodes.iter().map(|(_, name, _)| name.clone()).collect();
     members.retain(|name| !others.contains(name));
     if new.all != new.nodes.is_empty() {
         return Err(
@@ -141,13 +166,13 @@ fn select(seen: &Snapshot, new: &New) -> anyhow::Result<(Vec<String>, Vec<String
     }
     if new.all {
         // The user's connection ends with the local node. Promoted instances should move as seldom as possible.
-        members.sort_by_key(|name| (*name == seen.info.name, seen.has_promoted(name)));
+        members.sort_by_key(|name| (*name == info.name, has_promoted(name)));
         return Ok((members, others.iter().map(unsupported).collect()));
     }
     let mut nodes = Vec::new();
-    for name in new.nodes.iter().map(|name| node::spelling(&seen.cib, &seen.info, name)) {
+    for name in new.nodes.iter().map(|name| node::spelling(cib, &info, name)) {
         if !others.contains(&name) {
-            node::id(&seen.cib, &seen.info, &name)?;
+            node::id(cib, &info, &name)?;
         }
         if !members.contains(&name) {
             return Err(ErrorKind::Usage.error(unsupported(&name)));
@@ -186,14 +211,27 @@ fn discard_command(cluster: &mut Cluster, reboot: &Reboot) {
 /// Begins a reboot, and returns its id. Each node runs `command` with `sh` once it is drained.
 ///
 /// # Errors
-/// If another reboot has begun meanwhile, or a user other than root gives a command.
+/// If another procedure has begun meanwhile, or a user other than root gives a command.
 pub fn begin(cluster: &mut Cluster, plan: &Plan, command: Option<&str>) -> anyhow::Result<u64> {
     let reboot = Reboot { has_command: command.is_some(), ..plan.reboot.resumed(now_s()) };
     if reboot.has_command {
         store_command(cluster, reboot.id, command)?;
     }
-    cluster.write(record::create(&reboot)).inspect_err(|_| discard_command(cluster, &reboot))?;
+    create_record(cluster, &reboot).inspect_err(|_| discard_command(cluster, &reboot))?;
     Ok(reboot.id)
+}
+
+fn create_record(cluster: &mut Cluster, reboot: &Reboot) -> anyhow::Result<()> {
+    let mut conflicts = 0;
+    loop {
+        let cib = cluster.cib()?;
+        ensure_unclaimed(&cib)?;
+        match cluster.write(if_same_configuration(&cib, record::create(reboot))) {
+            Err(error) if ErrorKind::of(&error) == Some(ErrorKind::NotFound) => conflicts += 1,
+            result => return result,
+        }
+        back_off(conflicts)?;
+    }
 }
 
 /// The unfinished reboot, if there is one.
@@ -229,12 +267,15 @@ pub fn has_succeeded(cluster: &mut Cluster, id: u64) -> anyhow::Result<bool> {
 /// # Errors
 /// If there is no reboot.
 pub fn resume(cluster: &mut Cluster, force: bool) -> anyhow::Result<u64> {
-    let seen = Snapshot::read(cluster)?;
-    let old = read(&seen.cib)?.ok_or_else(|| no_such("there is no reboot to resume"))?;
+    // Only a user who sees the whole cluster can judge its redundancy.
+    cluster.membership()?;
+    let facts = facts(cluster)?;
+    let old = read(&facts.cib)?.ok_or_else(|| no_such("there is no reboot to resume"))?;
     let has_failed = old.failure_at(now_s()).is_some();
     let mut new = if has_failed { old.resumed(now_s()) } else { old.clone() };
     if force {
-        (new.is_forced, new.baseline) = (true, seen.redundancy());
+        new.is_forced = true;
+        new.baseline = crm_guard::observe(&facts).redundancy;
     }
     if new != old {
         cluster.write(record::replace(&old, new))?;

@@ -6,6 +6,7 @@ use admin_base::agent_state::marks;
 use anyhow::Context as _;
 use cib_store::unconfirmed;
 use cib_xml::{Doc, Node, NodeId};
+use crm_procedures::registry::is_record;
 
 /// Options that the cluster maintains; a file need not contain them.
 pub const CLUSTER_MAINTAINED_OPTIONS: [&str; 4] =
@@ -36,7 +37,7 @@ pub fn with_file(live: &Doc, file: &Doc) -> anyhow::Result<Doc> {
         if section.name() == "crm_config" {
             keep_maintained_options(&mut doc, live, new);
             keep_unconfirmed(&mut doc, live, new);
-            copy_update(&mut doc, live);
+            copy_records(&mut doc, live);
         }
     }
     marks::copy_missing_marks(&mut doc, live);
@@ -56,20 +57,34 @@ fn keep_unconfirmed(doc: &mut Doc, live: &Doc, new: NodeId) {
     }
 }
 
-/// Replaces the record of the latest rolling update with the one in `source`, in the same place.
-pub(crate) fn copy_update(doc: &mut Doc, source: &Doc) {
-    if let Some(old) = cib_model::update::holder(doc.root()).map(Node::id) {
-        doc.detach(old);
+/// Whether two CIBs have the same configuration, apart from the records of procedures.
+pub fn has_same_configuration(one: &Doc, other: &Doc) -> bool {
+    let mut other = other.clone();
+    copy_records(&mut other, one);
+    let both = one.root().child("configuration").zip(other.root().child("configuration"));
+    both.is_some_and(|(one, other)| one.is_written_as(other))
+}
+
+/// Replaces the records of procedures with those in `source`, in the same places.
+pub(crate) fn copy_records(doc: &mut Doc, source: &Doc) {
+    let Some(options) = cib_model::section(doc.root(), "crm_config").map(Node::id) else { return };
+    let old = doc.node(options).children().filter(|block| is_record(*block)).map(Node::id);
+    for block in old.collect::<Vec<_>>() {
+        doc.detach(block);
     }
-    let options = cib_model::section(doc.root(), "crm_config");
-    let Some((options, holder)) = options.zip(cib_model::update::holder(source.root())) else {
-        return;
-    };
-    let next = holder.next_sibling().and_then(|next| next.attr("id"));
-    let next = options.children().find(|block| next.is_some() && block.attr("id") == next);
-    let (options, next) = (options.id(), next.map(Node::id));
-    let copy = doc.copy_detached(holder);
-    doc.attach(options, copy, next);
+
+    // From the last to the first, so that each finds its successor.
+    let blocks =
+        cib_model::section(source.root(), "crm_config").into_iter().flat_map(Node::children);
+    let records: Vec<Node<'_>> = blocks.filter(|block| is_record(*block)).collect();
+    for record in records.into_iter().rev() {
+        let next = record.next_sibling().and_then(|next| next.attr("id"));
+        let next =
+            doc.node(options).children().find(|block| next.is_some() && block.attr("id") == next);
+        let next = next.map(Node::id);
+        let copy = doc.copy_detached(record);
+        doc.attach(options, copy, next);
+    }
 }
 
 /// Keeps options that the cluster maintains and that the file does not set.

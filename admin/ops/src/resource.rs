@@ -3,26 +3,23 @@
 mod arrange;
 pub mod hold;
 pub mod placement;
-pub mod rolling;
+mod restart;
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
 
-use admin_base::pause::{Pause, end_after};
-use anyhow::{Context, bail, ensure};
+use anyhow::bail;
 use cib_model::Role;
-use cib_store::{Operation, Target};
-use cib_xml::{Doc, Node, Style, path_of, quoted};
+use cib_store::Operation;
+use cib_xml::{Doc, Node, quoted};
 use crm_api::Request;
 use crm_scheduler::overview::{Overview, RscView};
 
-use crate::disruption::DisruptionPolicy;
 pub use crate::edit::KINDS;
-use crate::edit::{self, add_pairs, append, free_id, merge, pair, unknown, xml_id};
-use crate::transaction::Transaction;
+use crate::edit::{self, add_pairs, merge, pair, unknown};
 use crate::{Cluster, entry, status};
 pub(crate) use arrange::forget;
 pub use arrange::{ungroup, unwrap};
+pub use restart::{restart, restart_rolling};
 
 /// The `resources` section.
 pub fn resources(cib: &Doc) -> Option<Node<'_>> {
@@ -292,36 +289,12 @@ pub fn set(
     pairs: &[String],
 ) -> anyhow::Result<Option<Operation>> {
     let element = find(cib, id)?;
-    let is_plain = |own: &Node<'_>| own.child("rule").is_none() && own.attr("id").is_some();
-    let blocks: Vec<Node<'_>> = element.children_named(block).filter(is_plain).collect();
-    let first = blocks.first().and_then(|own| own.attr("id")).map(str::to_owned);
-    let first = first.unwrap_or_else(|| free_id(cib, &format!("{id}-{block}")));
     let mut operations = Vec::new();
     for text in pairs {
         let (name, value) = pair(text)?;
-        let all = blocks.iter().flat_map(|own| own.children_named("nvpair"));
-        let there: Vec<Node<'_>> = all.filter(|pair| pair.attr("name") == Some(name)).collect();
-        if value.is_empty() {
-            let delete = |pair| Operation::DeleteAll { xpath: path_of(pair) };
-            operations.extend(there.into_iter().map(delete));
-            continue;
-        }
-        let places = there.iter();
-        let places = places.filter_map(|pair| Some([pair.parent()?.attr("id")?, pair.attr("id")?]));
-        let mut places: Vec<[&str; 2]> = places.collect();
-        let own = free_id(cib, &xml_id(&format!("{first}-{name}")));
-        if places.is_empty() {
-            places.push([&first, &own]);
-        }
-        for [holder, own] in places {
-            let mut doc = edit::element(element.name(), &[("id", id)]);
-            let root = doc.root_id();
-            let holder = append(&mut doc, root, block, &[("id", holder)]);
-            append(&mut doc, holder, "nvpair", &[("id", own), ("name", name), ("value", value)]);
-            operations.push(extend(&doc));
-        }
+        operations.push(crm_procedures::edit::set_in_resource(element, block, name, value));
     }
-    Ok((!operations.is_empty()).then_some(Operation::Transaction(operations)))
+    Ok(Some(edit::all(operations)).filter(|all| *all != edit::NOTHING))
 }
 
 /// Builds the operation that sets one meta-attribute, or removes it if the value is empty.
@@ -335,16 +308,6 @@ pub(crate) fn set_meta(cib: &Doc, id: &str, name: &str, value: &str) -> anyhow::
 /// If there is no such resource.
 pub fn set_target_role(cib: &Doc, id: &str, role: Option<Role>) -> anyhow::Result<Operation> {
     set_meta(cib, id, "target-role", &role.map(|role| format!("{role:?}")).unwrap_or_default())
-}
-
-/// An operation that merges `element` into the resource with its id.
-fn extend(element: &Doc) -> Operation {
-    Operation::Modify {
-        target: Target::Section("resources".to_owned()),
-        xml: element.root().to_xml(Style::Compact),
-        allow_create: false,
-        score: false,
-    }
 }
 
 /// Builds the operation that removes the `move` and `ban` constraints.
@@ -397,93 +360,6 @@ pub(crate) fn tracked_names(
     Ok(names)
 }
 
-/// Poll interval while a restart waits for the stop.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Maximum attempts to release a stopped resource immediately.
-const TRIES: u32 = 20;
-
-/// Stops a resource and starts it again once it has stopped. It starts again after `max_wait` at the latest,
-/// even if this process or its node is lost.
-///
-/// # Errors
-/// If the resource is not running or not managed, the restart is too disruptive, or the stop times out.
-pub fn restart(
-    cluster: &mut Cluster,
-    id: &str,
-    max_wait: Duration,
-    consent: DisruptionPolicy,
-) -> anyhow::Result<()> {
-    let cib = cluster.cib()?;
-    find(&cib, id)?;
-    ensure_restartable(&cib, id)?;
-    cluster.ensure_live()?;
-    let (mut end, mut resume) = (String::new(), edit::NOTHING);
-    Transaction::new(consent).commit(cluster, cib, &mut |_, cib| {
-        // Another restart may have begun during the wait.
-        ensure_restartable(cib, id)?;
-        end = end_after(max_wait);
-        let pause = Pause::of(find(cib, id)?, &end);
-        resume = pause.end;
-        Ok(pause.begin)
-    })?;
-    let stopped = release(cluster, &resume, max_wait, |cib| active(cib, id).is_none())
-        .with_context(|| format!("{id} cannot be started before {end}"))?;
-    ensure!(
-        stopped,
-        "{id} did not stop within {} s; it is allowed to start again",
-        max_wait.as_secs()
-    );
-    Ok(())
-}
-
-/// The resource, if any of it is active.
-fn active(cib: Doc, id: &str) -> Option<RscView> {
-    let view = status::view_of(cib);
-    let mut own = view.resources.into_iter().filter(|rsc| *rsc.id == *id || *rsc.def.id == *id);
-    own.find(|rsc| rsc.partly_active)
-}
-
-/// Rejects restarting a stopped or unmanaged resource.
-fn ensure_restartable(cib: &Doc, id: &str) -> anyhow::Result<()> {
-    match active(cib.clone(), id) {
-        None => bail!("{id} is not running, so it cannot be restarted"),
-        Some(rsc) if !rsc.managed => bail!("{id} is not managed, so it cannot be restarted"),
-        Some(rsc) if is_stopped(&rsc) => {
-            bail!("{id} is being stopped, or another restart is in progress: wait for it to finish")
-        }
-        Some(_) => Ok(()),
-    }
-}
-
-/// Waits up to `max_wait` for a resource to stop, then deletes the settings that keep it stopped. Returns
-/// whether it stopped.
-fn release(
-    cluster: &mut Cluster,
-    resume: &Operation,
-    max_wait: Duration,
-    is_stopped: impl Fn(Doc) -> bool,
-) -> anyhow::Result<bool> {
-    let since = Instant::now();
-    let stopped = loop {
-        if cluster.cib().is_ok_and(&is_stopped) {
-            break true;
-        }
-        if since.elapsed() >= max_wait {
-            break false;
-        }
-        std::thread::sleep(POLL_INTERVAL);
-    };
-    let mut tries = 1;
-    while let Err(error) = cluster.write(resume.clone()) {
-        if tries >= TRIES {
-            return Err(error);
-        }
-        tries += 1;
-        std::thread::sleep(POLL_INTERVAL);
-    }
-    Ok(stopped)
-}
-
 /// Whether the configuration keeps the resource stopped.
 pub fn is_stopped(rsc: &RscView) -> bool {
     let is_so = |value: &str| value.eq_ignore_ascii_case("stopped");
@@ -492,6 +368,9 @@ pub fn is_stopped(rsc: &RscView) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use cib_xml::Style;
+    use crm_procedures::pause::Pause;
+
     use super::*;
     use crate::change;
 
@@ -587,6 +466,26 @@ mod tests {
         };
         assert!(stopped("9999-01-01 00:00:00Z"));
         assert!(!stopped("2000-01-01 00:00:00Z"));
+    }
+
+    #[test]
+    fn instance_ban_expires() {
+        let cib = Doc::parse(
+            "<cib validate-with=\"pacemaker-4.0\" admin_epoch=\"0\" epoch=\"1\" num_updates=\"0\">\
+             <configuration><crm_config/><nodes><node id=\"1\" uname=\"a\"/><node id=\"2\" uname=\"b\"/>\
+             </nodes><resources><clone id=\"web\"><primitive id=\"httpd\" class=\"ocf\" provider=\"t\" \
+             type=\"x\"/></clone></resources><constraints/></configuration><status/></cib>",
+        );
+        let cib = cib.unwrap();
+        let banned = |end: &str| -> Vec<String> {
+            let ban = Pause::on_node("web", "a", end).begin;
+            let after = change::after(&cib, &ban).unwrap();
+            assert_eq!(change::schema_problems(&after), [""; 0]);
+            let view = status::view_of(after);
+            view.bans.iter().map(|ban| view.nodes[ban.node].name.to_string()).collect()
+        };
+        assert_eq!(banned("9999-01-01 00:00:00Z"), ["a"]);
+        assert_eq!(banned("2000-01-01 00:00:00Z"), [""; 0]);
     }
 
     #[test]

@@ -18,6 +18,7 @@ use self::attention::{attention, blocked, dumping, problems, waiting};
 use crate::fencing::{left_off, state_name};
 use crate::outage::schema::Absence;
 use crate::outage::{self, Outage};
+use crate::procedure_list::Procedure;
 use crate::{Cluster, model_of, settings, time};
 
 pub use attention::failed_links;
@@ -49,6 +50,9 @@ pub struct Status {
     pub fencing: Vec<Fencing>,
     /// Urgent problems and their remedies.
     pub attention: Vec<String>,
+    /// The procedures in progress; absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub procedures: Vec<Procedure>,
     /// The time of this snapshot, in seconds since the epoch.
     #[serde(default)]
     #[schema(required = true)]
@@ -185,10 +189,9 @@ pub fn of(cluster: &mut Cluster) -> anyhow::Result<Status> {
     let attempts_max = attempts_max.and_then(|max| max.trim().parse().ok()).unwrap_or(usize::MAX);
     let away = outage::present(cluster, &info)?;
     let waiting = waiting(&cib, Date::now().epoch());
-    let update = crm_procedures::update::stored::status_line(&cib);
+    let procedures = crate::procedure_list::in_progress(&cib);
     let takeover = admin_base::takeover::attention(&cib);
     let blocked = blocked(&cib, &info);
-    let reboot = crm_procedures::reboot::record::read(&cib).transpose();
     let (model, now) = model_of(cib);
     let view = overview(model.clone(), now);
     let ring = cluster.membership_if_allowed()?;
@@ -219,12 +222,11 @@ pub fn of(cluster: &mut Cluster) -> anyhow::Result<Status> {
     }
     shown.attention.extend(powerless.iter().filter_map(|record| left_off(record, &view, &away)));
     shown.attention.extend(blocked);
-    let now_s = crate::now_ms() / 1000;
-    shown
-        .attention
-        .extend(reboot.map(|read| read.map_or_else(|error| error, |r| r.describe(now_s))));
     shown.attention.extend(waiting);
-    shown.attention.extend(update);
+    // A takeover has its own warning, above.
+    let others = procedures.iter().filter(|one| one.kind != crm_procedures::registry::TAKEOVER);
+    shown.attention.extend(others.map(|one| one.text.clone()));
+    shown.procedures = procedures;
     shown.attention.extend(unreadable(&view, Date::now().time()));
     shown.attention.extend(ring.iter().flat_map(failed_links));
     shown.nodes.extend(voters);
@@ -331,6 +333,7 @@ fn collect(
         failures,
         fencing,
         attention,
+        procedures: Vec::new(),
         at_s: Date::now().epoch(),
     }
 }

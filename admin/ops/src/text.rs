@@ -122,7 +122,7 @@ fn all(cib: &Doc) -> Vec<RenderedEntry> {
     shown
 }
 
-/// Whether the element holds only cluster-maintained options, a rolling update, an unconfirmed change, or
+/// Whether the element holds only cluster-maintained options, a procedure, an unconfirmed change, or
 /// agent marks.
 fn is_maintained(element: Node<'_>) -> bool {
     let mut children = element.children().peekable();
@@ -132,10 +132,9 @@ fn is_maintained(element: Node<'_>) -> bool {
             child.attr("name").is_some_and(|n| CLUSTER_MAINTAINED_OPTIONS.contains(&n))
         });
     is_own
-        || cib_model::update::is_holder(element)
         || unconfirmed::is_holder(element)
         || marks::is_block(element)
-        || crm_procedures::reboot::record::is_block(element)
+        || crm_procedures::registry::is_record(element)
 }
 
 /// Whether this kind of entry is a constraint.

@@ -2,8 +2,9 @@
 //!
 //! Two changes can each respect the holds and disruption limits, and violate them together. So while the CIB
 //! has a hold or limit, a write is conditional on the version that was checked, and a conflict repeats all
-//! steps. That version covers the status too, where holds and running instances are recorded. Other writes
-//! are unconditional, so that they succeed however often the status changes.
+//! steps. That version covers the status too, where holds and running instances are recorded. The same goes
+//! for a change that stops a database server. Other writes are unconditional, so that they succeed
+//! however often the status changes.
 
 use std::time::Duration;
 
@@ -138,9 +139,10 @@ impl Transaction {
             } else if is_checked && let Ok(next) = &next {
                 ensure_update_survives(&cib, next)?;
 
-                let objections = disruption::objections(&cib, next);
-                if !objections.is_empty() {
-                    waiter.wait_or_refuse(&objections)?;
+                let verdict = disruption::check(&cib, next);
+                is_conditional |= verdict.reduces_copies;
+                if !verdict.objections.is_empty() {
+                    waiter.wait_or_refuse(&verdict.objections)?;
                     cib = self.read(cluster)?;
                     continue;
                 }

@@ -11,6 +11,7 @@ use cib_model::update::Service;
 use cib_model::{ResourceDef, ResourceKind};
 use cib_xml::Doc;
 use crm_procedures::update::{Record, stored};
+use crm_procedures::{Facts, registry};
 use crm_scheduler::{PlanFlags, schedule_model};
 use serde::Deserialize;
 use utoipa::ToSchema;
@@ -81,7 +82,7 @@ fn seconds(ms: u32) -> f64 {
 }
 
 fn observe(cib: &Doc) -> Vec<Service> {
-    crm_scheduler::update::observe(&Arc::new(cib.clone()), Date::now().time())
+    crm_guard::observe_update(&Facts::new(Arc::new(cib.clone()), Date::now().time()))
 }
 
 /// The ids of the clones, bundles and resources in them.
@@ -156,11 +157,14 @@ pub fn plan(before: &Doc, after: &Doc, policy: &Policy) -> anyhow::Result<Planne
         let effects = change::effects(after);
         return Ok(Planned { staged: after.clone(), id: None, effects, warnings: Vec::new() });
     };
+    if let Some(conflict) = registry::conflict(before, Date::now().time(), &record.claims(), None) {
+        return Err(crate::disruption::refusal(&[conflict]));
+    }
     ensure_no_restart(before, &staged)?;
     record.expect(&observe(&staged));
     // The part of the change that takes effect at once may have monitors to reschedule.
     let mut unchanged = before.clone();
-    crate::replace::copy_update(&mut unchanged, &staged);
+    crate::replace::copy_records(&mut unchanged, &staged);
     let (mut present, services) = (record.clone(), observe(&unchanged));
     present.expect(&services);
     let idle = present.targets.iter().find(|target| target.instances == 0);

@@ -52,6 +52,9 @@ impl Marks {
     }
 }
 
+/// The start of the ids of the option blocks that record procedures. No ACL grants access to them.
+pub const PROCEDURE_PREFIX: &str = "systole-procedure-";
+
 /// Whether rules apply to this user at all.
 pub fn required(who: &Requester) -> bool {
     !who.internal && !who.user.is_empty() && !PRIVILEGED.contains(&who.user.as_str())
@@ -162,10 +165,15 @@ impl Rules {
             }
         }
         // An unconfirmed change may contain values that are denied elsewhere, and the cluster rolls it back
-        // without checking ACLs. The same applies to a rolling update in progress.
+        // without checking ACLs. The same applies to a rolling update or another procedure in progress.
         let update = cib_model::update::holder(doc.root());
         let update = update.filter(|_| cib_model::update::is_in_progress(doc.root()));
-        for node in unconfirmed::holder(doc).into_iter().chain(update).flat_map(Node::descendants) {
+        let blocks =
+            cib_model::section(doc.root(), "crm_config").into_iter().flat_map(Node::children);
+        let procedures = blocks
+            .filter(|block| block.attr("id").is_some_and(|id| id.starts_with(PROCEDURE_PREFIX)));
+        let records = unconfirmed::holder(doc).into_iter().chain(update).chain(procedures);
+        for node in records.flat_map(Node::descendants) {
             marks[node.id().index()].deny = true;
         }
         marks

@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 use admin_bootstrap::backup::{Restore, private_parts};
 use admin_ops::backup::Backup;
 use admin_ops::edit::difference;
-use admin_ops::transaction::version;
+use admin_ops::procedure::RestoreClaim;
 use admin_ops::{ErrorKind, agent_state, change, disruption};
 use anyhow::{Context, ensure};
+use cib_xml::Doc;
 use common_fs::durable::{self, Access};
 
 use crate::apply::prompt_yes_no;
@@ -128,18 +129,34 @@ fn restore_cluster(
     let mut preview = Preview::of(&before, &after).with(&restore.changes, &restore.warnings);
     preview.left_alone = left_alone;
     confirmed(preview, args, session.json, || {
-        let ensure_unchanged = |cib: &cib_xml::Doc| match version(cib) == version(&before) {
-            true => Ok(()),
-            false => Err(ErrorKind::Outdated
-                .error("the configuration was changed concurrently; restore again")),
-        };
-        let cib = session.cib()?;
-        ensure_unchanged(&cib)?;
-        // Resources need their secrets as soon as they exist.
-        restore.send(session).context("the configuration was not restored")?;
-        let plan = |cib: &cib_xml::Doc| ensure_unchanged(cib).map(|()| difference(&before, &after));
-        session.change_with_consent(cib, &mut |_, cib| plan(cib)).map(drop)
+        let force = session.force;
+        let claim = RestoreClaim::take(session, force)?;
+        let result = restore_claimed(session, &restore, &before, &after);
+        claim.release(session, result.is_ok());
+        result
     })
+}
+
+fn restore_claimed(
+    session: &mut Session,
+    restore: &Restore,
+    before: &Doc,
+    after: &Doc,
+) -> anyhow::Result<()> {
+    // The claim has changed the version, so the content is compared.
+    let ensure_unchanged = |cib: &Doc| {
+        if admin_ops::replace::has_same_configuration(before, cib) {
+            return Ok(());
+        }
+        Err(ErrorKind::Outdated.error("the configuration was changed concurrently; restore again"))
+    };
+    let cib = session.cib()?;
+    ensure_unchanged(&cib)?;
+
+    // Resources need their secrets as soon as they exist.
+    restore.send(session).context("the configuration was not restored")?;
+    let plan = |cib: &Doc| ensure_unchanged(cib).map(|()| difference(before, after));
+    session.change_with_consent(cib, &mut |_, cib| plan(cib)).map(drop)
 }
 
 /// Shows the preview, and makes the change if the user agrees.

@@ -120,6 +120,7 @@ pub(crate) struct Create {
 pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
     let json = session.json;
     let tell = &mut |text: &str| progress!(json, "{}", single_line(text));
+    let consent = session.consent(Duration::ZERO);
     match verb {
         Verb::Create(args) => create(session, args)?,
         Verb::Status { name } => status(session, name)?,
@@ -128,6 +129,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
             if old == new {
                 print_done(json, "unchanged", &[&new], &format!("{new} is already the primary"));
             } else if only_show {
+                database::check_switchover(session, &name, &new, consent)?;
                 print_done(
                     json,
                     "outstanding",
@@ -136,7 +138,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
                 );
                 return Ok(CHANGES_PENDING);
             } else {
-                database::switchover(session, &name, &new)?;
+                database::switchover(session, &name, &new, consent)?;
                 print_done(
                     json,
                     "promoted",
@@ -146,7 +148,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
             }
         }
         Verb::Set { name, settings, no_restart } => {
-            database::set(session, &name, &settings, !no_restart, &Installed, tell)?;
+            database::set(session, &name, &settings, !no_restart, consent, &Installed, tell)?;
             let instances = database::status(session, &name)?.instances;
             let pending = instances.iter().filter(|instance| !instance.pending_restart.is_empty());
             match &pending.map(|instance| instance.node.as_str()).collect::<Vec<_>>()[..] {
@@ -161,7 +163,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
             }
         }
         Verb::Rebuild { name, node, waiting } => {
-            database::rebuild(session, &name, &node, tell)?;
+            database::rebuild(session, &name, &node, consent, tell)?;
             let text = waiting.wait(session, &name, &format!("{node} is streaming"))?;
             print_done(json, "changed", &[&node], &text);
         }
@@ -178,7 +180,6 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
             print_done(json, "promoted", &[&node], &format!("{node} is the primary"));
         }
         Verb::Delete { name } => {
-            let consent = session.consent(Duration::ZERO);
             let kept = database::delete(session, &name, consent)?;
             print_done(
                 json,

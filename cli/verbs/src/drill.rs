@@ -4,13 +4,13 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use admin_base::dates::Date;
-use admin_ops::drill::{self, ProgressMessage};
+use admin_ops::drill;
 use anyhow::{bail, ensure};
 use crm_api::exit;
 
 use crate::apply::prompt_yes_no;
+use crate::print_list;
 use crate::session::Session;
-use crate::{print_list, warn};
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -64,10 +64,8 @@ pub(crate) fn confirmed(
 ) -> anyhow::Result<()> {
     let json = session.json;
     let consent = session.consent(Duration::ZERO);
-    let passed = drill::execute(session, node, max_wait, consent, |said| match said {
-        ProgressMessage::Step(text) => progress!(json, "{text}"),
-        ProgressMessage::Warning(text) => warn(json, text),
-    })?;
+    let passed =
+        drill::execute(session, node, max_wait, consent, |text| progress!(json, "{text}"))?;
     let (fenced, back) = (passed.fenced.as_secs_f64(), passed.back.as_secs_f64());
     if json {
         let result = serde_json::json!({

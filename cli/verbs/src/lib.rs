@@ -64,6 +64,7 @@ mod objects;
 mod options;
 mod outcome;
 mod preview;
+mod procedure;
 mod property;
 mod quorum;
 mod readiness;
@@ -231,6 +232,9 @@ enum Noun {
     /// Show, resume or abort a rolling update
     #[command(subcommand)]
     Update(update::Verb),
+    /// List, follow, resume or cancel planned work, such as restarts and switchovers
+    #[command(subcommand)]
+    Procedure(procedure::Verb),
     /// Import resources from a Compose file, or from a crm or pcs configuration
     Import(import::Args),
     /// Show configuration changes and their effects; undo them
@@ -508,6 +512,7 @@ fn execute(noun: Noun, session: &mut Session) -> anyhow::Result<()> {
         Noun::Explain(args) => explain::run(session, &args),
         Noun::Apply(args) => apply::run(session, &args).map(|_| ()),
         Noun::Confirm => apply::confirm(session),
+        Noun::Procedure(verb) => procedure::run(session, &verb),
         Noun::Update(verb) => update::run(session, &verb),
         Noun::Import(args) => import::run(session, &args).map(|_| ()),
         Noun::Membership => membership::run(session),

@@ -10,9 +10,7 @@ use admin_ops::edit::{each, pairs_of};
 use admin_ops::object;
 use admin_ops::property::set_defaults;
 use admin_ops::relations::{self, fail_counts};
-use admin_ops::resource::{
-    self, Place, executor_names, find, hold, is_stopped, placement, rolling,
-};
+use admin_ops::resource::{self, Place, executor_names, find, hold, is_stopped, placement};
 use admin_ops::status::view_of;
 use admin_ops::time;
 use anyhow::ensure;
@@ -386,11 +384,13 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Restart { ids, timeout, rolling: true } => {
             session.must_not_preview()?;
             let (max_wait, json) = (Duration::from_secs(timeout), session.json);
-            let on_restart =
-                |clone: &str, node: &str| progress!(json, "{clone} was restarted on {node}.");
             let consent = session.consent(max_wait);
-            ids.iter()
-                .try_for_each(|id| rolling::restart(session, id, max_wait, consent, on_restart))
+            for id in &ids {
+                resource::restart_rolling(session, id, max_wait, consent, &mut |step| {
+                    progress!(json, "{step}")
+                })?;
+            }
+            Ok(())
         }
         Verb::Restart { ids, timeout, rolling: false } => {
             let max_wait = Duration::from_secs(timeout);

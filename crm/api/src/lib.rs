@@ -177,6 +177,37 @@ pub enum Request {
     StopWaitingForCib,
     /// Stop reporting the [`CibProblems::losses`]. Root only.
     DismissCibLosses,
+    /// The procedures in progress, and the latest results. This request and the next require protocol version
+    /// [`ProcedureOrder::SINCE`].
+    Procedures,
+    /// Answered with the progress once the order is stored. Fails with [`exit::PROTOCOL`] while a member cannot
+    /// carry out procedures, and with [`exit::UNSAFE`] if another procedure has a conflicting claim.
+    OrderProcedure(ProcedureOrder),
+}
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ProcedureOrder {
+    /// With a `crm_procedures::Intent` as JSON, so that a new kind needs no new message.
+    Begin(String),
+    /// Undo the procedure with this id.
+    Cancel(String),
+    /// The client has done the work for which it took the claim with this id.
+    Complete(String),
+}
+
+impl ProcedureOrder {
+    pub const SINCE: u8 = 5;
+}
+
+/// An intent may contain passwords.
+impl fmt::Debug for ProcedureOrder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ProcedureOrder::Begin(_) => f.write_str("Begin(..)"),
+            ProcedureOrder::Cancel(id) => write!(f, "Cancel({id:?})"),
+            ProcedureOrder::Complete(id) => write!(f, "Complete({id:?})"),
+        }
+    }
 }
 
 impl Request {
@@ -249,6 +280,8 @@ pub enum Response {
     Incidents(Vec<crm_history::incident::Event>),
     /// Answer to [`Request::CibProblems`].
     CibProblems(CibProblems),
+    /// Each a `crm_procedures::Progress` as JSON.
+    Procedures(Vec<String>),
 }
 
 /// The consequences of nodes having lost their stored CIB. Each text includes the remedy.
@@ -398,6 +431,21 @@ pub struct Membership {
     pub health: RingHealth,
     /// Vote-only nodes: id and name.
     pub votes_only: Vec<(NodeId, String)>,
+}
+
+impl Membership {
+    /// Whether the remaining members keep quorum without these. Votes of a witness that is down do not count.
+    pub fn has_quorum_without(&self, without: &[impl AsRef<str>]) -> bool {
+        let is_other = |name: &str| !without.iter().any(|node| node.as_ref() == name);
+        let others = || self.members.iter().filter(|member| is_other(&member.1));
+        let votes: u32 = others().map(|member| member.2).sum();
+        let device = self.device.as_ref();
+        let device =
+            device.filter(|(_, holders)| others().any(|member| holders.contains(&member.0)));
+        let device = device.map_or(0, |(votes, _)| *votes);
+        let two_nodes = self.flags.iter().any(|flag| flag == "2Node") && votes > 0;
+        self.quorate && (two_nodes || votes + device >= self.quorum)
+    }
 }
 
 /// Ring health as seen by the local node.

@@ -13,6 +13,7 @@ use cib_model::{Model, ModelCache, Time};
 use cib_xml::Doc;
 use crm_graph::{ActionKind, Transition};
 use crm_logging::panics;
+use crm_procedures::job::{Job, Round};
 use crm_scheduler::{Plan, PlanFlags};
 use tokio::sync::oneshot;
 
@@ -137,17 +138,14 @@ pub(crate) fn compute(
     (Computed { cib, now, took, transition, series, series_max }, plan)
 }
 
-/// The scheduler's report on a rolling update; `None` if it fails. The node requests one at a time.
-pub(crate) async fn observe_update(
-    cib: Arc<Doc>,
-    now: Time,
-) -> Option<Vec<cib_model::update::Service>> {
+/// A round of decisions about procedures; `None` if the scheduler fails. The node requests one at a time.
+pub(crate) async fn decide_procedures(job: Job) -> Option<Round> {
     let (done, observed) = oneshot::channel();
     let work = move || {
         // The receiver is gone if the daemon is exiting.
-        let _ = done.send(panics::contain(|| crm_scheduler::update::observe(&cib, now)));
+        let _ = done.send(panics::contain(|| crm_guard::run(&job)));
     };
-    let thread = std::thread::Builder::new().name("systole-update".to_owned());
+    let thread = std::thread::Builder::new().name("systole-steps".to_owned());
     thread.stack_size(STACK).spawn(work).ok()?;
     observed.await.ok()?.ok()
 }

@@ -185,6 +185,9 @@ pub enum Input {
     /// An external event suggests a failure. Run the affected recurring monitors immediately, rate-limited to
     /// one such run per monitor every two seconds.
     CheckNow(Suspect),
+    /// The definition with which a resource is starting has been withdrawn. End that start now, as its timeout
+    /// would later.
+    AbortStart { resource: String },
     /// Report this operation as failed without calling an agent.
     Fail { operation: Operation, reason: String },
 }

@@ -53,6 +53,8 @@ pub(crate) struct Run {
     started: Instant,
     deadline: Instant,
     timed_out: bool,
+    /// The deadline was brought forward by [`Input::AbortStart`].
+    is_aborted: bool,
     /// Tags of cancellations that wait for the run to end.
     cancels: Vec<String>,
 }
@@ -145,6 +147,7 @@ impl Executor {
                     queued: Duration::ZERO,
                 }));
             }
+            Input::AbortStart { resource } => self.abort_start(now, &resource),
             Input::CheckNow(suspect) => self.check_now(now, &suspect),
         }
         self.advance(now);
@@ -270,6 +273,21 @@ impl Executor {
         self.effects.push_back(Effect::Cancelled { operation: known, tag });
     }
 
+    fn abort_start(&mut self, now: Instant, resource: &str) {
+        let queue = self.resource_queues.get_mut(resource);
+        let Some(run) = queue.and_then(|queue| queue.current.as_mut()) else { return };
+        let operation = &run.job.operation;
+
+        // The start may yet succeed, and these reactions to a failure cost more than waiting does.
+        let has_severe_reaction = operation.params.iter().any(|(name, value)| {
+            name == "CRM_meta_on_fail" && !matches!(value.as_str(), "restart" | "restart-container")
+        });
+        if operation.action == "start" && !run.timed_out && !has_severe_reaction {
+            run.is_aborted = true;
+            run.deadline = now;
+        }
+    }
+
     /// Reports an operation whose agent is not going to be called.
     fn unbegun(&mut self, now: Instant, job: Job, status: Status, reason: &str) {
         let Job { operation, call, queued_at, .. } = job;
@@ -377,6 +395,7 @@ impl Executor {
             job,
             started: now,
             timed_out: false,
+            is_aborted: false,
             cancels: Vec::new(),
         });
         match prepared {
@@ -410,7 +429,10 @@ impl Executor {
             return resource_queue.waiting.push_front(current.job);
         }
         let Job { operation, call, queued_at, .. } = current.job;
-        let outcome = if current.timed_out {
+        let outcome = if current.is_aborted {
+            let reason = "the start was cancelled, because its definition was rolled back";
+            Outcome { output: outcome.output, ..Outcome::broken(Status::TimedOut, 1, reason) }
+        } else if current.timed_out {
             let reason = format!(
                 "{} of {} did not complete within {} ms",
                 operation.action, operation.resource, operation.timeout_ms

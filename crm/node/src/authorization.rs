@@ -47,6 +47,7 @@ pub(crate) fn authorize(cib: &Doc, who: &Requester, request: &Request) -> Author
         | Request::FencingDevices { .. }
         | Request::Readiness
         | Request::Info
+        | Request::Procedures
         | Request::AwaitIdle { .. }
         | Request::Ping { .. }
         | Request::Subscribe => Allowed,
@@ -66,6 +67,7 @@ pub(crate) fn authorize(cib: &Doc, who: &Requester, request: &Request) -> Author
         | Request::ClearFencingHistory { .. }
         | Request::ForgetResource { .. }
         | Request::FailResource { .. }
+        | Request::OrderProcedure(_)
         | Request::Alone(_)
         | Request::ActFor { .. }
         | Request::CheckLogin { .. } => acls_if(is_restricted(cib, who)),

@@ -10,6 +10,7 @@ use crm_api::{EventKind, NodeLog, Response, exit};
 use crm_controller::{Level, Subject};
 use crm_executor::{Operation, Outcome, StartedWith, Status, code};
 use crm_history::Fact;
+use crm_procedures::job::Job;
 use membership_base::{Guarantee, NodeId};
 
 use crate::{AlertCall, AlertCallId, Effect, Input, Query, ReadinessJob, SecretJob};
@@ -116,8 +117,8 @@ pub trait Driver {
     fn check_readiness(&mut self, job: ReadinessJob);
     /// Computes a plan, then sends [`Input::Planned`].
     fn schedule(&mut self, plan: u32, cib: Arc<Doc>, now: Time);
-    /// Has the scheduler report on a rolling update, then sends [`Input::UpdateObserved`].
-    fn observe_update(&mut self, cib: Arc<Doc>, now: Time);
+    /// Executes [`Effect::DecideProcedures`].
+    fn decide_procedures(&mut self, job: Job);
     /// Keeps the input of the latest plan.
     fn save_input(&mut self);
     /// Adds a fact to the history.
@@ -193,7 +194,7 @@ pub fn execute(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
             return job.refused(reason);
         }
         Effect::Schedule { plan, cib, now } => driver.schedule(plan, cib, now),
-        Effect::ObserveUpdate { cib, now } => driver.observe_update(cib, now),
+        Effect::DecideProcedures(job) => driver.decide_procedures(*job),
         Effect::Readiness(job) => driver.check_readiness(job),
         Effect::KeepInput => driver.save_input(),
         Effect::History { at_ms, fact } => driver.record(at_ms, fact),

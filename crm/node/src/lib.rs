@@ -208,8 +208,8 @@ pub enum Input {
     AlertAgentEnded { id: AlertCallId, result: Result<(), String> },
     /// The current problems that the cluster cannot repair; see [`Node::problem_check_input`].
     UnresolvedProblems(BTreeSet<UnresolvedProblem>),
-    /// The result of [`Effect::ObserveUpdate`]; `None` if the scheduler has failed.
-    UpdateObserved(Option<Vec<cib_model::update::Service>>),
+    /// The result of [`Effect::DecideProcedures`]; `None` if the scheduler has failed.
+    ProceduresDecided(Option<crm_procedures::job::Round>),
     /// A plan has been computed.
     Planned {
         plan: u32,
@@ -381,11 +381,8 @@ pub enum Effect {
         cib: Arc<Doc>,
         now: Time,
     },
-    /// Have the scheduler report on the rolling update in this CIB, then send [`Input::UpdateObserved`].
-    ObserveUpdate {
-        cib: Arc<Doc>,
-        now: Time,
-    },
+    /// Add the votes to this job, run it with `crm/guard`, then send [`Input::ProceduresDecided`].
+    DecideProcedures(Box<crm_procedures::job::Job>),
     /// Save the scheduler input of the latest plan, which is now being executed.
     KeepInput,
     /// Add an event to the history; nothing waits for it.

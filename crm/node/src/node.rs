@@ -12,6 +12,7 @@ mod lost_state;
 mod names;
 mod observed;
 mod ping;
+mod procedures;
 mod readiness;
 mod remote;
 mod removal;
@@ -71,6 +72,10 @@ enum Originator {
     Rollback,
     /// A step of a rolling update.
     Update,
+    /// A step of another procedure.
+    Step(Box<procedures::PendingStep>),
+    /// A tool's order for a procedure, by its client id, with the progress to reply with.
+    Order(u64, Vec<String>),
     /// A tool, by its client id.
     Client(u64),
     /// The controller's own ticket.
@@ -118,6 +123,7 @@ pub struct Node {
     unsupported: Vec<String>,
     unconfirmed: unconfirmed::Waiting,
     updates: update::Updates,
+    procedures: procedures::Procedures,
     watchdogs: Watchdogs,
     /// This node's recent log queries to all members.
     log_queries: BTreeMap<log::Topic, log::LogQuery>,
@@ -189,6 +195,7 @@ impl Node {
             unsupported: Vec::new(),
             unconfirmed: unconfirmed::Waiting::default(),
             updates: update::Updates::default(),
+            procedures: procedures::Procedures::default(),
             watchdogs: Watchdogs::default(),
             log_queries: BTreeMap::new(),
             barrier: Barrier::default(),
@@ -274,7 +281,7 @@ impl Node {
                 let planned = crm_controller::Input::Planned { plan, result, input };
                 self.controller.handle(now, planned);
             }
-            Input::UpdateObserved(services) => self.update_observed(now, services),
+            Input::ProceduresDecided(round) => self.round_decided(now, round),
             Input::Persisted { version } => {
                 self.store.handle(now, cib_store::Input::Persisted { version });
             }
@@ -349,7 +356,7 @@ impl Node {
         self.with_secrets(now, Secrets::handle_timeout);
         self.readiness_timeout(now);
         self.roll_back(now);
-        self.update_timeout(now);
+        self.procedures_timeout(now);
         if self.configured_until.is_some_and(|at| at <= now) {
             self.configure(now);
         }
@@ -382,7 +389,7 @@ impl Node {
             tools,
             self.watchdogs.poll_timeout(),
             self.unconfirmed_deadline(),
-            self.update_deadline(),
+            self.procedures_deadline(),
             self.configured_until,
         ]
         .into_iter()
@@ -768,7 +775,7 @@ impl Node {
         let root = self.store.doc().root();
         if cib_model::preserves_devices_and_alerts(patch.root(), root) {
             if cib_model::preserves_options(patch.root(), root) {
-                self.note_update(now);
+                self.note_procedures(now);
                 return self.note_unconfirmed();
             }
             let options = cib_model::cluster_options(root, self.local_time(now));
@@ -782,7 +789,7 @@ impl Node {
     /// The part of [`Node::configure`] that depends on the cluster options.
     fn set_options(&mut self, now: Instant, options: &cib_model::Options) {
         self.note_unconfirmed();
-        self.note_update(now);
+        self.note_procedures(now);
         let is_timed = cib_model::depends_on_time(self.store.doc().root());
         // Frequent unrelated changes must not postpone rule evaluation.
         let until = self.configured_until.unwrap_or(now + RULES_EVERY);

@@ -77,12 +77,25 @@ impl Query {
                 Ok(()) => Outcome::Change { who, operation, force },
                 Err(error) => Outcome::Reply(refusal(error)),
             },
-            Asked::Act(request) => match check_acls(cib, &who, &request) {
+            Asked::Act(request) => match check_rights(cib, &who, &request) {
                 Ok(()) => Outcome::Act { who, request },
                 Err(denial) => Outcome::Reply(denial),
             },
         })
     }
+}
+
+/// The DC takes the steps of a procedure with its own rights, so the user must be allowed to take them too.
+fn check_rights(cib: &Doc, who: &Requester, request: &Request) -> Result<(), Response> {
+    let Request::OrderProcedure(order) = request else { return check_acls(cib, who, request) };
+    let steps = crm_procedures::orders::rights(cib, &who.user, order);
+    for step in steps.map_err(|(code, reason)| Response::Failed { code, reason })? {
+        match &step {
+            Request::Cib { operation, .. } => attempt(cib, who, operation).map_err(refusal)?,
+            other => check_acls(cib, who, other)?,
+        }
+    }
+    Ok(())
 }
 
 /// Applies a change to a copy as a dry run.

@@ -54,7 +54,7 @@ impl Driver for Unable {
         no()
     }
     fn schedule(&mut self, _: u32, _: Arc<Doc>, _: Time) {}
-    fn observe_update(&mut self, _: Arc<Doc>, _: Time) {}
+    fn decide_procedures(&mut self, _: crm_procedures::job::Job) {}
     fn check_readiness(&mut self, _: crm_node::ReadinessJob) {}
     fn save_input(&mut self) {}
     fn record(&mut self, _: u64, _: Fact) {}

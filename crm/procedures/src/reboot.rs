@@ -6,18 +6,22 @@
 //! Invariants:
 //! - a node reboots only while it is in standby and empty, and the others are online and keep quorum;
 //! - the next node is drained only after the cluster is as redundant as at the beginning;
+//! - a drain that loses a service is undone;
 //! - a phase is recorded before its action, so a node's command is never repeated unless the user resumes;
 //! - nothing is started after a phase's deadline, so a restored old record reboots nothing.
 
+mod observe;
 pub mod record;
-mod redundancy;
 
 use serde::{Deserialize, Serialize};
 
-pub use redundancy::{Measure, Redundancy};
+use crate::claims::Claims;
+use crate::redundancy::Redundancy;
 
 /// How long after a deadline the node still has to record the failure itself.
 const GRACE_PERIOD_S: u64 = 15;
+/// How long a service may be lost before the drain is undone. The attribute that lets it start may be in flight.
+const LOST_MAX_S: u64 = 3;
 
 /// The progress of the current node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,6 +58,9 @@ pub struct Reboot {
     pub was_standby: bool,
     pub waiting_for: Option<String>,
     pub failure: Option<String>,
+    /// Since when the drain has left a service down. Earlier releases ignore this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost_since_s: Option<u64>,
 }
 
 /// The cluster, as seen by the node whose turn it is.
@@ -71,6 +78,10 @@ pub struct Observation {
     pub obstacle: Option<String>,
     /// Why draining the node needs force, such as a hold.
     pub objection: Option<String>,
+    /// A service that is down, and that the cluster will not bring back while the node is in standby.
+    pub lost: Option<String>,
+    /// To be sent after a failed drain has been undone.
+    pub cleanup: Option<crm_api::Request>,
     /// The result of this phase's action, if this process has executed it.
     pub outcome: Option<Result<(), String>>,
 }
@@ -87,6 +98,8 @@ pub enum Step {
     /// Replace the record, and run the command if that write succeeds.
     RunCommand(Box<Reboot>),
     RebootHost,
+    /// Replace the record, end the standby in the same write, and then send [`Observation::cleanup`].
+    UndoDrain(Box<Reboot>),
     /// Delete the record.
     Finish,
 }
@@ -121,6 +134,11 @@ impl Reboot {
                 let failure = Some(format!("{} was taken out of standby", self.node));
                 save(Reboot { failure, ..enter(Phase::Checking) }, None)
             }
+            Phase::Draining
+                if !self.is_forced && (seen.lost.is_some() || self.lost_since_s.is_some()) =>
+            {
+                self.watch_lost_service(seen)
+            }
             Phase::Draining if self.has_command => {
                 self.unless(self.danger(seen), Step::RunCommand(Box::new(enter(Phase::Command))))
             }
@@ -136,6 +154,26 @@ impl Reboot {
             }
             Phase::Rebooting(_) => self.unless(self.danger(seen), Step::RebootHost),
         }
+    }
+
+    fn watch_lost_service(&self, seen: &Observation) -> Step {
+        let Some(lost) = &seen.lost else {
+            return save(Reboot { lost_since_s: None, ..self.clone() }, None);
+        };
+        match self.lost_since_s {
+            None => {
+                let waiting_for = Some(lost.clone());
+                save(Reboot { lost_since_s: Some(seen.now_s), waiting_for, ..self.clone() }, None)
+            }
+            Some(since_s) if seen.now_s.abs_diff(since_s) < LOST_MAX_S => Step::Wait,
+            Some(_) => {
+                self.fail(seen, format!("{} could not be drained: without it, {lost}", self.node))
+            }
+        }
+    }
+
+    pub fn claims(&self) -> Claims {
+        Claims::to_drain(self.pending.iter().chain([&self.node]))
     }
 
     /// Why the reboot has stopped. A node that does not return cannot record that itself.
@@ -158,8 +196,7 @@ impl Reboot {
 
     /// The node's current step, or the failure and its remedy.
     pub fn describe(&self, now_s: u64) -> String {
-        let (node, number) = (&self.node, self.done.len() + 1);
-        let title = format!("Reboot of {node} ({number} of {})", number + self.pending.len());
+        let title = format!("Reboot of {}", self.position());
         if let Some(failure) = self.failure_at(now_s) {
             let standby = if self.holds_standby() { " The node stays in standby." } else { "" };
             return format!(
@@ -167,6 +204,16 @@ impl Reboot {
                  run 'systole node reboot --cancel'."
             );
         }
+        format!("{title}: {}", self.activity())
+    }
+
+    /// The current node, and its place among all.
+    pub(crate) fn position(&self) -> String {
+        let number = self.done.len() + 1;
+        format!("{} ({number} of {})", self.node, number + self.pending.len())
+    }
+
+    pub(crate) fn activity(&self) -> String {
         let activity = match (&self.phase, &self.waiting_for) {
             (Phase::Checking, None) => "checking the cluster",
             (Phase::Checking | Phase::Rebooting(_), Some(_)) => "waiting until it is safe",
@@ -177,7 +224,7 @@ impl Reboot {
         };
         let reason =
             self.waiting_for.as_ref().map(|reason| format!(" ({reason})")).unwrap_or_default();
-        format!("{title}: {activity}{reason}")
+        format!("{activity}{reason}")
     }
 
     fn danger(&self, seen: &Observation) -> Option<String> {
@@ -198,6 +245,7 @@ impl Reboot {
             phase,
             deadline_s: now_s.saturating_add(self.timeout_s),
             waiting_for: None,
+            lost_since_s: None,
             ..self.clone()
         }
     }
@@ -219,9 +267,10 @@ impl Reboot {
     fn fail(&self, seen: &Observation, reason: String) -> Step {
         let failed = Reboot { failure: Some(reason), ..self.clone() };
         match self.phase {
-            Phase::Draining => {
-                save(Reboot { phase: Phase::Checking, ..failed }, self.end_standby(seen))
+            Phase::Draining if self.end_standby(seen).is_some() => {
+                Step::UndoDrain(Box::new(Reboot { phase: Phase::Checking, ..failed }))
             }
+            Phase::Draining => save(Reboot { phase: Phase::Checking, ..failed }, None),
             _ => save(failed, None),
         }
     }

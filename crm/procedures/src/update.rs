@@ -16,5 +16,5 @@ mod machine;
 mod record;
 pub mod stored;
 
-pub use machine::{Effect, Machine, Observation, obstacle};
+pub use machine::{Effect, Machine, Observation, next_switch, obstacle};
 pub use record::{AWAITS_APPROVAL, Policy, Record, State, Target, label};

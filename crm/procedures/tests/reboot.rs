@@ -4,7 +4,8 @@
 
 use cib_store::{Context, Operation, Requester};
 use cib_xml::Doc;
-use crm_procedures::reboot::{Measure, Observation, Phase, Reboot, Redundancy, Step, record};
+use crm_procedures::reboot::{Observation, Phase, Reboot, Step, record};
+use crm_procedures::redundancy::{Measure, Redundancy};
 use membership_base::Rng;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -138,6 +139,11 @@ impl World {
                 self.hosts[ix].commands += 1;
                 self.hosts[ix].outcome =
                     Some(if self.fault(6) { Err("exit 1".into()) } else { Ok(()) });
+            }
+            Step::UndoDrain(next) => {
+                assert!(self.write(&record::replace(&reboot, *next)));
+                self.hosts[ix].is_standby = false;
+                self.hosts[ix].outcome = None;
             }
             Step::RebootHost => self.restart(ix),
             Step::Finish => assert!(self.write(&record::delete())),

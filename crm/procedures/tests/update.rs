@@ -101,8 +101,10 @@ fn run(seen: &mut Observation, seconds: u64) -> String {
     let mut machine = Machine::default();
     for second in 0..seconds {
         machine.handle(Instant(second * 1_000_000_000), seen);
-        while let Some(Effect::Store(record)) = machine.poll_effect() {
-            seen.record = *record;
+        while let Some(effect) = machine.poll_effect() {
+            if let Effect::Store(record) = effect {
+                seen.record = *record;
+            }
         }
     }
     seen.record.step()
@@ -144,4 +146,29 @@ fn a_rollback_pauses_if_the_previous_definition_does_not_recover() {
     seen.record.resume(&seen.services);
     assert!(run(&mut seen, 400).contains("with the previous definition, b:1 is not healthy"));
     assert_eq!(seen.record.state, State::RolledBack);
+}
+
+#[test]
+fn a_rollback_is_not_reported_while_an_operation_is_in_flight() {
+    let mut seen = observation(&["1", "1"]);
+    assert!(run(&mut seen, 5).contains("updating b:0"));
+    seen.services[0].instances[0].health = Health::Unhealthy("starting".to_owned());
+    seen.services[0].instances[0].busy = true;
+    assert!(run(&mut seen, 1000).contains("rolling back"));
+
+    seen.services[0].instances[0].busy = false;
+    assert!(run(&mut seen, 400).contains("rolled back"));
+}
+
+#[test]
+fn acl_users_cannot_write_the_record_of_any_procedure() {
+    let with_block = |id: &str| {
+        let block = format!(
+            "<cluster_property_set id='{id}'><nvpair id='x' name='x' value='x'/></cluster_property_set>"
+        );
+        cib(&[("</crm_config>", &format!("{block}</crm_config>"))])
+    };
+    assert!(write("ann", &cib(&[]), &with_block("other"), cib(&[])).is_ok());
+    let forged = write("ann", &cib(&[]), &with_block("systole-procedure-0.1"), cib(&[]));
+    assert_eq!(forged.unwrap_err().kind, ErrorKind::Denied);
 }

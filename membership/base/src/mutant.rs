@@ -56,6 +56,10 @@ mutants! {
     StopParameters = "stop-without-start-parameters",
     /// A tool receives the members' logs before all members have reported theirs.
     EarlyLogs = "logs-shown-early",
+    /// A procedure begins although another one has claimed its resources.
+    NoClaims = "claims-ignored",
+    /// A procedure that fails or is cancelled ends without being undone.
+    NoUndo = "procedure-not-undone",
     /// A node that has lost its CIB gives quorum to a stale one.
     ForgetfulVouches = "forgetful-node-vouches",
     /// A CIB with acknowledged changes is superseded without a report.

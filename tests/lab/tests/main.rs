@@ -46,6 +46,7 @@ mod patience;
 mod peers;
 mod postgresql;
 mod power_cuts;
+mod procedures;
 mod quorum;
 mod readiness;
 mod recipes;

@@ -172,6 +172,46 @@ fn a_database_of_an_earlier_version_is_upgraded_by_reboots() {
     assert_ne!(db.wait_redundant(), primary);
 }
 
+/// Node protocol 12 has no procedures, so the commands take the steps themselves.
+#[test]
+fn planned_work_needs_no_procedures_in_a_mixed_cluster() {
+    let cluster = Cluster::start_lab(lab("mixed-work").build().unwrap());
+    let _watch = put_to_use(&cluster);
+    cluster.must("node1", "resource create web ocf:systole:dummy --clone --wait=60");
+    install(&cluster, "node3", 11);
+    cluster.wait_formed();
+    cluster.must("node1", "resource meta web-clone disruption-min-running=2 --wait=60");
+
+    cluster.must("node1", "resource restart vip");
+    let steps = cluster.must("node1", "resource restart web --rolling");
+    assert_eq!(steps.matches("was restarted").count(), 3, "{steps}");
+    assert!(cluster.must("node1", "stonith drill node2 --yes").contains("The drill passed"));
+    assert!(cluster.must("node1", "procedure list").contains("No procedure"));
+}
+
+/// The earlier version writes the record, and each node finishes its turn with this one.
+#[test]
+fn all_nodes_of_an_earlier_version_are_upgraded_by_one_reboot() {
+    let [earlier, current] = programs();
+    let tools = tempfile::tempdir().unwrap();
+    let lab = Database::lab_of("previous-all", 3, Path::new(PROGRAM)).link(PROGRAM, &earlier);
+    let db = Database::start(lab.reboots(tools.path()).unwrap(), "").unwrap();
+    db.wait_redundant();
+    let since = Instant::now();
+
+    let install = format!("ln -sfn {} {PROGRAM}", current.display());
+    db.must_sh("node1", &format!("systole node reboot --all --run '{install}' --yes --no-wait"));
+    for progress in ["(2 of 3)", "(3 of 3)", "No reboot is in progress"] {
+        db.wait_says("node2", "node reboot --status", progress);
+    }
+    db.wait_redundant();
+    assert!(db.fenced(since).is_empty());
+
+    // The cluster records a switchover only once all nodes have been upgraded.
+    db.must_sh("node1", "systole database switchover pg");
+    assert!(db.must("node3", "procedure list").contains("Switchover of pg"));
+}
+
 /// At first, the DC runs the earlier version and controls nodes of this one. After its restart, the roles are
 /// reversed.
 #[test]

@@ -22,6 +22,8 @@
 //!
 //! It also checks invariant 9: no agent starts while an operation that a mandatory ordering puts before it is
 //! running. Most seeds add random orderings and shuffle the resources in the CIB.
+//!
+//! [`procedure_pairs`] checks invariant 13.
 
 #![forbid(unsafe_code)]
 
@@ -36,15 +38,15 @@ pub use disk::Forgetting;
 pub use world::{
     Fault, Kind, Often, Planned, Report, Scenario, Told, all_stops_fail, cut_off_migration, draw,
     fence_that_does_nothing, forgetful_node, incompatible_release, one_stop_fails_everywhere, play,
-    play_recorded, refused_everywhere, rolling_update, rolling_upgrade, run, run_with_readiness,
-    short_outages, slow_start, two_nodes_apart,
+    play_recorded, procedure_pairs, refused_everywhere, rolling_update, rolling_upgrade, run,
+    run_with_readiness, short_outages, slow_start, two_nodes_apart,
 };
 
 /// A run with predefined events.
 pub type Script = fn(&Scenario) -> Report;
 
 /// Scripts by name. The first [`HUNTERS`] expose defects that random runs rarely find.
-pub const SCRIPTS: [(&str, Script); 7] = [
+pub const SCRIPTS: [(&str, Script); 8] = [
     ("cut-off-migration", cut_off_migration),
     ("short-outages", short_outages),
     ("forgetful-node", forgetful_node),
@@ -52,6 +54,7 @@ pub const SCRIPTS: [(&str, Script); 7] = [
     ("incompatible-release", incompatible_release),
     ("two-nodes-apart", two_nodes_apart),
     ("rolling-update", rolling_update),
+    ("procedures", procedure_pairs),
 ];
 
 /// The number of scripts used to detect mutants.

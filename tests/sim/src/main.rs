@@ -198,7 +198,15 @@ fn record(file: &str, job: &Job) -> std::io::Result<()> {
 }
 
 /// The runs for detecting a mutant: random ones, and for each seed a script.
-fn hunts(options: &Options) -> Vec<Job> {
+fn hunts(options: &Options, mutant: Mutant) -> Vec<Job> {
+    // No other run has procedures.
+    if matches!(mutant, Mutant::NoClaims | Mutant::NoUndo) {
+        let script = SCRIPTS.into_iter().find(|(name, _)| *name == "procedures");
+        let scenario = |seed| Scenario { nodes: 3, seed, chaos_ms: 0, trace: options.trace };
+        let seeds = options.from..options.from + MUTANT_RUNS;
+        return seeds.map(|seed| Job { scenario: scenario(seed), script }).collect();
+    }
+
     let sizes = if options.nodes.is_empty() { SIZES[0] } else { &options.nodes[..] };
     let each = MUTANT_RUNS.div_ceil(sizes.len() as u64 + 1);
     let mut jobs = Vec::new();
@@ -329,11 +337,12 @@ fn seeds(jobs: &[Job], list: Option<&str>) -> bool {
 
 /// Tries each mutant; returns whether the checkers have detected all of them.
 fn mutants(options: &Options) -> bool {
-    let jobs = if options.script.is_some() { scenarios(options) } else { hunts(options) };
     println!("seeds from {}", options.from);
     let mut survived = 0;
     for mutant in &options.mutants {
         let name = mutant.name();
+        let jobs =
+            if options.script.is_some() { scenarios(options) } else { hunts(options, *mutant) };
         match hunt(*mutant, &jobs) {
             Some(Found { ix, violation }) => {
                 let Scenario { nodes, seed, .. } = &jobs[ix].scenario;

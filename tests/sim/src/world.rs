@@ -17,6 +17,7 @@ mod groups;
 mod host;
 mod logs;
 mod orders;
+mod procedures;
 mod randomness;
 mod recorder;
 mod recovery;
@@ -59,6 +60,7 @@ pub use fault::{Fault, Kind, Often};
 pub use fault_plan::{Planned, draw};
 pub use forgetting::forgetful_node;
 use host::Host;
+pub use procedures::procedure_pairs;
 pub use recorder::play_recorded;
 pub use releases::{incompatible_release, rolling_upgrade};
 use resources::PROMOTED;
@@ -197,6 +199,7 @@ struct World {
     durations: BTreeMap<(String, String), Duration>,
     /// Fixed results of agents, by resource and action. These agents have no effect.
     answers: BTreeMap<(String, String), i32>,
+    hooks: procedures::AgentHooks,
     secrets: secrets::Secrets,
     witness: witness::Witness,
     far: remote_host::Far,
@@ -341,6 +344,7 @@ impl World {
             delivering: false,
             durations: BTreeMap::new(),
             answers: BTreeMap::new(),
+            hooks: procedures::AgentHooks::default(),
             secrets: secrets::Secrets::default(),
             witness: witness::Witness::default(),
             far: remote_host::Far::default(),

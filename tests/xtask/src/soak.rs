@@ -18,12 +18,20 @@ struct Search {
     command: fn(u64) -> String,
 }
 
-const SEARCHES: [Search; 6] = [
+const SEARCHES: [Search; 7] = [
     Search {
         name: "cluster",
         needs_root: false,
         command: |seed| {
             format!("{} --from {seed} --seeds 50 --record {}", program("tests-sim"), gate::SEEDS)
+        },
+    },
+    Search {
+        name: "procedures",
+        needs_root: false,
+        command: |seed| {
+            let runs = format!("--script procedures --nodes 2,3,5 --from {seed} --seeds 100");
+            format!("{} {runs} --record {}", program("tests-sim"), gate::SEEDS)
         },
     },
     Search {

@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::Value;
 
 /// Crates without clock, socket, file, environment or randomness of their own.
-const PURE: [&str; 29] = [
+const PURE: [&str; 30] = [
     "cib-model",
     "cib-schema",
     "cib-store",
@@ -21,6 +21,7 @@ const PURE: [&str; 29] = [
     "crm-failover",
     "crm-fencer",
     "crm-graph",
+    "crm-guard",
     "crm-history",
     "crm-node",
     "crm-procedures",
@@ -167,7 +168,8 @@ fn a_node_reads_no_attribute_of_a_document() {
 #[test]
 fn the_controller_does_not_link_the_policy_engine() {
     check("rule 4", |name, used| {
-        !matches!(name, "crm-controller" | "crm-node") || used != "crm-scheduler"
+        !matches!(name, "crm-controller" | "crm-node" | "crm-procedures")
+            || !matches!(used, "crm-scheduler" | "crm-guard")
     });
 }
 

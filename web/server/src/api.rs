@@ -19,6 +19,7 @@ pub(crate) mod input;
 mod logs;
 mod nodes;
 mod outcome;
+mod procedures;
 mod readiness;
 pub(crate) mod reboot;
 mod relations;
@@ -80,6 +81,8 @@ pub(crate) fn routes() -> Router<App> {
         .route("/entries/{kind}/{id}", patch(entries::update).delete(entries::delete))
         .route("/backup", get(backup::download))
         .route("/restore", post(backup::restore))
+        .route("/procedures", get(procedures::list))
+        .route("/procedures/{id}/actions", post(procedures::act))
         .route("/reboot", get(reboot::show).post(reboot::begin).delete(reboot::cancel))
         .route("/reboot/resume", post(reboot::resume))
         .route("/secrets", get(secrets::list))
@@ -166,6 +169,8 @@ pub(crate) fn login<T: 'static>(handler: impl Handler<T, App>) -> MethodRouter<A
         entries::delete,
         backup::download,
         backup::restore,
+        procedures::list,
+        procedures::act,
         reboot::show,
         reboot::begin,
         reboot::resume,

@@ -5,7 +5,7 @@ use std::thread::{Builder, JoinHandle};
 
 use admin_ops::Cluster;
 use admin_ops::disruption::DisruptionPolicy;
-use admin_ops::drill::{self, DrillTimings, ProgressMessage};
+use admin_ops::drill::{self, DrillTimings};
 use axum::http::StatusCode;
 use crm_ipc::Client;
 use serde::{Deserialize, Serialize};
@@ -53,8 +53,8 @@ impl Drills {
             "failed".clone_into(&mut progress.state);
             let node = &progress.node;
             let text = format!(
-                "systole-web aborted the drill because of an internal error; see its log for details. \
-                 {node} may still be in standby: run 'systole node unstandby {node}'"
+                "systole-web lost track of the drill of {node} because of an internal error; see its log for \
+                 details, and 'systole procedure list' for the result"
             );
             progress.steps.push(text);
         }
@@ -108,8 +108,7 @@ impl Drills {
     fn run_drill(&self, user: &str, node: &str) -> anyhow::Result<DrillTimings> {
         let mut cluster = Cluster::over(Client::connect()?);
         cluster.ask(impersonate(user)?)?;
-        drill::execute(&mut cluster, node, drill::DEFAULT_TIMEOUT, DisruptionPolicy::NOW, |said| {
-            let (ProgressMessage::Step(text) | ProgressMessage::Warning(text)) = said;
+        drill::execute(&mut cluster, node, drill::DEFAULT_TIMEOUT, DisruptionPolicy::NOW, |text| {
             self.set_progress("running", text);
         })
     }

@@ -133,7 +133,7 @@ fn collect(cluster: &mut Cluster) -> anyhow::Result<Collected> {
     let transitions = record::transitions(record::entries(cluster, None, HISTORY)?);
     let fences = cluster.fencing_history()?;
     let cib = Arc::new(cluster.cib()?);
-    let checks = admin_ops::readiness::results(cluster)?.unwrap_or_default();
+    let checks = cluster.failover_checks()?.unwrap_or_default();
     let failover = Report::of(&view_of(Doc::clone(&cib)), &checks, Effort::QUICK);
     Ok(Collected {
         info: cluster.info()?,

@@ -18,6 +18,7 @@ mod login;
 mod logs;
 mod node;
 mod overview;
+mod procedures;
 mod readiness;
 mod reboot;
 mod resource;
@@ -63,6 +64,7 @@ pub(crate) fn routes() -> Router<App> {
         .route("/history/{id}", get(event::show))
         .route("/history/{id}/undo", get(action::undo).post(action::undo))
         .route("/backup", get(backup::show).post(backup::restore))
+        .route("/procedures", get(procedures::show).post(procedures::act))
         .route("/reboot", get(reboot::show).post(reboot::act))
         .route(
             "/static/backup.js",

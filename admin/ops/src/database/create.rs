@@ -6,16 +6,17 @@ use std::time::Duration;
 
 use admin_base::checks::Agents;
 use anyhow::{Context, bail};
-use cib_model::Role;
 use cib_xml::{Doc, Node};
 use crm_api::Request;
 use crm_api::secret::{Change, MARK, Place, Secret};
+use crm_procedures::kinds::{Adoption, Work};
 use database_replication::{Durability, State, list, names};
 
 use super::adopt::{self, AdoptedResource};
 use super::{AGENT, ProgressFn, check, find, parameter, primitives, wait};
 use crate::disruption::DisruptionPolicy;
 use crate::edit::{self, difference, unknown, xml_id};
+use crate::procedure::{self, Follower};
 use crate::status::view_of;
 use crate::transaction::Transaction;
 use crate::{Cluster, ErrorKind, change, resource, settle, text};
@@ -23,7 +24,7 @@ use crate::{Cluster, ErrorKind, change, resource, settle, text};
 pub(super) const PORT: u16 = 5432;
 /// Clients in the nodes' own networks may log in with a password, unless other lines are given.
 const HBA: &str = "host all all samenet scram-sha-256";
-/// How long the former resource of an adopted server may take to stop.
+/// How long a deleted database may take to stop.
 const STOP_TIME: Duration = Duration::from_secs(600);
 const OPERATIONS: &str = "op start timeout=60s op stop timeout=120s op promote timeout=300s op demote timeout=120s \
                           op reload-agent timeout=60s op monitor interval=2s role=Promoted timeout=30s \
@@ -46,7 +47,7 @@ pub struct New {
     pub adopt: Option<String>,
     /// Further parameters of the agent.
     pub params: Vec<(String, String)>,
-    /// Do without fencing.
+    /// Do without fencing, and stop an adopted server despite holds and limits.
     pub force: bool,
 }
 
@@ -150,18 +151,21 @@ pub fn create(
             return Err(check::refuse(&[problem.to_owned()]));
         }
     }
-    if let Some(AdoptedResource { top, .. }) = &former {
-        on_progress(&format!("Stopping {top}, which currently manages the server"));
-        cluster.write(resource::set_target_role(&cib, top, Some(Role::Stopped))?)?;
-        let stopped = settle::settle(cluster, STOP_TIME, |_| {})?;
-        if view_of(stopped).resources.iter().any(|rsc| *rsc.id == **top && rsc.partly_active) {
-            bail!(
-                "{top} did not stop, and nothing else was changed: see 'systole status', then re-enable it"
-            );
-        }
-    }
+
     let cib = cluster.cib()?;
-    cluster.write(difference(&cib, &plan(&cib)?))?;
+    let after = plan(&cib)?;
+    let Some(former) = &former else {
+        cluster.write(difference(&cib, &after))?;
+        return Ok(created);
+    };
+
+    let work = Work::Adoption(Adoption::new(&former.top, id, &cib, &after));
+    let policy = if new.force { DisruptionPolicy::Forced } else { DisruptionPolicy::NOW };
+    let follower = Follower {
+        is_enough: &|progress| progress.is_applied,
+        ..Follower::to_the_end(on_progress)
+    };
+    procedure::run(cluster, work, policy, follower)?;
     Ok(created)
 }
 

@@ -2,9 +2,15 @@
 
 use std::time::Duration;
 
+use crm_procedures::claims::Claims;
+use crm_procedures::database::best_standby;
+use crm_procedures::guard::{Disruption, Interruption};
+use crm_procedures::kinds::{Switchover, Work};
 use database_replication::{Request, State, election};
 
 use super::{ProgressFn, Snapshot, request_on_member, wait};
+use crate::disruption::DisruptionPolicy;
+use crate::procedure::{self, Follower};
 use crate::{Cluster, ErrorKind, settle};
 
 /// Longer than a member's request stays valid, and than a shutdown may take.
@@ -37,13 +43,8 @@ pub fn switchover_target(
                 )));
             }
         },
-        None => {
-            let streaming =
-                snapshot.reports.iter().filter(|(_, report)| report.state == State::Streaming);
-            let best =
-                streaming.min_by_key(|(node, own)| (!own.is_candidate, report.lag.get(*node)));
-            best.ok_or_else(|| unsafe_refusal(format!("no standby of {id} is streaming")))?.0
-        }
+        None => best_standby(report, &snapshot.reports)
+            .ok_or_else(|| unsafe_refusal(format!("no standby of {id} is streaming")))?,
     };
     Ok((primary.to_owned(), target.to_owned()))
 }
@@ -56,30 +57,30 @@ fn no_primary(id: &str) -> anyhow::Error {
 ///
 /// # Errors
 /// If it does not.
-pub fn switchover(cluster: &mut Cluster, id: &str, node: &str) -> anyhow::Result<()> {
-    request_promotion(cluster, id, node, Request::Switchover)
-}
-
-fn request_promotion(
+pub fn switchover(
     cluster: &mut Cluster,
     id: &str,
     node: &str,
-    request: Request,
+    policy: DisruptionPolicy,
 ) -> anyhow::Result<()> {
-    request_on_member(cluster, id, node, request)?;
-    let what =
-        format!("{node} was not promoted (a constraint may forbid it: see 'systole explain {id}')");
-    wait(cluster, id, (&what, PROMOTION_TIME), |snapshot| {
-        let Some(((primary, report), record)) = snapshot.primary().zip(snapshot.record.as_ref())
-        else {
-            return Ok(false);
-        };
-        // A forced promotion may have no standby to wait for.
-        let has_copies =
-            report.lag.len() >= record.quorum.copies as usize || request != Request::Switchover;
-        Ok(primary == node && has_copies)
-    })?;
+    let work = Work::Switchover(Switchover::new(id, node));
+    procedure::run(cluster, work, policy, Follower::to_the_end(&mut |_| {}))?;
     settle::settle(cluster, PROMOTION_TIME, |_| {}).map(drop)
+}
+
+/// The dry run of [`switchover`].
+///
+/// # Errors
+/// If it would be refused.
+pub fn check_switchover(
+    cluster: &mut Cluster,
+    id: &str,
+    node: &str,
+    policy: DisruptionPolicy,
+) -> anyhow::Result<()> {
+    let found =
+        procedure::objections(cluster, &Work::Switchover(Switchover::new(id, node)), policy)?;
+    if found.is_empty() { Ok(()) } else { Err(crate::disruption::refusal(&found)) }
 }
 
 /// What may be lost if `node` is promoted now; `None` for nothing.
@@ -130,17 +131,25 @@ pub fn loss(cluster: &mut Cluster, id: &str, node: &str) -> anyhow::Result<Optio
 /// # Errors
 /// If it is not promoted.
 pub fn promote(cluster: &mut Cluster, id: &str, node: &str) -> anyhow::Result<()> {
-    request_promotion(cluster, id, node, Request::AcceptDataLoss)
+    request_on_member(cluster, id, node, Request::AcceptDataLoss)?;
+
+    let what =
+        format!("{node} was not promoted (a constraint may forbid it: see 'systole explain {id}')");
+    wait(cluster, id, (&what, PROMOTION_TIME), |snapshot| {
+        Ok(snapshot.primary().is_some_and(|(primary, _)| primary == node))
+    })?;
+    settle::settle(cluster, PROMOTION_TIME, |_| {}).map(drop)
 }
 
 /// Has a standby replace its data with a new copy. Returns once that has begun.
 ///
 /// # Errors
-/// If the node is the primary, or there is none to copy from.
+/// If the node is the primary, there is none to copy from, or the standby is held or needed for commits.
 pub fn rebuild(
     cluster: &mut Cluster,
     id: &str,
     node: &str,
+    policy: DisruptionPolicy,
     on_progress: ProgressFn<'_>,
 ) -> anyhow::Result<()> {
     let before = Snapshot::read(cluster, id)?;
@@ -151,6 +160,22 @@ pub fn rebuild(
             "{node} is the primary: run 'systole database switchover {id}' first"
         )));
     }
+
+    // A standby that does not stream is of no use to anyone, and a reboot may be waiting for its repair.
+    if before.report(node)?.state == State::Streaming {
+        let disruption = Disruption::Server {
+            database: id.to_owned(),
+            node: node.to_owned(),
+            interruption: Interruption::Rebuild,
+        };
+        procedure::ensure_may_disrupt(
+            cluster,
+            &Claims::on_resources([&before.id]),
+            &disruption,
+            policy,
+        )?;
+    }
+
     request_on_member(cluster, id, node, Request::Rebuild)?;
     wait(cluster, id, ("the copy did not start", BEGIN_TIME), |snapshot| {
         let report = snapshot.report(node)?;

@@ -14,7 +14,7 @@ use super::fault::{self, Fault};
 use super::{Consequence, Outcome, consequences, listed};
 use crate::edit::{refusal, refused};
 use crate::status::view_of;
-use crate::{Cluster, advice, change, node, readiness};
+use crate::{Cluster, advice, change, node};
 
 /// The inputs of a simulation in addition to the CIB.
 #[derive(Default)]
@@ -30,7 +30,7 @@ pub(super) struct Facts {
 impl Facts {
     /// `None` for a user who is restricted by ACLs.
     pub(super) fn read(cluster: &mut Cluster) -> anyhow::Result<Option<Facts>> {
-        let Some(results) = readiness::results(cluster)? else { return Ok(None) };
+        let Some(results) = cluster.failover_checks()? else { return Ok(None) };
         let failing =
             cluster.readiness()?.into_iter().filter(|one| one.state == crm_fencer::Ready::No);
         let unfenceable = failing.map(|one| one.node).collect();
@@ -135,8 +135,7 @@ impl<'a> Baseline<'a> {
             Fault::Nothing | Fault::Failure { monitor: None, .. } => run(cib, &[], failures),
             Fault::Lost(nodes) | Fault::Unfenced(nodes) => {
                 let lost = nodes.iter().map(|node| Event::NodeFail(node));
-                let quorum =
-                    (!node::others_have_quorum(&self.ring, nodes)).then_some(Event::Quorum("0"));
+                let quorum = (!self.ring.has_quorum_without(nodes)).then_some(Event::Quorum("0"));
                 let failures =
                     Failures { fencing: matches!(fault, Fault::Unfenced(_)), ..failures };
                 run(cib, &lost.chain(quorum).collect::<Vec<_>>(), failures)

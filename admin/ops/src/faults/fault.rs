@@ -9,7 +9,6 @@ use crm_failover::services;
 use crm_scheduler::overview::{NodeSort, NodeView, Overview, RscView};
 
 use super::listed;
-use crate::node::others_have_quorum;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fault {
@@ -107,7 +106,7 @@ pub(super) fn all(view: &Overview, ring: &Membership, pairs: bool) -> Vec<Fault>
     all.extend(failures(view));
     for (at, one) in members.iter().enumerate().filter(|_| pairs) {
         let two = members[at + 1..].iter().map(|other| vec![one.clone(), other.clone()]);
-        all.extend(two.filter(|two| others_have_quorum(ring, two)).map(Fault::Lost));
+        all.extend(two.filter(|two| ring.has_quorum_without(two)).map(Fault::Lost));
     }
     all
 }

@@ -9,13 +9,13 @@ use anyhow::{Context, anyhow};
 use crm_api::Request;
 use crm_attributes::Update;
 use crm_procedures::reboot::{Observation, Phase, Reboot, Step, record};
+use crm_procedures::{Facts, registry};
 
-use super::observe::Snapshot;
-use super::{SUCCEEDED, command_place, discard_command, now_s, read};
+use super::{SUCCEEDED, command_place, discard_command, read};
 use crate::disruption::DisruptionPolicy;
 use crate::error::full_text;
 use crate::transaction::Transaction;
-use crate::{Cluster, edit, node, settle};
+use crate::{Cluster, edit, procedure};
 
 const POLL: Duration = Duration::from_secs(1);
 /// The worker exits after this many consecutive errors. A running daemon starts another one.
@@ -73,27 +73,27 @@ impl Worker<'_> {
     /// Executes one step, unless the turn is over.
     fn advance(&mut self) -> anyhow::Result<bool> {
         let cluster = &mut Cluster::over(crm_ipc::Client::connect()?);
-        let seen = Snapshot::read(cluster)?;
-        let name = &seen.info.name;
+        let facts = procedure::facts(cluster)?;
+        let name = &cluster.info()?.name;
         let is_due = |reboot: &Reboot| reboot.node == *name && reboot.failure.is_none();
-        let Some(reboot) = read(&seen.cib)?.filter(is_due) else { return Ok(false) };
-        match reboot.step(&self.observe(&seen, &reboot)?) {
+        let Some(reboot) = read(&facts.cib)?.filter(is_due) else { return Ok(false) };
+
+        let seen = self.observe(&facts, &reboot);
+        match reboot.step(&seen) {
             Step::Wait => {}
             Step::Save { next, standby } => {
                 let is_checked = standby == Some(true) && !reboot.is_forced;
                 let policy =
                     if is_checked { DisruptionPolicy::NOW } else { DisruptionPolicy::Forced };
-                Transaction::new(policy).commit(cluster, seen.cib.clone(), &mut |_, cib| {
-                    let standby = match standby {
-                        Some(true) => Some(node::set(cib, &seen.info, name, "standby", "on")?),
-                        // The attribute may be gone, with the node in standby for another reason.
-                        Some(false) => node::set(cib, &seen.info, name, "standby", "").ok(),
-                        None => None,
-                    };
-                    Ok(edit::all(
-                        [record::replace(&reboot, (*next).clone())].into_iter().chain(standby),
-                    ))
+                Transaction::new(policy).commit(cluster, (*facts.cib).clone(), &mut |_, cib| {
+                    Ok(reboot.save(cib, (*next).clone(), standby))
                 })?;
+            }
+            Step::UndoDrain(next) => {
+                cluster.write(reboot.save(&facts.cib, *next, Some(false)))?;
+                if let Some(cleanup) = seen.cleanup {
+                    cluster.ask(cleanup)?;
+                }
             }
             Step::RunCommand(next) => {
                 cluster.write(record::replace(&reboot, (*next).clone()))?;
@@ -127,31 +127,19 @@ impl Worker<'_> {
         self.host.run(&command, Duration::from_secs(reboot.timeout_s))
     }
 
-    fn observe(&self, seen: &Snapshot, reboot: &Reboot) -> anyhow::Result<Observation> {
-        let (name, is_checking) = (&seen.info.name, reboot.phase == Phase::Checking);
-        let outcome = match is_checking {
-            true => Some(self.host.ensure_rejoins().map_err(|error| full_text(&error))),
-            false => self
-                .outcome
-                .clone()
-                .filter(|(of, _)| *of == attempt(reboot))
-                .map(|(_, result)| result),
+    fn observe(&self, facts: &Facts, reboot: &Reboot) -> Observation {
+        let outcome = match (&reboot.phase, &self.outcome) {
+            (Phase::Checking, _) => {
+                Some(self.host.ensure_rejoins().map_err(|error| full_text(&error)))
+            }
+            (_, Some((of, result))) if *of == attempt(reboot) => Some(result.clone()),
+            _ => None,
         };
-        // Each new reason is a write to the CIB, so the reasons do not follow single actions.
-        let busy = (!settle::outstanding(&seen.cib).is_empty())
-            .then(|| "actions are in progress".to_owned());
-        let remaining = node::remaining_on(&seen.view, name).into_iter().next();
-        Ok(Observation {
-            now_s: now_s(),
-            boot_id: self.boot_id.to_owned(),
-            is_standby: seen.node(name).is_some_and(|node| node.standby),
-            redundancy: seen.redundancy(),
-            remaining: remaining
-                .map(|what| busy.clone().unwrap_or(format!("{what} is still on {name}"))),
-            busy,
-            obstacle: seen.obstacle(name),
-            objection: if is_checking { seen.objection(name)? } else { None },
-            outcome,
-        })
+
+        // Another procedure may have begun while this one was stopped by a failure.
+        let conflict =
+            registry::conflict(&facts.cib, facts.now, &reboot.claims(), Some(registry::REBOOT));
+        let seen = reboot.observe(&crm_guard::observe(facts), conflict);
+        Observation { boot_id: self.boot_id.to_owned(), outcome, ..seen }
     }
 }

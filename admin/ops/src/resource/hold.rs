@@ -11,12 +11,13 @@ use crm_attributes::{Change, Update};
 use crm_scheduler::disruption::{HOLD, HOLD_MAX_S, Hold, holds, places, too_late};
 use crm_scheduler::overview::{NodeView, Overview, RscView};
 
-use super::{POLL_INTERVAL, find};
+use super::find;
 use crate::edit::no_such;
 use crate::{Cluster, model_of, status};
 
 /// Timeout for the node attributes to reach the CIB, where planned changes check them.
 const CIB_UPDATE_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Holds a resource on its current nodes until `end`. `reason` identifies the requester and purpose;
 /// repeating it extends the hold.

@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use admin_base::cib::merging;
+use admin_base::dates::Date;
 use admin_base::error::ToolError;
 use admin_base::exit;
-use admin_base::pause::{Pause, end_after, members};
 use cib_model::ResourceKind;
 use cib_store::{ErrorKind, Operation};
 use cib_xml::{Doc, Node, Style, quoted};
+use crm_procedures::pause::{Pause, members};
 use nix::sys::signal::{SigSet, Signal};
 
 use super::maintain::{no_cluster, primitives, timeout, wait};
@@ -100,6 +102,12 @@ impl Target {
         let running = running.iter().map(|rsc| rsc.def.id.to_string()).collect();
         Ok(Target { id: cluster.rsc(at).def.id.to_string(), node, running })
     }
+}
+
+/// The time `timeout` from now, in rule format.
+fn end_after(timeout: Duration) -> String {
+    let seconds = i64::try_from(timeout.as_secs()).unwrap_or(i64::MAX);
+    Date::local(Date::now().epoch().saturating_add(seconds)).text(true)
 }
 
 /// Stops the resource, and records the operations that undo the stop.

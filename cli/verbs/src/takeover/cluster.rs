@@ -141,6 +141,15 @@ impl Live {
     }
 
     fn unsettled(&self, stack: Stack) -> anyhow::Result<Option<String>> {
+        // It may have begun after the checks. No other can begin once maintenance mode is on.
+        let mut procedures =
+            crm_procedures::record::read(&self.cib).filter_map(|(_, record)| record);
+        if stack == Stack::Systole
+            && let Some(other) = procedures.next()
+        {
+            return Ok(Some(format!("the {}", other.progress().title)));
+        }
+
         let absent = self.absent(&files::config()?);
         let dc =
             self.status.root().child("summary").and_then(|summary| summary.child("current_dc"));

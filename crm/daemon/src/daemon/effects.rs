@@ -156,11 +156,17 @@ impl Driver for Daemon {
         });
     }
 
-    fn observe_update(&mut self, cib: Arc<Doc>, now: Time) {
+    fn decide_procedures(&mut self, mut job: crm_procedures::job::Job) {
+        let (answer, mut membership) = tokio::sync::mpsc::channel(1);
+        self.ring.membership(self.node.names().clone(), answer);
+
         let sender = self.sender.clone();
         tasks::spawn(async move {
-            let services = planner::observe_update(cib, now).await;
-            sender.send(crm_node::Input::UpdateObserved(services).into()).await;
+            if let Some(Response::Membership(ring)) = membership.recv().await {
+                job.facts.count_votes(&ring);
+            }
+            let round = planner::decide_procedures(job).await;
+            sender.send(Input::ProceduresDecided(round).into()).await;
         });
     }
 

@@ -88,7 +88,7 @@ impl Node {
         }
     }
 
-    fn permitted(&mut self, now: Instant, id: u64, who: Requester, request: Request) {
+    pub(super) fn permitted(&mut self, now: Instant, id: u64, who: Requester, request: Request) {
         if is_subject_to_backpressure(&request) && self.is_behind() {
             let reason = "too many requests are queued for the ring; try again in a moment";
             return self.fail(id, exit::BUSY, reason);
@@ -98,6 +98,8 @@ impl Node {
                 self.submit_to_store(now, Originator::Client(id), who, operation, force)
             }
             Request::CibProblems => self.reply(id, Response::CibProblems(self.cib_problems())),
+            Request::Procedures => self.list_procedures(now, id, &who),
+            Request::OrderProcedure(order) => self.order_procedure(now, id, who, &order),
             Request::StopWaitingForCib => self.order_store(now, id, cib_store::Input::StopWaiting),
             Request::DismissCibLosses => self.order_store(now, id, cib_store::Input::DismissLosses),
             Request::KeepSecret(_) if self.awaits_cib() => {
@@ -395,7 +397,9 @@ impl Node {
     }
 
     pub(super) fn reply(&mut self, id: u64, response: Response) {
-        self.effects.push_back(Effect::Reply { id, response });
+        if id != super::procedures::OWN_CLIENT {
+            self.effects.push_back(Effect::Reply { id, response });
+        }
     }
 
     pub(super) fn fail(&mut self, id: u64, code: i32, reason: &str) {
@@ -418,6 +422,8 @@ fn is_subject_to_backpressure(request: &Request) -> bool {
             | Request::Info
             | Request::Absences
             | Request::CibProblems
+            | Request::Procedures
+            | Request::OrderProcedure(_)
             | Request::AwaitIdle { .. }
             | Request::Ping { .. }
     )

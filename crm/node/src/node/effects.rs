@@ -97,6 +97,10 @@ impl Node {
                 }
                 Some(Originator::Rollback) => self.rollback_finished(result),
                 Some(Originator::Update) => self.update_stored(now, result),
+                Some(Originator::Step(step)) => self.step_stored(now, *step, result),
+                Some(Originator::Order(client, progress)) => {
+                    self.order_stored(client, progress, result)
+                }
                 Some(Originator::Controller(_)) | None => {}
             },
             E::Changed { old, new, patch, config_changed, origin, asked } => {
@@ -253,7 +257,11 @@ impl Node {
                         },
                         Some(Originator::Controller(ticket)) => own.push(ticket),
                         Some(
-                            Originator::Machine { .. } | Originator::Rollback | Originator::Update,
+                            Originator::Machine { .. }
+                            | Originator::Rollback
+                            | Originator::Update
+                            | Originator::Step(_)
+                            | Originator::Order(..),
                         )
                         | None => {}
                     }

@@ -13,7 +13,7 @@ use crm_procedures::update::{Machine, Observation, Record, image, stored};
 use membership_base::Instant;
 
 use super::{Node, Originator};
-use crate::{Effect, Observed, cib};
+use crate::{Observed, cib};
 
 const TICK: Duration = Duration::from_millis(250);
 /// How long the scheduler's report is reused for an unchanged CIB. Holds and rules depend on the time.
@@ -71,6 +71,13 @@ impl Node {
         }
         let record = record.filter(|record| !record.state.has_ended());
         let ended = known.take_if(|known| record.as_ref().is_none_or(|r| r.id != known.record.id));
+        if let (Some(record), Some(known)) = (&record, &known) {
+            // A start with the previous definition is only requested after this change, so a start that is in
+            // flight has the new one.
+            for resource in record.reverted_on(self.name(), &known.record) {
+                self.executor.handle(now, crm_executor::Input::AbortStart { resource });
+            }
+        }
         self.updates.active = record.map(|record| match known {
             Some(known) => Active { record, ..known },
             None => Active {
@@ -92,10 +99,6 @@ impl Node {
         self.updates.active.as_ref().map(|active| active.tick_at)
     }
 
-    fn drives_update(&self) -> bool {
-        self.controller.dc() == Some(self.setup.local) && self.view.quorate && self.is_synced()
-    }
-
     pub(super) fn update_timeout(&mut self, now: Instant) {
         if self.update_deadline().is_none_or(|at| at > now) {
             return;
@@ -104,7 +107,8 @@ impl Node {
             self.pull_images(now);
             self.check_current_instance(now);
         }
-        let (drives, view, version) = (self.drives_update(), self.view.id, self.store.version());
+        let (drives, view, version) =
+            (self.drives_procedures(), self.view.id, self.store.version());
         let Some(active) = &mut self.updates.active else { return };
         active.tick_at = now + TICK;
         if !drives {
@@ -117,12 +121,19 @@ impl Node {
         });
         if is_fresh {
             self.advance_update(now);
-        } else if self.updates.asked.is_none() {
-            let record = active.record.clone();
-            self.updates.asked = Some(Basis { record, view, version, at: now });
-            let (cib, now) = (self.store.snapshot(), self.local_time(now));
-            self.effects.push_back(Effect::ObserveUpdate { cib, now });
+        } else {
+            self.begin_round(now);
         }
+    }
+
+    /// Call when a round of decisions begins. It includes the scheduler's report.
+    pub(super) fn note_update_round(&mut self, now: Instant) {
+        self.updates.asked = self.updates.active.as_ref().map(|active| Basis {
+            record: active.record.clone(),
+            view: self.view.id,
+            version: self.store.version(),
+            at: now,
+        });
     }
 
     pub(super) fn update_observed(&mut self, now: Instant, services: Option<Vec<Service>>) {
@@ -169,7 +180,7 @@ impl Node {
 
     /// The machine's input, unless the latest report is outdated or a step is being written.
     fn update_observation(&self) -> Option<Observation> {
-        let active = self.updates.active.as_ref().filter(|_| self.drives_update())?;
+        let active = self.updates.active.as_ref().filter(|_| self.drives_procedures())?;
         let (basis, services) = active.report.as_ref()?;
         let is_writing = self.cib_requests.values().any(|by| matches!(by, Originator::Update));
         if is_writing || basis.record != active.record || basis.view != self.view.id {

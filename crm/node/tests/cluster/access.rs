@@ -176,6 +176,8 @@ fn all_requests() -> Vec<(Request, &'static str)> {
         (Request::StopWaitingForCib, "+---"),
         (Request::DismissCibLosses, "+---"),
         (Request::CibProblems, "+++-"),
+        (Request::Procedures, "++++"),
+        (begin_drill(), "+++?"),
         (Request::Reload { text: None, new_key: false }, "+---"),
         (Request::KeepSecret(secret), "+---"),
     ]
@@ -211,4 +213,14 @@ fn user_without_acl_permissions_is_refused_everything_that_is_not_allowed_to_all
         assert!(is_refused, "{request:?}: {reply:?}");
         assert!(cluster.rings.values().all(VecDeque::is_empty), "{request:?} is sent");
     }
+}
+
+fn begin_drill() -> Request {
+    use crm_procedures::kinds::{Drill, Work};
+    let intent = crm_procedures::Intent {
+        work: Work::Drill(Drill::new("n2", 60)),
+        is_forced: false,
+        max_wait_s: 0,
+    };
+    Request::OrderProcedure(crm_procedures::orders::begin(&intent))
 }

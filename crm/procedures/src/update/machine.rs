@@ -4,13 +4,18 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use cib_model::update::{Health, Instance, Service};
+use cib_store::Operation;
+use cib_xml::Doc;
 use membership_base::Instant;
 
 use super::image::{self, Progress, Pulls};
 use super::record::{AWAITS_APPROVAL, Record, State, label};
+use super::stored;
 
 /// An instance that disappears this often is assumed to take its node down.
 const LOSSES_MAX: u32 = 3;
+/// How long after its deadline a rollback still waits for operations, which have timeouts of their own.
+const OPERATIONS_WAIT: Duration = Duration::from_secs(1800);
 const REPLAN_EVERY: Duration = Duration::from_secs(1);
 
 /// The state of the cluster at one time.
@@ -99,6 +104,20 @@ pub fn obstacle(record: &Record, services: &[Service]) -> Option<String> {
     })
 }
 
+/// The instance that the update in a CIB is about to switch, and the change that would do so.
+pub fn next_switch(cib: &Doc, services: &[Service]) -> Option<(String, Operation)> {
+    let mut record = stored::read(cib)?;
+    let is_between = !record.state.has_failed() && record.current.is_none();
+    if !is_between || record.policy.force || obstacle(&record, services).is_some() {
+        return None;
+    }
+
+    let (_, next) = next_instance(&record, services)?;
+    record.switched.push(next.name.clone());
+    record.touched.push(next.name.clone());
+    Some((next.name.clone(), stored::operation(cib, &stored::with_record(cib, &record))))
+}
+
 fn deadline(record: &Record) -> String {
     format!("the deadline of {} s", f64::from(record.policy.deadline_ms) / 1000.0)
 }
@@ -181,6 +200,7 @@ impl Machine {
             record.touched.push(next.name.clone());
             record.current = Some(next.name.clone());
             record.watched.clone_from(&next.members);
+            record.members.insert(next.name.clone(), next.members.clone());
         } else {
             record.state = State::Complete;
         }
@@ -237,7 +257,7 @@ impl Machine {
         let order =
             |one: &Instance| (one.health == Health::Healthy, !has_failed(one), one.promoted);
         let Some((service, next)) = left.min_by_key(|(_, one)| order(one)) else {
-            if recovering.is_none() || is_late {
+            if recovering.is_none() || (is_late && !self.awaits_operations(now, record, services)) {
                 if let Some((failure, why)) = record.failure.as_mut().zip(recovering) {
                     failure.push_str(&format!("; with the previous definition, {why}"));
                 }
@@ -258,6 +278,14 @@ impl Machine {
         } else if is_late {
             record.paused = obstacle;
         }
+    }
+
+    /// Whether a reverted instance may still be running with the new definition.
+    fn awaits_operations(&self, now: Instant, record: &Record, services: &[Service]) -> bool {
+        let limit = Duration::from_millis(record.policy.deadline_ms.into()) + OPERATIONS_WAIT;
+        let is_in_time = self.step.as_ref().is_some_and(|(_, since)| now.since(*since) < limit);
+        is_in_time
+            && instances(services).any(|(_, one)| one.busy && record.touched.contains(&one.name))
     }
 
     /// Describes a reverted instance that has not recovered yet, and clears the failures that prevent it.

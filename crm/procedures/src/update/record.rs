@@ -6,6 +6,7 @@ use cib_model::update::{Failure, Health, Instance, Service};
 use serde::{Deserialize, Serialize};
 
 use super::image::Image;
+use crate::claims::Claims;
 
 /// The reason for the pause that [`Policy::pause_after_first`] asks for.
 pub const AWAITS_APPROVAL: &str = "the first instance awaits approval";
@@ -89,6 +90,8 @@ pub struct Record {
     pub current: Option<String>,
     /// Its members, whose monitors run more often than configured.
     pub watched: Vec<String>,
+    /// The members of each instance that has been switched, whose starts a rollback cancels.
+    pub members: BTreeMap<String, Vec<String>>,
     /// The ids of failures that instances had before they were switched.
     pub earlier_failures: BTreeSet<String>,
     /// How often each instance has disappeared while it was the current one.
@@ -141,6 +144,17 @@ impl Record {
     pub fn watched_on(&self, node: &str) -> &[String] {
         let only_on = self.current.as_ref().and_then(|name| name.split_once('@'));
         if only_on.is_none_or(|(_, at)| at == node) { &self.watched } else { &[] }
+    }
+
+    /// The resources that may be on a node, and that this record returns to the previous definition.
+    pub fn reverted_on(&self, node: &str, before: &Record) -> Vec<String> {
+        let reverted = before.switched.iter().filter(|name| !self.switched.contains(name));
+        let here = reverted.filter(|name| name.split_once('@').is_none_or(|(_, at)| at == node));
+        here.filter_map(|name| self.members.get(name)).flatten().cloned().collect()
+    }
+
+    pub fn claims(&self) -> Claims {
+        Claims::on_resources(self.targets.iter().map(|target| &target.id))
     }
 
     /// The ids of the clones and bundles, as text.

@@ -12,8 +12,6 @@ use super::definition::{adopt, counterpart, differ, excerpt, targets};
 use super::image;
 use super::record::{Policy, Record, State, Target};
 
-/// The path of the option block.
-pub const PATH: &str = "/cib/configuration/crm_config/cluster_property_set[@id='systole-update']";
 const PROGRESS: &str = "update-progress";
 // Definitions may contain passwords, so `cib_model::SECRET_NAMES` matches these names.
 const PREVIOUS: &str = "update-definitions-previous";
@@ -172,38 +170,6 @@ fn without_interim(cib: &Doc) -> Option<Doc> {
 /// The operation that turns `cib` into `next`. It fails with
 /// [`ErrorKind::NoSuchItem`](cib_store::ErrorKind::NoSuchItem) if the configuration changes first.
 pub fn operation(cib: &Doc, next: &Doc) -> Operation {
-    let (admin_epoch, epoch) = Version::of(cib).config();
-    let is_unchanged = Operation::Modify {
-        target: cib_store::Target::XPath(format!(
-            "/cib[@admin_epoch='{admin_epoch}' and @epoch='{epoch}']/configuration/crm_config"
-        )),
-        xml: "<crm_config/>".to_owned(),
-        allow_create: false,
-        score: false,
-    };
     let change = Operation::Patch { xml: unconfirmed::patchset(cib, next) };
-    Operation::Transaction(vec![is_unchanged, change])
-}
-
-/// Removes the changes of the record from a patchset.
-pub fn leave_out(patchset: &mut Doc) {
-    let is_own = |change: &Node<'_>| {
-        change.attr("path").is_some_and(|path| path.starts_with(PATH))
-            || change.children().any(update::is_holder)
-    };
-    let changes = patchset.root().children_named("change").filter(is_own).map(Node::id);
-    for change in changes.collect::<Vec<_>>() {
-        patchset.detach(change);
-    }
-}
-
-/// One line about the update in progress, if there is one.
-pub fn status_line(cib: &Doc) -> Option<String> {
-    let record = read(cib).filter(|record| !record.state.has_ended())?;
-    let advice = match (&record.paused, record.state) {
-        (None, _) => "See 'systole update show'",
-        (Some(_), State::RollingBack) => "Continue with 'systole update resume'",
-        (Some(_), _) => "Run 'systole update resume' or 'systole update abort'",
-    };
-    Some(format!("Rolling update of {}: {}. {advice}.", record.subject(), record.step()))
+    crate::edit::if_same_configuration(cib, change)
 }

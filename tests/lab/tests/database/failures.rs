@@ -254,7 +254,9 @@ fn logical_failover_slots_follow_the_primary_and_other_slots_stay() {
 fn a_cancelled_commit_is_visible_without_a_standby_having_it() {
     let db = start("db-cancel", 2, "durability=strict");
     let primary = db.wait_redundant();
-    db.must(&primary, &format!("node standby {} --wait=60", db.another(&[&primary])));
+    let standby = format!("node standby {} --wait=60", db.another(&[&primary]));
+    assert!(db.must_fail(&primary, &standby).contains("accepts no writes"));
+    db.must(&primary, &format!("{standby} --force"));
     db.until("it is reported", || problem(&db, &primary).contains("commits are blocked"));
     let said = db.must_sh(CLIENT, "timeout -s INT 2 psql -h 10.77.0.100 -U postgres -c 'insert into done values (-1)' 2>&1 || :");
     assert!(said.contains("might not have been replicated"), "{said}");

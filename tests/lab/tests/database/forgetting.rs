@@ -28,7 +28,7 @@ fn damage_wal(db: &Database, primary: &str, node: &str) {
 }
 
 fn stop_instance(db: &Database, node: &str) {
-    db.must(node, &format!("node standby {node} --wait=60"));
+    db.must(node, &format!("node standby {node} --wait=60 --force"));
 }
 
 fn start_instance(db: &Database, node: &str) {

@@ -119,6 +119,15 @@ fn change_settings(db: &Database) {
         db.run("node1", "systole database set pg shared_preload_libraries=missing").unwrap_err();
     assert!(refused.to_string().contains("previous settings were restored"), "{refused}");
     db.wait_redundant();
+
+    db.must("node1", "resource hold pg --for 1h --reason backup");
+    let rebuild = format!("rebuild pg --node {}", db.another(&[&primary]));
+    for words in ["switchover pg", "set pg max_connections=60", &rebuild] {
+        let refused = db.must_fail("node1", &format!("database {words}"));
+        assert!(refused.contains("root: backup"), "{refused}");
+    }
+    db.must("node1", "resource release pg");
+
     let reloaded = db.must_sh("node1", "systole database set pg work_mem=12MB");
     assert!(!reloaded.contains("Restarting"), "{reloaded}");
     assert_eq!(db.wait_redundant(), primary);

@@ -70,6 +70,9 @@ impl World {
         if self.run_recorder((id, incarnation), run, operation) {
             return;
         }
+        if operation.agent.name == "postgresql" {
+            self.describe_database_agent(id, incarnation, &operation.agent);
+        }
         // As in the daemon: a failed stop would get the node fenced, so it runs without the secret.
         let (resource, params) = (&operation.resource, operation.params.clone());
         let filled = fill_in_secrets(&self.hosts[&id].disk, resource, params);
@@ -278,6 +281,11 @@ impl World {
         let code = match action.as_str() {
             _ if ended.refused => code::NOT_CONFIGURED,
             _ if answer.is_some() => answer.unwrap_or_default(),
+            "start"
+                if self.hooks.only_on.is_some_and(|(only, on)| only == resource && on != id) =>
+            {
+                code::ERROR
+            }
             "migrate_to" if fails && self.rng.chance(500) => {
                 self.act(id, &ended);
                 code::ERROR
@@ -360,6 +368,8 @@ impl World {
                      {with}"
                 )
             });
+        } else {
+            *self.hooks.starts.entry((resource.clone(), id)).or_default() += 1;
         }
         self.host(id).at.insert(resource.clone(), at.clone());
         if run.is_cloned() {
@@ -391,7 +401,13 @@ impl World {
             false => (Some(id), ""),
         };
         let Some(member) = member else { return };
-        let score = if self.checker.is_active(PROMOTED, id) { "100" } else { "10" };
+        let score = if self.checker.is_active(PROMOTED, id) {
+            "100"
+        } else if self.hooks.bidder == Some(id) {
+            "900000"
+        } else {
+            "10"
+        };
         let request = Request::UpdateAttributes(vec![Update::set(node, "master-pg", score)]);
         // The reply is ignored.
         self.input(member, Input::Client { id: 0, who: operator(), request });

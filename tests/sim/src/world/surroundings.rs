@@ -249,10 +249,10 @@ impl Driver for Surroundings<'_> {
         world.after(0, if slow { 500 } else { 5 }, planned);
     }
 
-    fn observe_update(&mut self, cib: Arc<Doc>, now: Time) {
+    fn decide_procedures(&mut self, mut job: crm_procedures::job::Job) {
         let (host, incarnation) = (self.id, self.incarnation);
-        let services = crm_scheduler::update::observe(&cib, now);
-        let input = Box::new(crm_node::Input::UpdateObserved(Some(services)));
+        self.world.count_votes(&mut job.facts);
+        let input = Box::new(crm_node::Input::ProceduresDecided(Some(crm_guard::run(&job))));
         self.world.after(0, 50, What::Finished { host, incarnation, input });
     }
 

@@ -84,7 +84,7 @@ pub fn rolling_update(scenario: &Scenario) -> Report {
 
 impl World {
     /// The node with the newest configuration, preferably a quorate one.
-    fn informed(&self) -> Option<(NodeId, &Doc)> {
+    pub(super) fn informed(&self) -> Option<(NodeId, &Doc)> {
         let daemons = self.hosts.values().filter_map(|host| Some((host.id, host.daemon.as_ref()?)));
         let newest = daemons
             .max_by_key(|(_, d)| (cib_store::Version::of(d.node.cib()).config(), d.view.quorate));
@@ -96,7 +96,7 @@ impl World {
     }
 
     /// The values of `at` that a resource runs with, by node; for `lb`, by instance.
-    fn values_of(&self, resource: &str) -> Vec<String> {
+    pub(super) fn values_of(&self, resource: &str) -> Vec<String> {
         let ids = if resource == "lb" { vec!["lb:0", "lb:1", "lb:2"] } else { vec![resource] };
         let places = ids
             .into_iter()
@@ -130,7 +130,7 @@ impl World {
     }
 
     /// The steps `update begin RESOURCE at=VALUE|image=NAME [pausing]`, `update resume` and `update abort`. The
-    /// healthy time is 4 s and the deadline 40 s.
+    /// healthy time is 4 s and the deadline 40 s, or 0.5 s and 10 s with `quickly` in place of `pausing`.
     pub(super) fn operate_update(&mut self, words: &[&str]) {
         let (id, cib) = self.informed().expect("a daemon runs");
         let now = Time::from_epoch((WALL_MS / 1000) as i64);
@@ -146,8 +146,9 @@ impl World {
             let mut after = cib.clone();
             after.set_attr(cib.xpath_elements(&path).expect("it is a path")[0], attribute, value);
             let pause_after_first = more == ["pausing"];
-            let policy =
-                Policy { healthy_ms: 4000, deadline_ms: 40_000, pause_after_first, force: false };
+            let (healthy_ms, deadline_ms) =
+                if more == ["quickly"] { (500, 10_000) } else { (4000, 40_000) };
+            let policy = Policy { healthy_ms, deadline_ms, pause_after_first, force: false };
             let staged = stored::stage(cib, &after, policy, now.seconds).expect("it is possible");
             let (staged, mut record) = staged.expect("it is a change");
             record.expect(&observe(&staged));

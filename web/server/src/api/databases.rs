@@ -173,15 +173,25 @@ pub(crate) async fn act(
         Order::Switchover { to } => {
             match database::switchover_target(cluster, id, to.as_deref())? {
                 (old, new) if old == new => Ok(()),
-                (_, new) => database::switchover(cluster, id, &new),
+                (_, new) => database::switchover(cluster, id, &new, DisruptionPolicy::NOW),
             }
         }
         Order::Set { settings, no_restart } => {
             let items: Vec<String> =
                 settings.iter().map(|(name, value)| format!("{name}={value}")).collect();
-            database::set(cluster, id, &items, !no_restart, &Unprivileged, tell)
+            database::set(
+                cluster,
+                id,
+                &items,
+                !no_restart,
+                DisruptionPolicy::NOW,
+                &Unprivileged,
+                tell,
+            )
         }
-        Order::Rebuild { node } => database::rebuild(cluster, id, &node, tell),
+        Order::Rebuild { node } => {
+            database::rebuild(cluster, id, &node, DisruptionPolicy::NOW, tell)
+        }
         Order::Promote { node, accept_data_loss } => {
             match database::loss(cluster, id, &node)? {
                 Some(loss) if !accept_data_loss => return Err(ErrorKind::Refused.error(loss)),

@@ -94,8 +94,8 @@ pub(crate) struct New {
 
 /// Start a drill: move all resources off a node, fence it, and take it out of standby once it is back.
 ///
-/// This takes minutes; `GET` on the same path reports the progress. If the server exits meanwhile, the node
-/// stays in standby.
+/// This takes minutes; `GET` on the same path reports the progress. If the server exits meanwhile, the cluster
+/// completes the drill.
 #[utoipa::path(post, path = "/api/v1/fencing/drills", operation_id = "begin_drill", tag = "fencing", request_body = New,
     params(WriteOptions, IfMatch), responses(Outcome))]
 pub(crate) async fn begin(

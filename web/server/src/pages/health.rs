@@ -259,6 +259,7 @@ mod tests {
             failures: Vec::new(),
             fencing: Vec::new(),
             attention: Vec::new(),
+            procedures: Vec::new(),
             at_s: 0,
         }
     }

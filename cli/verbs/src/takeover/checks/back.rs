@@ -2,6 +2,7 @@
 
 use cib_model::{FEATURE_SET, OPTIONS};
 use cib_xml::{Doc, Node};
+use crm_procedures::registry;
 
 use super::{Error, Facts, Findings, Warning, agents, model, version};
 
@@ -45,8 +46,17 @@ pub(super) fn configuration(facts: &Facts, found: &mut Findings<'_>) {
             found.cluster(Error, format!("{id} uses {agent}, which is part of Systole"), remedy);
         }
     }
-    for (what, remedy) in admin_ops::property::procedures(cib) {
-        found.cluster(Error, format!("{what} is in progress"), remedy);
+    if cib_store::unconfirmed::holder(cib).is_some() {
+        found.cluster(
+            Error,
+            "an unconfirmed change is in progress".to_owned(),
+            "run 'systole confirm'",
+        );
+    }
+    for other in registry::in_progress(cib, admin_base::dates::Date::now().time()) {
+        if other.id != registry::TAKEOVER {
+            found.cluster(Error, format!("a {} is in progress", other.title), &other.remedy);
+        }
     }
     let elements = cib.root().child("configuration").into_iter().flat_map(Node::descendants);
     for pair in elements.filter(|element| element.name() == "nvpair") {

@@ -1,16 +1,12 @@
 //! Keeps a resource stopped during a restart.
 //!
 //! A pause uses its own elements, so user settings are untouched. It also expires, so the resource starts
-//! again even if the restarting program is killed.
+//! again even if nobody is left to end the pause.
 
-use std::time::Duration;
+use cib_store::Operation;
+use cib_xml::{Doc, Node, NodeId, quoted};
 
-use cib_store::{Operation, Target};
-use cib_xml::{Doc, Node, quoted};
-
-use crate::dates::Date;
-use crate::nvattrs::sanitize;
-use crate::preference::{append_expiry, append_node_test};
+use crate::edit::{modify, xml_id};
 
 /// The operations that begin and end a pause.
 #[derive(Clone, Debug)]
@@ -19,17 +15,6 @@ pub struct Pause {
     pub begin: Operation,
     /// Lets the resource start again.
     pub end: Operation,
-}
-
-/// The time `timeout` from now, in rule format.
-pub fn end_after(timeout: Duration) -> String {
-    let seconds = i64::try_from(timeout.as_secs()).unwrap_or(i64::MAX);
-    Date::local(Date::now().epoch().saturating_add(seconds)).text(true)
-}
-
-/// The id of the constraint of [`Pause::on_node`].
-pub fn ban_id(clone: &str, node: &str) -> String {
-    sanitize(&format!("cli-restart-{clone}-on-{node}")).replace(':', ".")
 }
 
 /// The resources directly inside a resource.
@@ -65,7 +50,7 @@ impl Pause {
 
     /// Keeps a clone or bundle off a node until `end`.
     pub fn on_node(clone: &str, node: &str, end: &str) -> Pause {
-        let id = ban_id(clone, node);
+        let id = xml_id(&format!("cli-restart-{clone}-on-{node}"));
         let part = |name: &str| format!("{id}-{name}");
         let mut doc = Doc::with_attrs("rsc_location", &[("id", &id), ("rsc", clone)]);
         let rule = [("id", &*part("rule")), ("score", "-INFINITY"), ("boolean-op", "and")];
@@ -77,7 +62,14 @@ impl Pause {
     }
 }
 
-fn modify(section: &str, element: &Doc, allow_create: bool) -> Operation {
-    let (target, xml) = (Target::Section(section.into()), element.to_compact_xml());
-    Operation::Modify { target, xml, allow_create, score: false }
+/// Restricts a rule to one node.
+pub fn append_node_test(doc: &mut Doc, rule: NodeId, id: &str, node: &str) {
+    let test = [("id", id), ("attribute", "#uname"), ("operation", "eq"), ("value", node)];
+    let expression = doc.append_with(rule, "expression", &test);
+    doc.set_attr(expression, "type", "string");
+}
+
+/// Restricts a rule to the time before `end`.
+pub fn append_expiry(doc: &mut Doc, rule: NodeId, id: &str, end: &str) {
+    doc.append_with(rule, "date_expression", &[("id", id), ("operation", "lt"), ("end", end)]);
 }

@@ -1,0 +1,277 @@
+//! The check before a disruption.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cib_model::{Model, Role, Time, base_name};
+use cib_store::Operation;
+use cib_xml::Doc;
+use crm_failover::{Candidate, services, stranded};
+use crm_procedures::database::Database;
+use crm_procedures::guard::{Disruption, Guard, Interruption, Objection, Rule};
+use crm_procedures::kinds::NEVER;
+use crm_procedures::pause::Pause;
+use crm_procedures::{Facts, edit};
+use crm_scheduler::{Change, PlanFlags, disruption, schedule_model};
+
+use crate::cluster::Cluster;
+
+/// The result of [`check_change`].
+#[derive(Default)]
+pub struct Verdict {
+    pub objections: Vec<Objection>,
+    /// The change stops a database server. Two such changes could be safe alone, and unsafe together.
+    pub reduces_copies: bool,
+}
+
+/// Checks an operator's change of the CIB.
+pub fn check_change(before: &Doc, after: &Doc, now: Time) -> Verdict {
+    if !disruption::is_guarded(before) && cib_model::database::databases(before).next().is_none() {
+        return Verdict::default();
+    }
+    let facts = Facts::new(Arc::new(before.clone()), now);
+    let after = Arc::new(Model::from_doc(&Arc::new(after.clone()), now));
+    Cluster::of(&facts).check_model(&after)
+}
+
+impl Guard for Cluster<'_> {
+    fn objections(&self, disruption: &Disruption) -> Vec<Objection> {
+        // The plans below would count on the instances of a missing node.
+        if let Some(node) = self.view.nodes.iter().find(|node| self.is_missing(node)) {
+            return vec![Objection::new(Rule::Membership, format!("{} is not online", node.name))];
+        }
+
+        match disruption {
+            Disruption::Change(change) => self.check_model(&self.model_after(change)).objections,
+            Disruption::Drain { node } => self.check_drain(node),
+            Disruption::TakeDown { node } => Vec::from_iter(self.check_node(node)),
+            Disruption::Server { database, node, interruption } => {
+                self.check_server(database, node, *interruption)
+            }
+        }
+    }
+
+    fn has_protections(&self) -> bool {
+        // A user who sees only part of the CIB, and thus no version, cannot check them.
+        self.facts.cib.root().attr("epoch").is_some() && disruption::is_guarded(&self.facts.cib)
+    }
+}
+
+impl Cluster<'_> {
+    /// A change that cannot be made disrupts nothing.
+    fn model_after(&self, change: &Operation) -> Arc<Model> {
+        match edit::after(&self.facts.cib, change) {
+            Ok(after) => Arc::new(Model::from_doc(&Arc::new(after), self.facts.now)),
+            Err(_) => self.model.clone(),
+        }
+    }
+
+    fn plan(&self, model: &Arc<Model>) -> Vec<Change> {
+        schedule_model(model.clone(), self.facts.now, PlanFlags::for_live_cluster(), 0)
+            .summary()
+            .to_vec()
+    }
+
+    fn check_model(&self, after: &Arc<Model>) -> Verdict {
+        let mut verdict =
+            Verdict { objections: self.check_protections(after), reduces_copies: false };
+        if self.databases.is_empty() {
+            return verdict;
+        }
+
+        let anyway = self.plan(&self.model);
+        let planned = self.plan(after);
+        for database in self.databases.values() {
+            let stopped = stopped_servers(&planned, &database.id);
+            let is_affected = !stopped.is_subset(&stopped_servers(&anyway, &database.id));
+            // Whoever stops all servers means to stop the database.
+            if is_affected && !self.servers(database).is_subset(&stopped) {
+                verdict.reduces_copies = true;
+                verdict.objections.extend(self.check_copies(database, &stopped));
+            }
+        }
+        verdict
+    }
+
+    /// Holds and disruption limits.
+    fn check_protections(&self, after: &Arc<Model>) -> Vec<Objection> {
+        if !self.has_protections() {
+            return Vec::new();
+        }
+        let found = disruption::objections(&self.model, after, self.facts.now);
+        found.iter().map(protection).collect()
+    }
+
+    fn servers(&self, database: &Database) -> BTreeSet<&str> {
+        self.instances_of(&database.id).filter_map(|rsc| Some(&*self.host(rsc)?.name)).collect()
+    }
+
+    /// Whether a database still commits without some of its servers.
+    fn check_copies(&self, database: &Database, stopped: &BTreeSet<&str>) -> Option<Objection> {
+        let id = &database.id;
+        let nodes = Vec::from_iter(stopped.iter().copied()).join(" and ");
+        let needed = database.servers_needed();
+        let running = self.servers(database);
+
+        // Nothing gets worse if commits are blocked already, or do not depend on these servers.
+        let has_reports = !database.reports.is_empty();
+        if running.len() < needed
+            || (has_reports && !stopped.iter().any(|node| database.serves_on(node)))
+        {
+            return None;
+        }
+
+        if running.difference(stopped).count() < needed {
+            let may_pass = database.instances >= needed + stopped.len();
+            let reason = format!(
+                "without {nodes}, the database {id} accepts no writes: it needs {needed} servers"
+            );
+            return Some(Objection::new(Rule::Copies { may_pass }, reason));
+        }
+
+        let mut ready = database.ready_standbys();
+        ready.extend(database.primary().map(|(node, _)| node));
+        ready.retain(|node| !stopped.contains(node));
+        if has_reports && ready.len() < needed {
+            let reason = format!(
+                "without {nodes}, the database {id} accepts no writes until a standby has caught up"
+            );
+            return Some(Objection::new(Rule::Replication, reason));
+        }
+        None
+    }
+
+    fn check_server(&self, id: &str, node: &str, interruption: Interruption) -> Vec<Objection> {
+        // A ban interrupts the same instance, and the same addresses and other dependents.
+        let ban = Pause::on_node(edit::outermost(&self.facts.cib, id), node, NEVER).begin;
+        let mut objections = self.check_protections(&self.model_after(&ban));
+
+        // The supervisor also obeys while the instance is unmanaged, and a ban has no effect.
+        for ix in self
+            .view
+            .nodes
+            .iter()
+            .filter(|known| *known.name == *node)
+            .flat_map(|known| &known.running)
+        {
+            let rsc = &self.view.resources[*ix];
+            if *rsc.def.id == *id && !rsc.managed {
+                objections.extend(self.holds_on(*ix, node));
+            }
+        }
+
+        let Some(database) = self.databases.get(id) else { return objections };
+        let is_primary = database.primary().is_some_and(|(primary, _)| primary == node);
+        let must_keep_committing = match interruption {
+            Interruption::Rebuild => true,
+            // A short pause of the commits is accepted if no better moment can come.
+            Interruption::Restart => !is_primary && database.instances > database.servers_needed(),
+            Interruption::Switchover => false,
+        };
+        if must_keep_committing {
+            objections.extend(self.check_copies(database, &[node].into()));
+        }
+        objections
+    }
+
+    fn holds_on(&self, instance: usize, node: &str) -> Vec<Objection> {
+        let lineage = services::lineage(&self.view, instance).map(|ix| &self.view.resources[ix]);
+        let holds = lineage.flat_map(|rsc| disruption::holds(&self.view, rsc, self.facts.now));
+        let here = holds.filter(|hold| hold.node == node);
+        here.map(|hold| protection(&disruption::Objection::Held(hold))).collect()
+    }
+
+    /// Why a node must not go down, even by force.
+    fn check_node(&self, name: &str) -> Option<Objection> {
+        let node = self.view.nodes.iter().find(|node| *node.name == *name && self.is_online(node));
+        let reason = match node {
+            None => format!("{name} is not online"),
+            Some(node) if node.maintenance || self.view.in_maintenance => {
+                "resources cannot move until maintenance mode is disabled".to_owned()
+            }
+            Some(_) if !self.facts.dispensable.contains(name) => format!(
+                "without {name}, the online nodes have no quorum: first start the offline nodes, and the \
+                 witness if there is one"
+            ),
+            Some(_) => return None,
+        };
+        Some(Objection::new(Rule::Node, reason))
+    }
+
+    fn check_drain(&self, node: &str) -> Vec<Objection> {
+        if let Some(obstacle) = self.check_node(node) {
+            return vec![obstacle];
+        }
+
+        let drained = self.model_after(&edit::standby(&self.facts.cib, node, true));
+        let mut objections = self.check_model(&drained).objections;
+        let outage = self.stranded_on(node).or_else(|| self.outage(&drained, node));
+        objections.extend(outage.map(|reason| Objection::new(Rule::Outage, reason)));
+        objections
+    }
+
+    /// Describes a service on a node for which no other node is ready.
+    fn stranded_on(&self, node: &str) -> Option<String> {
+        let is_here =
+            |(name, state): &(String, Candidate)| name == node && *state == Candidate::Active;
+        let all = stranded(&self.view, &self.facts.checks);
+        let service = all.iter().find(|service| service.nodes.iter().any(is_here))?;
+        Some(service.warning().trim_end_matches('.').to_owned())
+    }
+
+    /// Describes a service that the plan for a drained node leaves there, stops, or does not promote again.
+    fn outage(&self, drained: &Arc<Model>, node: &str) -> Option<String> {
+        let plan = self.plan(drained);
+        let changes: BTreeMap<&str, &Change> =
+            plan.iter().filter_map(|change| Some((change.resource.as_deref()?, change))).collect();
+
+        // Whether each service runs, and whether it is promoted.
+        let mut before = BTreeSet::new();
+        let mut after = BTreeSet::new();
+        for (name, ix) in services::all(&self.view) {
+            let rsc = &self.view.resources[ix];
+            let change = changes.get(&*rsc.id);
+            let is_here = rsc.nodes.iter().any(|ix| *self.view.nodes[*ix].name == *node);
+            if is_here && !rsc.managed {
+                return Some(format!("{name} (not managed) cannot leave {node}"));
+            }
+            if is_here && (rsc.blocked || change.is_some_and(|change| change.blocked)) {
+                return Some(format!("{name} (blocked) cannot leave {node}"));
+            }
+
+            let old_role =
+                if self.host(rsc).is_some() && !rsc.disabled { rsc.role } else { Role::Stopped };
+            let new_role = match change.filter(|change| !change.blocked) {
+                Some(change) if change.what == "Stop" => Role::Stopped,
+                Some(change) => change.roles.1,
+                None => old_role,
+            };
+            for (role, states) in [(old_role, &mut before), (new_role, &mut after)] {
+                if role != Role::Stopped {
+                    states.extend([(name, false), (name, role == Role::Promoted)]);
+                }
+            }
+        }
+
+        Some(match before.difference(&after).next()? {
+            (name, false) => format!("without {node}, {name} is not running"),
+            (name, true) => format!("without {node}, {name} has no promoted instance"),
+        })
+    }
+}
+
+fn protection(objection: &disruption::Objection) -> Objection {
+    let rule = match objection {
+        disruption::Objection::Held(_) => Rule::Hold,
+        disruption::Objection::TooFew { may_pass, .. } => Rule::Limit { may_pass: *may_pass },
+    };
+    Objection::new(rule, objection.to_string())
+}
+
+/// The nodes on which a plan stops a database's server. A demoted one rejoins at once.
+fn stopped_servers<'a>(plan: &'a [Change], id: &str) -> BTreeSet<&'a str> {
+    let own = plan.iter().filter(|change| change.resource.as_deref().map(base_name) == Some(id));
+    let stops = own
+        .filter(|change| !change.blocked && matches!(&*change.what, "Stop" | "Move" | "Restart"));
+    stops.filter_map(|change| change.from.as_deref()).collect()
+}

@@ -1,0 +1,147 @@
+//! Interprets the facts for the procedures.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cib_model::{ResourceKind, Role, base_name, parse_op_key, parse_score};
+use crm_failover::services;
+use crm_procedures::Facts;
+use crm_procedures::observation::{FailedOperation, Instance, Observation};
+use crm_procedures::redundancy::{Measure, Redundancy};
+use crm_scheduler::overview::{NodeSort, NodeView, Overview, RscView};
+use crm_scheduler::{PlanFlags, schedule_model};
+
+use crate::cluster::Cluster;
+
+/// The id of each primitive, with its own and those of the resources that contain it.
+type Lineages<'a> = BTreeMap<&'a str, Vec<String>>;
+
+pub fn observe(facts: &Facts) -> Observation<'_> {
+    let cluster = Cluster::of(facts);
+    let view = &cluster.view;
+    let lineages = primitives(view).map(|(ix, rsc)| (&*rsc.def.id, lineage(view, ix))).collect();
+    let name = |node: &NodeView| node.name.to_string();
+    let is_in_flux = |node: &NodeView| node.unclean || node.pending || cluster.is_missing(node);
+
+    Observation {
+        facts,
+        online: view.nodes.iter().filter(|node| cluster.is_online(node)).map(name).collect(),
+        in_standby: view.nodes.iter().filter(|node| node.standby).map(name).collect(),
+        is_in_flux: view.nodes.iter().filter(|node| node.sort != NodeSort::Guest).any(is_in_flux),
+        instances: instances(&cluster),
+        busy: busy(&cluster, &lineages),
+        failures: failures(view, &lineages),
+        databases: cluster.databases.clone(),
+        redundancy: redundancy(&cluster),
+        guard: Box::new(cluster),
+    }
+}
+
+fn primitives(view: &Overview) -> impl Iterator<Item = (usize, &RscView)> {
+    view.resources.iter().enumerate().filter(|(_, rsc)| rsc.def.kind == ResourceKind::Primitive)
+}
+
+fn lineage(view: &Overview, ix: usize) -> Vec<String> {
+    services::lineage(view, ix).map(|ix| view.resources[ix].def.id.to_string()).collect()
+}
+
+fn instances(cluster: &Cluster<'_>) -> Vec<Instance> {
+    let view = &cluster.view;
+    let mut instances = Vec::new();
+    for (ix, rsc) in primitives(view) {
+        let is_bundled =
+            services::lineage(view, ix).any(|ix| !view.resources[ix].replicas.is_empty());
+        let is_changing = matches!(rsc.pending.as_deref(), Some("start" | "stop"));
+        let mut meta = rsc.meta.iter();
+        let is_disabled = meta
+            .any(|(name, value)| &**name == "target-role" && value.eq_ignore_ascii_case("stopped"));
+
+        for node in rsc.nodes.iter().map(|ix| &view.nodes[*ix]) {
+            let host = match node.host {
+                Some(host) if is_bundled => &view.nodes[host],
+                _ => node,
+            };
+            instances.push(Instance {
+                lineage: lineage(view, ix),
+                node: host.name.to_string(),
+                is_up: !rsc.failed && !is_changing && cluster.is_present(node),
+                is_promoted: rsc.role == Role::Promoted,
+                is_managed: rsc.managed,
+                is_disabled,
+            });
+        }
+    }
+    instances
+}
+
+fn busy(cluster: &Cluster<'_>, lineages: &Lineages<'_>) -> BTreeSet<String> {
+    let plan =
+        schedule_model(cluster.model.clone(), cluster.facts.now, PlanFlags::for_live_cluster(), 0);
+    let actions = plan.transition.synapses.iter().map(|synapse| &synapse.action);
+    let planned = actions.filter_map(|action| Some(base_name(&action.resource.as_ref()?.id)));
+    let in_flight = primitives(&cluster.view).filter(|(_, rsc)| rsc.pending.is_some());
+
+    let ids = planned.chain(in_flight.map(|(_, rsc)| &*rsc.def.id));
+    ids.filter_map(|id| lineages.get(id)).flatten().cloned().collect()
+}
+
+fn failures(view: &Overview, lineages: &Lineages<'_>) -> Vec<FailedOperation> {
+    let mut failures = Vec::new();
+    for failure in &view.failed {
+        let key = failure.op.key().unwrap_or_default();
+        let Some((resource, action, _)) = parse_op_key(key) else { continue };
+        let node = &view.nodes[failure.node].name;
+        let reason = failure.op.exit_reason().filter(|reason| !reason.is_empty());
+        failures.push(FailedOperation {
+            id: format!("{key} {node} {}", failure.op.call_id),
+            lineage: lineages.get(base_name(resource)).cloned().unwrap_or_default(),
+            resource: resource.to_owned(),
+            node: node.to_string(),
+            is_fatal: action == "start" && failure.op.rc == Some(cib_model::exit::NOT_CONFIGURED),
+            description: format!("{key} on {node} failed: {}", reason.unwrap_or("no reason given")),
+        });
+    }
+    failures
+}
+
+fn redundancy(cluster: &Cluster<'_>) -> Redundancy {
+    let view = &cluster.view;
+    let mut counts = Redundancy::default();
+    for node in view.nodes.iter().filter(|node| node.sort == NodeSort::Cluster) {
+        counts.add(Measure::Online, &node.name, cluster.is_online(node).into());
+    }
+
+    for (name, ix) in services::all(view) {
+        let rsc = &view.resources[ix];
+        if rsc.disabled {
+            continue;
+        }
+        let host = cluster.host(rsc);
+        counts.add(Measure::Running, name, host.is_some().into());
+        if !services::lineage(view, ix).any(|ix| view.resources[ix].promotable) {
+            continue;
+        }
+        counts.add(Measure::Promoted, name, (host.is_some() && rsc.role == Role::Promoted).into());
+
+        // Databases report their standbys more precisely than by a promotion score.
+        if let Some(database) = cluster.databases.get(name) {
+            let is_ready =
+                host.is_some_and(|node| database.ready_standbys().contains(&&*node.name));
+            counts.add(Measure::Standbys, name, is_ready.into());
+        } else {
+            counts.add(
+                Measure::Promotable,
+                name,
+                host.is_some_and(|node| has_score(rsc, node)).into(),
+            );
+        }
+    }
+    counts
+}
+
+fn has_score(rsc: &RscView, node: &NodeView) -> bool {
+    node.attrs.iter().any(|(name, value)| {
+        let is_own =
+            name.strip_prefix("master-").is_some_and(|id| *id == *rsc.def.id || *id == *rsc.id);
+        is_own && parse_score(value) > Some(0)
+    })
+}

@@ -1,0 +1,193 @@
+//! The check before a disruption, and the engine's handling of records, on a database with three nodes.
+
+#![expect(clippy::unwrap_used, reason = "a failing test panics")]
+
+use std::sync::Arc;
+
+use cib_model::Time;
+use cib_xml::{Doc, Style};
+use crm_api::{ProcedureOrder, exit};
+use crm_procedures::guard::{Disruption, Interruption, Rule};
+use crm_procedures::job::{Job, Timers};
+use crm_procedures::kinds::{NEVER, Restart, Settings, Switchover, Work};
+use crm_procedures::pause::Pause;
+use crm_procedures::{Facts, Intent, State, edit, orders, record, registry};
+use database_replication::{Position, Report};
+use membership_base::Instant;
+
+const NOW: Time = Time { seconds: 1_700_000_000, offset: 0 };
+const HOLD: &str = "<nvpair id='hold' name='hold-pg' value='2023-11-16T00:00:00Z backup'/>";
+
+/// The primary is on `a`, which also has these attributes.
+fn database(copies: u32, attributes: &str) -> Facts {
+    let agent = "id='pg' class='ocf' provider='systole' type='postgresql'";
+    let mut nodes = String::new();
+    let mut states = String::new();
+    for (id, name, action, score, more) in [
+        (1, "a", "promote", 1000, attributes),
+        (2, "b", "start", 100, ""),
+        (3, "c", "start", 100, ""),
+    ] {
+        nodes += &format!("<node id='{id}' uname='{name}'/>");
+        states += &format!(
+            "<node_state id='{id}' uname='{name}' in_ccm='true' crmd='online' join='member' expected='member'>\
+             <transient_attributes id='{id}'><instance_attributes id='s{id}'><nvpair id='m{id}' name='master-pg' \
+             value='{score}'/>{more}</instance_attributes></transient_attributes><lrm id='{id}'><lrm_resources>\
+             <lrm_resource {agent}><lrm_rsc_op id='pg_last_0' operation_key='pg_{action}_0' operation='{action}' \
+             crm_feature_set='3.20.5' transition-key='1:1:0:a' transition-magic='0:0;1:1:0:a' call-id='1' \
+             rc-code='0' op-status='0' interval='0' op-digest='f2317cad3d54cec5d7d7aa7d0bf35cf8'/></lrm_resource>\
+             </lrm_resources></lrm></node_state>"
+        );
+    }
+    let xml = format!(
+        "<cib validate-with='pacemaker-4.0' admin_epoch='0' epoch='1' num_updates='0' have-quorum='1'>\
+         <configuration><crm_config><cluster_property_set id='o'><nvpair id='f' name='stonith-enabled' \
+         value='false'/><nvpair id='systole-database-pg' name='systole-database-pg' value='format=1 serial=1 \
+         system=1 timeline=1 primary=a floor=1:0/0 voters=b,c copies={copies}'/></cluster_property_set></crm_config>\
+         <nodes>{nodes}</nodes><resources><clone id='pg-clone'><meta_attributes id='m'><nvpair id='p' \
+         name='promotable' value='true'/></meta_attributes><primitive {agent}/></clone></resources><constraints/>\
+         </configuration><status>{states}</status></cib>"
+    );
+
+    let mut facts = Facts::new(Arc::new(Doc::parse(&xml).unwrap()), NOW);
+    for node in ["a", "b", "c"] {
+        use database_replication::State::{Primary, Streaming};
+        let report = Report {
+            state: if node == "a" { Primary } else { Streaming },
+            system: Some("1".to_owned()),
+            position: Some(Position { timeline: 1, offset: 1 }),
+            is_candidate: true,
+            ..Report::default()
+        };
+        facts.reports.entry("pg".to_owned()).or_default().insert(node.to_owned(), report);
+        facts.dispensable.insert(node.to_owned());
+    }
+    facts
+}
+
+fn rules(facts: &Facts, disruption: &Disruption) -> Vec<Rule> {
+    crm_guard::observe(facts).guard.objections(disruption).iter().map(|one| one.rule).collect()
+}
+
+fn server(node: &str, interruption: Interruption) -> Disruption {
+    Disruption::Server { database: "pg".to_owned(), node: node.to_owned(), interruption }
+}
+
+/// A reboot or drill, `node standby`, a rolling restart, and a rebuild.
+fn ways_to_stop(facts: &Facts, node: &str) -> [Disruption; 4] {
+    [
+        Disruption::Drain { node: node.to_owned() },
+        Disruption::Change(edit::standby(&facts.cib, node, true)),
+        Disruption::Change(Pause::on_node("pg-clone", node, NEVER).begin),
+        server(node, Interruption::Rebuild),
+    ]
+}
+
+#[test]
+fn a_standby_that_commits_need_is_not_stopped_in_any_way() {
+    for (copies, expected) in [(1, &[][..]), (2, &[Rule::Copies { may_pass: false }])] {
+        let facts = database(copies, "");
+        for disruption in ways_to_stop(&facts, "c") {
+            assert_eq!(rules(&facts, &disruption), expected, "{disruption:?}");
+        }
+        assert_eq!(rules(&facts, &server("c", Interruption::Restart)), []);
+    }
+}
+
+#[test]
+fn the_only_streaming_standby_is_not_restarted() {
+    let mut facts = database(1, "");
+    facts.reports.get_mut("pg").unwrap().insert("b".to_owned(), Report::default());
+    assert_eq!(rules(&facts, &server("c", Interruption::Restart)), [Rule::Replication]);
+    assert_eq!(rules(&facts, &server("b", Interruption::Restart)), []);
+}
+
+#[test]
+fn a_hold_protects_against_every_disruption_of_its_instance() {
+    let facts = database(1, HOLD);
+    let in_place = [Interruption::Restart, Interruption::Switchover].map(|how| server("a", how));
+    for disruption in ways_to_stop(&facts, "a").iter().chain(&in_place) {
+        assert_eq!(rules(&facts, disruption), [Rule::Hold], "{disruption:?}");
+    }
+    assert_eq!(rules(&facts, &server("b", Interruption::Restart)), []);
+}
+
+#[test]
+fn a_node_stays_up_if_quorum_needs_it_or_another_is_missing() {
+    let mut facts = database(1, "");
+    let take_down = Disruption::TakeDown { node: "c".to_owned() };
+    facts.dispensable.clear();
+    assert_eq!(rules(&facts, &take_down), [Rule::Node]);
+    facts.absent.insert("b".to_owned());
+    assert_eq!(rules(&facts, &take_down), [Rule::Membership]);
+}
+
+fn order(facts: &mut Facts, order: &ProcedureOrder) -> Result<(), orders::Refusal> {
+    let (operation, _) = orders::execute(&facts.cib, facts.now, "root", order)?;
+    facts.cib = Arc::new(edit::after(&facts.cib, &operation).unwrap());
+    Ok(())
+}
+
+fn begin(facts: &mut Facts, work: Work) -> Result<(), orders::Refusal> {
+    order(facts, &orders::begin(&Intent { work, is_forced: false, max_wait_s: 0 }))
+}
+
+/// Each round is made by a new DC.
+fn run_rounds(facts: &mut Facts, count: usize) {
+    for _ in 0..count {
+        let job = Job { facts: facts.clone(), now: Instant(0), timers: Timers::new() };
+        for write in crm_guard::run(&job).writes {
+            facts.cib = Arc::new(edit::after(&facts.cib, &write.operation).unwrap());
+            assert!(
+                edit::after(&facts.cib, &write.operation).is_err(),
+                "a step is taken only once"
+            );
+        }
+    }
+}
+
+fn configuration(facts: &Facts) -> String {
+    facts.cib.root().child("configuration").unwrap().to_xml(Style::Compact)
+}
+
+#[test]
+fn a_conflicting_procedure_is_refused_with_the_name_of_the_first() {
+    let mut facts = database(1, "");
+    begin(&mut facts, Work::Restart(Restart::new("pg-clone", true, 60))).unwrap();
+    let (code, reason) =
+        begin(&mut facts, Work::Switchover(Switchover::new("pg", "b"))).unwrap_err();
+    assert_eq!(code, exit::UNSAFE);
+    assert!(reason.contains("a rolling restart of pg-clone is in progress"), "{reason}");
+}
+
+#[test]
+fn an_old_record_is_undone_and_leaves_only_a_bounded_result() {
+    let mut facts = database(1, "");
+    let before = configuration(&facts);
+    for _ in 0..20 {
+        begin(&mut facts, Work::Restart(Restart::new("pg", false, 60))).unwrap();
+        run_rounds(&mut facts, 1);
+        assert!(configuration(&facts).contains("pg-restart"));
+
+        facts.now = facts.now.plus(86_400);
+        run_rounds(&mut facts, 3);
+        assert_eq!(configuration(&facts), before);
+    }
+    let states: Vec<State> = record::results(&facts.cib).map(|result| result.state).collect();
+    assert_eq!(states, [State::Failed; 16]);
+}
+
+#[test]
+fn a_record_is_masked_and_can_be_removed_if_it_is_damaged() {
+    let mut facts = database(1, "");
+    let settings = vec![("app.key".to_owned(), Some("hunter2".to_owned()))];
+    begin(&mut facts, Work::Settings(Settings::new("pg", [].into(), settings, true))).unwrap();
+
+    cib_model::redaction::document(Arc::make_mut(&mut facts.cib), &cib_model::is_secret_name);
+    assert!(!configuration(&facts).contains("hunter2"));
+    let damaged = registry::in_progress(&facts.cib, NOW).remove(0);
+    assert!(damaged.summary.contains("damaged") && damaged.claims.is_exclusive, "{damaged:?}");
+
+    order(&mut facts, &ProcedureOrder::Cancel(damaged.id)).unwrap();
+    assert_eq!(registry::in_progress(&facts.cib, NOW), []);
+}

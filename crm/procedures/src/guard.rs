@@ -1,0 +1,107 @@
+//! The check before a disruptive step. It needs the scheduler, so `crm/guard` implements it.
+
+use std::fmt;
+
+use cib_store::Operation;
+
+pub trait Guard {
+    /// Everything that speaks against a disruption now.
+    fn objections(&self, disruption: &Disruption) -> Vec<Objection>;
+
+    /// Whether there are holds or limits, so that a change of the status can invalidate a check.
+    fn has_protections(&self) -> bool;
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Disruption {
+    /// The actions that follow from a change of the CIB.
+    Change(Operation),
+    /// All resources leave a node, which then goes down.
+    Drain { node: String },
+    /// A drained node goes down.
+    TakeDown { node: String },
+    /// A database's supervisor interrupts its server, without an action of the cluster.
+    Server { database: String, node: String, interruption: Interruption },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Interruption {
+    Restart,
+    /// The primary becomes a standby.
+    Switchover,
+    Rebuild,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Objection {
+    pub rule: Rule,
+    pub reason: String,
+}
+
+/// The rule that a disruption would break.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rule {
+    /// Another procedure has claimed a node or resource.
+    Claim,
+    /// The node is offline or in maintenance mode, or the others have no quorum without it.
+    Node,
+    /// It is not yet known whether a missing node returns.
+    Membership,
+    Hold,
+    /// `disruption-min-running`. There may be enough instances once all are running.
+    Limit {
+        may_pass: bool,
+    },
+    /// Too few servers of a database would run for it to commit.
+    Copies {
+        may_pass: bool,
+    },
+    /// Enough servers would run, but they have not caught up.
+    Replication,
+    /// A service would have nowhere to run.
+    Outage,
+}
+
+impl Objection {
+    pub fn new(rule: Rule, reason: impl Into<String>) -> Objection {
+        Objection { rule, reason: reason.into() }
+    }
+
+    /// Whether an operator may accept the consequence.
+    pub fn yields_to_force(&self) -> bool {
+        !matches!(self.rule, Rule::Claim | Rule::Node | Rule::Membership)
+    }
+
+    /// Whether waiting may help.
+    pub fn may_pass(&self) -> bool {
+        match self.rule {
+            Rule::Claim | Rule::Membership | Rule::Hold | Rule::Replication => true,
+            Rule::Limit { may_pass } | Rule::Copies { may_pass } => may_pass,
+            Rule::Node | Rule::Outage => false,
+        }
+    }
+
+    /// Whether it usually passes within seconds, so that a procedure waits without being told to.
+    pub fn is_brief(&self) -> bool {
+        matches!(self.rule, Rule::Membership | Rule::Replication)
+    }
+}
+
+impl fmt::Display for Objection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.reason)
+    }
+}
+
+pub fn listed(objections: &[Objection]) -> String {
+    objections.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
+}
+
+/// The objections, and the way to override them if there is one.
+pub fn refusal(objections: &[Objection]) -> String {
+    let mut text = listed(objections);
+    if objections.iter().all(Objection::yields_to_force) {
+        text += "; use --force on the command line to override";
+    }
+    text
+}

@@ -1,0 +1,295 @@
+//! A fence drill: drains a node, fences it, and waits until it is back.
+
+use std::collections::BTreeMap;
+
+use cib_store::Operation;
+use cib_xml::Doc;
+use crm_api::Request;
+use crm_fencer::{Ready, State};
+use serde::{Deserialize, Serialize};
+
+use super::write;
+use crate::claims::Claims;
+use crate::edit::{self, NOTHING};
+use crate::guard::Disruption;
+use crate::observation::Observation;
+use crate::redundancy::Redundancy;
+use crate::step::{Action, Age, Cause, Failure, Kind, Step};
+
+/// The permanent node attribute with the last result: date and time in UTC, `passed` or `failed`, and details.
+pub const ATTRIBUTE: &str = "fence-drill";
+/// The figures: the time until the fence was confirmed, and from then until the node rejoined.
+pub const FENCED_MS: &str = "fenced_ms";
+pub const BACK_MS: &str = "back_ms";
+
+const TAG: &str = "drill";
+/// The time limit for all devices and levels together.
+const FENCE_S: u64 = 900;
+/// How long the result waits for the resources to return, so that the next drill finds them running.
+const SETTLE_S: u64 = 60;
+const UNSETTLED: &str = "the resources did not return";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Drill {
+    node: String,
+    /// The time limit for the drain, and for the return.
+    timeout_s: u64,
+    phase: Phase,
+    /// The node was in standby before, and stays so.
+    was_standby: bool,
+    baseline: Redundancy,
+    /// The ring, and the fences of earlier drills, when the fence was requested.
+    ring: u64,
+    earlier_fences: Vec<crm_fencer::OperationId>,
+    /// The beginning of the phase, by the wall clock.
+    since_ms: u64,
+    fenced_ms: u64,
+    back_ms: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+enum Phase {
+    #[default]
+    New,
+    Draining,
+    Fencing,
+    Rejoining,
+    Released {
+        was_fenced: bool,
+    },
+}
+
+fn seconds(ms: u64) -> f64 {
+    std::time::Duration::from_millis(ms).as_secs_f64()
+}
+
+fn is_settling(seen: &Observation<'_>, age: Age) -> bool {
+    !seen.busy.is_empty() && age.elapsed.as_secs() < SETTLE_S
+}
+
+impl Drill {
+    pub fn new(node: &str, timeout_s: u64) -> Drill {
+        Drill { node: node.to_owned(), timeout_s, ..Drill::default() }
+    }
+
+    fn fence_request(&self) -> Request {
+        Request::Fence {
+            target: self.node.clone(),
+            action: "reboot".to_owned(),
+            timeout_ms: 60_000,
+            delay_ms: Some(0),
+            tag: Some(TAG.to_owned()),
+        }
+    }
+
+    /// The fences of this node that belong to no earlier drill.
+    fn fences<'a>(
+        &self,
+        seen: &'a Observation<'_>,
+    ) -> impl Iterator<Item = &'a crm_fencer::Record> {
+        let own = seen.facts.fences.iter().filter(|fence| fence.target == self.node);
+        own.filter(|fence| fence.client.ends_with(TAG) && !self.earlier_fences.contains(&fence.id))
+    }
+
+    fn ensure_fenceable(&self, seen: &Observation<'_>) -> Result<(), Failure> {
+        let mut all = seen.facts.fence_readiness.iter();
+        match all.find(|readiness| readiness.node == self.node && readiness.state == Ready::No) {
+            Some(readiness) => {
+                Err(Cause::Failed.because(format!("the drill would fail: {readiness}")))
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn drain(&mut self, seen: &Observation<'_>) -> Result<Step, Failure> {
+        self.ensure_fenceable(seen)?;
+        self.was_standby = seen.in_standby.contains(&self.node);
+        self.baseline = seen.redundancy.clone();
+        self.phase = Phase::Draining;
+
+        let action = Action::new(format!("Moving resources off {}", self.node));
+        let action = action.disrupts(Disruption::Drain { node: self.node.clone() });
+        Ok(action.edit(self.standby(seen, true)).into())
+    }
+
+    fn standby(&self, seen: &Observation<'_>, is_on: bool) -> Operation {
+        if self.was_standby {
+            return NOTHING;
+        }
+        edit::standby(&seen.facts.cib, &self.node, is_on)
+    }
+
+    fn fence_when_drained(&mut self, seen: &Observation<'_>) -> Result<Step, Failure> {
+        let node = self.node.clone();
+        if !seen.in_standby.contains(&node) {
+            return Err(Cause::Failed.because(format!("{node} was taken out of standby")));
+        }
+        if let Some(outage) = seen.lost_service(&self.baseline) {
+            return Ok(Step::stalled(format!("without {node}, {outage}")));
+        }
+        if !seen.is_idle() {
+            let failure = Cause::Failed
+                .because("the cluster still has pending actions: see 'systole status'");
+            return Ok(Step::Wait { limit_s: self.timeout_s, failure });
+        }
+        if let Some(id) = seen.remaining_on(&node) {
+            return Ok(Step::stalled(format!("{id} cannot be moved off the node")));
+        }
+        self.ensure_fenceable(seen)?;
+
+        self.earlier_fences.clear();
+        self.earlier_fences = self.fences(seen).map(|fence| fence.id.clone()).collect();
+        self.ring = seen.facts.ring;
+        self.since_ms = seen.facts.now_ms;
+        self.phase = Phase::Fencing;
+        let action = Action::new(format!("Fencing {node}")).request(self.fence_request());
+        Ok(action.disrupts(Disruption::TakeDown { node }).into())
+    }
+
+    fn await_fence(&mut self, seen: &Observation<'_>, age: Age) -> Result<Step, Failure> {
+        match self.fences(seen).last().map(|fence| &fence.state) {
+            Some(State::Done) => {}
+            Some(State::Failed(reason)) => {
+                return Err(Cause::Failed.because(format!("the drill failed: {reason}")));
+            }
+            // It is not repeated, because the node may have been fenced without a trace.
+            None if age.suggests_lost_request() => {
+                return Err(Cause::Cancelled.because("the DC changed before the fence began"));
+            }
+            Some(State::Pending) | None => {
+                return Ok(Step::wait(FENCE_S, "the fence was not confirmed"));
+            }
+        }
+
+        self.fenced_ms = seen.facts.now_ms.saturating_sub(self.since_ms);
+        self.since_ms = seen.facts.now_ms;
+        self.phase = Phase::Rejoining;
+        let note =
+            format!("The fence device confirmed the fencing. Waiting for {} to rejoin", self.node);
+        Ok(Action::new(note).into())
+    }
+
+    fn await_return(&mut self, seen: &Observation<'_>) -> Result<Step, Failure> {
+        // An unchanged ring means that the other nodes have not yet noticed the node's loss.
+        if seen.facts.ring != self.ring && seen.online.contains(&self.node) {
+            self.back_ms = seen.facts.now_ms.saturating_sub(self.since_ms);
+            return Ok(self.release(seen, Some(&self.passed())));
+        }
+
+        let last = seen.facts.fences.iter().rfind(|fence| fence.target == self.node);
+        if let Some(text) = last.and_then(crm_fencer::Record::left_off) {
+            return Err(
+                Cause::Failed.because(format!("the drill failed: {}", text.trim_end_matches('.')))
+            );
+        }
+        let reason = format!(
+            "the drill failed: the node was fenced after {:.1} s, but did not rejoin within {} s",
+            seconds(self.fenced_ms),
+            self.timeout_s
+        );
+        Ok(Step::Wait { limit_s: self.timeout_s, failure: Cause::Failed.because(reason) })
+    }
+
+    fn passed(&self) -> String {
+        format!(
+            "passed: fenced after {:.1} s, back after {:.1} s",
+            seconds(self.fenced_ms),
+            seconds(self.back_ms)
+        )
+    }
+
+    fn with_outage(&self, seen: &Observation<'_>, result: String) -> String {
+        match self.baseline.service_down_in(&seen.redundancy, |_| true) {
+            Some(outage) => format!("{result}; {outage}"),
+            None => result,
+        }
+    }
+
+    /// Ends the standby, and records the result if fencing was tested.
+    fn release(&mut self, seen: &Observation<'_>, result: Option<&str>) -> Step {
+        let mut edits = vec![self.standby(seen, false)];
+        if let Some(result) = result {
+            let value = format!("{} {result}", seen.facts.now.text());
+            edits.push(edit::set_in_node(&seen.facts.cib, &self.node, ATTRIBUTE, &value));
+        }
+        self.phase = Phase::Released { was_fenced: self.phase != Phase::Draining };
+
+        let action = Action::new(format!("Returning {} to its previous state", self.node))
+            .edit(edit::all(edits));
+        Action { request: seen.cleanup_after_drain(&self.baseline), ..action }.into()
+    }
+}
+
+impl Kind for Drill {
+    fn name(&self) -> &'static str {
+        "drill"
+    }
+
+    fn title(&self) -> String {
+        format!("fence drill of {}", self.node)
+    }
+
+    fn claims(&self) -> Claims {
+        Claims::to_drain([&self.node])
+    }
+
+    fn rights(&self, cib: &Doc) -> Result<Vec<Request>, Failure> {
+        let result = edit::set_in_node(cib, &self.node, ATTRIBUTE, "passed");
+        Ok(vec![write(edit::standby(cib, &self.node, true)), write(result), self.fence_request()])
+    }
+
+    fn is_new(&self) -> bool {
+        self.phase == Phase::New
+    }
+
+    fn step(&mut self, seen: &Observation<'_>, age: Age) -> Result<Step, Failure> {
+        match self.phase {
+            Phase::New => self.drain(seen),
+            Phase::Draining => self.fence_when_drained(seen),
+            Phase::Fencing => self.await_fence(seen, age),
+            Phase::Rejoining => self.await_return(seen),
+            Phase::Released { .. } if is_settling(seen, age) => Ok(Step::wait(SETTLE_S, UNSETTLED)),
+            Phase::Released { .. } => Ok(Step::Done(self.with_outage(seen, self.passed()))),
+        }
+    }
+
+    fn undo(
+        &mut self,
+        seen: &Observation<'_>,
+        age: Age,
+        failure: &Failure,
+    ) -> Result<Step, Failure> {
+        let Phase::Released { was_fenced } = self.phase else {
+            // A fence cannot be withdrawn, and resources must not return just before it.
+            let limit_s = match self.fences(seen).last().map(|fence| &fence.state) {
+                Some(State::Pending) => FENCE_S,
+                Some(_) => 0,
+                None => 3,
+            };
+            if self.phase == Phase::Fencing && age.elapsed.as_secs() < limit_s {
+                return Ok(Step::wait(limit_s, "the fence did not end"));
+            }
+            if self.phase == Phase::Draining || failure.cause == Cause::Cancelled {
+                return Ok(self.release(seen, None));
+            }
+            let reason = failure.reason.trim_start_matches("the drill failed: ");
+            return Ok(self.release(seen, Some(&format!("failed: {reason}"))));
+        };
+
+        if is_settling(seen, age) {
+            return Ok(Step::wait(SETTLE_S, UNSETTLED));
+        }
+
+        let node = &self.node;
+        let observed = match (was_fenced, seen.online.contains(node)) {
+            (_, false) => format!("{node} is not online: start it"),
+            (true, true) => format!("{node} is up and can run resources again"),
+            (false, true) => format!("{node} was not fenced and can run resources as before"),
+        };
+        Ok(Step::Done(self.with_outage(seen, observed)))
+    }
+
+    fn figures(&self) -> BTreeMap<String, u64> {
+        [(FENCED_MS.to_owned(), self.fenced_ms), (BACK_MS.to_owned(), self.back_ms)].into()
+    }
+}

@@ -1,0 +1,403 @@
+//! Changes the settings of a database, with the restarts that they need.
+//!
+//! The standbys restart first, one at a time, so that a value with which no server starts never reaches the
+//! primary. A standby keeps a limit such as `max_connections` at the primary's value. So a switchover can raise
+//! it, but only a restart in place can lower it, after which the standbys restart once more.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cib_store::Operation;
+use cib_xml::Doc;
+use crm_api::Request;
+use database_replication::{Position, Report, State, list};
+use serde::{Deserialize, Serialize};
+
+use super::{Switchover, find_database, find_resource, write};
+use crate::claims::Claims;
+use crate::database::{self, Database, best_standby};
+use crate::edit;
+use crate::guard::{Disruption, Interruption};
+use crate::observation::Observation;
+use crate::step::{Action, Age, Cause, Failure, Kind, Step};
+
+/// The agent's parameter with the list of the server's settings.
+const SETTINGS: &str = "settings";
+const APPLY_S: u64 = 60;
+const RESTART_S: u64 = 600;
+
+/// Parameters of the agent. One that is not set has an empty value.
+type Parameters = BTreeMap<String, String>;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Settings {
+    database: String,
+    /// The new values. After the first step, they include the complete list of settings.
+    parameters: Parameters,
+    /// The settings to change in that list, with `None` for a reset.
+    settings: Vec<(String, Option<String>)>,
+    restarts: bool,
+    phase: Phase,
+    previous: Parameters,
+    earlier_failures: BTreeSet<String>,
+    /// The nodes whose servers were in service at the beginning.
+    serving: BTreeSet<String>,
+    /// The standbys that have restarted since the beginning, or since the primary has.
+    restarted: BTreeSet<String>,
+    is_primary_done: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+enum Phase {
+    #[default]
+    New,
+    Applying,
+    /// With the server's state and start time before the restart.
+    Restarting {
+        node: String,
+        state: State,
+        started_ms: u64,
+    },
+    SwitchingOver(Switchover),
+    /// The standbys must have the primary's record of the new values.
+    CatchingUp {
+        to: Option<Position>,
+    },
+    Restoring,
+}
+
+fn needs_restart(report: &Report) -> bool {
+    !report.details.pending_restart.is_empty()
+}
+
+fn wait(database: &Database, limit_s: u64, what: &str) -> Step {
+    let reason = database.explain(&format!("{what} within {limit_s} s"));
+    Step::Wait { limit_s, failure: Cause::Invalid.because(reason) }
+}
+
+/// Adds the nodes with a pending restart to the description of a result.
+fn done(database: &Database, result: &str) -> Step {
+    let pending = database.reports.iter().filter(|(_, report)| needs_restart(report));
+    let nodes: Vec<&str> = pending.map(|(node, _)| node.as_str()).collect();
+    if nodes.is_empty() {
+        return Step::Done(result.to_owned());
+    }
+    Step::Done(format!(
+        "{result}, and a restart is pending on {}: run 'systole database set {}'",
+        nodes.join(", "),
+        database.id
+    ))
+}
+
+impl Settings {
+    /// Without `restarts`, they are left pending.
+    pub fn new(
+        database: &str,
+        parameters: Parameters,
+        settings: Vec<(String, Option<String>)>,
+        restarts: bool,
+    ) -> Settings {
+        Settings {
+            database: database.to_owned(),
+            parameters,
+            settings,
+            restarts,
+            ..Settings::default()
+        }
+    }
+
+    /// The change of the configuration.
+    ///
+    /// # Errors
+    /// If there is no such resource, or its present settings are malformed.
+    pub fn edit(&self, cib: &Doc) -> Result<Operation, Failure> {
+        self.set(cib, &self.wanted(cib)?)
+    }
+
+    fn configured<'a>(&self, cib: &'a Doc, name: &str) -> &'a str {
+        edit::parameter(cib, &self.database, name).unwrap_or_default()
+    }
+
+    fn wanted(&self, cib: &Doc) -> Result<Parameters, Failure> {
+        let parsed = list::settings(self.configured(cib, SETTINGS));
+        let mut settings = parsed.map_err(|reason| Cause::Invalid.because(reason))?;
+        for (name, value) in &self.settings {
+            settings.retain(|(known, _)| known != name);
+            settings.extend(value.clone().map(|value| (name.clone(), value)));
+        }
+
+        let mut wanted = self.parameters.clone();
+        wanted.insert(SETTINGS.to_owned(), list::join(&settings));
+        Ok(wanted)
+    }
+
+    fn set(&self, cib: &Doc, values: &Parameters) -> Result<Operation, Failure> {
+        let primitive = find_resource(cib, &self.database)?;
+        let set = |(name, value): (&String, &String)| {
+            edit::set_in_resource(primitive, "instance_attributes", name, value)
+        };
+        Ok(edit::all(values.iter().map(set)))
+    }
+
+    fn apply(&mut self, seen: &Observation<'_>, database: &Database) -> Result<Step, Failure> {
+        let cib = &seen.facts.cib;
+        self.parameters = self.wanted(cib)?;
+        let names = self.parameters.keys();
+        self.previous =
+            names.map(|name| (name.clone(), self.configured(cib, name).to_owned())).collect();
+        self.earlier_failures = seen.failure_ids(&self.database);
+        self.serving =
+            database.reports.keys().filter(|node| database.serves_on(node)).cloned().collect();
+
+        self.phase = Phase::Applying;
+        Ok(Action::new("Applying the settings")
+            .disruptive_edit(self.set(cib, &self.parameters)?)
+            .into())
+    }
+
+    /// Whether all supervisors have reloaded the configured parameters.
+    fn is_reloaded(&self, seen: &Observation<'_>, database: &Database) -> bool {
+        let settings = self.configured(&seen.facts.cib, SETTINGS);
+        let has_them =
+            |node| database.reports.get(node).is_some_and(|r| r.details.settings == settings);
+        !seen.busy.contains(&self.database)
+            && seen.instances_of(&self.database).all(|instance| has_them(&instance.node))
+    }
+
+    fn ensure_unharmed(&self, seen: &Observation<'_>) -> Result<(), Failure> {
+        if let Some(failure) = seen.new_failure(&self.database, &self.earlier_failures) {
+            return Err(Cause::Invalid.because(failure));
+        }
+        for (name, value) in &self.parameters {
+            if self.configured(&seen.facts.cib, name) != value {
+                return Err(Cause::Failed.because(format!("another command has changed {name}")));
+            }
+        }
+        Ok(())
+    }
+
+    fn await_reload(
+        &mut self,
+        seen: &Observation<'_>,
+        database: &Database,
+    ) -> Result<Step, Failure> {
+        if !self.is_reloaded(seen, database) {
+            return Ok(wait(database, APPLY_S, "the settings were not applied"));
+        }
+        if let Some(error) =
+            database.reports.values().find_map(|r| r.details.settings_error.as_ref())
+        {
+            return Err(Cause::Invalid.because(error));
+        }
+        self.restart_next(seen, database)
+    }
+
+    fn restart_next(
+        &mut self,
+        seen: &Observation<'_>,
+        database: &Database,
+    ) -> Result<Step, Failure> {
+        if !self.restarts {
+            return Ok(done(database, "the settings were applied"));
+        }
+        // A server that has restarted for another reason shows no pending restart, even if it cannot start.
+        if let Some(node) = self.out_of_service(seen, database) {
+            return Ok(wait(database, APPLY_S, &format!("{node} did not return to service")));
+        }
+
+        for (node, report) in &database.reports {
+            if report.state != State::Primary
+                && needs_restart(report)
+                && !self.restarted.contains(node)
+            {
+                return Ok(self.restart(node, report));
+            }
+        }
+
+        let (primary, report) = match database.primary() {
+            Some((primary, report)) if needs_restart(report) && !self.is_primary_done => {
+                (primary, report)
+            }
+            _ => return Ok(done(database, "the settings were applied")),
+        };
+        let standby = best_standby(report, &database.reports);
+        let Some(standby) = standby.filter(|node| !needs_restart(&database.reports[*node])) else {
+            return Ok(self.restart(primary, report));
+        };
+        self.switch_over(Switchover::new(&self.database, standby), seen, Age::default())
+    }
+
+    /// A node that still runs an instance, but whose server is no longer in service.
+    fn out_of_service(&self, seen: &Observation<'_>, database: &Database) -> Option<&String> {
+        let runs = |node: &String| seen.instances_of(&self.database).any(|one| one.node == *node);
+        self.serving.iter().find(|node| runs(node) && !database.serves_on(node))
+    }
+
+    fn restart_request(&self, node: &str) -> Request {
+        database::request(&self.database, node, database_replication::Request::Restart)
+    }
+
+    fn restart(&mut self, node: &str, report: &Report) -> Step {
+        let started_ms = report.details.started_ms;
+        self.phase = Phase::Restarting { node: node.to_owned(), state: report.state, started_ms };
+
+        let note = format!("Restarting {node} for {}", report.details.pending_restart.join(", "));
+        let disruption = Disruption::Server {
+            database: self.database.clone(),
+            node: node.to_owned(),
+            interruption: Interruption::Restart,
+        };
+        Action::new(note).disrupts(disruption).request(self.restart_request(node)).into()
+    }
+
+    fn await_restart(
+        &mut self,
+        seen: &Observation<'_>,
+        age: Age,
+        node: String,
+        (former_state, former_start_ms): (State, u64),
+    ) -> Result<Step, Failure> {
+        let database = find_database(seen, &self.database)?;
+        let waiting = wait(database, RESTART_S, &format!("{node} did not restart"));
+        let Some(report) = database.reports.get(&node) else {
+            if seen.is_at_rest(&self.database) {
+                return Ok(Step::stalled(format!("{} no longer runs on {node}", self.database)));
+            }
+            return Ok(waiting);
+        };
+        if let (State::Waiting, Some(problem)) = (report.state, &report.problem) {
+            return Err(Cause::Invalid.because(format!("{node}: {problem}")));
+        }
+
+        if report.details.started_ms == former_start_ms {
+            if report.state == former_state && age.suggests_lost_request() {
+                return Ok(self.restart(&node, report));
+            }
+            return Ok(waiting);
+        }
+
+        // A failover may have changed the server's role meanwhile.
+        let is_back = match report.state {
+            State::Primary => true,
+            State::Streaming => {
+                database.record.as_ref().is_some_and(|r| r.quorum.voters.contains(&node))
+            }
+            state => state == former_state,
+        };
+        if !is_back {
+            return Ok(waiting);
+        }
+        if former_state == State::Primary {
+            return Ok(self.let_standbys_catch_up(database));
+        }
+        self.restarted.insert(node);
+        self.restart_next(seen, database)
+    }
+
+    fn switch_over(
+        &mut self,
+        mut switchover: Switchover,
+        seen: &Observation<'_>,
+        age: Age,
+    ) -> Result<Step, Failure> {
+        let step = switchover.step(seen, age)?;
+        if let Step::Done(_) = step {
+            return Ok(self.let_standbys_catch_up(find_database(seen, &self.database)?));
+        }
+        self.phase = Phase::SwitchingOver(switchover);
+        Ok(step)
+    }
+
+    fn let_standbys_catch_up(&mut self, database: &Database) -> Step {
+        self.is_primary_done = true;
+        self.restarted.clear();
+        self.phase =
+            Phase::CatchingUp { to: database.primary().and_then(|(_, report)| report.position) };
+        Action::new("Waiting for the standbys").into()
+    }
+
+    fn restore(&mut self, seen: &Observation<'_>) -> Result<Step, Failure> {
+        // A value that another command has set since is not ours to undo.
+        let cib = &seen.facts.cib;
+        let mut previous = self.previous.clone();
+        previous.retain(|name, _| {
+            self.parameters.get(name).is_some_and(|own| own == self.configured(cib, name))
+        });
+
+        let mut action =
+            Action::new("Restoring the previous settings").edit(self.set(cib, &previous)?);
+        // A failed operation could keep an instance from starting with them.
+        if seen.new_failure(&self.database, &self.earlier_failures).is_some() {
+            let resource = Some(self.database.clone());
+            action = action.request(Request::ForgetResource { node: None, resource });
+        }
+        self.phase = Phase::Restoring;
+        Ok(action.into())
+    }
+}
+
+impl Kind for Settings {
+    fn name(&self) -> &'static str {
+        "settings"
+    }
+
+    fn title(&self) -> String {
+        format!("change of the settings of {}", self.database)
+    }
+
+    fn claims(&self) -> Claims {
+        Claims::on_resources([&self.database])
+    }
+
+    fn rights(&self, cib: &Doc) -> Result<Vec<Request>, Failure> {
+        // The right to send a request is the same for all nodes.
+        Ok(vec![write(self.edit(cib)?), self.restart_request("")])
+    }
+
+    fn is_new(&self) -> bool {
+        self.phase == Phase::New
+    }
+
+    fn step(&mut self, seen: &Observation<'_>, age: Age) -> Result<Step, Failure> {
+        let database = find_database(seen, &self.database)?;
+        if !self.is_new() {
+            self.ensure_unharmed(seen)?;
+        }
+
+        match self.phase.clone() {
+            Phase::New => self.apply(seen, database),
+            Phase::Applying | Phase::Restoring => self.await_reload(seen, database),
+            Phase::Restarting { node, state, started_ms } => {
+                self.await_restart(seen, age, node, (state, started_ms))
+            }
+            Phase::SwitchingOver(switchover) => self.switch_over(switchover, seen, age),
+            Phase::CatchingUp { to } => {
+                let mut expected =
+                    database.reports.iter().filter(|(node, _)| self.serving.contains(*node));
+                if !expected.all(|(node, report)| database.serves_on(node) && report.position >= to)
+                {
+                    return Ok(wait(database, RESTART_S, "the standbys did not catch up"));
+                }
+                self.restart_next(seen, database)
+            }
+        }
+    }
+
+    fn undo(&mut self, seen: &Observation<'_>, _: Age, _: &Failure) -> Result<Step, Failure> {
+        const RESTORED: &str = "the previous settings were restored";
+        let database = find_database(seen, &self.database)?;
+        if self.phase != Phase::Restoring {
+            return self.restore(seen);
+        }
+
+        if !self.is_reloaded(seen, database) {
+            return Ok(wait(database, APPLY_S, &format!("{RESTORED}, but were not applied")));
+        }
+        if let Some(node) = self.out_of_service(seen, database) {
+            return Ok(wait(database, APPLY_S, &format!("{RESTORED}, but {node} did not recover")));
+        }
+        if !self.serving.is_empty() && database.primary().is_none() {
+            return Ok(wait(database, APPLY_S, &format!("{RESTORED}, but no node was promoted")));
+        }
+        Ok(done(database, RESTORED))
+    }
+}

@@ -1,0 +1,144 @@
+//! Makes a standby the primary of a database.
+
+use cib_xml::Doc;
+use crm_api::Request;
+use serde::{Deserialize, Serialize};
+
+use super::find_database;
+use crate::claims::Claims;
+use crate::database;
+use crate::guard::{Disruption, Interruption};
+use crate::observation::Observation;
+use crate::step::{Action, Age, Cause, Failure, Kind, Step};
+
+/// A supervisor bids for the promotion for a minute, and its bid cannot be withdrawn.
+const BID_S: u64 = 65;
+/// Longer than that, and than a shutdown may take.
+const PROMOTION_S: u64 = 150;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Switchover {
+    database: String,
+    to: String,
+    /// The former primary, once the promotion has been requested.
+    from: Option<String>,
+}
+
+impl Switchover {
+    pub fn new(database: &str, to: &str) -> Switchover {
+        Switchover { database: database.to_owned(), to: to.to_owned(), from: None }
+    }
+
+    fn bid(&self) -> Request {
+        database::request(&self.database, &self.to, database_replication::Request::Switchover)
+    }
+
+    fn request(&mut self, seen: &Observation<'_>) -> Result<Step, Failure> {
+        let id = &self.database;
+        let to = &self.to;
+        let database = find_database(seen, id)?;
+        let refused = |reason: String| Cause::Refused.because(database.explain(&reason));
+
+        let (primary, _) =
+            database.primary().ok_or_else(|| refused(format!("{id} has no primary")))?;
+        if primary == to {
+            return Ok(Step::Done(format!("{to} is already the primary")));
+        }
+        if !database.serves_on(to) {
+            return Err(refused(format!("{to} is not streaming")));
+        }
+        let mut involved =
+            seen.instances_of(id).filter(|one| one.node == primary || one.node == *to);
+        if let Some(instance) = involved.find(|one| !one.is_managed) {
+            return Err(refused(format!("{id} is not managed on {}", instance.node)));
+        }
+
+        let action =
+            Action::new(format!("Switching over from {primary} to {to}")).request(self.bid());
+        let action = action.disrupts(Disruption::Server {
+            database: id.clone(),
+            node: primary.to_owned(),
+            interruption: Interruption::Switchover,
+        });
+        self.from = Some(primary.to_owned());
+        Ok(action.into())
+    }
+}
+
+impl Kind for Switchover {
+    fn name(&self) -> &'static str {
+        "switchover"
+    }
+
+    fn title(&self) -> String {
+        format!("switchover of {} to {}", self.database, self.to)
+    }
+
+    fn claims(&self) -> Claims {
+        Claims::on_resources([&self.database])
+    }
+
+    fn rights(&self, _: &Doc) -> Result<Vec<Request>, Failure> {
+        Ok(vec![self.bid()])
+    }
+
+    fn is_new(&self) -> bool {
+        self.from.is_none()
+    }
+
+    fn step(&mut self, seen: &Observation<'_>, age: Age) -> Result<Step, Failure> {
+        let Switchover { database: id, to, from: Some(from) } = &*self else {
+            return self.request(seen);
+        };
+        let database = find_database(seen, id)?;
+        if database.commits_on(to) && !seen.busy.contains(id) {
+            return Ok(Step::Done(format!("{to} is the primary")));
+        }
+
+        if seen.is_at_rest(id) {
+            if !database.reports.contains_key(to) {
+                return Ok(Step::stalled(format!("{id} no longer runs on {to}")));
+            }
+            if age.suggests_lost_request() {
+                // A failover has made the request obsolete.
+                if database.primary().is_some_and(|(primary, _)| primary != from && primary != to) {
+                    return Err(Cause::Failed.because("another node was promoted"));
+                }
+                if database.commits_on(from) {
+                    return self.request(seen);
+                }
+            }
+        }
+
+        let reason = format!(
+            "{to} was not promoted within {PROMOTION_S} s (a constraint may forbid it: see 'systole explain {id}')"
+        );
+        Ok(Step::Wait {
+            limit_s: PROMOTION_S,
+            failure: Cause::Timeout.because(database.explain(&reason)),
+        })
+    }
+
+    /// The supervisors elect a primary by themselves, so this only waits to see which one.
+    fn undo(
+        &mut self,
+        seen: &Observation<'_>,
+        age: Age,
+        failure: &Failure,
+    ) -> Result<Step, Failure> {
+        let database = find_database(seen, &self.database)?;
+        let may_bid = failure.cause == Cause::Cancelled && age.elapsed.as_secs() < BID_S;
+        match database.primary() {
+            Some((primary, _))
+                if seen.is_at_rest(&self.database) && (primary == self.to || !may_bid) =>
+            {
+                Ok(Step::Done(format!("{primary} is the primary")))
+            }
+            _ => Ok(Step::wait(BID_S, "no primary was established")),
+        }
+    }
+
+    fn is_applied(&self) -> bool {
+        self.from.is_some()
+    }
+}

@@ -1,0 +1,118 @@
+//! The scheduler's interpretation of the [`Facts`].
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crm_api::Request;
+
+use crate::database::Database;
+use crate::facts::Facts;
+use crate::guard::Guard;
+use crate::redundancy::Redundancy;
+
+pub struct Observation<'a> {
+    pub facts: &'a Facts,
+    pub guard: Box<dyn Guard + 'a>,
+    /// The cluster nodes that are members, and neither joining nor leaving.
+    pub online: BTreeSet<String>,
+    pub in_standby: BTreeSet<String>,
+    /// Whether a node is missing, joining, or yet to be fenced.
+    pub is_in_flux: bool,
+    pub instances: Vec<Instance>,
+    /// The resources with an action that is planned or in flight, and those that contain them.
+    pub busy: BTreeSet<String>,
+    pub failures: Vec<FailedOperation>,
+    pub databases: BTreeMap<String, Database>,
+    pub redundancy: Redundancy,
+}
+
+/// A primitive that is or may be active on a node.
+#[derive(Clone, Debug)]
+pub struct Instance {
+    /// Its id, and those of the resources that contain it.
+    pub lineage: Vec<String>,
+    /// For a resource inside a bundle, the host of its container.
+    pub node: String,
+    /// It has started and not failed, and its node is present.
+    pub is_up: bool,
+    pub is_promoted: bool,
+    pub is_managed: bool,
+    /// The configuration stops it.
+    pub is_disabled: bool,
+}
+
+#[derive(Clone, Debug)]
+pub struct FailedOperation {
+    /// Distinguishes this failure from earlier and later ones.
+    pub id: String,
+    /// As [`Instance::lineage`].
+    pub lineage: Vec<String>,
+    pub description: String,
+    /// The resource, as its executor knows it.
+    pub resource: String,
+    pub node: String,
+    /// A start that failed as "not configured", which keeps the resource off all nodes.
+    pub is_fatal: bool,
+}
+
+impl Observation<'_> {
+    /// The instances in a resource.
+    pub fn instances_of(&self, id: &str) -> impl Iterator<Item = &Instance> {
+        self.instances.iter().filter(move |one| one.lineage.iter().any(|own| own == id))
+    }
+
+    /// The id of a primitive that is active on a node.
+    pub fn remaining_on(&self, node: &str) -> Option<&String> {
+        self.instances.iter().find(|one| one.node == node)?.lineage.first()
+    }
+
+    /// Whether the cluster has done all that it can for a resource.
+    pub fn is_at_rest(&self, id: &str) -> bool {
+        !self.is_in_flux && !self.busy.contains(id)
+    }
+
+    pub fn is_idle(&self) -> bool {
+        !self.is_in_flux && self.busy.is_empty()
+    }
+
+    fn failures_of(&self, id: &str) -> impl Iterator<Item = &FailedOperation> {
+        self.failures.iter().filter(move |failure| failure.lineage.iter().any(|own| own == id))
+    }
+
+    pub(crate) fn failure_ids(&self, id: &str) -> BTreeSet<String> {
+        self.failures_of(id).map(|failure| failure.id.clone()).collect()
+    }
+
+    /// Describes a failure in a resource that is not among the `earlier` ones.
+    pub(crate) fn new_failure(&self, id: &str, earlier: &BTreeSet<String>) -> Option<String> {
+        let new = self.failures_of(id).find(|failure| !earlier.contains(&failure.id))?;
+        Some(new.description.clone())
+    }
+
+    /// The cleanup without which a service of the `baseline` could not return to its node after a drain.
+    pub fn cleanup_after_drain(&self, baseline: &Redundancy) -> Option<Request> {
+        let was_running =
+            |failure: &FailedOperation| failure.lineage.iter().any(|id| baseline.running(id) > 0);
+        let failure =
+            self.failures.iter().find(|failure| failure.is_fatal && was_running(failure))?;
+        Some(Request::ForgetResource {
+            node: Some(failure.node.clone()),
+            resource: Some(failure.resource.clone()),
+        })
+    }
+
+    /// Describes a service of the `baseline` that is down, and that the cluster will not bring back by itself.
+    pub fn lost_service(&self, baseline: &Redundancy) -> Option<String> {
+        if let Some(outage) = baseline.service_down_in(&self.redundancy, |id| self.is_at_rest(id)) {
+            return Some(outage);
+        }
+
+        for (id, database) in &self.databases {
+            let needed = database.servers_needed();
+            let running = self.instances_of(id).count();
+            if self.is_at_rest(id) && running < needed && baseline.running(id) >= needed {
+                return Some(format!("the database {id} accepts no writes"));
+            }
+        }
+        None
+    }
+}

@@ -1,0 +1,115 @@
+//! What a client can ask of its node: to begin, cancel or complete a procedure.
+
+use cib_model::Time;
+use cib_store::{Operation, Version};
+use cib_xml::Doc;
+use crm_api::{ProcedureOrder, Request, exit};
+
+use crate::kinds::Work;
+use crate::progress::Progress;
+use crate::record::{self, Intent, PROCEDURES_MAX, Record};
+use crate::step::Cause;
+use crate::{edit, registry};
+
+/// Maximum size of an intent, in bytes of JSON. The record is rewritten with each step.
+const INTENT_MAX: usize = 256 << 10;
+
+/// An exit status and a reason.
+pub type Refusal = (i32, String);
+
+/// The order that begins a procedure.
+pub fn begin(intent: &Intent) -> ProcedureOrder {
+    ProcedureOrder::Begin(serde_json::to_string(intent).expect("all keys are strings"))
+}
+
+fn parse(json: &str) -> Result<Intent, Refusal> {
+    if json.len() > INTENT_MAX {
+        let reason =
+            format!("the procedure has {} bytes, but the limit is {INTENT_MAX}", json.len());
+        return Err((exit::DATAERR, reason));
+    }
+    match serde_json::from_str::<Intent>(json) {
+        Ok(intent) if intent.work.kind().is_new() => Ok(intent),
+        Ok(_) => Err((exit::DATAERR, "a procedure must begin with its first step".to_owned())),
+        Err(_) => {
+            let reason = "the daemon does not know this procedure; restart it if it was upgraded";
+            Err((exit::DATAERR, reason.to_owned()))
+        }
+    }
+}
+
+/// The record with an id; `None` if it cannot be read.
+fn find(cib: &Doc, id: &str) -> Result<Option<Record>, Refusal> {
+    let found = record::read(cib).find(|(known, _)| *known == id);
+    let missing = || format!("procedure {id} is not in progress; see 'systole procedure list'");
+    found.map(|(_, record)| record).ok_or_else(|| (exit::NOSUCH, missing()))
+}
+
+/// The requests that a user with ACLs must be allowed to make in order to give an order.
+///
+/// # Errors
+/// If the order is invalid, or concerns another user's procedure.
+pub fn rights(cib: &Doc, user: &str, order: &ProcedureOrder) -> Result<Vec<Request>, Refusal> {
+    let denied =
+        |what| (exit::INSUFFICIENT_PRIVILEGES, format!("user {user} is not permitted to {what}"));
+    match order {
+        // The reason could reveal a part of the configuration.
+        ProcedureOrder::Begin(json) => {
+            parse(json)?.work.kind().rights(cib).map_err(|_| denied("begin this procedure"))
+        }
+        ProcedureOrder::Cancel(id) | ProcedureOrder::Complete(id) => match find(cib, id)? {
+            Some(record) if record.user == user => Ok(Vec::new()),
+            _ => Err(denied("end another user's procedure")),
+        },
+    }
+}
+
+/// The write that executes an authorized order, and the progress after it. The write fails with `NoSuchItem` if
+/// it races with another one.
+///
+/// # Errors
+/// If the order is invalid, or conflicts with another procedure.
+pub fn execute(
+    cib: &Doc,
+    now: Time,
+    user: &str,
+    order: &ProcedureOrder,
+) -> Result<(Operation, Option<Progress>), Refusal> {
+    let record = match order {
+        ProcedureOrder::Begin(json) => {
+            let record = admit(cib, now, user, parse(json)?)?;
+            return Ok((
+                edit::if_same_configuration(cib, record.create()),
+                Some(record.progress()),
+            ));
+        }
+        ProcedureOrder::Cancel(id) => {
+            let Some(mut record) = find(cib, id)? else { return Ok((record::delete(id), None)) };
+            record.failure.get_or_insert(Cause::Cancelled.because(format!("{user} cancelled it")));
+            record
+        }
+        ProcedureOrder::Complete(id) => {
+            let refusal = || (exit::USAGE, format!("only the cluster can complete procedure {id}"));
+            let mut record = find(cib, id)?.ok_or_else(refusal)?;
+            let Work::Restore(restore) = &mut record.intent.work else { return Err(refusal()) };
+            restore.is_complete = true;
+            record
+        }
+    };
+    Ok((record.replace(now.seconds), Some(record.progress())))
+}
+
+fn admit(cib: &Doc, now: Time, user: &str, intent: Intent) -> Result<Record, Refusal> {
+    if record::blocks(cib).count() >= PROCEDURES_MAX {
+        let reason =
+            format!("{PROCEDURES_MAX} procedures are in progress; see 'systole procedure list'");
+        return Err((exit::UNSAFE, reason));
+    }
+
+    let (admin_epoch, epoch) = Version::of(cib).config();
+    let record = Record::new(&format!("{admin_epoch}.{epoch}"), user, now.seconds, intent);
+    match registry::conflict(cib, now, &record.claims, None) {
+        Some(conflict) => Err((exit::UNSAFE, conflict.reason)),
+        None => Ok(record),
+    }
+}
