@@ -6,6 +6,7 @@ mod colocated;
 mod colocation;
 mod compatible;
 mod group;
+mod instance_order;
 mod instances;
 mod nodes;
 mod primitive;

@@ -3,7 +3,7 @@
 use cib_model::{INFINITY, Role, add_scores};
 
 use super::Assigned;
-use crate::base::{Assignment, NodeIx, Replica, RscFlags, RscIx, Variant, merge_sort};
+use crate::base::{Assignment, NodeIx, Replica, RscFlags, RscIx, Variant};
 use crate::constraints::Coloc;
 use crate::status::Where;
 
@@ -17,7 +17,7 @@ impl Assigned {
         self[rsc].set(RscFlags::ASSIGNING);
         self.show_scores(rsc, "bundle");
         let mut containers = self.containers(rsc);
-        merge_sort(&mut containers, &mut |a, b| self.compare_instances(a, b));
+        self.sort_instances(&mut containers);
         let (max, per_host) = (self[rsc].bundle.max, self[rsc].bundle.per_host);
         self.assign_instances(rsc, &containers, max, per_host);
         for replica in self[rsc].bundle.replicas.clone() {

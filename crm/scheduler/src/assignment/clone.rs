@@ -3,7 +3,7 @@
 use cib_model::{INFINITY, Role, add_scores};
 
 use super::Assigned;
-use crate::base::{Assignment, NodeIx, RscFlags, RscIx, Variant, merge_sort};
+use crate::base::{Assignment, NodeIx, RscFlags, RscIx, Variant};
 use crate::status::Where;
 
 impl Assigned {
@@ -29,7 +29,7 @@ impl Assigned {
         }
         self.show_scores(rsc, "clone");
         let mut children = self[rsc].children.clone();
-        merge_sort(&mut children, &mut |a, b| self.compare_instances(a, b));
+        self.sort_instances(&mut children);
         self[rsc].children.clone_from(&children);
         let (max, node_max) = (self[rsc].clone.max, self[rsc].clone.node_max);
         self.assign_instances(rsc, &children, max, node_max);

@@ -1,5 +1,7 @@
 //! Selects the instances of a promotable clone to promote.
 
+use std::cmp::Ordering;
+
 use cib_model::{INFINITY, NoQuorumPolicy, Role, add_scores, base_name, parse_score};
 
 use super::Assigned;
@@ -178,20 +180,24 @@ impl Assigned {
                 r.promotion_priority = score.unwrap_or(-INFINITY);
             }
         }
-        merge_sort(&mut children, &mut |a, b| self.compare_promotable(a, b));
+        merge_sort(&mut children, &mut |a, b| self.compare_promotable(a, b) as i32);
         self[clone].children = children;
         self[clone].clear(RscFlags::UPDATING_NODES);
     }
 
-    fn compare_promotable(&mut self, a: RscIx, b: RscIx) -> i32 {
-        let (pa, pb) = (self[a].promotion_priority, self[b].promotion_priority);
-        if pa != pb {
-            return if pa > pb { -1 } else { 1 };
+    /// `Less` if `a` is promoted in preference to `b`.
+    fn compare_promotable(&mut self, a: RscIx, b: RscIx) -> Ordering {
+        let by_score = self[b].promotion_priority.cmp(&self[a].promotion_priority);
+        if by_score.is_ne() {
+            return by_score;
         }
-        let (ra, rb) = (self.state(a, true), self.state(b, true));
-        if ra != rb {
-            return if ra > rb { -1 } else { 1 };
+
+        // With equal scores, the promoted instance keeps its role.
+        let by_current_role = self.state(b, true).cmp(&self.state(a, true));
+        if by_current_role.is_ne() {
+            return by_current_role;
         }
+
         self.compare_instances(a, b)
     }
 
