@@ -4,41 +4,36 @@
 
 mod blocked;
 mod connections;
+mod dispatch;
 mod fencing;
 mod notifications;
 mod plans;
+mod results;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use cib_model::write as cib;
 use cib_model::write::Presence;
-use crm_attributes::{Change, Update};
-use crm_executor::Status;
-use crm_graph::{Action, ActionKind, Transition};
+use crm_graph::{Action, Transition};
 use crm_history::{Absence, Note, Outcome, Reason, TransitionId};
-use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Instant, NodeId, Rng};
 
 use crate::cluster::Cluster;
 use crate::connecting::Connecting;
-use crate::fail_counts::{self, FailCounts};
+use crate::fail_counts::FailCounts;
 use crate::fence_limit::FenceLimiter;
 use crate::fences::Fences;
-use crate::history::{History, Tag, is_probe, succeeded, unexpected};
-use crate::in_flight::{migrates_to, operation};
-use crate::load;
+use crate::history::Tag;
 use crate::missing_nodes::MissingNodes;
 use crate::outages::Absences;
 use crate::pending::{PendingOperation, PendingOperations};
 use crate::plan_throttle::{Cause, PlanThrottle};
 use crate::post_notify::PostNotifications;
-use crate::remotes::Connected;
 use crate::retries::Retries;
-use crate::transition::{Execution, begins_migration, connects};
+use crate::transition::Execution;
 use crate::{
-    CibChange, Effect, Fenced, InFlightOperation, Level, Message, NEVER, Phase, Setup, Subject,
-    WireReport,
+    CibChange, Effect, Fenced, InFlightOperation, Level, Message, NEVER, Phase, Setup, WireReport,
 };
 
 /// Grace period for missing nodes after a partition gains quorum. When a network recovers, the nodes do not
@@ -47,10 +42,6 @@ const SETTLE: Duration = Duration::from_secs(1);
 
 /// Initial backoff after a failed plan; doubles each time, up to an hour.
 const PLAN_PAUSE: Duration = Duration::from_secs(60);
-
-/// Default limit on concurrent operations per remote node, which does not report its load. Overridden by
-/// `node-action-limit`.
-const REMOTE_ACTIONS: usize = 8;
 
 /// Inputs that the member forwards to its DC machine.
 pub(crate) enum Input {
@@ -131,14 +122,6 @@ pub(crate) struct Dc {
     pub(crate) effects: VecDeque<Effect>,
 }
 
-/// The messages to broadcast after one step.
-#[derive(Default)]
-struct Orders {
-    /// The operations that start in this step, by target node name.
-    pending: BTreeMap<String, History>,
-    messages: Vec<Message>,
-}
-
 impl Dc {
     /// A DC whose node has requested this many plans in earlier terms.
     pub(crate) fn new(setup: &Setup, plans: u32) -> Dc {
@@ -199,7 +182,7 @@ impl Dc {
             Input::QuorumChanged => self.begin_view(now, cluster),
             Input::CibChanged(change) => self.cib_changed(now, cluster, change),
             Input::RecordNodes => self.record_nodes(cluster, true),
-            Input::Result(report) => self.result(now, cluster, *report),
+            Input::Result(report) => self.result(now, cluster, &report),
             Input::Acknowledged { tag } => self.acknowledged(&tag),
             Input::Refused { tag } => {
                 if self.pending.end(&tag).is_some() {
@@ -452,131 +435,6 @@ impl Dc {
         }
     }
 
-    /// Starts the ready actions. Each operation is recorded as pending in the CIB before it starts.
-    fn start_actions(&mut self, now: Instant, cluster: &Cluster) {
-        let mut orders = Orders::default();
-        while let Some(action) = self.next_action(now, cluster) {
-            self.start_action(now, cluster, &action, &mut orders);
-            self.complete_delayed();
-        }
-        let pending = orders.pending.into_iter();
-        let updates: Vec<cib::Update> =
-            pending.map(|(node, known)| known.into_update(cluster.identity_of(&node))).collect();
-        if !updates.is_empty() && !mutant(Mutant::NoPending) {
-            self.effects.push_back(Effect::Cib(updates));
-        }
-        orders.messages.into_iter().for_each(|message| self.broadcast(message));
-    }
-
-    /// The next action that may start now.
-    fn next_action(&mut self, now: Instant, cluster: &Cluster) -> Option<Action> {
-        let full = self.full_nodes(now, cluster);
-        let limited = self.execution.as_ref()?.migration_limited(self.pending.migrating());
-        let (pending, retries, fences) = (&self.pending, &self.retries, &self.fences);
-        let (apart, notifications) = (pending.apart(), &self.post_notifications);
-        let attempts_max = cluster.options.fencing_attempts;
-        let is_full = |action: &Action| {
-            let applies = |(node, connections): &(String, bool)| {
-                runs_on(action, node) && connects(action) == *connections
-            };
-            action.kind == ActionKind::Resource && full.iter().any(applies)
-        };
-        let held = |action: &Action| {
-            is_full(action)
-                || limited.iter().any(|node| begins_migration(action, node))
-                || pending.holds(action)
-                || notifications.holds(action)
-                || retries.holds(now, action)
-                || fences.holds(action, attempts_max)
-        };
-        self.execution.as_mut()?.next(apart, held)
-    }
-
-    /// The names of the nodes that have reached their operation limit, or (`true`) their limit of concurrent
-    /// remote connection attempts.
-    fn full_nodes(&mut self, now: Instant, cluster: &Cluster) -> Vec<(String, bool)> {
-        let mut full = self.pending.busy(now);
-        full.retain(|(name, connections), (count, _)| {
-            let node = cluster.node_id(name);
-            let load = node.and_then(|id| cluster.loads.get(&id).copied());
-            let remote = node.is_none().then_some(REMOTE_ACTIONS);
-            let limit = match connections {
-                true => load::connections(load, &cluster.options),
-                false => load::limit(load, &cluster.options).or(remote),
-            };
-            limit.is_some_and(|limit| *count >= limit)
-        });
-        self.room_at = full.values().map(|(_, until)| *until).min();
-        full.into_keys().map(|(name, connections)| (name.to_owned(), connections)).collect()
-    }
-
-    /// A transition does not wait for operations whose first run is delayed.
-    fn complete_delayed(&mut self) {
-        for id in self.pending.release_delayed() {
-            self.completed(id);
-        }
-    }
-
-    fn start_action(
-        &mut self,
-        now: Instant,
-        cluster: &Cluster,
-        action: &Action,
-        orders: &mut Orders,
-    ) {
-        self.post_notifications.ordered(action);
-        match (action.kind, &*action.operation) {
-            _ if self.is_redundant_notification(action) => return self.completed(action.id),
-            (ActionKind::Cluster, "stonith") => {
-                self.execution.iter_mut().for_each(|execution| execution.started(action.id));
-                let target = action.on_node.as_deref().and_then(|name| cluster.node_id(name));
-                let incarnation = target.and_then(|id| cluster.incarnation(id));
-                return self.fences.want(now, action, incarnation);
-            }
-            (ActionKind::Pseudo, _) => {
-                let guest = action.on_node.as_deref().unwrap_or_default();
-                self.guest_fenced(now, cluster, guest);
-                return self.completed(action.id);
-            }
-            (ActionKind::Cluster, "clear_failcount") => {
-                self.effects.extend(fail_counts::clear(action));
-                let to = action.on_node.as_deref().and_then(|name| cluster.carrier(name));
-                if let (Some(to), Some(resource)) = (to, &action.resource) {
-                    let (remote, resource) = (remote_of(cluster, action), resource.id.to_string());
-                    self.cleared
-                        .extend(action.on_node.iter().map(|n| (n.to_string(), resource.clone())));
-                    self.broadcast(Message::ForgetFailure { to, remote, resource });
-                }
-                return self.completed(action.id);
-            }
-            (ActionKind::Cluster, "do_shutdown" | "lrm_delete") | (ActionKind::Resource, _) => {}
-            _ => {
-                self.log(Level::Error, format!("{} is not a known action", action.key));
-                return self.completed(action.id);
-            }
-        }
-        // The plan also names a connection host, but the connection may have moved since.
-        let node = action.on_node.as_deref().and_then(|name| cluster.carrier(name));
-        let started = node.and_then(|node| self.order(now, cluster, node, action, orders));
-        if started.is_none() {
-            let lacks = match remote_of(cluster, action) {
-                Some(node) => format!("no member is connected to {node}"),
-                None => "its node is not a member".to_owned(),
-            };
-            if &*action.operation == "notify" {
-                // Treat this like a failed notify action, which neither blocks nor aborts anything. An
-                // instance that misses a promotion is notified once it is probed.
-                self.log(Level::Notice, format!("skipping {}: {lacks}", action.key));
-                return self.completed(action.id);
-            }
-            let reason = format!("{} cannot be executed: {lacks}", action.key);
-            self.log(Level::Error, reason.clone());
-            if let Some(execution) = &mut self.execution {
-                execution.fail(action.id, &reason);
-            }
-        }
-    }
-
     /// Handles a cleanup of a resource on an absent node. If the node is known to be down, or is a
     /// disconnected remote node, this releases the resource's shutdown lock.
     fn release(&mut self, cluster: &Cluster, node: String, resource: String) {
@@ -597,167 +455,9 @@ impl Dc {
         self.effects.push_back(Effect::Cib(vec![forget]));
     }
 
-    /// Sends an action to the node that executes it; `None` if the action lacks a resource.
-    fn order(
-        &mut self,
-        now: Instant,
-        cluster: &Cluster,
-        to: NodeId,
-        action: &Action,
-        orders: &mut Orders,
-    ) -> Option<()> {
-        let delay = Duration::from_millis(cluster.options.cluster_delay_ms);
-        let tag = self.tag(action);
-        let remote = remote_of(cluster, action);
-        match &*action.operation {
-            "do_shutdown" => {
-                let id = action
-                    .on_node_uuid
-                    .as_ref()
-                    .map_or_else(|| to.to_string(), |id| id.to_string());
-                self.effects.push_back(Effect::Cib(vec![cib::Update::ExpectedDown(id)]));
-                self.leaving.insert(to);
-                self.broadcast(Message::LeaveGranted { to });
-                self.completed(action.id);
-            }
-            "lrm_delete" if !cluster.is_member(to) => {
-                self.forget_absent(to, action.resource.as_ref()?.id.to_string());
-                self.completed(action.id);
-            }
-            "lrm_delete" | "delete" => {
-                let resource = action.resource.as_ref().map(|r| r.id.to_string());
-                self.begin(now, to, action, &tag, now + delay);
-                orders.messages.push(Message::Forget { to, remote, resource, tag: Some(tag) });
-            }
-            "cancel" => {
-                let resource = action.resource.as_ref()?.id.to_string();
-                self.begin(now, to, action, &tag, now + delay);
-                let meta = |name: &str| action.attribute(name).unwrap_or_default().to_owned();
-                orders.messages.push(Message::Cancel {
-                    to,
-                    remote,
-                    resource,
-                    action: meta("CRM_meta_operation"),
-                    interval_ms: meta("CRM_meta_interval").parse().unwrap_or(0),
-                    tag,
-                });
-            }
-            _ => {
-                let operation = operation(action, tag)?;
-                if operation.action == "start" && operation.agent.is_remote_connection() {
-                    // Any earlier shutdown request ended with the node's last connection.
-                    let ended = Update::new(&operation.resource, "shutdown", Change::Delete);
-                    self.effects.push_back(Effect::Attributes(vec![ended]));
-                }
-                let timeout_ms = operation.timeout_ms.saturating_add(operation.start_delay_ms);
-                let timeout = Duration::from_millis(timeout_ms);
-                self.begin(now, to, action, &operation.tag, now + timeout + delay);
-                let node = action.on_node.as_deref().unwrap_or_default();
-                let at_s = cluster.wall_s(now);
-                orders.pending.entry(node.to_owned()).or_default().begin(node, &operation, at_s);
-                let instance = action.resource.as_ref().is_some_and(|r| r.long_id.is_some());
-                orders.messages.push(Message::Execute { to, operation, remote, instance });
-            }
-        }
-        Some(())
-    }
-
-    fn tag(&self, action: &Action) -> String {
-        let expected = action.attribute("CRM_meta_op_target_rc").and_then(|rc| rc.parse().ok());
-        Tag {
-            action: action.id,
-            transition: self.execution.as_ref().map_or(0, |e| e.transition.id),
-            target_rc: expected.unwrap_or(0),
-            uuid: self.uuid.clone(),
-        }
-        .to_string()
-    }
-
-    fn begin(&mut self, now: Instant, to: NodeId, action: &Action, tag: &str, deadline: Instant) {
-        if let (Some(what), Some(execution)) =
-            (InFlightOperation::of_action(action, tag.to_owned()), &mut self.execution)
-        {
-            execution.started(action.id);
-            self.pending.begin(now, to, what, deadline, action.id);
-        }
-    }
-
     fn completed(&mut self, id: u32) {
         if let Some(execution) = &mut self.execution {
             execution.complete(id);
-        }
-    }
-
-    fn result(&mut self, now: Instant, cluster: &Cluster, report: WireReport) {
-        let WireReport { node, operation, outcome, .. } = &report;
-        let what = format!("{} of {} on {node}", operation.action, operation.resource);
-        if !matches!(&*operation.action, "monitor" | "notify") {
-            // `crm history resource` matches on this text.
-            let key =
-                format!("{}_{}_{}", operation.resource, operation.action, operation.interval_ms);
-            let end = format!("rc={}, {} ms, confirmed=true", outcome.code, report.ran_ms);
-            let text = format!("crmd: LRM operation {key} on {node} ({end})");
-            let subject = Subject::operation(node, operation);
-            self.effects.push_back(Effect::LogAbout(Level::Info, text, subject));
-        }
-        // As in Pacemaker, a failed notification is only logged.
-        let good = succeeded(&report) || operation.action == "notify";
-        let again = self.retries.ended(now, &report, good);
-        let pending = self.pending.end(&operation.tag);
-        let is_unplanned_probe = pending.is_none() && is_probe(operation);
-        if is_unplanned_probe && self.connecting.found(node, &operation.resource) {
-            return self.share_plan(now, &format!("{what} finished"));
-        }
-        let delayed = pending.as_ref().is_some_and(|pending| pending.what.is_delayed());
-        if delayed && outcome.status == Status::Cancelled {
-            return;
-        }
-        // An aborted transition may still be the current one while the membership is unknown.
-        let goes_on = self.execution.as_ref().is_some_and(|e| e.aborted.is_none());
-        let counted = goes_on && pending.as_ref().is_some_and(|f| f.action.is_some());
-        // With `on-fail="ignore"`, dependent actions continue.
-        let ignores = |(n, v): &(String, String)| n == "CRM_meta_on_fail" && v == "ignore";
-        let ignored = !good && pending.is_some() && operation.params.iter().any(ignores);
-        if !good {
-            self.effects.extend(self.fail_counts.failure(cluster.wall_s(now), &report, ignored));
-        }
-        let good = good || ignored;
-        self.post_notifications.ended(&report, good);
-        match (pending.map(|f| f.action), &mut self.execution) {
-            (Some(Some(id)), Some(execution)) if good => execution.complete(id),
-            (Some(Some(id)), Some(execution)) => execution.fail(id, &unexpected(&report)),
-            // The transition did not wait for this delayed operation.
-            (Some(None), _) if delayed => {}
-            // A notification changes nothing that a plan is based on.
-            _ if operation.action == "notify" => {}
-            (Some(_), _) => self.want(&format!("{what} finished")),
-            // The result was not requested (a restarted daemon probes the resources that it left running), so
-            // a plan in progress does not include it.
-            (None, _) if operation.interval_ms == 0 => self.want(&format!("{what} finished")),
-            (None, _) => {}
-        }
-        if !good {
-            // As after any other change, retry fencing that has exhausted its attempts.
-            self.fences.try_again(now, cluster.options.fencing_attempts);
-            self.want(&unexpected(&report));
-        }
-        // A failed start bans its node until the stop replaces it in the history, even if it has been cleared.
-        if operation.action == "stop"
-            && self.cleared.remove(&(node.to_owned(), operation.resource.clone()))
-        {
-            self.want(&format!("{what} finished"));
-        }
-        if let Some(text) = again {
-            self.log(Level::Warning, text);
-        }
-        if good && let Some(change) = Connected::by(&report) {
-            self.connection_changed(now, cluster, &report.operation.resource, change);
-        }
-        // A remote connection moves only when the target completes the migration.
-        let is_connection = report.operation.agent.is_remote_connection();
-        let target = migrates_to(&report.operation).filter(|_| !counted && !is_connection);
-        if let Some(target) = target.and_then(|name| cluster.node_id(name)) {
-            self.reprobe(now, cluster, target, report.operation.resource);
         }
     }
 
@@ -785,14 +485,6 @@ impl Dc {
         self.broadcast(Message::Forget { to, remote: None, resource, tag: Some(tag) });
     }
 
-    fn acknowledged(&mut self, tag: &str) {
-        match (self.pending.end(tag).map(|f| f.action), &mut self.execution) {
-            (Some(Some(id)), Some(execution)) => execution.complete(id),
-            (Some(_), _) => self.want("an action outside the current transition completed"),
-            (None, _) => {}
-        }
-    }
-
     /// Ends the transition once it has no operations in flight, or when it is aborted. Operations and fencing
     /// that it has started then continue without it.
     fn finish(&mut self, now: Instant, cluster: &Cluster) {
@@ -802,18 +494,18 @@ impl Dc {
             self.pending.release();
             self.fences.release();
         }
-        let unfences = self.fences.unfences_apart().next().is_some();
-        if !execution.is_over(self.pending.apart() > 0 || self.retries.waits(now) || unfences) {
+
+        // Ready actions may be held by work outside this transition.
+        let may_be_held = self.pending.apart() > 0
+            || self.retries.waits(now)
+            || self.fences.unfences_apart().next().is_some();
+        if !execution.is_over(may_be_held) {
             return;
         }
-        let recheck = Duration::from_millis(cluster.options.recheck_ms);
-        self.recheck_at = if recheck.is_zero() { NEVER } else { now + recheck };
-        if let Some(at) = execution.transition.recheck_by {
-            let wait = u64::try_from(at).unwrap_or(0).saturating_sub(cluster.wall_s(now));
-            self.recheck_at = self.recheck_at.min(now + Duration::from_secs(wait + 1));
-        }
+
         self.keep_post_notifications();
         let Some(execution) = self.execution.take() else { return };
+        self.schedule_recheck(now, cluster, &execution.transition);
         if execution.outcome() == Outcome::Complete && execution.leaves_unmonitored() {
             self.want("recurring monitors were cancelled");
         }
@@ -821,6 +513,21 @@ impl Dc {
             self.note_end(cluster, &execution);
             self.cleared.clear();
         }
+        self.report_end(&execution);
+    }
+
+    fn schedule_recheck(&mut self, now: Instant, cluster: &Cluster, transition: &Transition) {
+        let interval = Duration::from_millis(cluster.options.recheck_ms);
+        self.recheck_at = if interval.is_zero() { NEVER } else { now + interval };
+
+        // A rule or a failure timeout changes the plan at that time.
+        if let Some(at) = transition.recheck_by {
+            let wait_s = u64::try_from(at).unwrap_or(0).saturating_sub(cluster.wall_s(now));
+            self.recheck_at = self.recheck_at.min(now + Duration::from_secs(wait_s + 1));
+        }
+    }
+
+    fn report_end(&mut self, execution: &Execution) {
         let stuck = execution.stuck();
         let number = execution.transition.id;
         self.log(Level::Notice, execution.summary());
@@ -835,6 +542,7 @@ impl Dc {
         if let Some(reason) = &execution.aborted {
             self.log(Level::Info, format!("transition {number} aborted: {reason}"));
         }
+
         self.effects.push_back(Effect::Note(Note::Ended {
             id: TransitionId { number, dc: self.uuid.clone() },
             outcome: execution.outcome(),
@@ -848,9 +556,4 @@ impl Dc {
 fn remote_of(cluster: &Cluster, action: &Action) -> Option<String> {
     let name = action.on_node.as_deref().filter(|name| cluster.node_id(name).is_none());
     name.map(str::to_owned)
-}
-
-/// Whether an action is executed on this node.
-fn runs_on(action: &Action, node: &str) -> bool {
-    action.on_node.as_deref() == Some(node)
 }

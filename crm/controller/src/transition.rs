@@ -137,31 +137,39 @@ impl Execution {
     /// Actions for which `held` returns true wait. `others` is the number of in-flight operations outside
     /// this transition, which also count towards the batch limit.
     pub(crate) fn next(&mut self, others: usize, held: impl Fn(&Action) -> bool) -> Option<Action> {
+        if self.aborted.is_some() {
+            return None;
+        }
+        let limit = usize::try_from(self.transition.batch_limit).unwrap_or(0);
+        if limit > 0 && self.running.len() + others >= limit {
+            return None;
+        }
+
         loop {
-            if self.aborted.is_some() {
-                return None;
-            }
-            let limit = usize::try_from(self.transition.batch_limit).unwrap_or(0);
-            if limit > 0 && self.running.len() + others >= limit {
-                return None;
-            }
-            let synapses = &self.transition.synapses;
             // Stop at the first match, because hundreds of actions may be ready.
             let ix = self.waiting.iter().copied().find(|ix| {
-                let synapse = &synapses[*ix];
-                synapse.inputs.iter().all(|i| self.completed.contains(i))
-                    && !self.leaves_unprobed(&synapse.action)
-                    && (self.connecting.is_none() || connects(&synapse.action))
-                    && !held(&synapse.action)
+                let synapse = &self.transition.synapses[*ix];
+                self.may_fire(synapse) && !held(&synapse.action)
             })?;
             self.waiting.remove(&ix);
+
             let action = &self.transition.synapses[ix].action;
-            if action.kind == ActionKind::Pseudo && &*action.operation != "stonith" {
-                self.completed.insert(action.id);
-                continue;
+            if action.kind != ActionKind::Pseudo || &*action.operation == "stonith" {
+                return Some(action.clone());
             }
-            return Some(action.clone());
+            self.completed.insert(action.id);
         }
+    }
+
+    fn may_fire(&self, synapse: &Synapse) -> bool {
+        if !self.is_ready(synapse) || self.leaves_unprobed(&synapse.action) {
+            return false;
+        }
+        self.connecting.is_none() || connects(&synapse.action)
+    }
+
+    fn is_ready(&self, synapse: &Synapse) -> bool {
+        synapse.inputs.iter().all(|input| self.completed.contains(input))
     }
 
     /// Whether a node would shut down before its probes have ended. Anything that they find must be stopped
@@ -189,8 +197,7 @@ impl Execution {
         let Some(limit) = limit else { return Vec::new() };
         let arriving = self.waiting.iter().map(|ix| &self.transition.synapses[*ix]);
         let arriving = arriving.filter(|synapse| {
-            &*synapse.action.operation == "migrate_from"
-                && synapse.inputs.iter().all(|i| self.completed.contains(i))
+            &*synapse.action.operation == "migrate_from" && self.is_ready(synapse)
         });
         let arriving = arriving.flat_map(|synapse| migrates_between(&synapse.action));
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
@@ -320,7 +327,7 @@ impl Execution {
     pub(crate) fn connected(&mut self, at_once: bool) -> Option<String> {
         let is_ready = |ix: &usize| {
             let synapse = &self.transition.synapses[*ix];
-            connects(&synapse.action) && synapse.inputs.iter().all(|i| self.completed.contains(i))
+            connects(&synapse.action) && self.is_ready(synapse)
         };
         let is_connecting = |id: &u32| self.action(*id).is_some_and(connects);
         let waits = !at_once
@@ -333,11 +340,13 @@ impl Execution {
     /// replan for remote nodes is pending. `others` is true if other operations are in flight, which ready
     /// actions may be waiting for.
     pub(crate) fn is_over(&self, others: bool) -> bool {
-        let ready = |ix: &usize| {
-            self.transition.synapses[*ix].inputs.iter().all(|i| self.completed.contains(i))
-        };
-        let waits = || others && self.waiting.iter().any(ready);
-        self.aborted.is_some() || (self.running.is_empty() && self.connecting.is_none() && !waits())
+        if self.aborted.is_some() {
+            return true;
+        }
+        if !self.running.is_empty() || self.connecting.is_some() {
+            return false;
+        }
+        !others || !self.not_started().any(|synapse| self.is_ready(synapse))
     }
 
     /// The actions that never started although the transition was not aborted, each with its dependencies;
