@@ -17,15 +17,19 @@
 mod checks;
 mod cib;
 mod cluster;
+mod configuration;
 mod generate;
+mod specification;
 use crate::support::small;
 
 use std::path::{Path, PathBuf};
 
 use cib_xml::Doc;
+use crm_scheduler::PlanFlags;
 
 use self::cib::Active;
 use self::cluster::Run;
+use self::specification::Violation;
 
 /// The number of disturbed runs of each CIB.
 fn runs() -> u64 {
@@ -59,26 +63,52 @@ fn is_selected(name: &str) -> bool {
 /// Runs a CIB whose running resources are `active`. Returns the undisturbed run, and appends violations to
 /// `faults`.
 fn check(name: &str, cib: &Doc, active: &Active, faults: &mut Vec<String>) -> Run {
-    let calm = cluster::run(cib, active, None);
-    let mut found: Vec<String> = calm.faults.iter().map(|f| format!("undisturbed: {f}")).collect();
+    let calm = cluster::run(cib, active, PlanFlags::for_live_cluster(), None);
+    let all = calm.faults.iter().cloned().chain(own_violations(name, cib, active, &calm));
+    let mut found: Vec<String> = all.map(|fault| format!("undisturbed: {fault}")).collect();
     let mut shown = calm.log.clone();
     for seed in 1..=runs() {
         if !found.is_empty() || calm.steps.is_empty() {
             break;
         }
-        let run = cluster::run(cib, active, Some(seed));
+        let run = cluster::run(cib, active, PlanFlags::for_live_cluster(), Some(seed));
         let all = run.faults.iter().cloned().chain(checks::same_outcome(&calm, &run));
+        let all = own_violations(name, cib, active, &run).into_iter().chain(all);
         found.extend(all.map(|fault| format!("run {seed}: {fault}")));
         shown.extend(run.log.iter().filter(|_| !found.is_empty()).cloned());
     }
-    if std::env::var_os("ONLY").is_some() {
-        println!("== {name}\n{}", shown.join("\n"));
-        let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join("replanning.xml");
-        std::fs::write(file, cib.root().to_xml(cib_xml::Style::Pretty)).unwrap();
-    }
+    show(name, &shown, cib);
     faults
         .extend(found.first().map(|fault| format!("{name}: {fault}")).inspect(|f| println!("{f}")));
     calm
+}
+
+/// Prints the events of a selected case, and saves its CIB.
+fn show(name: &str, log: &[String], cib: &Doc) {
+    if std::env::var_os("ONLY").is_some() {
+        println!("== {name}\n{}", log.join("\n"));
+        let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join("replanning.xml");
+        std::fs::write(file, cib.root().to_xml(cib_xml::Style::Pretty)).unwrap();
+    }
+}
+
+/// The violations of a run, without those that Pacemaker's plans for the same CIB have as well.
+fn own_violations(name: &str, cib: &Doc, active: &Active, run: &Run) -> Vec<String> {
+    if run.violations.is_empty() {
+        return Vec::new();
+    }
+    let reference = cluster::run(cib, active, PlanFlags::default(), None).violations;
+    let mut own = Vec::new();
+    for violation in &run.violations {
+        let is_same =
+            |other: &Violation| other.rule == violation.rule && other.subject == violation.subject;
+        if reference.iter().any(is_same) {
+            println!("as in Pacemaker: {name}: {violation}");
+        } else {
+            own.push(violation.to_string());
+        }
+    }
+    own
 }
 
 fn check_all(cases: impl Iterator<Item = (String, Doc)>, at_least: usize) {
@@ -124,23 +154,37 @@ fn conformance_cases() {
     let mut cases = files(&suite.join("scheduler/xml"));
     for (skipped, reason) in EXCEPTIONS {
         println!("skipped {skipped}: {reason}");
-        cases.retain(|(name, _)| name != skipped);
+        cases.retain(|(name, _)| name != skipped || std::env::var("ONLY").is_ok());
     }
     let cases = cases.into_iter();
     check_all(cases.map(|(name, xml)| (name, Doc::parse(&xml).unwrap())), 600);
 }
 
+/// The seeds in `SEEDS`, or else the usual ones.
+fn seeds(usual: impl Iterator<Item = u64>) -> Vec<u64> {
+    let Ok(range) = std::env::var("SEEDS") else { return usual.collect() };
+    let (from, to) = range.split_once("..").expect("SEEDS is FROM..TO");
+    (from.parse().unwrap()..to.parse().unwrap()).collect()
+}
+
+#[test]
+fn clusters_with_faults() {
+    let mut failing = Vec::new();
+    for seed in seeds(0..40).into_iter().filter(|seed| is_selected(&seed.to_string())) {
+        let run = cluster::run_with_faults(seed);
+        show(&seed.to_string(), &run.log, &run.cib);
+        if let Some(violation) = run.violations.first() {
+            println!("{seed}: {violation}");
+            failing.push(seed);
+        }
+    }
+    assert!(failing.is_empty(), "these seeds fail: {failing:?}");
+}
+
 #[test]
 fn generated_clusters() {
-    let seeds: Vec<u64> = match std::env::var("SEEDS") {
-        Ok(range) => {
-            let (from, to) = range.split_once("..").expect("SEEDS is FROM..TO");
-            (from.parse().unwrap()..to.parse().unwrap()).collect()
-        }
-        Err(_) => (0..60).chain(REGRESSIONS).collect(),
-    };
     let mut faults = Vec::new();
-    for seed in seeds {
+    for seed in seeds((0..60).chain(REGRESSIONS)) {
         if is_selected(&seed.to_string()) {
             generate::live(seed, |name, cib, active| {
                 let known = faults.len();

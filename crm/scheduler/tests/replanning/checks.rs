@@ -1,4 +1,5 @@
-//! Invariants that must hold however often the DC replans.
+//! Compares the agents' calls with earlier plans. This is stricter than the constraints, and only applies to runs
+//! in which nothing changes or fails.
 //!
 //! - No graph has a cycle.
 //! - If a plan orders one operation before another, and later plans still want both, the first has ended
@@ -24,7 +25,7 @@ pub(crate) struct Step {
     pub(crate) resource: String,
     /// Such as `start`, `probe`, `post-promote` or `fence-on`.
     pub(crate) what: String,
-    node: String,
+    pub(crate) node: String,
 }
 
 impl fmt::Display for Step {
@@ -130,6 +131,12 @@ impl Checker {
         self.faults.push(text);
     }
 
+    pub(crate) fn note_plan(&mut self, plan: &Transition) {
+        let steps = plan.synapses.iter().filter_map(|synapse| Step::planned(&synapse.action));
+        let names: Vec<String> = steps.map(|step| step.to_string()).collect();
+        self.note(format!("plan {}: {}", plan.id, names.join(", ")));
+    }
+
     /// Called when the DC begins to execute a plan.
     pub(crate) fn planned(&mut self, plan: &Transition) {
         let graph = Graph::new(plan);
@@ -140,8 +147,7 @@ impl Checker {
             self.fail(format!("plan {} has a cycle: {}", plan.id, cycle.join(", ")));
         }
         let wanted: BTreeSet<&Step> = graph.steps.values().collect();
-        let names: Vec<String> = wanted.iter().map(ToString::to_string).collect();
-        self.note(format!("plan {}: {}", plan.id, names.join(", ")));
+        self.note_plan(plan);
         let started = wanted.iter().filter(|step| step.what == "start");
         self.started.extend(started.map(|step| step.resource.clone()));
         self.waits_for.retain(|then, _| wanted.contains(then));

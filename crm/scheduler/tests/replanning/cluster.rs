@@ -1,16 +1,18 @@
 //! Real controllers around a CIB, with instant message delivery and operations that end in random order.
 
-use std::collections::{BTreeMap, VecDeque};
+mod faults;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use cib_model::write::{Presence, Update};
-use cib_model::{ModelCache, Time};
+use cib_model::{ModelCache, RecordedNode, Time};
 use cib_store::Version;
 use cib_xml::Doc;
 use crm_controller::{CibChange, Controller, Effect, Fenced, Input, Message, Options, Setup};
 use crm_executor::{Agent, Input as Order, Operation, Outcome, Report, code};
-use crm_graph::Transition;
+use crm_graph::{ActionKind, Transition};
 use crm_history::Note;
 use crm_scheduler::overview::{NodeSort, NodeView};
 use crm_scheduler::{PlanFlags, schedule_model};
@@ -18,7 +20,11 @@ use membership_base::{Incarnation, Instant, NodeId, Rng, View};
 
 use crate::replanning::checks::{Checker, Step};
 use crate::replanning::cib::{self, Active};
+use crate::replanning::configuration::Configuration;
+use crate::replanning::specification::{Specification, Violation};
 use crate::support::small::NOW;
+
+pub(crate) use faults::run_with_faults;
 
 const DC: NodeId = NodeId(1);
 
@@ -36,7 +42,9 @@ pub(crate) struct Run {
     pub(crate) converged: bool,
     /// The operations, in the order in which they began.
     pub(crate) steps: Vec<Step>,
+    /// Deviations from earlier plans.
     pub(crate) faults: Vec<String>,
+    pub(crate) violations: Vec<Violation>,
     pub(crate) log: Vec<String>,
 }
 
@@ -49,6 +57,15 @@ enum InFlight {
     },
     Fence(Fenced),
     Plan(u32, Transition),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Ending {
+    Succeeds,
+    FailsAtOnce,
+    FailsAfterActing,
+    /// The operation succeeds on a node that has been lost.
+    Unreported,
 }
 
 struct Cluster {
@@ -70,32 +87,37 @@ struct Cluster {
     now: Instant,
     calls: u32,
     plans: u32,
+    flags: PlanFlags,
+    /// For the controllers that are started from now on.
+    setup: Setup,
+    options: Options,
+    views: u64,
+    /// Whether fenced nodes leave the membership, and plans are not compared.
+    has_faults: bool,
+    fenced: BTreeSet<NodeId>,
+    /// The number of calls at the last recheck.
+    rechecked_at: Option<usize>,
     checker: Checker,
+    specification: Specification,
 }
 
 /// Runs until nothing is left to do. With a seed, transitions are aborted at random.
-pub(crate) fn run(doc: &Doc, active: &Active, seed: Option<u64>) -> Run {
+pub(crate) fn run(doc: &Doc, active: &Active, flags: PlanFlags, seed: Option<u64>) -> Run {
     let mut rng = Rng::new(seed.unwrap_or(0));
     // With a limit, some actions are ready and have not begun.
     let limit = seed.map_or(0, |seed| [0, 1, 0, 2][seed as usize % 4]);
     let mut cluster = Cluster::joined(doc, active, limit);
+    cluster.flags = flags;
     let specified = cluster.plan(PlanFlags::default(), 0);
     cluster.checker.planned(&specified);
     let mut aborts = seed.map_or(0, |_| ABORTS_MAX);
-    let (mut is_last, mut begun) = (false, 0);
     while cluster.plans < PLANS_MAX {
         cluster.deliver();
         let count = cluster.in_flight.len();
         if count == 0 {
-            // The timer of a controller, or its periodic recheck, may lead to more.
-            let steps = cluster.checker.steps.len();
-            if cluster.wait() {
-                continue;
-            } else if is_last && steps == begun {
+            if !cluster.continue_when_idle() {
                 break;
             }
-            (is_last, begun) = (true, steps);
-            cluster.abort();
         } else if aborts > 0 && rng.chance(2000 / (4 + count as u64)) {
             aborts -= 1;
             cluster.abort();
@@ -104,12 +126,12 @@ pub(crate) fn run(doc: &Doc, active: &Active, seed: Option<u64>) -> Run {
             let is_plan = |what: &InFlight| matches!(what, InFlight::Plan(..));
             let plan = cluster.in_flight.iter().position(is_plan);
             let plan = plan.filter(|_| seed.is_none() || rng.chance(700));
-            cluster.end(plan.unwrap_or_else(|| rng.below(count as u64) as usize));
+            let at = plan.unwrap_or_else(|| rng.below(count as u64) as usize);
+            cluster.end(cluster.head_of_queue(at), Ending::Succeeds);
         }
     }
-    let Cluster { cib, active, plans, checker, .. } = cluster;
-    let (steps, faults, log) = checker.finish(&active);
-    Run { cib: Arc::unwrap_or_clone(cib), active, converged: plans < PLANS_MAX, steps, faults, log }
+    cluster.check_at_rest();
+    cluster.finish(PLANS_MAX)
 }
 
 impl Cluster {
@@ -119,30 +141,30 @@ impl Cluster {
         let nodes = nodes.map(|node| (NodeId(node.id.parse().unwrap()), node.name.to_string()));
         let names: BTreeMap<_, _> = nodes.chain([(DC, "the-dc".to_owned())]).collect();
         let wall_ms = latest_change(doc) * 1000;
-        let controller = |local: &NodeId| {
-            let setup = Setup {
-                local: *local,
-                nodes: names.clone(),
-                cluster_name: String::new(),
-                // Each run numbers its transitions from 1, so its DC must differ from those in the history.
-                incarnation: Incarnation(1 + u64::from(latest_call(doc))),
-                wall_ms,
-                left_running: BTreeMap::new(),
-                grace_period: Duration::ZERO,
-                start_standby: None,
-                watchdog: None,
-            };
-            (*local, Controller::new(setup))
+        let setup = Setup {
+            local: DC,
+            nodes: names.clone(),
+            cluster_name: String::new(),
+            // Each run numbers its transitions from 1, so its DC must differ from those in the history.
+            incarnation: Incarnation(1 + u64::from(latest_call(doc))),
+            wall_ms,
+            left_running: BTreeMap::new(),
+            grace_period: Duration::ZERO,
+            start_standby: None,
+            watchdog: None,
         };
+        let cib = Arc::new(doc.clone());
+        let mut cache = ModelCache::default();
+        let configuration = Configuration::read(&cache.read(&cib, Time::from_epoch(NOW)));
         let guest = |node: &NodeView| {
             Some((node.name.to_string(), view.resources[node.launcher?].id.to_string()))
         };
         let mut cluster = Cluster {
-            cib: Arc::new(doc.clone()),
-            cache: ModelCache::default(),
+            cib,
+            cache,
             guests: view.nodes.iter().filter_map(guest).collect(),
             active: active.clone(),
-            members: names.keys().map(controller).collect(),
+            members: BTreeMap::new(),
             names,
             inputs: VecDeque::new(),
             in_flight: Vec::new(),
@@ -152,12 +174,21 @@ impl Cluster {
             now: Instant(0),
             calls: latest_call(doc),
             plans: 0,
+            flags: PlanFlags::for_live_cluster(),
+            setup,
+            options: Options { node_actions, fence_limit: 0, recheck_ms: 0, ..Options::default() },
+            views: 1,
+            has_faults: false,
+            fenced: BTreeSet::new(),
+            rechecked_at: None,
             checker: Checker::new(doc),
+            specification: Specification::new(configuration),
         };
         let members: Vec<NodeId> = cluster.names.keys().copied().collect();
         let quorate = cib_model::is_true(doc.root().attr("have-quorum"));
-        let options = Options { node_actions, fence_limit: 0, recheck_ms: 0, ..Options::default() };
-        cluster.tell_all(&Input::Options(options));
+        for member in &members {
+            cluster.add_member(*member);
+        }
         cluster.tell_all(&Input::View(View { id: 1, members, quorate, ..View::default() }));
         cluster.tell_all(&Input::Synced { seen: Vec::new() });
         cluster.deliver();
@@ -174,6 +205,45 @@ impl Cluster {
         cluster
     }
 
+    fn add_member(&mut self, local: NodeId) {
+        self.members.insert(local, Controller::new(Setup { local, ..self.setup.clone() }));
+        self.inputs.push_back((local, Input::Options(self.options.clone())));
+    }
+
+    /// Lets a timer of the DC expire, or else its periodic recheck. Returns false if the cluster is at rest.
+    fn continue_when_idle(&mut self) -> bool {
+        if self.wait() {
+            return true;
+        }
+        let calls = self.checker.steps.len();
+        if self.rechecked_at.replace(calls) == Some(calls) {
+            return false;
+        }
+        self.abort();
+        true
+    }
+
+    fn check_at_rest(&mut self) {
+        let synapses = self.offered.iter().flat_map(|plan| &plan.synapses);
+        let remaining = synapses
+            .map(|synapse| &synapse.action)
+            .find(|action| action.kind != ActionKind::Pseudo);
+        self.specification.at_rest(&self.active, remaining.map(|action| &*action.key));
+    }
+
+    fn finish(self, plans_max: u32) -> Run {
+        let (steps, faults, log) = self.checker.finish(&self.active);
+        Run {
+            cib: Arc::unwrap_or_clone(self.cib),
+            active: self.active,
+            converged: self.plans < plans_max,
+            steps,
+            faults,
+            violations: self.specification.violations,
+            log,
+        }
+    }
+
     /// Notifies the controllers of a connection that is recorded in the history.
     fn connect(&mut self, to: NodeId, remote: &str) {
         let agent = Agent {
@@ -185,12 +255,12 @@ impl Cluster {
         let message = Message::Execute { to, operation, remote: None, instance: false };
         self.tell_all(&Input::Delivered { sender: DC, message });
         self.deliver();
-        self.end(0);
+        self.end(0, Ending::Succeeds);
         self.deliver();
     }
 
     fn tell_all(&mut self, input: &Input) {
-        self.inputs.extend(self.names.keys().map(|id| (*id, input.clone())));
+        self.inputs.extend(self.members.keys().map(|id| (*id, input.clone())));
     }
 
     fn plan(&mut self, flags: PlanFlags, number: u32) -> Transition {
@@ -223,7 +293,7 @@ impl Cluster {
         }
         if let Some(number) = self.wanted.take_if(|_| !self.is_joining) {
             self.plans += 1;
-            let plan = self.plan(PlanFlags::for_live_cluster(), number);
+            let plan = self.plan(self.flags, number);
             self.in_flight.push(InFlight::Plan(number, plan));
         }
     }
@@ -232,7 +302,9 @@ impl Cluster {
         while let Some(effect) = self.members.get_mut(&member).unwrap().poll_effect() {
             match effect {
                 // The members' controllers do not have the history that the case began with.
-                Effect::Broadcast(Message::ForgetFailure { to, remote, resource }) => {
+                Effect::Broadcast(Message::ForgetFailure { to, remote, resource })
+                    if !self.has_faults =>
+                {
                     let node = remote.unwrap_or_else(|| to.to_string());
                     let id = format!("{resource}_last_failure_0");
                     let forget = Update::ForgetOperation { node, resource, id };
@@ -253,6 +325,9 @@ impl Cluster {
                         Fenced { tickets, target, action, error, client, incarnation, outdated };
                     self.in_flight.push(InFlight::Fence(fence));
                 }
+                Effect::Note(Note::Begun { .. }) if self.has_faults => {
+                    self.checker.note_plan(self.offered.as_ref().unwrap());
+                }
                 Effect::Note(Note::Begun { .. }) => {
                     self.checker.planned(self.offered.as_ref().unwrap());
                 }
@@ -266,7 +341,10 @@ impl Cluster {
         let doc = Arc::make_mut(&mut self.cib);
         let before = Version::of(doc);
         match effect {
-            Effect::Cib(updates) => return cib::record(doc, &updates),
+            Effect::Cib(mut updates) => {
+                updates.retain(|update| !mentions_dc(update));
+                return cib::record(doc, &updates);
+            }
             Effect::Attributes(updates) => {
                 for update in updates {
                     let value = update.change.result(None).flatten();
@@ -292,9 +370,11 @@ impl Cluster {
                 let node = remote.as_ref().unwrap_or(&self.names[&member]);
                 if !self.is_joining {
                     self.checker.begins(Step::of(&operation, node), &self.active);
+                    self.specification.begins(call_of(&operation, node), &self.active);
                 }
                 self.in_flight.push(InFlight::Operation { member, remote, operation });
             }
+            Order::Fail { operation, .. } => self.report(member, remote, operation, code::ERROR),
             Order::Cancel { resource, action, interval_ms, tag } => {
                 let operation = Some(operation(&resource, &action, interval_ms));
                 let input = match remote {
@@ -307,9 +387,8 @@ impl Cluster {
         }
     }
 
-    fn end(&mut self, at: usize) {
-        self.now = self.now + Duration::from_millis(200);
-        // An executor runs the operations of a resource one after the other.
+    /// An executor runs the operations of a resource one after the other.
+    fn head_of_queue(&self, at: usize) -> usize {
         let queue = |what: &InFlight| match what {
             InFlight::Operation { member, remote, operation } => {
                 Some((*member, remote.clone(), operation.resource.clone()))
@@ -319,7 +398,12 @@ impl Cluster {
         let wanted = queue(&self.in_flight[at]);
         let first =
             self.in_flight.iter().position(|what| wanted.is_some() && queue(what) == wanted);
-        match self.in_flight.remove(first.unwrap_or(at)) {
+        first.unwrap_or(at)
+    }
+
+    fn end(&mut self, at: usize, ending: Ending) {
+        self.now = self.now + Duration::from_millis(200);
+        match self.in_flight.remove(at) {
             InFlight::Plan(plan, transition) => {
                 self.offered = Some(transition.clone());
                 let input = Input::Planned { plan, result: Ok(transition), input: None };
@@ -328,26 +412,72 @@ impl Cluster {
             InFlight::Fence(fence) => {
                 self.checker.ends(&Step::fence(&fence.target, &fence.action));
                 if fence.action != "on" {
+                    if self.has_faults {
+                        self.cut_off(&fence.target);
+                        self.deliver();
+                        self.fenced.extend(self.id_of(&fence.target));
+                        cib::clear_attributes(Arc::make_mut(&mut self.cib), &fence.target, "@name");
+                    }
                     self.power_off(&fence.target);
                 }
                 self.tell_all(&Input::Fenced(fence));
             }
             InFlight::Operation { member, remote, operation } => {
                 let node = remote.clone().unwrap_or_else(|| self.names[&member].clone());
+                let fails = matches!(ending, Ending::FailsAtOnce | Ending::FailsAfterActing);
                 if !self.is_joining {
                     self.checker.ends(&Step::of(&operation, &node));
+                    self.specification.ends(&call_of(&operation, &node), !fails);
                 }
-                let outcome = Outcome::done(self.act(&operation, node));
-                self.calls += 1;
-                let (call, started, ran) = (self.calls, self.now, Duration::ZERO);
-                let report = Report { operation, call, outcome, started, ran, queued: ran };
-                let input = match remote {
-                    None => Input::Report(report),
-                    Some(node) => Input::RemoteReport { node, report },
+                if ending != Ending::Succeeds {
+                    self.checker.note(format!("    {ending:?}"));
+                }
+
+                let status = match ending {
+                    Ending::FailsAtOnce => code::ERROR,
+                    _ => self.act(&operation, node),
                 };
-                self.inputs.push_back((member, input));
+                if ending != Ending::Unreported {
+                    self.report(
+                        member,
+                        remote,
+                        operation,
+                        if fails { code::ERROR } else { status },
+                    );
+                }
             }
         }
+    }
+
+    fn report(
+        &mut self,
+        member: NodeId,
+        remote: Option<String>,
+        operation: Operation,
+        status: i32,
+    ) {
+        // A member that takes over a connection continues the history that the CIB has.
+        if operation.action == "migrate_from" && operation.agent.is_remote_connection() {
+            let node = operation.resource.clone();
+            let state = RecordedNode::all(self.cib.root()).find(|state| state.id() == Some(&node));
+            let resources = state.map(RecordedNode::history).unwrap_or_default();
+            self.inputs.push_back((member, Input::RemoteHistory { node, resources }));
+        }
+
+        self.calls += 1;
+        let report = Report {
+            operation,
+            call: self.calls,
+            outcome: Outcome::done(status),
+            started: self.now,
+            ran: Duration::ZERO,
+            queued: Duration::ZERO,
+        };
+        let input = match remote {
+            None => Input::Report(report),
+            Some(node) => Input::RemoteReport { node, report },
+        };
+        self.inputs.push_back((member, input));
     }
 
     /// Ends everything on a node, and on its guests.
@@ -366,6 +496,7 @@ impl Cluster {
         let param = |name: &str| operation.params.iter().find(|p| p.0 == name).map(|p| &*p.1);
         let place = (operation.resource.clone(), node);
         match operation.action.as_str() {
+            "demote" if !self.active.contains_key(&place) => {}
             "start" | "demote" => _ = self.active.insert(place, false),
             "promote" => _ = self.active.insert(place, true),
             "migrate_to" | "migrate_from" => {
@@ -374,7 +505,7 @@ impl Cluster {
                 self.active.insert(on("CRM_meta_migrate_target"), false);
             }
             "stop" if self.active.remove(&place).is_some() => self.machine_ended(&place.0),
-            "monitor" if operation.interval_ms > 0 => {
+            "monitor" if operation.interval_ms > 0 && !self.has_faults => {
                 let expected =
                     param("CRM_meta_op_target_rc").map_or(code::OK, |rc| rc.parse().unwrap());
                 if expected == code::PROMOTED && self.active.get(&place) == Some(&false) {
@@ -393,6 +524,21 @@ impl Cluster {
         }
         code::OK
     }
+}
+
+/// The DC stays out of the CIB, so that it runs no resources.
+fn mentions_dc(update: &Update) -> bool {
+    match update {
+        Update::Nodes(_) | Update::Partition { .. } | Update::BootstrapOptions { .. } => true,
+        Update::Presence(node, _) | Update::History(node, _) => node.id == DC.to_string(),
+        _ => false,
+    }
+}
+
+/// An operation as the specification sees it: a migration happens on its target.
+fn call_of(operation: &Operation, node: &str) -> Step {
+    let target = operation.params.iter().find(|(name, _)| name == "CRM_meta_migrate_target");
+    Step::of(operation, target.map_or(node, |(_, target)| target))
 }
 
 fn operation(resource: &str, action: &str, interval_ms: u64) -> Operation {

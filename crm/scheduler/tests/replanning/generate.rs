@@ -15,6 +15,12 @@ use crate::support::small;
 /// The number of events after the first start.
 const EVENTS: usize = 5;
 
+/// The number of kinds of configuration changes.
+const CHANGES: u64 = 5;
+
+/// The name of the remote node, in clusters that have one.
+pub(crate) const REMOTE: &str = "far";
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Primitive,
@@ -33,7 +39,7 @@ struct Resource {
     is_disabled: bool,
 }
 
-struct Cluster {
+pub(crate) struct Cluster {
     rng: Rng,
     nodes: Vec<String>,
     /// In the order of the XML, which is not that of the constraints.
@@ -92,7 +98,7 @@ impl Cluster {
         if cluster.rng.chance(250) {
             let remote = "node far remote\nagent far ocf:pacemaker:remote\nprimitive far";
             cluster.set("remote", remote.to_owned());
-            cluster.nodes.push("far".to_owned());
+            cluster.nodes.push(REMOTE.to_owned());
         }
         if cluster.rng.chance(500) {
             let sticky = "<rsc_defaults><meta_attributes id=\"d\"><nvpair id=\"d1\" \
@@ -101,6 +107,42 @@ impl Cluster {
         }
         cluster.draw_promotion_scores();
         cluster
+    }
+
+    /// The cluster of a seed, with capacities, colocations without an order, and `promoted-max`.
+    pub(crate) fn with_placement_rules(seed: u64) -> Cluster {
+        let mut cluster = Cluster::new(seed);
+        if cluster.rng.chance(350) {
+            cluster.add_capacities();
+        }
+
+        // The dependent is a resource of its own, so that this contradicts no other colocation.
+        if cluster.rng.chance(500) {
+            let dependent = cluster.resources.len();
+            let primary = cluster.below(dependent);
+            cluster.add_resource(dependent as u64);
+            let score = if cluster.rng.chance(600) { "-INFINITY" } else { "INFINITY" };
+            cluster.set("placement", format!("colocation c r{dependent} r{primary} {score}"));
+        }
+
+        for resource in &mut cluster.resources {
+            if resource.kind == Kind::Promotable && cluster.rng.chance(200) {
+                resource.meta.push_str(" promoted-max=2");
+            }
+        }
+        cluster
+    }
+
+    fn add_capacities(&mut self) {
+        let mut text = "option placement-strategy=utilization\n".to_owned();
+        for node in &self.nodes {
+            let _ = writeln!(text, "capacity {node} cpu={}", 2 + self.rng.below(4));
+        }
+        for resource in &self.resources {
+            let _ =
+                writeln!(text, "needs {} cpu={}", resource.primitives[0], 1 + self.rng.below(2));
+        }
+        self.set("capacities", text);
     }
 
     fn below(&mut self, limit: usize) -> usize {
@@ -184,7 +226,7 @@ impl Cluster {
         self.set("scores", text);
     }
 
-    fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let mut text: String = self.statements.values().map(|s| format!("{s}\n")).collect();
         for Resource { id, kind, primitives, meta, is_disabled } in &self.resources {
             let meta = format!("{meta} {}", if *is_disabled { "target-role=Stopped" } else { "" });
@@ -209,16 +251,53 @@ impl Cluster {
         text
     }
 
-    fn cib(&self) -> Doc {
+    pub(crate) fn cib(&self) -> Doc {
         cib::prepared(&small::cib(&self.text()))
     }
 
     /// Applies a random event; returns its description.
     fn event(&mut self, doc: &mut Doc, active: &mut Active) -> String {
         let (node, at) = (self.below(self.nodes.len()), self.below(self.resources.len()));
-        let (node, id) = (self.nodes[node].clone(), self.resources[at].id.clone());
+        let node = self.nodes[node].clone();
         let primitive = self.resources[at].primitives[0].clone();
         let event = match self.rng.below(9) {
+            kind @ 0..CHANGES => self.edit(kind, &node, at),
+            5 if node != REMOTE => {
+                let lost = Presence::Lost { known_down: false };
+                cib::record(doc, &[Update::Presence(cib::identity(doc, &node), lost)]);
+                format!("{node} lost")
+            }
+            6 => {
+                cib::delete(
+                    doc,
+                    &format!("//node_state[@uname='{node}']//lrm_resource[@id!='far']"),
+                );
+                format!("refresh of {node}")
+            }
+            7 => {
+                cib::delete(doc, &format!("//lrm_resource[@id='{primitive}']"));
+                format!("refresh of {primitive}")
+            }
+            _ => fail(doc, active, &primitive),
+        };
+        self.write_configuration(doc);
+        event
+    }
+
+    /// Applies a random change of the configuration; returns its description.
+    pub(crate) fn change(&mut self, doc: &mut Doc) -> String {
+        let node = self.below(self.nodes.len());
+        let resource = self.below(self.resources.len());
+        let kind = self.rng.below(CHANGES);
+        let change = self.edit(kind, &self.nodes[node].clone(), resource);
+        self.write_configuration(doc);
+        change
+    }
+
+    fn edit(&mut self, kind: u64, node: &str, at: usize) -> String {
+        let id = self.resources[at].id.clone();
+        let primitive = self.resources[at].primitives[0].clone();
+        match kind {
             0 => {
                 let key = format!("standby {node}");
                 if self.statements.remove(&key).is_none() {
@@ -239,32 +318,17 @@ impl Cluster {
                 self.set(&format!("param {primitive}"), format!("param {primitive} at={value}"));
                 format!("parameter of {primitive} changed")
             }
-            4 => {
+            _ => {
                 self.draw_promotion_scores();
                 "new promotion scores".to_owned()
             }
-            5 if node != "far" => {
-                let lost = Presence::Lost { known_down: false };
-                cib::record(doc, &[Update::Presence(cib::identity(doc, &node), lost)]);
-                format!("{node} lost")
-            }
-            6 => {
-                cib::delete(
-                    doc,
-                    &format!("//node_state[@uname='{node}']//lrm_resource[@id!='far']"),
-                );
-                format!("refresh of {node}")
-            }
-            7 => {
-                cib::delete(doc, &format!("//lrm_resource[@id='{primitive}']"));
-                format!("refresh of {primitive}")
-            }
-            _ => fail(doc, active, &primitive),
-        };
+        }
+    }
+
+    fn write_configuration(&self, doc: &mut Doc) {
         let xml = self.cib().root().child("configuration").unwrap().to_xml(Style::Compact);
         let target = Target::Section("configuration".to_owned());
         cib::apply(doc, &Operation::Replace { target, xml });
-        event
     }
 }
 
