@@ -19,6 +19,7 @@
 
 #![forbid(unsafe_code)]
 
+mod barrier;
 mod cluster;
 mod connecting;
 mod dc;

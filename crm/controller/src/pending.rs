@@ -3,6 +3,7 @@
 //! An aborted transition leaves its operations in flight, and the next one is planned immediately. If it
 //! contains an action that matches such an operation, that action takes over the result (it *adopts* the
 //! operation). All other actions on the same resource wait until the operation has ended.
+//! [`crate::barrier`] orders the actions of other resources.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -159,6 +160,11 @@ impl PendingOperations {
     /// Both nodes of each in-flight live migration.
     pub(crate) fn migrating(&self) -> impl Iterator<Item = &str> {
         self.0.values().filter_map(|operation| operation.what.migrates_between()).flatten()
+    }
+
+    /// The operations that an earlier transition or another DC has requested.
+    pub(crate) fn carried(&self) -> impl Iterator<Item = &PendingOperation> {
+        self.0.values().filter(|operation| operation.carried)
     }
 
     /// Whether the action must wait for an earlier in-flight operation.

@@ -3,22 +3,19 @@
 //! Agents rely on a `post` notification after every start, stop, promotion and demotion, even a failed one.
 //! Pacemaker sends them before it plans again. Here the next plan does not wait, so the notifications are
 //! kept until the operations that they follow have ended. Only actions on the notified resources, and those
-//! that the aborted transition ordered after the notifications, wait for them.
+//! that the barrier holds, wait for them.
 //!
 //! They are dropped if a result may never arrive. The next plan then sends those for starts and promotions,
 //! based on the `untold-*` marks in the history.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crm_graph::{Action, ActionKind, Str, Synapse, Transition};
+use crm_graph::Action;
 
 use crate::WireReport;
 
 /// An operation in flight: node, resource and action.
 pub(crate) type Awaited = (String, String, String);
-
-/// The actions that are ordered after a notification: resource and operation. A later plan may choose other nodes.
-pub(crate) type Followers = BTreeSet<(Str, Str)>;
 
 /// A notification of an aborted transition.
 #[derive(Debug)]
@@ -28,7 +25,6 @@ pub(crate) struct PendingNotification {
     pub(crate) tag: String,
     /// The operations that must end first, each with whether it may fail.
     pub(crate) after: BTreeMap<Awaited, bool>,
-    pub(crate) followers: Followers,
 }
 
 /// A post-notification's node and resource, and the operation that it is about.
@@ -53,39 +49,17 @@ pub(crate) fn key(action: &Action) -> Option<Key> {
     Some((node.to_owned(), resource.to_string(), about.to_owned()))
 }
 
-/// The operations that wait for an action through nothing but pseudo-actions and notifications.
-pub(crate) fn followers(transition: &Transition, action: &Action) -> Followers {
-    let (mut found, mut passed) = (Followers::new(), BTreeSet::from([action.id]));
-    loop {
-        let known = passed.len();
-        for Synapse { action, inputs, .. } in &transition.synapses {
-            if !inputs.iter().any(|input| passed.contains(input)) {
-                continue;
-            }
-            found.extend(action.resource.iter().map(|r| (r.id.clone(), action.operation.clone())));
-            if action.kind == ActionKind::Pseudo || &*action.operation == "notify" {
-                passed.insert(action.id);
-            }
-        }
-        if passed.len() == known {
-            return found;
-        }
-    }
-}
-
 impl PostNotifications {
     /// Keeps a notification, unless an earlier transition has left the same one.
     pub(crate) fn keep(&mut self, new: PendingNotification) {
         let wanted = key(&new.action);
-        let repeats = self.repeats(&new.action);
-        match self.owed.iter_mut().find(|owed| key(&owed.action) == wanted) {
-            Some(kept) => kept.followers.extend(new.followers),
-            None if repeats => {}
-            None => self.owed.push(new),
+        let is_known = self.owed.iter().any(|owed| key(&owed.action) == wanted);
+        if !is_known && !self.repeats(&new.action) {
+            self.owed.push(new);
         }
     }
 
-    /// Keeps the orderings of a notification that the aborted transition has sent itself.
+    /// Tracks a notification that the aborted transition has sent itself.
     pub(crate) fn keep_in_flight(&mut self, sent: PendingNotification) {
         self.sent.insert(sent.tag.clone(), sent);
     }
@@ -127,13 +101,17 @@ impl PostNotifications {
             && key(action).is_some_and(|key| self.already_sent.contains(&key))
     }
 
-    /// Whether an action has to wait because a notification that comes before it has not ended.
+    /// The notifications that have yet to be sent or answered.
+    pub(crate) fn unfinished(&self) -> impl Iterator<Item = &Action> {
+        self.owed.iter().chain(self.sent.values()).map(|notification| &notification.action)
+    }
+
+    /// Whether an action has to wait for a notification of its own resource.
     pub(crate) fn holds(&self, action: &Action) -> bool {
         let Some(resource) = &action.resource else { return false };
-        self.owed.iter().chain(self.sent.values()).any(|owed| {
-            owed.action.resource.as_ref().is_some_and(|notified| notified.id == resource.id)
-                || owed.followers.contains(&(resource.id.clone(), action.operation.clone()))
-        })
+        let mut notified =
+            self.unfinished().filter_map(|notification| notification.resource.as_ref());
+        notified.any(|notified| notified.id == resource.id)
     }
 
     /// Called when a transition completes; later ones no longer repeat earlier notifications.

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::INFINITY;
 use crm_executor::ends_monitors;
-use crm_graph::{Action, ActionKind, Synapse, Transition};
+use crm_graph::{Action, ActionKind, Str, Synapse, Transition};
 use crm_history::Outcome;
 
 use crate::post_notify::{self, Awaited};
@@ -23,6 +23,8 @@ pub(crate) struct Execution {
     failed: BTreeSet<u32>,
     /// Actions that an earlier transition has begun.
     adopted: BTreeSet<u32>,
+    /// The names of the nodes that the plan fences.
+    fence_targets: BTreeSet<Str>,
     /// Whether the results of some running actions may never arrive.
     pub(crate) lost_track: bool,
     /// The abort reason; once this is set, no further actions are started.
@@ -37,8 +39,16 @@ impl Execution {
     pub(crate) fn new(mut transition: Transition, input: Option<String>) -> Execution {
         transition.synapses.sort_by_key(|synapse| Reverse(synapse.priority));
         let waiting = (0..transition.synapses.len()).collect();
+        let actions = transition.synapses.iter().map(|synapse| &synapse.action);
+        let fences = actions.filter(|action| {
+            &*action.operation == "stonith"
+                && action.attribute("CRM_meta_stonith_action") != Some("on")
+        });
+        let fence_targets = fences.filter_map(|fence| fence.on_node.clone()).collect();
+
         Execution {
             transition,
+            fence_targets,
             waiting,
             completed: BTreeSet::new(),
             running: BTreeSet::new(),
@@ -89,6 +99,10 @@ impl Execution {
             }
         }
         released.into_iter().collect()
+    }
+
+    pub(crate) fn fences(&self, node: &str) -> bool {
+        self.fence_targets.contains(node)
     }
 
     /// The number of actions, excluding pseudo-actions.

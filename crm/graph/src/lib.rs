@@ -5,12 +5,15 @@
 
 #![forbid(unsafe_code)]
 
+mod dependencies;
 mod reach;
 mod xml;
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+
+pub use dependencies::{Dependencies, Order, Relations, Task};
 
 /// A string shared between the actions of a plan.
 pub type Str = Arc<str>;
@@ -47,6 +50,15 @@ pub struct Transition {
     pub outside: Vec<Outside>,
     /// Names of the nodes whose shutdown is blocked, each with the reason.
     pub detained: Vec<(Str, Str)>,
+    /// Empty unless the plan is for a running cluster.
+    pub dependencies: Dependencies,
+    /// Ids of the actions that belong to earlier transitions: pending starts and promotions, and their
+    /// post-notifications.
+    pub resumed: Vec<u32>,
+    /// Whether `no-quorum-policy=freeze` applies, so that no later plan would start what this one stops.
+    pub is_frozen: bool,
+    /// The safety orderings that the scheduler has dropped, and the limits that it has exhausted.
+    pub shortfalls: Vec<String>,
 }
 
 /// An action that is not part of the plan.

@@ -34,6 +34,20 @@ impl Transition {
         found
     }
 
+    /// The ids of these actions and of all that they wait for, directly or not.
+    pub fn awaited_by(&self, ids: impl IntoIterator<Item = u32>) -> BTreeSet<u32> {
+        let inputs: BTreeMap<u32, &[u32]> =
+            self.synapses.iter().map(|synapse| (synapse.action.id, &*synapse.inputs)).collect();
+        let mut found = BTreeSet::new();
+        let mut todo = Vec::from_iter(ids);
+        while let Some(id) = todo.pop() {
+            if found.insert(id) {
+                todo.extend(inputs.get(&id).copied().unwrap_or_default());
+            }
+        }
+        found
+    }
+
     fn edges(&self) -> impl Iterator<Item = (u32, u32)> + Clone {
         self.synapses.iter().flat_map(|s| s.inputs.iter().map(|input| (*input, s.action.id)))
     }

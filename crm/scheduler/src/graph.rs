@@ -3,7 +3,6 @@
 mod blocked_shutdown;
 mod dependents_first;
 mod details;
-mod in_flight;
 mod probes_first;
 mod promotions_last;
 
@@ -12,7 +11,7 @@ use std::collections::BTreeSet;
 use crm_graph::{ActionKind, Outside, Synapse, Transition};
 
 use self::details::Shared;
-use crate::base::{ActionFlags, ActionIx, RscIx, Variant, builds_on};
+use crate::base::{ActionFlags, ActionIx, RscIx, Variant, builds_on, task};
 use crate::ordering::{Ordered, is_wanted};
 
 /// Number of an action within the transition.
@@ -55,8 +54,7 @@ fn empty(ordered: &Ordered, id: u32) -> Transition {
         migration_limit: number("migration-limit").filter(|limit| *limit > 0),
         recheck_by: None,
         synapses: Vec::with_capacity(ordered.actions.iter().filter(|a| is_wanted(a)).count()),
-        outside: Vec::new(),
-        detained: Vec::new(),
+        ..Transition::default()
     }
 }
 
@@ -72,7 +70,7 @@ impl Graph<'_> {
     fn filled(mut self) -> Transition {
         let mut shared = Shared::default();
         if self.config.production_mode {
-            self.keep_orderings_in_flight();
+            self.finish_clones();
         }
         for rsc in self.top.clone() {
             self.graph_resource(rsc, &mut shared);
@@ -89,12 +87,53 @@ impl Graph<'_> {
         if self.config.production_mode {
             self.stop_dependents_first();
             self.stop_dependents_before_members();
-            self.finish_starts_before_demotions();
             self.probe_before_promoting();
             self.probe_before_interrupting(&mut shared);
+            self.transition.dependencies = std::mem::take(&mut self.ordered.dependencies);
+            self.transition.resumed = self.resumed();
         }
         self.transition.detained = self.detained();
         self.transition
+    }
+
+    /// An action only waits for those that are known to be in the graph when it is added. Without this step, its
+    /// inputs would depend on whether it precedes a clone in the configuration.
+    fn finish_clones(&mut self) {
+        for rsc in self.top.clone() {
+            if self.is_clone(rsc) {
+                self.finish_clone(rsc);
+            } else if let Some(inner) = self.bundled_clone(rsc) {
+                self.finish_clone(inner);
+            }
+        }
+    }
+
+    /// Finalizes the flags of a clone's own actions, and creates its notifications.
+    fn finish_clone(&mut self, clone: RscIx) {
+        for action in self[clone].actions.clone().into_iter().rev() {
+            self.action_flags(action, None);
+        }
+        self.create_notifications(clone);
+    }
+
+    /// See [`Transition::resumed`].
+    fn resumed(&self) -> Vec<u32> {
+        let is_resumed = |planned: &&crm_graph::Action| {
+            let action = &self[ActionIx::of(planned)];
+            let Some(rsc) = action.rsc else { return false };
+            match action.task {
+                // A required action would restart the dependents.
+                task::START | task::PROMOTE => action.is(ActionFlags::OPTIONAL),
+                task::NOTIFY if action.meta.get("notify_type") == Some("post") => {
+                    let about = action.meta.get("notify_operation");
+                    self[rsc].untold.iter().any(|(_, name)| about == Some(self.names.text(*name)))
+                }
+                _ => false,
+            }
+        };
+        let actions = self.transition.synapses.iter().map(|synapse| &synapse.action);
+        let calls = actions.filter(|action| action.kind == ActionKind::Resource);
+        calls.filter(is_resumed).map(|action| action.id).collect()
     }
 
     fn graph_resource(&mut self, rsc: RscIx, shared: &mut Shared) {

@@ -1,6 +1,7 @@
 //! Resolves orderings to relations between actions, then applies the relations until a fixed point.
 
 mod blocked;
+mod dependencies;
 mod futile;
 mod inputs;
 mod probes;
@@ -9,7 +10,7 @@ mod settle;
 mod update;
 mod variants;
 
-use crm_graph::{Action, Transition};
+use crm_graph::{Action, Dependencies, Transition};
 use rustc_hash::FxHashMap;
 
 use self::variants::PartFlags;
@@ -29,6 +30,7 @@ pub(crate) struct Ordered {
     part_flags: FxHashMap<ActionIx, PartFlags>,
     /// The mandatory orders between stops and demotions of different resources.
     pub(crate) down_orders: Vec<(Task, Task)>,
+    pub(crate) dependencies: Dependencies,
     /// As found by an earlier pass.
     futile: Futile,
 }
@@ -42,7 +44,13 @@ impl Ordered {
     pub(crate) fn new(scheduled: Scheduled, futile: Futile) -> Ordered {
         let down_orders = scheduled.orderings.iter().filter_map(down_order).collect();
         let part_flags = FxHashMap::default();
-        let mut ordered = Ordered { scheduled, depth: 0, part_flags, down_orders, futile };
+        let mut dependencies = Dependencies::new();
+        if scheduled.config.production_mode {
+            dependencies = scheduled.dependencies();
+        }
+
+        let mut ordered =
+            Ordered { scheduled, depth: 0, part_flags, down_orders, dependencies, futile };
         ordered.apply_orderings();
         ordered
     }

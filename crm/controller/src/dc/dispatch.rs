@@ -13,6 +13,7 @@ use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Instant, NodeId};
 
 use super::{Dc, remote_of};
+use crate::barrier::Barrier;
 use crate::cluster::Cluster;
 use crate::history::{History, Tag};
 use crate::in_flight::operation;
@@ -49,8 +50,9 @@ impl FullNode {
 impl Dc {
     /// Starts all actions that are ready and not held.
     pub(super) fn start_actions(&mut self, now: Instant, cluster: &Cluster) {
+        let barrier = self.barrier();
         let mut batch = Batch::default();
-        while let Some(action) = self.next_action(now, cluster) {
+        while let Some(action) = self.next_action(now, cluster, &barrier) {
             self.start_action(now, cluster, &action, &mut batch);
             self.complete_delayed();
         }
@@ -68,9 +70,41 @@ impl Dc {
         }
     }
 
+    /// The barrier that the unfinished work of earlier transitions forms.
+    fn barrier(&self) -> Barrier {
+        let mut barrier = Barrier::default();
+        let Some(execution) = &self.execution else { return barrier };
+        let dependencies = &execution.transition.dependencies;
+
+        // A fence ends the operations on its node, and the graph orders actions after it. For a guest node the
+        // fence is a stop, which must not wait for an agent that hangs in the guest.
+        for operation in self.pending.carried() {
+            let what = &operation.what;
+            if execution.fences(&what.node) {
+                continue;
+            }
+            if what.action == "notify"
+                && Tag::parse(&what.tag).is_none_or(|tag| tag.uuid != self.uuid)
+            {
+                barrier.add_unknown_notification(dependencies, what);
+            } else {
+                barrier.add_operation(dependencies, what, operation.action.is_some());
+            }
+        }
+        for notification in self.post_notifications.unfinished() {
+            barrier.add_action(dependencies, notification);
+        }
+        barrier
+    }
+
     /// The next action that may start now. Each started action counts towards the limits, so these are
     /// evaluated again for every action.
-    fn next_action(&mut self, now: Instant, cluster: &Cluster) -> Option<Action> {
+    fn next_action(
+        &mut self,
+        now: Instant,
+        cluster: &Cluster,
+        barrier: &Barrier,
+    ) -> Option<Action> {
         let full_nodes = self.full_nodes(now, cluster);
         let execution = self.execution.as_mut()?;
         let at_migration_limit = execution.migration_limited(self.pending.migrating());
@@ -78,6 +112,7 @@ impl Dc {
         let is_held = |action: &Action| {
             full_nodes.iter().any(|node| node.holds(action))
                 || at_migration_limit.iter().any(|node| begins_migration(action, node))
+                || barrier.holds(action)
                 || self.pending.holds(action)
                 || self.post_notifications.holds(action)
                 || self.retries.holds(now, action)

@@ -10,7 +10,7 @@ use super::{Dc, remote_of};
 use crate::cluster::Cluster;
 use crate::history::History;
 use crate::in_flight::operation;
-use crate::post_notify::{PendingNotification, PostNotifications, followers, key};
+use crate::post_notify::{PendingNotification, PostNotifications, key};
 use crate::{Effect, InFlightOperation, Message};
 
 impl Dc {
@@ -24,7 +24,6 @@ impl Dc {
             action: action.clone(),
             tag: self.tag(action),
             after,
-            followers: followers(&execution.transition, action),
         };
         let waiting = execution.owed_notifications().into_iter();
         let waiting: Vec<PendingNotification> =

@@ -9,6 +9,7 @@ use crm_history::{Note, TransitionId};
 use membership_base::{Instant, NodeId};
 
 use super::{Dc, PLAN_PAUSE};
+use crate::barrier::order_after_resumed;
 use crate::cluster::Cluster;
 use crate::fail_counts::FailCounts;
 use crate::transition::Execution;
@@ -58,7 +59,7 @@ impl Dc {
             self.log(Level::Notice, text);
             self.effects.push_back(Effect::KeepInput);
         }
-        let transition = match result {
+        let mut transition = match result {
             Ok(transition) => transition,
             Err(error) => {
                 let pause = PLAN_PAUSE.saturating_mul(1 << self.failed_plans.min(6));
@@ -74,6 +75,9 @@ impl Dc {
         self.failed_plans = 0;
         self.fail_counts = FailCounts::of(&transition);
         self.broadcast_blocked_shutdowns(cluster, &transition);
+
+        let adopted = self.pending.adopt(&transition);
+        order_after_resumed(&mut transition, &adopted);
         let mut execution = Execution::new(transition, input);
         self.effects.push_back(Effect::Note(Note::Begun {
             id: TransitionId { number: plan, dc: self.uuid.clone() },
@@ -81,7 +85,7 @@ impl Dc {
             planned: execution.planned(),
             input: execution.input.clone(),
         }));
-        for id in self.pending.adopt(&execution.transition) {
+        for id in adopted {
             execution.adopt(id);
         }
         let maintenance = execution.transition.synapses.iter().flat_map(|s| &s.action.maintenance);

@@ -135,7 +135,7 @@ impl Scheduled {
         }
     }
 
-    /// Takes a pending operation into account: its effect may have to be undone once it has ended.
+    /// Plans as if a pending operation succeeds: its effect may have to be undone once it has ended.
     fn consider_pending(&mut self, rsc: RscIx, current: Option<NodeIx>, needs: &mut Needs) {
         let promoted = self[rsc].next_role == Role::Promoted;
         // A stop on the source of a completed migration leaves the resource running.

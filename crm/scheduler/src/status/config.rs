@@ -13,7 +13,7 @@ pub struct PlanFlags {
     pub sanitized: bool,
     /// The plan is for a running cluster:
     /// - Pending operations continue while it is executed. A stop or demotion that is no longer wanted is
-    ///   undone afterwards, and actions that depend on a promotion wait for it.
+    ///   undone afterwards, and the plan lists the dependencies by which actions wait for them.
     /// - A remote node is reconnected elsewhere only after its former connection host is fenced, which could
     ///   still start something there. Only connections are migrated to or from remote nodes.
     /// - A remote node that has lost its connection does not continue its shutdown, and is fenced only once,

@@ -447,14 +447,7 @@ impl Status {
                 self.set_active(h.rsc);
             }
             "promote" => self[h.rsc].orig_role = Role::Promoted,
-            "stop" => {
-                self[h.rsc].pending_stops.push(h.node);
-                // A refresh has erased the resource's start, and its stop must still precede the stops of its
-                // dependencies.
-                if self.config.production_mode && self[h.rsc].orig_role == Role::Unknown {
-                    self.set_active(h.rsc);
-                }
-            }
+            "stop" => self[h.rsc].pending_stops.push(h.node),
             "migrate_to" if self[h.node].unclean => {
                 let target = self.op(h.op).migrate_target();
                 if let Some(target) = target.and_then(|t| self.find_node(t)) {
