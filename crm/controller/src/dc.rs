@@ -116,6 +116,8 @@ pub(crate) struct Dc {
     blocked: Option<String>,
     /// Whether that reason is an action that keeps failing.
     is_retrying: bool,
+    /// Those of the last plan, so that each is logged once.
+    shortfalls: Vec<String>,
     fail_counts: FailCounts,
     /// The nodes and resources whose failures a plan has cleared since the last complete transition.
     cleared: BTreeSet<(String, String)>,
@@ -158,6 +160,7 @@ impl Dc {
             detained: BTreeMap::new(),
             blocked: None,
             is_retrying: false,
+            shortfalls: Vec::new(),
             fail_counts: FailCounts::default(),
             cleared: BTreeSet::new(),
             effects: VecDeque::new(),

@@ -92,6 +92,7 @@ impl Graph<'_> {
             self.transition.dependencies = std::mem::take(&mut self.ordered.dependencies);
             self.transition.resumed = self.resumed();
         }
+        self.transition.shortfalls = self.shortfalls.clone();
         self.transition.detained = self.detained();
         self.transition
     }

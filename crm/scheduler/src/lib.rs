@@ -75,7 +75,7 @@ pub fn schedule_present(present: overview::Present, transition_id: u32) -> Plan 
     let model = status.model.clone();
     let (mut futile, mut stuck) = (Futile::default(), Vec::new());
     let mut plan = Plan::new(order(status, futile.clone()), transition_id);
-    for _ in 1..PASSES_MAX {
+    for pass in 1..=PASSES_MAX {
         let found = plan.ordered().find_futile();
         // Needless restarts are removed first, because they can block a migration.
         if found.is_subset(&futile) {
@@ -89,6 +89,14 @@ pub fn schedule_present(present: overview::Present, transition_id: u32) -> Plan 
             futile.clear();
         } else {
             futile.extend(found);
+        }
+
+        if pass == PASSES_MAX {
+            plan.report_shortfall(format!(
+                "The plan was not final after {PASSES_MAX} passes, so it may have needless restarts or \
+                 blocked migrations: move fewer resources at once"
+            ));
+            break;
         }
         let mut status = Status::new(model.clone(), now, flags);
         status.abandon_migrations(&stuck);

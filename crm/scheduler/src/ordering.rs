@@ -21,6 +21,9 @@ use crate::constraints::Ordering;
 pub(crate) use futile::Futile;
 pub(crate) use inputs::is_wanted;
 
+/// Limits the log lines about one plan.
+const SHORTFALLS_MAX: usize = 20;
+
 /// The actions are related, and have the flags that follow from their relations.
 pub(crate) struct Ordered {
     scheduled: Scheduled,
@@ -31,6 +34,8 @@ pub(crate) struct Ordered {
     /// The mandatory orders between stops and demotions of different resources.
     pub(crate) down_orders: Vec<(Task, Task)>,
     pub(crate) dependencies: Dependencies,
+    /// See [`Transition::shortfalls`].
+    pub(crate) shortfalls: Vec<String>,
     /// As found by an earlier pass.
     futile: Futile,
 }
@@ -49,10 +54,28 @@ impl Ordered {
             dependencies = scheduled.dependencies();
         }
 
-        let mut ordered =
-            Ordered { scheduled, depth: 0, part_flags, down_orders, dependencies, futile };
+        let mut ordered = Ordered {
+            scheduled,
+            depth: 0,
+            part_flags,
+            down_orders,
+            dependencies,
+            shortfalls: Vec::new(),
+            futile,
+        };
         ordered.apply_orderings();
         ordered
+    }
+
+    /// Reports a dropped safety ordering or an exhausted limit, as a problem and for the DC's log.
+    pub(crate) fn report_shortfall(&mut self, mut text: String) {
+        if self.shortfalls.len() >= SHORTFALLS_MAX {
+            text = "More orderings or limits are affected than are listed".to_owned();
+        }
+        if !self.shortfalls.contains(&text) {
+            self.shortfalls.push(text.clone());
+            self.warn(text);
+        }
     }
 
     /// Resources whose migration cannot be completed, and that must be stopped and started instead:

@@ -36,6 +36,11 @@ impl Plan {
         Plan { transition, summary, ordered }
     }
 
+    pub(crate) fn report_shortfall(&mut self, text: String) {
+        self.ordered.report_shortfall(text);
+        self.transition.shortfalls.clone_from(&self.ordered.shortfalls);
+    }
+
     pub(crate) fn ordered(&self) -> &Ordered {
         &self.ordered
     }

@@ -75,6 +75,7 @@ impl Dc {
         self.failed_plans = 0;
         self.fail_counts = FailCounts::of(&transition);
         self.broadcast_blocked_shutdowns(cluster, &transition);
+        self.log_shortfalls(&transition);
 
         let adopted = self.pending.adopt(&transition);
         order_after_resumed(&mut transition, &adopted);
@@ -102,6 +103,13 @@ impl Dc {
         }
         self.execution = Some(execution);
         self.complete_delayed();
+    }
+
+    fn log_shortfalls(&mut self, transition: &Transition) {
+        let logged = std::mem::replace(&mut self.shortfalls, transition.shortfalls.clone());
+        for text in transition.shortfalls.iter().filter(|text| !logged.contains(text)) {
+            self.log(Level::Warning, format!("plan {}: {text}", transition.id));
+        }
     }
 
     /// Broadcasts the nodes whose shutdown is blocked, whenever that set changes.

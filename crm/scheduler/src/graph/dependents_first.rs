@@ -118,13 +118,34 @@ impl Graph<'_> {
         actions.filter(is_meant).map(|action| action.id).collect()
     }
 
+    /// Makes an action wait for others. A cycle would block all of its actions, so an ordering that would close one
+    /// is reported instead.
     pub(super) fn order_unless_cyclic(&mut self, firsts: &[u32], then: u32) {
         let later = self.transition.waiting_for(then);
-        let synapse = self.transition.synapses.iter_mut().find(|s| s.action.id == then);
-        let inputs = &mut synapse.expect("the action is from the graph").inputs;
-        let is_new = |first: &&u32| !later.contains(first) && !inputs.contains(first);
-        let new: Vec<u32> = firsts.iter().filter(is_new).copied().collect();
-        inputs.extend(new);
+        let at = self.transition.synapses.iter().position(|synapse| synapse.action.id == then);
+        let at = at.expect("the action is from the graph");
+
+        for &first in firsts.iter().filter(|first| **first != then) {
+            if later.contains(&first) {
+                let text = format!(
+                    "{} does not wait for {}, because other orderings require the opposite: check the \
+                     constraints of both resources",
+                    self.label(then),
+                    self.label(first)
+                );
+                self.report_shortfall(text);
+            } else if !self.transition.synapses[at].inputs.contains(&first) {
+                self.transition.synapses[at].inputs.push(first);
+            }
+        }
+    }
+
+    fn label(&self, number: u32) -> String {
+        let action = ActionIx::numbered(number);
+        match self[action].node {
+            Some(node) => format!("{} on {}", self.key_text(action), self[node].name),
+            None => self.key_text(action),
+        }
     }
 }
 

@@ -36,8 +36,15 @@ impl Ordered {
                 return;
             }
             known = self.decisive_flags();
-            todo.into_iter().rev().for_each(|action| self.update_for_orderings(action));
+            for action in todo.into_iter().rev() {
+                self.update_for_orderings(action);
+            }
         }
+
+        self.report_shortfall(format!(
+            "Orderings were followed through only {ROUNDS_MAX} groups and clones, so dependents may not be \
+             restarted or blocked: look for a loop or a very long chain of order constraints"
+        ));
     }
 
     fn changed(&self, known: &[ActionFlags]) -> Vec<ActionIx> {

@@ -82,6 +82,10 @@ impl Ordered {
     /// Applies all relations in which `then` is second.
     pub(super) fn update_for_orderings(&mut self, then: ActionIx) {
         if self.depth > DEPTH_MAX {
+            self.report_shortfall(format!(
+                "Orderings were followed through only {DEPTH_MAX} actions, so dependents may not be \
+                 restarted or blocked: look for a loop or a very long chain of order constraints"
+            ));
             return;
         }
         self.depth += 1;
