@@ -209,7 +209,7 @@ impl Dc {
             Input::Replan(reason) if self.connecting.timer().is_some() => {
                 self.share_plan(now, &reason);
             }
-            Input::Replan(reason) => self.want(&reason),
+            Input::Replan(reason) => self.want_for(&reason, Cause::Event),
             Input::DeclaredLost(node, reason) => {
                 let name = cluster.name(node);
                 self.absences.given_up(now, cluster, name, reason);
@@ -239,7 +239,7 @@ impl Dc {
         if self.recheck_at <= now {
             self.recheck_at = NEVER;
             self.fences.try_again(now, cluster.options.fencing_attempts);
-            self.want("the recheck timer expired");
+            self.want_for("the recheck timer expired", Cause::Event);
         }
         self.expire(now, cluster);
         self.drop_stale_notifications();
@@ -297,14 +297,19 @@ impl Dc {
         self.effects.push_back(Effect::Log(level, text.into()));
     }
 
+    /// Requests a plan, and aborts the transition at once.
     fn want(&mut self, reason: &str) {
-        self.want_for(reason, Cause::Event);
+        self.pace.want(reason, Cause::Event);
+        if let Some(execution) = &mut self.execution {
+            execution.abort(reason);
+        }
     }
 
+    /// Requests a plan for a change that leaves the transition safe; see [`Execution::interrupt`].
     fn want_for(&mut self, reason: &str, cause: Cause) {
         self.pace.want(reason, cause);
         if let Some(execution) = &mut self.execution {
-            execution.abort(reason);
+            execution.interrupt(reason);
         }
     }
 
@@ -414,7 +419,7 @@ impl Dc {
             self.want("a ticket changed");
         }
         if change.history_removed || change.maintained_changed {
-            self.want("operation history was removed or changed");
+            self.want_for("operation history was removed or changed", Cause::Event);
         }
     }
 
@@ -493,15 +498,16 @@ impl Dc {
     fn finish(&mut self, now: Instant, cluster: &Cluster) {
         self.plan_for_connected(now, cluster);
         let Some(execution) = &mut self.execution else { return };
-        if execution.aborted.is_some() {
-            self.pending.release();
-            self.fences.release();
-        }
 
         // Ready actions may be held by work outside this transition.
         let may_be_held = self.pending.apart() > 0
             || self.retries.waits(now)
             || self.fences.unfences_apart().next().is_some();
+        execution.abort_if_restarted(may_be_held);
+        if execution.aborted.is_some() {
+            self.pending.release();
+            self.fences.release();
+        }
         if !execution.is_over(may_be_held) {
             return;
         }

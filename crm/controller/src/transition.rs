@@ -29,6 +29,8 @@ pub(crate) struct Execution {
     pub(crate) lost_track: bool,
     /// The abort reason; once this is set, no further actions are started.
     pub(crate) aborted: Option<String>,
+    /// The reason to abort once a frozen partition has restarted what it has stopped.
+    interrupted: Option<String>,
     /// The reason to replan once the remote nodes are connected. Only connections are started until then.
     connecting: Option<String>,
     /// The scheduler input file.
@@ -56,6 +58,7 @@ impl Execution {
             adopted: BTreeSet::new(),
             lost_track: false,
             aborted: None,
+            interrupted: None,
             connecting: None,
             input,
         }
@@ -159,11 +162,21 @@ impl Execution {
             return None;
         }
 
+        let mut essential = None;
+        if self.interrupted.is_some() {
+            essential = Some(self.transition.awaited_by(self.open_restarts()));
+        }
+        // The end of an operation that the plan does not expect aborts it at once.
+        let may_interrupt_service = !self.transition.is_frozen || others == 0;
+
         loop {
             // Stop at the first match, because hundreds of actions may be ready.
             let ix = self.waiting.iter().copied().find(|ix| {
                 let synapse = &self.transition.synapses[*ix];
-                self.may_fire(synapse) && !held(&synapse.action)
+                self.may_fire(synapse)
+                    && essential.as_ref().is_none_or(|ids| ids.contains(&synapse.action.id))
+                    && (may_interrupt_service || undone_by(&synapse.action).is_none())
+                    && !held(&synapse.action)
             })?;
             self.waiting.remove(&ix);
 
@@ -259,7 +272,7 @@ impl Execution {
 
     /// Marks the action as failed, so that none of its dependents start.
     pub(crate) fn fail(&mut self, id: u32, reason: &str) {
-        self.abort(reason);
+        self.interrupt(reason);
         self.running.remove(&id);
         self.failed.insert(id);
     }
@@ -331,6 +344,56 @@ impl Execution {
         self.aborted.get_or_insert_with(|| reason.to_owned());
     }
 
+    /// Aborts the transition, for a reason that could as well have arisen a moment later.
+    ///
+    /// No plan of a frozen partition starts an inactive resource, because another partition may run it. Only this
+    /// transition knows that it has stopped the resource itself, so it first completes those moves and restarts.
+    pub(crate) fn interrupt(&mut self, reason: &str) {
+        if self.open_restarts().is_empty() {
+            self.abort(reason);
+        } else {
+            self.interrupted.get_or_insert_with(|| reason.to_owned());
+        }
+    }
+
+    /// Aborts an interrupted transition once its restarts have begun, or cannot. `others` is as for
+    /// [`Execution::is_over`].
+    pub(crate) fn abort_if_restarted(&mut self, others: bool) {
+        let Some(reason) = self.interrupted.clone() else { return };
+        if self.open_restarts().is_empty() || self.is_over(others) {
+            self.abort(&reason);
+        }
+    }
+
+    /// In a frozen partition, the waiting starts and promotions whose stop or demotion has begun.
+    fn open_restarts(&self) -> Vec<u32> {
+        if !self.transition.is_frozen {
+            return Vec::new();
+        }
+
+        let mut owed = BTreeSet::new();
+        for (ix, synapse) in self.transition.synapses.iter().enumerate() {
+            if !self.waiting.contains(&ix)
+                && let Some(resource) = &synapse.action.resource
+                && let Some(operation) = undone_by(&synapse.action)
+            {
+                owed.insert((&*resource.id, operation));
+            }
+        }
+
+        let is_owed = |action: &&Action| {
+            action
+                .resource
+                .as_ref()
+                .is_some_and(|resource| owed.contains(&(&*resource.id, &*action.operation)))
+        };
+        self.not_started()
+            .map(|synapse| &synapse.action)
+            .filter(is_owed)
+            .map(|action| action.id)
+            .collect()
+    }
+
     /// Restricts the transition to remote connections, and schedules a new plan; the first reason is kept.
     /// The remaining connections are made first, because each would otherwise need its own plan.
     pub(crate) fn only_connect(&mut self, reason: &str) {
@@ -392,6 +455,15 @@ impl Execution {
     /// The number of actions that never started.
     pub(crate) fn left(&self) -> u32 {
         count(self.waiting.len())
+    }
+}
+
+/// For a stop or demotion, the operation that restores the service.
+fn undone_by(action: &Action) -> Option<&'static str> {
+    match &*action.operation {
+        "stop" => Some("start"),
+        "demote" => Some("promote"),
+        _ => None,
     }
 }
 

@@ -54,6 +54,7 @@ fn empty(ordered: &Ordered, id: u32) -> Transition {
         migration_limit: number("migration-limit").filter(|limit| *limit > 0),
         recheck_by: None,
         synapses: Vec::with_capacity(ordered.actions.iter().filter(|a| is_wanted(a)).count()),
+        is_frozen: ordered.is_frozen(),
         ..Transition::default()
     }
 }

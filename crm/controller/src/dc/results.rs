@@ -8,6 +8,7 @@ use crate::cluster::Cluster;
 use crate::history::{is_probe, succeeded, unexpected};
 use crate::in_flight::migrates_to;
 use crate::pending::PendingOperation;
+use crate::plan_throttle::Cause;
 use crate::remotes::Connected;
 use crate::{Effect, Level, Subject, WireReport};
 
@@ -50,14 +51,14 @@ impl Dc {
         if !is_success {
             // As after any other change, retry fencing that has exhausted its attempts.
             self.fences.try_again(now, cluster.options.fencing_attempts);
-            self.want(&unexpected(report));
+            self.want_for(&unexpected(report), Cause::Event);
         }
 
         // A failed start bans its node until the stop replaces it in the history, even if it has been cleared.
         if operation.action == "stop"
             && self.cleared.remove(&(node.clone(), operation.resource.clone()))
         {
-            self.want(&finished(report));
+            self.want_for(&finished(report), Cause::Event);
         }
 
         if let Some(text) = backoff_warning {

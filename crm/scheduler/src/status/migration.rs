@@ -132,7 +132,7 @@ impl Status {
 
     /// Whether resources that may be on a lost node must be left alone: a partition without quorum cannot
     /// fence that node, and `freeze` would let it restart resources that it already runs.
-    fn is_frozen(&self) -> bool {
+    pub(crate) fn is_frozen(&self) -> bool {
         let frozen = !self.config.quorate && self.config.no_quorum == NoQuorumPolicy::Freeze;
         self.config.production_mode && frozen
     }
