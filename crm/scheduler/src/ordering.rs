@@ -1,6 +1,7 @@
 //! Resolves orderings to relations between actions, then applies the relations until a fixed point.
 
 mod blocked;
+mod capacity;
 mod dependencies;
 mod futile;
 mod inputs;
@@ -36,6 +37,8 @@ pub(crate) struct Ordered {
     pub(crate) dependencies: Dependencies,
     /// See [`Transition::shortfalls`].
     pub(crate) shortfalls: Vec<String>,
+    /// Resources that would migrate to a node before it has room for them.
+    overcommitting: Vec<RscIx>,
     /// As found by an earlier pass.
     futile: Futile,
 }
@@ -61,6 +64,7 @@ impl Ordered {
             down_orders,
             dependencies,
             shortfalls: Vec::new(),
+            overcommitting: Vec::new(),
             futile,
         };
         ordered.apply_orderings();
@@ -81,7 +85,8 @@ impl Ordered {
     /// Resources whose migration cannot be completed, and that must be stopped and started instead:
     /// - those that have arrived on the target but cannot complete the migration there, for example without
     ///   quorum. They would remain there unnoticed once they are stopped on the source;
-    /// - those whose migration closes a cycle, as when a dependency restarts on the target.
+    /// - those whose migration closes a cycle, as when a dependency restarts on the target;
+    /// - those whose target has room only after they have left their source.
     pub(crate) fn stuck_migrations(&self, transition: &Transition) -> Vec<RscIx> {
         if !self.config.production_mode {
             return Vec::new();
@@ -93,6 +98,7 @@ impl Ordered {
         };
         let mut stuck: Vec<RscIx> =
             (0..self.rscs.len()).map(|at| RscIx(at as u32)).filter(is_stuck).collect();
+        stuck.extend(&self.overcommitting);
         let migrates = |action: &Action| &*action.operation == "migrate_from";
         if transition.synapses.iter().any(|synapse| migrates(&synapse.action)) {
             let in_cycles = transition.in_cycles().into_iter().filter(|action| migrates(action));

@@ -52,6 +52,20 @@ impl Assigned {
         needs.iter().all(|(name, need)| *need <= amount(&self.loads[node.at()].free, name))
     }
 
+    /// Whether a node can take these resources while all of its current ones are still running.
+    pub(crate) fn has_room_before_stops(&self, node: NodeIx, arriving: &[RscIx]) -> bool {
+        let mut free = self[node].capacity.clone();
+        for rsc in self[node].running.iter().filter(|rsc| self.is_primitive(**rsc)) {
+            add_needs(&mut free, &self[*rsc].utilization, -1);
+        }
+
+        let mut needs = Needs::new();
+        for rsc in arriving {
+            add_needs(&mut needs, &self[*rsc].utilization, 1);
+        }
+        needs.iter().all(|(name, need)| *need <= amount(&free, name))
+    }
+
     /// Adds the resources that have to be on the same node as `rsc`.
     fn colocated(&self, rsc: RscIx, origin: Option<RscIx>, list: &mut Vec<RscIx>) {
         if self.is_group(rsc) && (self[rsc].group_colocated || self.parent_is_clone(rsc)) {

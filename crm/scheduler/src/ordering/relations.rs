@@ -32,6 +32,7 @@ impl Ordered {
         }
         if let Some(initial) = initial {
             self.settle(initial);
+            self.break_capacity_cycles();
         }
         self.disable_invalid_orderings();
     }
