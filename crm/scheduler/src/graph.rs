@@ -87,6 +87,7 @@ impl Graph<'_> {
         self.add_outside();
         if self.config.production_mode {
             self.stop_dependents_first();
+            self.stop_dependents_before_missing_parts();
             self.stop_dependents_before_members();
             self.probe_before_promoting();
             self.probe_before_interrupting(&mut shared);

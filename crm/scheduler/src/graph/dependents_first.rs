@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cib_model::Role;
 use crm_graph::{Action, ActionKind, Synapse};
 
-use super::Graph;
+use super::{Graph, number};
 use crate::base::{ActionFlags, ActionIx, RscIx, Sym, Variant, task};
 use crate::ordering::Task;
 
@@ -59,6 +59,54 @@ impl Graph<'_> {
                 self.order_unless_cyclic(&stops, action);
             }
         }
+    }
+
+    /// The same for a group or clone that is only partly inactive. Once the missing part has begun to start, no plan
+    /// would restart the dependents. An instance of a clone only concerns the dependents on its node.
+    pub(super) fn stop_dependents_before_missing_parts(&mut self) {
+        let mut missing: BTreeMap<Task, Vec<ActionIx>> = BTreeMap::new();
+        for synapse in &self.transition.synapses {
+            let action = ActionIx::of(&synapse.action);
+            let down = match self[action].task {
+                task::START => task::STOP,
+                task::PROMOTE => task::DEMOTE,
+                _ => continue,
+            };
+            let Some(part) = self[action].rsc else { continue };
+            if synapse.action.kind != ActionKind::Resource || !self.is_down((part, down)) {
+                continue;
+            }
+            for whole in std::iter::successors(self[part].parent, |inner| self[*inner].parent) {
+                missing.entry((whole, down)).or_default().push(action);
+            }
+        }
+
+        let mut doable = None;
+        for (dependent, dependency) in self.down_orders.clone() {
+            let Some(starts) = missing.get(&dependency) else { continue };
+            if self.is_down(dependent) || self.is_down(dependency) {
+                continue;
+            }
+            let doable = doable.get_or_insert_with(|| self.transition.doable());
+            let mut stops = self.interruptions(dependent);
+            stops.retain(|stop| doable.contains(stop));
+
+            for &start in starts {
+                let mut concerned = stops.clone();
+                if !self.is_group(dependency.0) {
+                    concerned
+                        .retain(|stop| self[ActionIx::numbered(*stop)].node == self[start].node);
+                }
+                self.order_unless_cyclic(&concerned, number(start));
+            }
+        }
+    }
+
+    /// A resource's stops or demotions in the graph, except for a stop that only completes a live migration.
+    fn interruptions(&self, down: Task) -> Vec<u32> {
+        let mut operations = self.operations(down);
+        operations.retain(|id| !self[ActionIx::numbered(*id)].is(ActionFlags::MIGRATABLE));
+        operations
     }
 
     /// A blocked dependent makes the stop or demotion of a group, clone or bundle unrunnable, but not that of
@@ -121,6 +169,9 @@ impl Graph<'_> {
     /// Makes an action wait for others. A cycle would block all of its actions, so an ordering that would close one
     /// is reported instead.
     pub(super) fn order_unless_cyclic(&mut self, firsts: &[u32], then: u32) {
+        if firsts.is_empty() {
+            return;
+        }
         let later = self.transition.waiting_for(then);
         let at = self.transition.synapses.iter().position(|synapse| synapse.action.id == then);
         let at = at.expect("the action is from the graph");
