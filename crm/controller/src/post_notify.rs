@@ -122,6 +122,16 @@ impl PostNotifications {
     /// Drops the notifications that still wait for a result.
     pub(crate) fn drop_waiting(&mut self) {
         self.owed.retain(|owed| owed.after.is_empty());
-        self.sent.clear();
+    }
+
+    /// Forgets all but the notifications that are running, which later actions still have to wait for.
+    pub(crate) fn keep_only_sent(&mut self) {
+        self.owed.clear();
+        self.already_sent.clear();
+    }
+
+    /// Drops the sent notifications that will never be answered.
+    pub(crate) fn retain_sent(&mut self, is_in_flight: impl Fn(&str) -> bool) {
+        self.sent.retain(|tag, _| is_in_flight(tag));
     }
 }

@@ -10,7 +10,7 @@ use super::{Dc, remote_of};
 use crate::cluster::Cluster;
 use crate::history::History;
 use crate::in_flight::operation;
-use crate::post_notify::{PendingNotification, PostNotifications, key};
+use crate::post_notify::{PendingNotification, key};
 use crate::{Effect, InFlightOperation, Message};
 
 impl Dc {
@@ -44,7 +44,7 @@ impl Dc {
 
     /// Called when results may have been lost, so that no notification waits for them.
     pub(super) fn lose_track(&mut self) {
-        self.post_notifications = PostNotifications::default();
+        self.post_notifications.keep_only_sent();
         self.execution.iter_mut().for_each(|execution| execution.lost_track = true);
     }
 
@@ -61,6 +61,7 @@ impl Dc {
     /// Drops notifications that wait for operations on a remote node, which are abandoned without a result
     /// when it is fenced or reconnected.
     pub(super) fn drop_stale_notifications(&mut self) {
+        self.post_notifications.retain_sent(|tag| self.pending.contains(tag));
         if self.pending.is_empty() {
             self.post_notifications.drop_waiting();
         }
