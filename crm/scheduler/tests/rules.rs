@@ -13,6 +13,9 @@
 //! - `expect nothing to do`; `expect because TEXT`: a change has this reason
 //! - `expect problem TEXT`: this configuration problem is reported
 //! - `expect detained TEXT`: a node's shutdown is blocked for this reason
+//!
+//! The plan is that of production mode. The expectations hold in compatibility mode too, unless they begin with
+//! `expect in production:` or `expect in crm_simulate:`.
 
 #![allow(clippy::disallowed_methods, reason = "golden files")]
 
@@ -40,8 +43,16 @@ fn files(directory: &Path, all: &mut Vec<PathBuf>) {
     all.sort();
 }
 
-fn expectations(input: &str) -> impl Iterator<Item = &str> {
-    input.lines().filter_map(|line| line.strip_prefix("expect "))
+fn expectations<'a>(input: &'a str, mode: &str) -> Vec<&'a str> {
+    let mut found = Vec::new();
+    for line in input.lines().filter_map(|line| line.strip_prefix("expect ")) {
+        match line.strip_prefix("in ").and_then(|rest| rest.split_once(": ")) {
+            None => found.push(line),
+            Some((only, expected)) if only == mode => found.push(expected),
+            Some((only, _)) => assert!(matches!(only, "production" | "crm_simulate"), "{line}"),
+        }
+    }
+    found
 }
 
 fn cluster(input: &str) -> String {
@@ -67,14 +78,22 @@ fn rule_files_meet_their_expectations() {
             let name = name.replace('/', "--").replace(".txt", ".xml");
             std::fs::write(cibs.join(name), xml).expect("a file can be written");
         }
-        let told = PlanText::of(cib);
-        assert!(expectations(input).count() > 0, "{name} expects nothing");
-        for expected in expectations(input) {
-            if let Err(why) = told.meets(expected) {
-                wrong.push(format!("{name}: expected {expected}: {why}\n{}", told.text()));
+
+        let production = PlanText::of(cib.clone(), PlanFlags::for_live_cluster());
+        let compatible = PlanText::of(cib, PlanFlags::default());
+        for (mode, plan) in [("production", &production), ("crm_simulate", &compatible)] {
+            let expectations = expectations(input, mode);
+            assert!(!expectations.is_empty(), "{name} expects nothing in {mode}");
+            for expected in expectations {
+                if let Err(why) = plan.meets(expected) {
+                    wrong.push(format!(
+                        "{name}: expected {expected} in {mode}: {why}\n{}",
+                        plan.text()
+                    ));
+                }
             }
         }
-        expect_test::expect_file![file].assert_eq(&format!("{input}----\n{}", told.text()));
+        expect_test::expect_file![file].assert_eq(&format!("{input}----\n{}", production.text()));
     }
     assert!(wrong.is_empty(), "{} wrong\n{}", wrong.len(), wrong.join("\n"));
 }

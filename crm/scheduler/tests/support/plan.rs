@@ -29,10 +29,10 @@ pub(crate) struct PlanText {
 }
 
 impl PlanText {
-    pub(crate) fn of(cib: Doc) -> PlanText {
+    pub(crate) fn of(cib: Doc, flags: PlanFlags) -> PlanText {
         let now = Time::from_epoch(NOW);
         let model = Arc::new(Model::from_doc(&cib.into(), now));
-        let plan = schedule_model(model.clone(), now, PlanFlags::default(), 1);
+        let plan = schedule_model(model.clone(), now, flags, 1);
         let (actions, stuck) = sequence(&plan.transition);
         let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
         PlanText {
