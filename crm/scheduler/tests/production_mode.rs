@@ -1,4 +1,4 @@
-//! Plans made while operations are in flight.
+//! Plans for a running cluster. `replanning/slow_calls.rs` covers the orderings after operations in flight.
 
 #![allow(clippy::unwrap_used)]
 
@@ -76,26 +76,6 @@ fn comes_after(plan: &[(String, Vec<String>)], then: &str, first: &str) -> bool 
     inputs.iter().any(|input| input == first || comes_after(plan, input, first))
 }
 
-#[test]
-fn group_dependent_waits_for_the_start_of_the_last_member() {
-    let resources = "<group id=\"g\"><primitive id=\"a\" class=\"ocf\" provider=\"x\" \
-         type=\"y\"/><primitive id=\"b\" class=\"ocf\" provider=\"x\" type=\"y\"/></group>\
-         <primitive id=\"c\" class=\"ocf\" provider=\"x\" type=\"y\"/>";
-    let order = "<rsc_order id=\"o1\" first=\"g\" then=\"c\"/>";
-    let told = history("a", "start", false) + &history("b", "start", true);
-    let plan = plan(resources, order, &told);
-    assert!(comes_after(&plan, "c_start_0", "b_start_0"), "{plan:?}");
-}
-
-#[test]
-fn clone_dependent_waits_for_the_start_of_the_instances() {
-    let resources = "<clone id=\"k\"><primitive id=\"a\" class=\"ocf\" provider=\"x\" \
-         type=\"y\"/></clone><primitive id=\"c\" class=\"ocf\" provider=\"x\" type=\"y\"/>";
-    let order = "<rsc_order id=\"o1\" first=\"k\" then=\"c\"/>";
-    let plan = plan(resources, order, &history("a", "start", true));
-    assert!(comes_after(&plan, "c_start_0", "a_start_0"), "{plan:?}");
-}
-
 /// An agent may change the configuration during a promotion, which aborts the plan. The promotion may end
 /// before the next plan is made.
 #[test]
@@ -110,8 +90,6 @@ fn instances_are_notified_of_a_promotion_from_an_earlier_plan() {
         let recorded = history("a", "promote", pending);
         let made = plan(resources, place, &recorded);
         assert!(has(&made, "a_post_notify_promote_0"), "pending: {pending}: {made:?}");
-        let waits = comes_after(&made, "a_post_notify_promote_0", "a_promote_0");
-        assert_eq!(waits, pending, "{made:?}");
         assert!(!has(&made, "a_pre_notify_promote_0"), "they know that it begins: {made:?}");
         let told = recorded.replace("promote=\"true\"", "promote=\"false\"");
         let made = plan(resources, place, &told);
@@ -545,15 +523,6 @@ fn a_frozen_partition_moves_nothing_to_a_node_that_joined_it_later() {
     assert!(!moves("no-quorum", "late"));
 }
 
-#[test]
-fn a_stop_waits_for_the_pending_stop_of_a_dependent_that_was_refreshed() {
-    let plan = running(
-        "node a standby\nprimitive net\nprimitive mnt\norder o net mnt\nrunning net a\n\
-         unknown mnt a\nhistory mnt a stop 0 status=-1 rc=193",
-    );
-    assert!(comes_after(&plan, "net_stop_0 a", "mnt_stop_0 a"), "{plan:?}");
-}
-
 /// The agent may have moved the resource before it failed.
 #[test]
 fn the_target_of_a_failed_migration_is_stopped_even_after_the_source() {
@@ -571,33 +540,6 @@ fn the_target_of_a_failed_migration_is_stopped_even_after_the_source() {
         assert_eq!(stop.action.on_node.as_deref(), Some(target));
         assert!(start.inputs.contains(&stop.action.id), "{start:?}");
     }
-}
-
-/// DRBD's fence handler changes the configuration during the promotion.
-#[test]
-fn a_start_waits_for_a_pending_promotion_and_its_notifications_in_any_order_of_elements() {
-    let clone = "<clone id=\"k\"><meta_attributes id=\"m\"><nvpair id=\"m1\" \
-         name=\"promotable\" value=\"true\"/><nvpair id=\"m2\" name=\"notify\" value=\"true\"/>\
-         </meta_attributes><primitive id=\"a\" class=\"ocf\" provider=\"x\" type=\"y\"/></clone>";
-    let fs = "<primitive id=\"fs\" class=\"ocf\" provider=\"x\" type=\"y\"/>";
-    let constraints = "<rsc_location id=\"l\" rsc=\"k\" role=\"Promoted\" node=\"n1\" score=\"100\"/>\
-         <rsc_order id=\"o\" first=\"k\" first-action=\"promote\" then=\"fs\" then-action=\"start\"/>";
-    for resources in [format!("{clone}{fs}"), format!("{fs}{clone}")] {
-        let plan = plan(&resources, constraints, &history("a", "promote", true));
-        assert!(comes_after(&plan, "fs_start_0", "a_promote_0"), "{plan:?}");
-        assert!(comes_after(&plan, "fs_start_0", "a_post_notify_promote_0"), "{plan:?}");
-    }
-}
-
-#[test]
-fn a_demotion_waits_for_the_pending_start_of_a_dependent_that_stays() {
-    let plan = running(
-        "node a\nnode b\nnode c\nprimitive vip\nprimitive db\nclone dbs db promotable=true\n\
-         order o dbs vip first-action=promote then-action=start\nlocation l vip c 100\n\
-         running db a Promoted\nrunning db b\nrunning db c\nattr a master-db=1\n\
-         attr b master-db=100\nunknown vip c\nhistory vip c start 0 status=-1 rc=193",
-    );
-    assert!(comes_after(&plan, "db_demote_0 a", "vip_start_0 c"), "{plan:?}");
 }
 
 /// The daemon of `a` has restarted, and has found the address but not yet the database.
@@ -780,4 +722,20 @@ fn an_ordering_that_restarts_a_promoted_instance_stops_its_dependents_first() {
             assert!(comes_after(&plan, "disk_demote_0 a", "fs_stop_0 a"), "{resources}: {plan:?}");
         }
     }
+}
+
+#[test]
+fn an_ordering_that_would_close_a_cycle_is_reported() {
+    let doc = small::cib(
+        "node a\nprimitive db\nprimitive app\nrunning app a\norder one db app\n\
+         order two db app then-action=stop kind=Optional symmetrical=false",
+    );
+    let plan =
+        schedule(&doc.into(), Time::from_epoch(small::NOW), PlanFlags::for_live_cluster(), 1);
+
+    let [text] = &plan.transition.shortfalls[..] else {
+        panic!("{:?}", plan.transition.shortfalls)
+    };
+    assert!(text.starts_with("db_start_0 on a does not wait for app_stop_0 on a"), "{text}");
+    assert!(plan.problems().any(|problem| problem.text == *text));
 }

@@ -1,8 +1,8 @@
-//! Replanning preserves the plan.
+//! The constraints hold however often the DC replans.
 //!
-//! Each CIB is handed to real controllers, with agents and fence devices that always succeed. It is run once
-//! undisturbed, and then with transitions aborted at random points while operations are in flight.
-//! `checks.rs` has the invariants.
+//! Real controllers execute the plans, and `specification.rs` checks the agents' calls. `clusters_with_faults` has
+//! failing agents, node losses and changes. The other tests run each CIB once undisturbed, and then with transitions
+//! aborted at random points; `checks.rs` also compares those runs with earlier plans.
 //!
 //! `SEEDS=FROM..TO` selects other generated clusters, and `RUNS=COUNT` more disturbed runs. `ONLY=NAME` runs
 //! one case, prints its events, and leaves its last CIB in `target/tmp/replanning.xml`.
@@ -19,6 +19,7 @@ mod cib;
 mod cluster;
 mod configuration;
 mod generate;
+mod slow_calls;
 mod specification;
 use crate::support::small;
 
@@ -29,7 +30,7 @@ use crm_scheduler::PlanFlags;
 
 use self::cib::Active;
 use self::cluster::Run;
-use self::specification::Violation;
+use self::specification::{Rule, Violation};
 
 /// The number of disturbed runs of each CIB.
 fn runs() -> u64 {
@@ -39,21 +40,15 @@ fn runs() -> u64 {
 /// Generated clusters that have failed.
 const REGRESSIONS: [u64; 13] = [63, 259, 264, 276, 286, 309, 314, 359, 896, 1076, 1423, 1688, 1785];
 
-/// Conformance cases that are left out, each with the reason.
-const EXCEPTIONS: [(&str, &str); 7] = [
+/// Cases that are not compared with earlier plans, each with the reason.
+const EXCEPTIONS: [(&str, &str); 4] = [
     (
         "colo_promoted_w_native",
         "a history has only a monitor, so its cancellation erases the state",
     ),
     ("colo_unpromoted_w_native", "the same"),
-    ("force-anon-clone-max", "instances that are forced to be anonymous change their names"),
-    (
-        "load-stopped-loop",
-        "open: a migration begins before another one has freed capacity on its target",
-    ),
+    ("a-swap-begins-with-the-target-that-has-room", "crm_simulate begins with the other one"),
     ("on_fail_demote4", "two unrelated stops are only ordered through a fence that has ended"),
-    ("params-6", "a dependent's restart is dropped once the start that implies it has begun"),
-    ("quorum-2", "a frozen partition does not start a resource that it has stopped for a move"),
 ];
 
 fn is_selected(name: &str) -> bool {
@@ -63,20 +58,30 @@ fn is_selected(name: &str) -> bool {
 /// Runs a CIB whose running resources are `active`. Returns the undisturbed run, and appends violations to
 /// `faults`.
 fn check(name: &str, cib: &Doc, active: &Active, faults: &mut Vec<String>) -> Run {
+    let compares_plans = EXCEPTIONS.iter().all(|(exception, _)| *exception != name);
     let calm = cluster::run(cib, active, PlanFlags::for_live_cluster(), None);
-    let all = calm.faults.iter().cloned().chain(own_violations(name, cib, active, &calm));
-    let mut found: Vec<String> = all.map(|fault| format!("undisturbed: {fault}")).collect();
+    let faults_of = |label: &str, run: &Run| -> Vec<String> {
+        let mut all = own_violations(name, cib, active, run);
+        if compares_plans {
+            all.extend_from_slice(&run.faults);
+            all.extend(checks::same_outcome(&calm, run));
+        }
+        all.iter().map(|fault| format!("{label}: {fault}")).collect()
+    };
+
+    let mut found = faults_of("undisturbed", &calm);
     let mut shown = calm.log.clone();
     for seed in 1..=runs() {
         if !found.is_empty() || calm.steps.is_empty() {
             break;
         }
         let run = cluster::run(cib, active, PlanFlags::for_live_cluster(), Some(seed));
-        let all = run.faults.iter().cloned().chain(checks::same_outcome(&calm, &run));
-        let all = own_violations(name, cib, active, &run).into_iter().chain(all);
-        found.extend(all.map(|fault| format!("run {seed}: {fault}")));
-        shown.extend(run.log.iter().filter(|_| !found.is_empty()).cloned());
+        found = faults_of(&format!("run {seed}"), &run);
+        if !found.is_empty() {
+            shown.extend(run.log);
+        }
     }
+
     show(name, &shown, cib);
     faults
         .extend(found.first().map(|fault| format!("{name}: {fault}")).inspect(|f| println!("{f}")));
@@ -97,7 +102,24 @@ fn own_violations(name: &str, cib: &Doc, active: &Active, run: &Run) -> Vec<Stri
     if run.violations.is_empty() {
         return Vec::new();
     }
-    let reference = cluster::run(cib, active, PlanFlags::default(), None).violations;
+    let mut reference = inherited_at_rest(run);
+    reference.extend(cluster::run(cib, active, PlanFlags::default(), None).violations);
+    subtract(name, run, &reference)
+}
+
+/// The faults of a run's final state that Pacemaker's plans would not repair either.
+fn inherited_at_rest(run: &Run) -> Vec<Violation> {
+    let is_at_rest = |violation: &Violation| {
+        matches!(violation.rule, Rule::Together | Rule::Orphaned | Rule::Convergence)
+    };
+    if !run.violations.iter().any(is_at_rest) {
+        return Vec::new();
+    }
+    let continued = cluster::run(&cib::prepared(&run.cib), &run.active, PlanFlags::default(), None);
+    continued.violations.into_iter().filter(is_at_rest).collect()
+}
+
+fn subtract(name: &str, run: &Run, reference: &[Violation]) -> Vec<String> {
     let mut own = Vec::new();
     for violation in &run.violations {
         let is_same =
@@ -151,12 +173,9 @@ fn rule_files() {
 #[ignore = "needs the conformance suites"]
 fn conformance_cases() {
     let suite = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/conformance");
-    let mut cases = files(&suite.join("scheduler/xml"));
-    for (skipped, reason) in EXCEPTIONS {
-        println!("skipped {skipped}: {reason}");
-        cases.retain(|(name, _)| name != skipped || std::env::var("ONLY").is_ok());
-    }
-    let cases = cases.into_iter();
+    let cases = files(&suite.join("scheduler/xml")).into_iter();
+    // Its instances are forced to be anonymous, and change their names while they run.
+    let cases = cases.filter(|(name, _)| name != "force-anon-clone-max");
     check_all(cases.map(|(name, xml)| (name, Doc::parse(&xml).unwrap())), 600);
 }
 
@@ -170,10 +189,13 @@ fn seeds(usual: impl Iterator<Item = u64>) -> Vec<u64> {
 #[test]
 fn clusters_with_faults() {
     let mut failing = Vec::new();
-    for seed in seeds(0..40).into_iter().filter(|seed| is_selected(&seed.to_string())) {
+    for seed in
+        seeds((0..40).chain([333])).into_iter().filter(|seed| is_selected(&seed.to_string()))
+    {
         let run = cluster::run_with_faults(seed);
         show(&seed.to_string(), &run.log, &run.cib);
-        if let Some(violation) = run.violations.first() {
+        let violations = subtract(&seed.to_string(), &run, &inherited_at_rest(&run));
+        if let Some(violation) = violations.first() {
             println!("{seed}: {violation}");
             failing.push(seed);
         }

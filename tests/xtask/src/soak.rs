@@ -40,6 +40,14 @@ const SEARCHES: [Search; 7] = [
         command: |seed| format!("{} --from {seed} --seeds 500", program("tests-database")),
     },
     Search {
+        name: "replanning",
+        needs_root: false,
+        command: |seed| {
+            let clusters = tests("-p crm-scheduler --test integration clusters_with_faults");
+            format!("SEEDS={seed}..{} {clusters}", seed + 500)
+        },
+    },
+    Search {
         name: "properties",
         needs_root: false,
         command: |seed| {

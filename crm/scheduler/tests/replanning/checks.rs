@@ -135,6 +135,7 @@ impl Checker {
         let steps = plan.synapses.iter().filter_map(|synapse| Step::planned(&synapse.action));
         let names: Vec<String> = steps.map(|step| step.to_string()).collect();
         self.note(format!("plan {}: {}", plan.id, names.join(", ")));
+        self.log.extend(plan.shortfalls.iter().map(|text| format!("warning: {text}")));
     }
 
     /// Called when the DC begins to execute a plan.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use cib_model::write::{NodeIdentity, Update};
 use cib_model::{Model, Role, Time};
-use cib_store::{Context, Operation, Requester};
-use cib_xml::{Doc, Node};
+use cib_store::{Context, Operation, Requester, Target};
+use cib_xml::{Doc, Node, Style};
 use crm_scheduler::overview::{NodeSort, Overview, overview};
 
 use crate::support::small::NOW;
@@ -38,7 +38,21 @@ pub(crate) fn prepared(doc: &Doc) -> Doc {
     changes.into_iter().for_each(|(element, id)| doc.set_attr(element, "id", &id));
     delete(&mut doc, "//lrm_rsc_op[@op-status='-1']");
     remove_instance_numbers(&mut doc, &view);
+    date_failed_migrations(&mut doc);
     doc
+}
+
+/// Without a time, a failed migration is never older than its recovery. A controller always records one.
+fn date_failed_migrations(doc: &mut Doc) {
+    let is_undated = |op: &Node<'_>| {
+        matches!(op.attr("operation"), Some("migrate_to" | "migrate_from"))
+            && op.attr("rc-code") != Some("0")
+            && op.attr("last-rc-change").is_none()
+    };
+    let undated: Vec<_> = doc.root().descendants().filter(is_undated).map(Node::id).collect();
+    for op in undated {
+        doc.set_attr(op, "last-rc-change", &NOW.to_string());
+    }
 }
 
 /// Old versions of Pacemaker recorded instances of anonymous clones with their numbers. A controller never does.
@@ -86,6 +100,12 @@ pub(crate) fn active(doc: &Doc) -> Active {
 pub(crate) fn apply(doc: &mut Doc, operation: &Operation) {
     let who = Requester { internal: true, ..Requester::default() };
     cib_store::apply(doc, operation, &Context::of(&who)).unwrap();
+}
+
+pub(crate) fn copy_configuration(from: &Doc, to: &mut Doc) {
+    let xml = from.root().child("configuration").unwrap().to_xml(Style::Compact);
+    let target = Target::Section("configuration".to_owned());
+    apply(to, &Operation::Replace { target, xml });
 }
 
 pub(crate) fn record(doc: &mut Doc, updates: &[Update]) {

@@ -1,6 +1,7 @@
 //! Real controllers around a CIB, with instant message delivery and operations that end in random order.
 
 mod faults;
+mod script;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -25,6 +26,7 @@ use crate::replanning::specification::{Specification, Violation};
 use crate::support::small::NOW;
 
 pub(crate) use faults::run_with_faults;
+pub(crate) use script::Script;
 
 const DC: NodeId = NodeId(1);
 
@@ -499,6 +501,8 @@ impl Cluster {
             "demote" if !self.active.contains_key(&place) => {}
             "start" | "demote" => _ = self.active.insert(place, false),
             "promote" => _ = self.active.insert(place, true),
+            // A connection moves only when the target takes it over.
+            "migrate_to" if operation.agent.is_remote_connection() => {}
             "migrate_to" | "migrate_from" => {
                 let on = |name: &str| (place.0.clone(), param(name).unwrap().to_owned());
                 self.active.remove(&on("CRM_meta_migrate_source"));

@@ -15,6 +15,8 @@ pub(crate) struct Resource {
     pub(crate) primitives: Vec<String>,
     /// Whether it is a clone or bundle, or a part of one.
     pub(crate) is_cloned: bool,
+    /// Whether it may start elsewhere only after its lost node has been fenced.
+    pub(crate) needs_fencing: bool,
     kind: ResourceKind,
     /// Including the inherited ones.
     meta: Attrs,
@@ -90,6 +92,7 @@ impl Configuration {
                 Constraint::Location(_) | Constraint::Ticket(_) => {}
             }
         }
+        configuration.weaken_repeated_orders();
 
         if model.options.get("placement-strategy").is_some_and(|name| name != "default") {
             for node in &model.nodes {
@@ -118,7 +121,9 @@ impl Configuration {
         for (name, value) in inherited.iter() {
             meta.set_default(name, value);
         }
-        if let Some(bundle) = &definition.bundle {
+        if let Some(bundle) = &definition.bundle
+            && bundle.promoted_max > 0
+        {
             meta.set("promoted-max", &bundle.promoted_max.to_string());
         }
 
@@ -137,7 +142,17 @@ impl Configuration {
             primitives.push(id.clone());
         }
         let utilization = values(model, &definition.utilization);
-        let resource = Resource { id: id.clone(), primitives, is_cloned, kind, meta, utilization };
+        let needs_fencing = definition.class.as_deref() != Some("stonith")
+            && !matches!(meta.get("requires"), Some("nothing" | "quorum"));
+        let resource = Resource {
+            id: id.clone(),
+            needs_fencing,
+            primitives,
+            is_cloned,
+            kind,
+            meta,
+            utilization,
+        };
         self.resources.insert(id, resource.clone());
         resource
     }
@@ -216,7 +231,25 @@ impl Configuration {
         }
     }
 
-    /// Leaves out colocations with sets, tags or a node attribute.
+    /// Exception: of several orders between the same two actions, only one takes effect.
+    fn weaken_repeated_orders(&mut self) {
+        let actions = |order: &Order| {
+            let firsts: Vec<&String> = order.firsts.iter().map(|first| &first.id).collect();
+            format!("{} {firsts:?} {} {}", order.first_action, order.then_action, order.then.id)
+        };
+        let mut weakest: BTreeMap<String, (bool, bool)> = BTreeMap::new();
+        for order in &self.orders {
+            let (is_mandatory, is_symmetrical) =
+                weakest.entry(actions(order)).or_insert((true, true));
+            *is_mandatory &= order.is_mandatory;
+            *is_symmetrical &= order.is_symmetrical;
+        }
+        for order in &mut self.orders {
+            (order.is_mandatory, order.is_symmetrical) = weakest[&actions(order)];
+        }
+    }
+
+    /// Leaves out colocations with sets, tags, bundles or a node attribute.
     fn add_colocation(&mut self, colocation: &cib_model::Colocation) {
         let score = colocation.score.as_deref().and_then(parse_score).unwrap_or(0);
         if score.abs() < INFINITY || colocation.node_attribute.is_some() {
@@ -228,6 +261,14 @@ impl Configuration {
             |role: &Option<Str>| role.as_deref().and_then(Role::parse).unwrap_or(Role::Started);
         let Some(dependent) = find(&colocation.dependent) else { return };
         let Some(primary) = find(&colocation.primary) else { return };
+        if dependent.kind == ResourceKind::Bundle || primary.kind == ResourceKind::Bundle {
+            return;
+        }
+
+        // Exception: an interleaved clone avoids only one instance of another clone.
+        if score < 0 && primary.is_cloned && is_true(dependent.meta.get("interleave")) {
+            return;
+        }
         self.colocations.push(Colocation {
             id: colocation.id.to_string(),
             dependent,

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use cib_model::write::{Presence, Update};
-use cib_store::{Operation, Target};
-use cib_xml::{Doc, Style};
+use cib_xml::Doc;
 use membership_base::Rng;
 
 use crate::replanning::cib::{self, Active};
@@ -122,10 +121,17 @@ impl Cluster {
             let primary = cluster.below(dependent);
             cluster.add_resource(dependent as u64);
             let score = if cluster.rng.chance(600) { "-INFINITY" } else { "INFINITY" };
+            if score == "-INFINITY" {
+                // As in Pacemaker, an interleaved clone would avoid only one instance, and another one in each plan.
+                let meta = &mut cluster.resources[dependent].meta;
+                *meta = meta.replace("interleave=true", "");
+            }
             cluster.set("placement", format!("colocation c r{dependent} r{primary} {score}"));
         }
 
         for resource in &mut cluster.resources {
+            // A cloned group would inherit this value.
+            resource.meta = resource.meta.replace("ordered=false", "");
             if resource.kind == Kind::Promotable && cluster.rng.chance(200) {
                 resource.meta.push_str(" promoted-max=2");
             }
@@ -280,7 +286,7 @@ impl Cluster {
             }
             _ => fail(doc, active, &primitive),
         };
-        self.write_configuration(doc);
+        cib::copy_configuration(&self.cib(), doc);
         event
     }
 
@@ -290,7 +296,7 @@ impl Cluster {
         let resource = self.below(self.resources.len());
         let kind = self.rng.below(CHANGES);
         let change = self.edit(kind, &self.nodes[node].clone(), resource);
-        self.write_configuration(doc);
+        cib::copy_configuration(&self.cib(), doc);
         change
     }
 
@@ -323,12 +329,6 @@ impl Cluster {
                 "new promotion scores".to_owned()
             }
         }
-    }
-
-    fn write_configuration(&self, doc: &mut Doc) {
-        let xml = self.cib().root().child("configuration").unwrap().to_xml(Style::Compact);
-        let target = Target::Section("configuration".to_owned());
-        cib::apply(doc, &Operation::Replace { target, xml });
     }
 }
 

@@ -2,6 +2,9 @@
 //!
 //! The checker knows the configuration, the calls, and what really runs. It sees no plan and no operation history,
 //! and uses no code of the scheduler or the controller. A resource on a lost node runs until the node is fenced.
+//!
+//! A comment that begins with "Exception" marks a place where Pacemaker promises less than its constraints suggest,
+//! and Systole follows it. Each has an example in `tests/rules/exceptions`.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -102,7 +105,6 @@ impl Specification {
     pub(crate) fn at_rest(&mut self, active: &Active, remaining: Option<&str>) {
         if let Some(action) = remaining {
             self.record(vec![(Rule::Convergence, "the cluster".to_owned())], action);
-            return;
         }
         let breaches = Moment { specification: self, active }.check_placement();
         self.record(breaches, "the final state");
@@ -214,7 +216,11 @@ impl Moment<'_> {
             return Some(Rule::DependencyFirst);
         }
 
-        if !order.is_symmetrical || !has_any(&self.occupying(then_role), &order.then, node) {
+        // Exception: the restart of an alternative does not restart the dependents.
+        let [first] = &order.firsts[..] else { return None };
+        // Exception: that of a clone instance need only restart those on its node.
+        let affected = if first.is_cloned { Some(&*call.node) } else { None };
+        if !order.is_symmetrical || !has_any(&self.occupying(then_role), &order.then, affected) {
             return None;
         }
         if reverts && is_met(&serving) {
@@ -252,13 +258,17 @@ impl Moment<'_> {
         if call.what == "promote" && peers >= primitive.promoted_max() {
             breaches.push((Rule::PromotedMax, primitive.id.clone()));
         }
-        if call.what == "start" && !primitive.is_cloned && peers > 0 {
+        if call.what == "start" && !primitive.is_cloned && primitive.needs_fencing && peers > 0 {
             breaches.push((Rule::RunsOnce, primitive.id.clone()));
         }
         if role == Role::Started && !self.has_room(primitive, &call.node, &others) {
             breaches.push((Rule::Capacity, call.node.clone()));
         }
 
+        // Exception: a live migration does not wait for the stop of a resource that it must avoid.
+        if call.what == "migrate_to" {
+            return breaches;
+        }
         for colocation in configuration.colocations.iter().filter(|colocation| colocation.is_apart)
         {
             let dependent = (&colocation.dependent, colocation.dependent_role);
@@ -327,6 +337,10 @@ fn dependency_roles(order: &Order) -> Option<(Role, Role)> {
     if !order.is_mandatory {
         return None;
     }
+    // Exception: an asymmetrical order does not block an interleaved instance that has no partner.
+    if order.is_per_node && !order.is_symmetrical {
+        return None;
+    }
     Some((role_after(&order.first_action)?, role_after(&order.then_action)?))
 }
 
@@ -362,4 +376,43 @@ fn inverse(action: &str) -> &str {
 
 fn amount(amounts: &Attrs, name: &str) -> i64 {
     amounts.get(name).and_then(|amount| amount.parse().ok()).unwrap_or(0)
+}
+
+#[test]
+fn each_rule_rejects_a_wrong_call() {
+    use cib_model::{Model, Time};
+
+    let order = "order o x y";
+    let capacity = "option placement-strategy=utilization\ncapacity a cpu=1";
+    // The constraints, the resources that run on `a`, and calls that begin there unless they name another node.
+    let cases: [(&str, &[&str], &[&str], Rule); 10] = [
+        ("order o x y kind=Optional", &[], &["start x", "start y"], Rule::Sequence),
+        (order, &[], &["start y"], Rule::DependencyFirst),
+        (order, &["x", "y"], &["stop x"], Rule::DependentFirst),
+        (order, &["y"], &["start x"], Rule::Restart),
+        (order, &["y"], &[], Rule::Orphaned),
+        ("colocation c y x INFINITY", &["y"], &[], Rule::Together),
+        ("colocation c y x -INFINITY", &["y"], &["stop y", "start x"], Rule::Apart),
+        (capacity, &["x"], &["stop x", "migrate_to y"], Rule::Capacity),
+        ("clone k x promotable=true", &["x"], &["promote x", "promote x b"], Rule::PromotedMax),
+        ("", &["x"], &["stop x", "start x b"], Rule::RunsOnce),
+    ];
+
+    for (constraints, running, calls, rule) in cases {
+        let text = format!(
+            "node a\nneeds x cpu=1\nneeds y cpu=1\nprimitive x\nprimitive y\n{constraints}"
+        );
+        let model = Model::from_doc(&crate::support::small::cib(&text).into(), Time::from_epoch(0));
+        let mut specification = Specification::new(Configuration::read(&model));
+        let active: Active =
+            running.iter().map(|id| (((*id).to_owned(), "a".to_owned()), false)).collect();
+
+        for call in calls {
+            let mut words = call.split(' ');
+            let mut word = || words.next().unwrap_or("a").to_owned();
+            specification.begins(Step { what: word(), resource: word(), node: word() }, &active);
+        }
+        specification.at_rest(&active, None);
+        assert_eq!(specification.violations.first().map(|found| found.rule), Some(rule));
+    }
 }

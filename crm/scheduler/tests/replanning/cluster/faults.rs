@@ -162,7 +162,7 @@ impl Cluster {
         self.in_flight.retain(|work| matches!(work, InFlight::Operation { .. }));
     }
 
-    fn start_daemon(&mut self, node: NodeId) {
+    pub(super) fn start_daemon(&mut self, node: NodeId) {
         self.setup.incarnation.0 += 100;
         self.add_member(node);
         self.install_view(Some(node));
@@ -179,7 +179,7 @@ impl Cluster {
                 id: self.views,
                 members: members.clone(),
                 transitional_members,
-                quorate: true,
+                quorate: cib_model::is_true(self.cib.root().attr("have-quorum")),
                 ..View::default()
             };
             self.inputs.push_back((member, Input::View(view)));
