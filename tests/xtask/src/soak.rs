@@ -18,7 +18,7 @@ struct Search {
     command: fn(u64) -> String,
 }
 
-const SEARCHES: [Search; 7] = [
+const SEARCHES: [Search; 8] = [
     Search {
         name: "cluster",
         needs_root: false,
