@@ -202,7 +202,10 @@ fn all_nodes_of_an_earlier_version_are_upgraded_by_one_reboot() {
     let install = format!("ln -sfn {} {PROGRAM}", current.display());
     db.must_sh("node1", &format!("systole node reboot --all --run '{install}' --yes --no-wait"));
     for progress in ["(2 of 3)", "(3 of 3)", "No reboot is in progress"] {
-        db.wait_says("node2", "node reboot --status", progress);
+        // The node that is asked reboots too.
+        db.until(progress, || {
+            db.ok("node2", "node reboot --status").is_ok_and(|status| status.contains(progress))
+        });
     }
     db.wait_redundant();
     assert!(db.fenced(since).is_empty());
