@@ -240,9 +240,18 @@ impl Scheduled {
     fn is_notify_pending(&self, action: ActionIx) -> bool {
         let a = &self[action];
         let (Some(rsc), Some(node)) = (a.rsc, a.node) else { return false };
-        self.config.production_mode
+        let is_owed = self.config.production_mode
             && self[rsc].is(RscFlags::MANAGED)
-            && self[rsc].untold.contains(&(node, a.task))
+            && self[rsc].untold.contains(&(node, a.task));
+        if !is_owed {
+            return false;
+        }
+
+        // While an ordering blocks the clone's start, the notifications would be blocked too, and with them the
+        // instance's monitor. They remain owed until a later plan can send them.
+        let clone = self.outermost(rsc);
+        let of_clone = self.first_action(clone, a.task, None);
+        of_clone.is_none_or(|pseudo| self[pseudo].is(ActionFlags::RUNNABLE))
     }
 
     /// The names of the resources and of their nodes, each resource once.
