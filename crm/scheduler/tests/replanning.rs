@@ -189,8 +189,9 @@ fn seeds(usual: impl Iterator<Item = u64>) -> Vec<u64> {
 #[test]
 fn clusters_with_faults() {
     let mut failing = Vec::new();
-    for seed in
-        seeds((0..40).chain([333])).into_iter().filter(|seed| is_selected(&seed.to_string()))
+    for seed in seeds((0..40).chain([333, 587, 659, 916]))
+        .into_iter()
+        .filter(|seed| is_selected(&seed.to_string()))
     {
         let run = cluster::run_with_faults(seed);
         show(&seed.to_string(), &run.log, &run.cib);

@@ -63,6 +63,9 @@ pub(crate) struct Specification {
     calls: Vec<Step>,
     /// The starts and promotions that have failed, until the instance is stopped or probed.
     failed: BTreeSet<Step>,
+    /// Exception: a dependent may keep running while its clone's only instance moves to another node. So these
+    /// orders, by index and node, are violated only if the dependent stops before the clone is back.
+    outlasting: BTreeSet<(usize, String)>,
     pub(crate) violations: Vec<Violation>,
 }
 
@@ -72,6 +75,7 @@ impl Specification {
             configuration,
             calls: Vec::new(),
             failed: BTreeSet::new(),
+            outlasting: BTreeSet::new(),
             violations: Vec::new(),
         }
     }
@@ -80,10 +84,28 @@ impl Specification {
         let moment = Moment { specification: self, active };
         if moment.has_effect(&call) {
             let mut breaches = moment.check_limits(&call);
-            for order in &self.configuration.orders {
-                breaches
-                    .extend(moment.check_order(order, &call).map(|rule| (rule, order.id.clone())));
+            let mut outlasting = self.outlasting.clone();
+            for (at, order) in self.configuration.orders.iter().enumerate() {
+                let first = &order.firsts[0];
+                let place = (at, call.node.clone());
+                match moment.check_order(order, &call) {
+                    Some(Rule::DependentFirst) if first.is_cloned && !order.is_per_node => {
+                        outlasting.insert(place.clone());
+                    }
+                    Some(rule) => breaches.push((rule, order.id.clone())),
+                    None => {}
+                }
+
+                if first.contains(&call.resource) && call.what == order.first_action {
+                    outlasting.retain(|(other, _)| *other != at);
+                }
+                let stops_dependent =
+                    order.then.contains(&call.resource) && call.what == inverse(&order.then_action);
+                if stops_dependent && outlasting.remove(&place) {
+                    breaches.push((Rule::DependentFirst, order.id.clone()));
+                }
             }
+            self.outlasting = outlasting;
             self.record(breaches, &call.to_string());
         }
         self.calls.push(call);
@@ -212,7 +234,10 @@ impl Moment<'_> {
             order.firsts.iter().any(|first| has_all(instances, first, node))
         };
         let mut serving = self.serving(first_role);
-        if follows && !is_met(&serving) {
+        // Exception: of a group or clone among alternatives, only the beginning of the start is awaited.
+        let is_awaited =
+            order.firsts.len() == 1 || order.firsts.iter().all(|first| first.contains(&first.id));
+        if follows && is_awaited && !is_met(&serving) {
             return Some(Rule::DependencyFirst);
         }
 
@@ -385,7 +410,8 @@ fn each_rule_rejects_a_wrong_call() {
     let order = "order o x y";
     let capacity = "option placement-strategy=utilization\ncapacity a cpu=1";
     // The constraints, the resources that run on `a`, and calls that begin there unless they name another node.
-    let cases: [(&str, &[&str], &[&str], Rule); 10] = [
+    let cases: [(&str, &[&str], &[&str], Rule); 11] = [
+        ("clone k x\norder o k y", &["x", "y"], &["stop x", "stop y"], Rule::DependentFirst),
         ("order o x y kind=Optional", &[], &["start x", "start y"], Rule::Sequence),
         (order, &[], &["start y"], Rule::DependencyFirst),
         (order, &["x", "y"], &["stop x"], Rule::DependentFirst),
