@@ -73,10 +73,11 @@ impl World {
         if operation.agent.name == "postgresql" {
             self.describe_database_agent(id, incarnation, &operation.agent);
         }
-        // As in the daemon: a failed stop would get the node fenced, so it runs without the secret.
+        // As in the daemon: stops and probes run without the secret.
         let (resource, params) = (&operation.resource, operation.params.clone());
         let filled = fill_in_secrets(&self.hosts[&id].disk, resource, params);
-        let refused = filled.is_err() && operation.action != "stop";
+        let is_probe = operation.action == "monitor" && operation.interval_ms == 0;
+        let refused = filled.is_err() && operation.action != "stop" && !is_probe;
         if let Some(params) = filled.ok().filter(|_| operation.action == "start") {
             self.check_secret(id, &params);
         }
