@@ -117,6 +117,16 @@ pub fn list(cluster: &mut Cluster) -> anyhow::Result<Vec<Procedure>> {
     Ok(all(cluster)?.into_iter().map(Procedure::from).collect())
 }
 
-pub(crate) fn in_progress(cib: &Doc) -> Vec<Procedure> {
-    registry::in_progress(cib, Date::now().time()).into_iter().map(Procedure::from).collect()
+/// The procedures in progress that `cib` shows, and the user's own, whose records ACLs hide.
+pub(crate) fn in_progress(cluster: &mut Cluster, cib: &Doc) -> anyhow::Result<Vec<Procedure>> {
+    let mut found = registry::in_progress(cib, Date::now().time());
+
+    let listed = cluster.procedures()?.unwrap_or_default();
+    for progress in listed.iter().filter_map(|json| Progress::decode(json)) {
+        let is_known = found.iter().any(|known| known.id == progress.id);
+        if !is_known && !progress.state.has_ended() {
+            found.push(progress);
+        }
+    }
+    Ok(found.into_iter().map(Procedure::from).collect())
 }

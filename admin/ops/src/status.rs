@@ -189,7 +189,7 @@ pub fn of(cluster: &mut Cluster) -> anyhow::Result<Status> {
     let attempts_max = attempts_max.and_then(|max| max.trim().parse().ok()).unwrap_or(usize::MAX);
     let away = outage::present(cluster, &info)?;
     let waiting = waiting(&cib, Date::now().epoch());
-    let procedures = crate::procedure_list::in_progress(&cib);
+    let procedures = crate::procedure_list::in_progress(cluster, &cib)?;
     let takeover = admin_base::takeover::attention(&cib);
     let blocked = blocked(&cib, &info);
     let (model, now) = model_of(cib);

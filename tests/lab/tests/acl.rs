@@ -288,6 +288,29 @@ fn members_of_the_group_operate_the_cluster_as_far_as_rules_allow() {
     }
 }
 
+/// Read access to everything, and write access to resources.
+const OPERATOR: &str = r#"<acls><acl_role id="operator">
+<acl_permission id="operator-1" kind="read" xpath="/cib"/>
+<acl_permission id="operator-2" kind="write" xpath="//primitive"/></acl_role>
+<acl_target id="ann"><role id="operator"/></acl_target></acls>"#;
+
+#[test]
+fn the_status_shows_a_users_own_procedure() {
+    let test = Test::with_rules(Cluster::start("own-procedure", 2), OPERATOR);
+    let cluster = &test.cluster;
+    cluster.must("node1", "property set stonith-enabled=false");
+    cluster.must(
+        "node1",
+        "resource create slow ocf:heartbeat:Delay startdelay=0 stopdelay=15 mondelay=0 --wait=60",
+    );
+    cluster.must("node1", "property set enable-acl=true");
+
+    let script = "systole resource restart slow >/dev/null 2>&1 & \
+        until systole procedure list | grep -q running; do sleep 0.1; done; kill $!; systole status";
+    let (_, said) = test.run("ann", script);
+    assert_eq!(said.matches("Restart of slow").count(), 1, "{said}");
+}
+
 /// Read access to everything.
 const READER: &str = r#"<acls><acl_role id="reader">
 <acl_permission id="reader-1" kind="read" xpath="/cib"/></acl_role>
