@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use admin_base::checks::Agents;
+use admin_base::checks::{Agents, new_problems};
+use anyhow::ensure;
 use crm_procedures::kinds::{Settings, Work};
 use database_replication::list;
 
@@ -43,7 +44,11 @@ pub fn set(
     let settings = parse(id, items, restarts)?;
 
     let edit = settings.edit(&cib).map_err(procedure::error)?;
-    change::preview(&cib, &change::after(&cib, &edit).map_err(refused)?, agents)?;
+    let after = change::after(&cib, &edit).map_err(refused)?;
+
+    // ACLs may hide parts that the schema requires, so only the daemon validates against it.
+    let problems = new_problems(&cib, &after, agents);
+    ensure!(problems.is_empty(), "nothing was changed: {}", problems.join("; "));
 
     procedure::run(cluster, Work::Settings(settings), policy, Follower::to_the_end(on_progress))
         .map(drop)

@@ -91,6 +91,15 @@ fn commands_follow_the_access_to_the_resource() {
     as_ann("systole database switchover pg").unwrap();
     assert_eq!(db.wait_redundant(), "node2");
 
+    // With the least access that the manual names, the visible CIB is not valid by itself.
+    let least = "<acls><acl_role id='role'><acl_permission id='own' kind='write' reference='pg'/>\
+        <acl_permission id='read-options' kind='read' xpath='//crm_config'/>\
+        <acl_permission id='read-status' kind='read' xpath='/cib/status'/></acl_role>\
+        <acl_target id='ann'><role id='role'/></acl_target></acls>";
+    db.must_sh("node1", &format!("cibadmin --replace --scope acls -X \"{least}\""));
+    as_ann("systole database set pg work_mem=9MB").unwrap();
+    db.until("the setting applies", || db.must_sql("node2", "show work_mem").contains("9MB"));
+
     grant("write", "//configuration");
     as_ann(create).unwrap();
     let password = db.must("node2", "secret get other password");
