@@ -57,7 +57,7 @@ impl Waiter {
     /// # Errors
     /// If the time is up, or waiting cannot help.
     pub(crate) fn wait_or_refuse(&mut self, objections: &[Objection]) -> anyhow::Result<()> {
-        let reasons = listed(objections);
+        let reasons = reasons_to_wait(objections);
         let DisruptionPolicy::Wait { max_wait, on_wait } = self.policy else {
             return Err(refusal(objections));
         };
@@ -72,6 +72,15 @@ impl Waiter {
         std::thread::sleep(POLL_INTERVAL);
         Ok(())
     }
+}
+
+/// The objections, and the way to skip the wait if there is one.
+fn reasons_to_wait(objections: &[Objection]) -> String {
+    let mut text = listed(objections);
+    if objections.iter().all(Objection::yields_to_force) {
+        text += "; use --force to override";
+    }
+    text
 }
 
 /// Objections to the change from `before` to `after`.
@@ -137,6 +146,14 @@ mod tests {
     use membership_base::NodeId;
 
     use super::*;
+
+    #[test]
+    fn force_is_suggested_only_if_it_would_end_the_wait() {
+        let hold = || Objection::new(Rule::Hold, "held");
+        let claim = Objection::new(Rule::Claim, "claimed");
+        assert_eq!(reasons_to_wait(&[hold()]), "held; use --force to override");
+        assert_eq!(reasons_to_wait(&[hold(), claim]), "held; claimed");
+    }
 
     #[test]
     fn disruptive_change_is_rejected_with_reason() {

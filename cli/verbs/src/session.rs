@@ -310,8 +310,8 @@ impl Session {
             return DisruptionPolicy::Forced;
         }
         let on_wait: fn(&str) = match self.json {
-            true => |reasons: &str| progress!(true, "waiting: {reasons}; use --force to override"),
-            false => |reasons: &str| errln!("waiting: {reasons}; use --force to override"),
+            true => |reasons: &str| progress!(true, "waiting: {reasons}"),
+            false => |reasons: &str| errln!("waiting: {reasons}"),
         };
         DisruptionPolicy::Wait { max_wait, on_wait }
     }
