@@ -8,7 +8,7 @@ use std::process::Command;
 const FOLD: &str = "-Wl,--icf=all";
 
 fn main() {
-    println!("cargo:rerun-if-changed=build.rs");
+    println!("cargo:rerun-if-changed=../../cli/systole/build.rs");
     println!("cargo:rustc-env=SYSTOLE_BUILD={}", build_name());
 
     if var("PROFILE").is_ok_and(|profile| profile == "release") && can_fold() == Some(true) {
