@@ -14,8 +14,8 @@ use tests_oracle::{Action, Call, NODES, Outcome, PROVIDER, Stack, TYPES, Tool};
 
 use super::{Network, Scenario, What, World, ms, operator};
 
-/// The client id of the operator.
-const OPERATOR: u64 = u64::MAX;
+/// The client id of the operator. The highest one is reserved for procedures.
+const OPERATOR: u64 = u64::MAX / 2;
 
 /// How long an agent pauses after it has changed its promotion score.
 const SCORE_PAUSE: Duration = Duration::from_secs(1);
