@@ -1,7 +1,7 @@
 //! The part of a rolling update that the scheduler reads, and what the scheduler reports about it.
 //!
 //! Until an update is complete, `<resources>` has the previous parameters. The new ones are in a block of
-//! cluster options, with the names of the instances that use them. `crm/update` writes that block.
+//! cluster options, with the names of the instances that use them. `crm/procedures` writes that block.
 
 use std::sync::Arc;
 
