@@ -90,6 +90,7 @@ impl Graph<'_> {
             self.stop_dependents_before_missing_parts();
             self.stop_dependents_before_members();
             self.probe_before_promoting();
+            self.probe_before_using_capacity();
             self.probe_before_interrupting(&mut shared);
             self.transition.dependencies = std::mem::take(&mut self.ordered.dependencies);
             self.transition.resumed = self.resumed();

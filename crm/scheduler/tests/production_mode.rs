@@ -739,3 +739,48 @@ fn an_ordering_that_would_close_a_cycle_is_reported() {
     assert!(text.starts_with("db_start_0 on a does not wait for app_stop_0 on a"), "{text}");
     assert!(plan.problems().any(|problem| problem.text == *text));
 }
+
+#[test]
+fn a_chain_of_orders_that_is_too_long_to_follow_is_reported() {
+    let mut lines = vec!["node a\nprimitive r0 target-role=Stopped".to_owned()];
+    for then in 1..2100 {
+        let first = then - 1;
+        lines.push(format!("primitive r{then}\norder o{then} r{first} r{then} symmetrical=false"));
+    }
+    let doc = small::cib(&lines.join("\n"));
+    let plan =
+        schedule(&doc.into(), Time::from_epoch(small::NOW), PlanFlags::for_live_cluster(), 1);
+
+    let [text] = &plan.transition.shortfalls[..] else {
+        panic!("{:?}", plan.transition.shortfalls)
+    };
+    assert!(text.starts_with("Orderings were followed through only 2000 actions"), "{text}");
+    assert!(plan.problems().any(|problem| problem.text == *text));
+}
+
+#[test]
+fn a_leftover_restart_digest_restarts_only_a_changed_resource() {
+    let resource = "<primitive id='db' class='ocf' provider='x' type='y'/>";
+    let restarts =
+        |history: &str| plan(resource, "", history).iter().any(|(key, _)| key == "db_stop_0");
+    let leftover = "op-force-restart=' port ' op-restart-digest='old' op-digest=";
+
+    let unchanged = history("db", "start", false).replace("op-digest=", leftover);
+    assert!(!restarts(&unchanged));
+
+    let changed = unchanged.replace("op-digest=\"", "op-digest=\"other");
+    assert!(restarts(&changed));
+}
+
+#[test]
+fn a_start_waits_for_probes_that_may_find_its_node_full() {
+    let plan = running(
+        "node a\nnode b\noption placement-strategy=utilization\ncapacity a cpu=1\n\
+         needs new cpu=1\nprimitive new priority=1\nneeds old cpu=1\nprimitive old\nprimitive light\n\
+         unknown old a\nunknown old b\nunknown light a",
+    );
+
+    assert!(comes_after(&plan, "new_start_0 a", "old_monitor_0 a"), "{plan:?}");
+    assert!(!comes_after(&plan, "new_start_0 a", "old_monitor_0 b"), "{plan:?}");
+    assert!(!comes_after(&plan, "new_start_0 a", "light_monitor_0 a"), "{plan:?}");
+}

@@ -1,4 +1,4 @@
-//! Orders stops of healthy resources after the probes of the same plan.
+//! Orders stops of healthy resources, and starts that need capacity, after the probes of the same plan.
 //!
 //! A plan assumes that a resource is inactive wherever it has yet to be probed. After a daemon restart or a
 //! refresh that is wrong, and the plan would restart dependents, or move resources to a node that only looks
@@ -11,7 +11,7 @@ use crm_graph::{ActionKind, Synapse};
 
 use super::details::Shared;
 use super::{Graph, number};
-use crate::base::{ActionFlags, ActionIx, RscFlags, task};
+use crate::base::{ActionFlags, ActionIx, NodeIx, RscFlags, task};
 
 impl Graph<'_> {
     pub(super) fn probe_before_interrupting(&mut self, shared: &mut Shared) {
@@ -35,6 +35,30 @@ impl Graph<'_> {
         let synapses = &mut self.transition.synapses;
         synapses.last_mut().expect("the pseudo-action has been added").inputs = probes;
         waiting.into_iter().for_each(|at| synapses[at].inputs.push(number(probed)));
+    }
+
+    /// Starts and migrations wait for `load_stopped` of their target, unless the placement strategy ignores capacity.
+    pub(super) fn probe_before_using_capacity(&mut self) {
+        let mut probes: BTreeMap<NodeIx, Vec<u32>> = BTreeMap::new();
+        let mut gates = Vec::new();
+        for (at, synapse) in self.transition.synapses.iter().enumerate() {
+            let action = &self[ActionIx::of(&synapse.action)];
+            let Some(node) = action.node else { continue };
+
+            if let Some(rsc) = action.rsc {
+                // A probe that waits for nothing cannot close a cycle.
+                let is_free_probe = synapse.inputs.is_empty() && self.is_probe(synapse);
+                if is_free_probe && !self[rsc].utilization.is_empty() {
+                    probes.entry(node).or_default().push(synapse.action.id);
+                }
+            } else if self.names.text(action.name).starts_with("load_stopped_") {
+                gates.push((at, node));
+            }
+        }
+
+        for (at, node) in gates {
+            self.transition.synapses[at].inputs.extend(probes.remove(&node).unwrap_or_default());
+        }
     }
 
     fn is_probe(&self, synapse: &Synapse) -> bool {

@@ -174,8 +174,12 @@ impl Status {
         let name = self.names.intern(op.operation().unwrap_or_default());
         let secure = self.config.sanitized;
         let mut found = self.cached_digests(rsc, name, interval, node, Some(at), secure);
+        let is_unchanged = op.digest().is_some_and(|all| *all == *found.all);
         let restart_differs = match (&found.restart, op.restart_digest()) {
             (Some(_), _) if expired => true,
+            // Results are merged into their entry, so a restart digest outlives the agent's support for reloads.
+            // No restart would renew it.
+            _ if is_unchanged && self.config.production_mode => false,
             (Some(now), Some(then)) => **now != *then,
             // An operation without a result has no restart digest, even if an earlier one had.
             _ => false,
