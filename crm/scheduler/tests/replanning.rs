@@ -51,17 +51,45 @@ const EXCEPTIONS: [(&str, &str); 4] = [
     ("on_fail_demote4", "two unrelated stops are only ordered through a fence that has ended"),
 ];
 
+/// A known defect: this case only passes undisturbed. As in Pacemaker's expected graph, one instance of a group that is
+/// forced to be anonymous keeps its numbered names. While it is half started, a new plan confuses it with another
+/// instance, and Pacemaker 3.0.0 fails an assertion.
+const UNDISTURBED_ONLY: &str = "force-anon-clone-max";
+
 fn is_selected(name: &str) -> bool {
     std::env::var("ONLY").ok().is_none_or(|only| only == name)
 }
 
+/// Which violations are accepted, of those that also occur with the plans of compatibility mode.
+#[derive(Clone, Copy)]
+enum Accepted<'a> {
+    All,
+    /// Each line has the name of a case, and its rules.
+    Listed(&'a str),
+}
+
+impl Accepted<'_> {
+    fn contains(self, name: &str, rule: Rule) -> bool {
+        let Accepted::Listed(list) = self else { return true };
+        let rule = format!("{rule:?}");
+        let mut cases = list.lines().filter_map(|line| line.split_once(' '));
+        cases.any(|(case, rules)| case == name && rules.split(' ').any(|listed| listed == rule))
+    }
+}
+
 /// Runs a CIB whose running resources are `active`. Returns the undisturbed run, and appends violations to
 /// `faults`.
-fn check(name: &str, cib: &Doc, active: &Active, faults: &mut Vec<String>) -> Run {
+fn check(
+    name: &str,
+    cib: &Doc,
+    active: &Active,
+    accepted: Accepted<'_>,
+    faults: &mut Vec<String>,
+) -> Run {
     let compares_plans = EXCEPTIONS.iter().all(|(exception, _)| *exception != name);
     let calm = cluster::run(cib, active, PlanFlags::for_live_cluster(), None);
     let faults_of = |label: &str, run: &Run| -> Vec<String> {
-        let mut all = own_violations(name, cib, active, run);
+        let mut all = own_violations(name, cib, active, accepted, run);
         if compares_plans {
             all.extend_from_slice(&run.faults);
             all.extend(checks::same_outcome(&calm, run));
@@ -72,7 +100,7 @@ fn check(name: &str, cib: &Doc, active: &Active, faults: &mut Vec<String>) -> Ru
     let mut found = faults_of("undisturbed", &calm);
     let mut shown = calm.log.clone();
     for seed in 1..=runs() {
-        if !found.is_empty() || calm.steps.is_empty() {
+        if !found.is_empty() || calm.steps.is_empty() || name == UNDISTURBED_ONLY {
             break;
         }
         let run = cluster::run(cib, active, PlanFlags::for_live_cluster(), Some(seed));
@@ -97,17 +125,24 @@ fn show(name: &str, log: &[String], cib: &Doc) {
     }
 }
 
-/// The violations of a run, without those that Pacemaker's plans for the same CIB have as well.
-fn own_violations(name: &str, cib: &Doc, active: &Active, run: &Run) -> Vec<String> {
+/// The violations of a run, without the accepted ones that compatibility mode has as well.
+fn own_violations(
+    name: &str,
+    cib: &Doc,
+    active: &Active,
+    accepted: Accepted<'_>,
+    run: &Run,
+) -> Vec<String> {
     if run.violations.is_empty() {
         return Vec::new();
     }
     let mut reference = inherited_at_rest(run);
     reference.extend(cluster::run(cib, active, PlanFlags::default(), None).violations);
+    reference.retain(|violation| accepted.contains(name, violation.rule));
     subtract(name, run, &reference)
 }
 
-/// The faults of a run's final state that Pacemaker's plans would not repair either.
+/// The faults of a run's final state that compatibility mode would not repair either.
 fn inherited_at_rest(run: &Run) -> Vec<Violation> {
     let is_at_rest = |violation: &Violation| {
         matches!(violation.rule, Rule::Together | Rule::Orphaned | Rule::Convergence)
@@ -125,7 +160,7 @@ fn subtract(name: &str, run: &Run, reference: &[Violation]) -> Vec<String> {
         let is_same =
             |other: &Violation| other.rule == violation.rule && other.subject == violation.subject;
         if reference.iter().any(is_same) {
-            println!("as in Pacemaker: {name}: {violation}");
+            println!("as in compatibility mode: {name}: {violation}");
         } else {
             own.push(violation.to_string());
         }
@@ -133,13 +168,16 @@ fn subtract(name: &str, run: &Run, reference: &[Violation]) -> Vec<String> {
     own
 }
 
-fn check_all(cases: impl Iterator<Item = (String, Doc)>, at_least: usize) {
-    let (mut faults, mut count) = (Vec::new(), 0);
-    for (name, doc) in cases.inspect(|_| count += 1).filter(|(name, _)| is_selected(name)) {
-        let doc = cib::prepared(&doc);
-        check(&name, &doc, &cib::active(&doc), &mut faults);
-    }
+fn check_all(directory: &Path, at_least: usize, accepted: Accepted<'_>, parse: fn(&str) -> Doc) {
+    let cases = files(directory);
+    let count = cases.len();
     assert!(count >= at_least, "only {count} cases");
+
+    let mut faults = Vec::new();
+    for (name, text) in cases.iter().filter(|(name, _)| is_selected(name)) {
+        let doc = cib::prepared(&parse(text));
+        check(name, &doc, &cib::active(&doc), accepted, &mut faults);
+    }
     assert!(faults.is_empty(), "{} of {count} cases fail", faults.len());
 }
 
@@ -160,23 +198,21 @@ fn files(directory: &Path) -> Vec<(String, String)> {
 
 #[test]
 fn rule_files() {
-    let rules = files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/rules"));
-    let parse = |(name, text): (String, String)| {
+    let rules = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/rules");
+    check_all(&rules, 250, Accepted::All, |text| {
         let input = text.lines().take_while(|line| *line != "----");
         let input = input.filter(|line| !line.starts_with('#') && !line.starts_with("expect "));
-        (name, small::cib(&input.collect::<Vec<_>>().join("\n")))
-    };
-    check_all(rules.into_iter().map(parse), 250);
+        small::cib(&input.collect::<Vec<_>>().join("\n"))
+    });
 }
 
 #[test]
 #[ignore = "needs the conformance suites"]
 fn conformance_cases() {
-    let suite = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/conformance");
-    let cases = files(&suite.join("scheduler/xml")).into_iter();
-    // Its instances are forced to be anonymous, and change their names while they run.
-    let cases = cases.filter(|(name, _)| name != "force-anon-clone-max");
-    check_all(cases.map(|(name, xml)| (name, Doc::parse(&xml).unwrap())), 600);
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let cases = root.join("../../../shared/conformance/scheduler/xml");
+    let list = std::fs::read_to_string(root.join("tests/replanning/inherited.txt")).unwrap();
+    check_all(&cases, 600, Accepted::Listed(&list), |xml| Doc::parse(xml).unwrap());
 }
 
 /// The seeds in `SEEDS`, or else the usual ones.
@@ -189,7 +225,7 @@ fn seeds(usual: impl Iterator<Item = u64>) -> Vec<u64> {
 #[test]
 fn clusters_with_faults() {
     let mut failing = Vec::new();
-    for seed in seeds((0..40).chain([333, 587, 659, 916]))
+    for seed in seeds((0..40).chain([333, 587, 659, 916, 1482]))
         .into_iter()
         .filter(|seed| is_selected(&seed.to_string()))
     {
@@ -211,7 +247,7 @@ fn generated_clusters() {
         if is_selected(&seed.to_string()) {
             generate::live(seed, |name, cib, active| {
                 let known = faults.len();
-                let run = check(name, cib, active, &mut faults);
+                let run = check(name, cib, active, Accepted::All, &mut faults);
                 Some(run).filter(|_| faults.len() == known)
             })
             .unwrap_or_else(|fault| faults.push(fault));

@@ -37,6 +37,9 @@ pub(crate) fn prepared(doc: &Doc) -> Doc {
     let changes: Vec<_> = doc.root().descendants().filter_map(new_id).collect();
     changes.into_iter().for_each(|(element, id)| doc.set_attr(element, "id", &id));
     delete(&mut doc, "//lrm_rsc_op[@op-status='-1']");
+    // Old versions of Pacemaker recorded these. Without a call id, they have no place among newer entries.
+    delete(&mut doc, "//lrm_rsc_op[@operation='notify'][@call-id='-1']");
+    restore_colons(&mut doc);
     remove_instance_numbers(&mut doc, &view);
     date_failed_migrations(&mut doc);
     doc
@@ -52,6 +55,23 @@ fn date_failed_migrations(doc: &mut Doc) {
     let undated: Vec<_> = doc.root().descendants().filter(is_undated).map(Node::id).collect();
     for op in undated {
         doc.set_attr(op, "last-rc-change", &NOW.to_string());
+    }
+}
+
+/// Some cases spell the instance `db:0` as `db-0` in the id of a monitor. No controller would replace that entry.
+fn restore_colons(doc: &mut Doc) {
+    let restored = |op: Node<'_>| {
+        let resource = op.parent()?.attr("id")?;
+        let rest = op.attr("id")?.strip_prefix(&resource.replace(':', "-"))?;
+        Some((op.id(), format!("{resource}{rest}")))
+    };
+    let is_recurring =
+        |op: &Node<'_>| op.name() == "lrm_rsc_op" && op.attr("interval") != Some("0");
+
+    let changes: Vec<_> =
+        doc.root().descendants().filter(is_recurring).filter_map(restored).collect();
+    for (op, id) in changes {
+        doc.set_attr(op, "id", &id);
     }
 }
 
@@ -73,6 +93,21 @@ fn remove_instance_numbers(doc: &mut Doc, view: &Overview) {
         let elements = doc.node(entry).children().chain([doc.node(entry)]);
         let changes: Vec<_> = elements.filter_map(rename).collect();
         changes.into_iter().for_each(|(element, id)| doc.set_attr(element, "id", &id));
+    }
+
+    let without_number = |pair: Node<'_>| {
+        let (counter, operation) = pair.attr("name")?.split_once('#')?;
+        let counter = cib_model::base_name(counter);
+        let resource =
+            counter.strip_prefix("fail-count-").or(counter.strip_prefix("last-failure-"))?;
+        if !is_anonymous(resource) {
+            return None;
+        }
+        Some((pair.id(), format!("{counter}#{operation}")))
+    };
+    let changes: Vec<_> = doc.root().descendants().filter_map(without_number).collect();
+    for (pair, name) in changes {
+        doc.set_attr(pair, "name", &name);
     }
 }
 

@@ -378,6 +378,8 @@ impl Cluster {
             }
             Order::Fail { operation, .. } => self.report(member, remote, operation, code::ERROR),
             Order::Cancel { resource, action, interval_ms, tag } => {
+                // This is progress, although no agent is called.
+                self.rechecked_at = None;
                 let operation = Some(operation(&resource, &action, interval_ms));
                 let input = match remote {
                     None => Input::Cancelled { operation, tag },

@@ -141,7 +141,15 @@ impl Configuration {
         if primitives.is_empty() && kind != ResourceKind::Group {
             primitives.push(id.clone());
         }
-        let utilization = values(model, &definition.utilization);
+
+        let mut utilization = values(model, &definition.utilization);
+        // What a bundle's primitive needs is taken from the host of its container.
+        if kind == ResourceKind::Bundle
+            && let Some(member) = self.resources.get_mut(&primitives[0])
+        {
+            utilization = std::mem::replace(&mut member.utilization, Attrs::new());
+        }
+
         let needs_fencing = definition.class.as_deref() != Some("stonith")
             && !matches!(meta.get("requires"), Some("nothing" | "quorum"));
         let resource = Resource {
