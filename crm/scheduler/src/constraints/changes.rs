@@ -222,6 +222,11 @@ impl Constrained {
         let flags = OrderFlags::ORDERED | OrderFlags::THEN_CANCELS_FIRST;
         self.order_action_then_key(reload, rsc, task::STOP, flags);
         self.order_action_then_key(reload, rsc, task::DEMOTE, flags);
+
+        // Pacemaker leaves this order to the executor's queue, so a failed reload does not prevent the promotion.
+        if self.config.production_mode {
+            self.order_action_then_key(reload, rsc, task::PROMOTE, OrderFlags::ORDERED);
+        }
     }
 
     fn reschedule(&mut self, rsc: RscIx, name: Sym, interval: u32, node: NodeIx) {
