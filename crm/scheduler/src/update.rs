@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use cib_model::update::{Failure, Health, Instance, Service};
 use cib_model::{
-    ExecStatus, INFINITY, Model, PROBLEM_PREFIX, Role, Time, exit, exit_status_text, scan_min_int,
+    ExecStatus, INFINITY, Model, PROBLEM_PREFIX, Role, Time, exit, exit_status_text, parse_score,
+    scan_min_int,
 };
 use cib_xml::Doc;
 
@@ -34,6 +35,7 @@ fn service(plan: &Ordered, top: RscIx) -> Service {
     members.iter().for_each(|rsc| instances.add_state(*rsc));
     members.iter().for_each(|rsc| instances.add_actions(*rsc));
     instances.add_failures(&members);
+    members.iter().for_each(|rsc| instances.add_forgotten_starts(*rsc));
     let mut instances: Vec<Instance> = instances.by_name.into_values().collect();
     for rsc in members.iter().filter(|rsc| is_missing(plan, **rsc)) {
         // The other members of its group or replica may be running.
@@ -192,6 +194,39 @@ impl Instances<'_> {
                 .or_insert_with(|| Instance { name, ..Instance::default() })
                 .failures
                 .push(failure);
+        }
+    }
+
+    /// Adds the failed starts that only a fail count remembers. A daemon that restarts within its grace period
+    /// loses its history, but its node stays banned.
+    fn add_forgotten_starts(&mut self, rsc: RscIx) {
+        let plan = self.plan;
+        let resource = executor_id(plan, rsc);
+
+        for node in plan.node_order.iter().copied() {
+            let attribute = |prefix| plan[node].attrs.get(&format!("{prefix}{resource}#start_0"));
+            if attribute("fail-count-").and_then(parse_score) != Some(INFINITY) {
+                continue;
+            }
+            let mut failed_here = plan.failed.iter().filter(|failed| failed.node == node);
+            if failed_here.any(|failed| executor_id(plan, failed.rsc) == resource) {
+                continue;
+            }
+            let Some(instance) = self.of(rsc, node) else { continue };
+
+            let node_name = plan[node].name.to_string();
+            let time = attribute("last-failure-").unwrap_or_default();
+            let id = format!("{node_name} {resource} {time}");
+            // The instances of an anonymous clone share their fail counts.
+            if instance.failures.iter().all(|failure| failure.id != id) {
+                instance.failures.push(Failure {
+                    id,
+                    resource: resource.clone(),
+                    node: node_name,
+                    action: "start".to_owned(),
+                    reason: "see that node's log".to_owned(),
+                });
+            }
         }
     }
 }
