@@ -22,6 +22,8 @@ const PROBLEM_S: u64 = 60;
 pub struct Adoption {
     former: String,
     database: String,
+    /// The outermost new resources. Until they exist, the CIB does not tie them to the database.
+    created: BTreeSet<String>,
     /// The patchset that deletes the former resource and creates the database.
     replacement: String,
     phase: Phase,
@@ -40,6 +42,7 @@ impl Adoption {
         Adoption {
             former: former.to_owned(),
             database: database.to_owned(),
+            created: &outermost_resources(after) - &outermost_resources(before),
             replacement: cib_store::unconfirmed::patchset(before, after),
             phase: Phase::New,
         }
@@ -84,6 +87,13 @@ impl Adoption {
     }
 }
 
+fn outermost_resources(cib: &Doc) -> BTreeSet<String> {
+    let Some(section) = cib_model::section(cib.root(), "resources") else {
+        return BTreeSet::new();
+    };
+    section.children().filter_map(|resource| resource.attr("id")).map(str::to_owned).collect()
+}
+
 impl Kind for Adoption {
     fn name(&self) -> &'static str {
         "adoption"
@@ -94,7 +104,7 @@ impl Kind for Adoption {
     }
 
     fn claims(&self) -> Claims {
-        Claims::on_resources([&self.former, &self.database])
+        Claims::on_resources(self.created.iter().chain([&self.former, &self.database]))
     }
 
     fn rights(&self, cib: &Doc) -> Result<Vec<Request>, Failure> {
