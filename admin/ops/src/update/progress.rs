@@ -127,6 +127,9 @@ pub fn latest(cib: &Doc) -> Option<Progress> {
     let services = observe(cib);
     let instances = services.iter().flat_map(|service| &service.instances);
     let is_between = record.state == State::Updating && record.current.is_none();
+    let waiting =
+        if is_between { crm_procedures::update::obstacle(&record, &services) } else { None };
+
     Some(Progress {
         resources: record.targets.iter().map(|target| target.id.clone()).collect(),
         state: match record.state {
@@ -138,7 +141,7 @@ pub fn latest(cib: &Doc) -> Option<Progress> {
             State::RolledBack => Phase::RolledBack,
         },
         summary: record.step(),
-        waiting: crm_procedures::update::obstacle(&record, &services).filter(|_| is_between),
+        waiting,
         started_s: record.started_s,
         healthy_time_ms: record.policy.healthy_ms,
         deadline_ms: record.policy.deadline_ms,

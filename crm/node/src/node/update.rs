@@ -180,7 +180,11 @@ impl Node {
 
     /// The machine's input, unless the latest report is outdated or a step is being written.
     fn update_observation(&self) -> Option<Observation> {
-        let active = self.updates.active.as_ref().filter(|_| self.drives_procedures())?;
+        if !self.drives_procedures() {
+            return None;
+        }
+
+        let active = self.updates.active.as_ref()?;
         let (basis, services) = active.report.as_ref()?;
         let is_writing = self.cib_requests.values().any(|by| matches!(by, Originator::Update));
         if is_writing || basis.record != active.record || basis.view != self.view.id {
