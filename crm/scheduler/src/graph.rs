@@ -91,6 +91,7 @@ impl Graph<'_> {
             self.stop_dependents_before_members();
             self.probe_before_promoting();
             self.probe_before_using_capacity();
+            self.probe_dependents_before_urgent_stops();
             self.probe_before_interrupting(&mut shared);
             self.transition.dependencies = std::mem::take(&mut self.ordered.dependencies);
             self.transition.resumed = self.resumed();

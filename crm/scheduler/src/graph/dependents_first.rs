@@ -201,7 +201,7 @@ impl Graph<'_> {
 }
 
 /// The tasks that are ordered after `first`, directly or indirectly.
-fn followers(orders: &BTreeMap<Task, Vec<Task>>, first: Task) -> BTreeSet<Task> {
+pub(super) fn followers(orders: &BTreeMap<Task, Vec<Task>>, first: Task) -> BTreeSet<Task> {
     let (mut found, mut todo) = (BTreeSet::new(), vec![first]);
     while let Some(at) = todo.pop() {
         todo.extend(orders.get(&at).into_iter().flatten().filter(|then| found.insert(**then)));

@@ -9,9 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crm_graph::{ActionKind, Synapse};
 
+use super::dependents_first::followers;
 use super::details::Shared;
 use super::{Graph, number};
-use crate::base::{ActionFlags, ActionIx, NodeIx, RscFlags, task};
+use crate::base::{ActionFlags, ActionIx, NodeIx, RscFlags, RscIx, task};
+use crate::ordering::Task;
 
 impl Graph<'_> {
     pub(super) fn probe_before_interrupting(&mut self, shared: &mut Shared) {
@@ -35,6 +37,55 @@ impl Graph<'_> {
         let synapses = &mut self.transition.synapses;
         synapses.last_mut().expect("the pseudo-action has been added").inputs = probes;
         waiting.into_iter().for_each(|at| synapses[at].inputs.push(number(probed)));
+    }
+
+    /// An urgent stop or demotion does not wait for all probes, but a dependent that is found active must stop
+    /// first. The constraints provide that order only for dependents that are primitives.
+    pub(super) fn probe_dependents_before_urgent_stops(&mut self) {
+        let mut probes: BTreeMap<RscIx, Vec<u32>> = BTreeMap::new();
+        let mut stops: BTreeMap<Task, Vec<usize>> = BTreeMap::new();
+        for (at, synapse) in self.transition.synapses.iter().enumerate() {
+            let action = &self[ActionIx::of(&synapse.action)];
+            let lineage = std::iter::successors(action.rsc, |inner| self[*inner].parent);
+            // A probe that waits for nothing cannot close a cycle.
+            if synapse.inputs.is_empty() && self.is_probe(synapse) {
+                for whole in lineage.skip(1) {
+                    probes.entry(whole).or_default().push(synapse.action.id);
+                }
+            } else if interrupts(synapse) && self.is_urgent(synapse) {
+                for rsc in lineage {
+                    stops.entry((rsc, action.task)).or_default().push(at);
+                }
+            }
+        }
+        if stops.is_empty() || probes.is_empty() {
+            return;
+        }
+
+        let mut orders: BTreeMap<Task, Vec<Task>> = BTreeMap::new();
+        for (dependent, dependency) in self.down_orders.iter() {
+            orders.entry(*dependent).or_default().push(*dependency);
+        }
+
+        let mut awaited: BTreeMap<usize, BTreeSet<u32>> = BTreeMap::new();
+        for &(dependent, down) in orders.keys() {
+            let Some(own_probes) = probes.get(&dependent) else { continue };
+            for dependency in followers(&orders, (dependent, down)) {
+                // The instances of one clone do not depend on each other.
+                if self.top_of(dependency.0, true) == self.top_of(dependent, true) {
+                    continue;
+                }
+                for &at in stops.get(&dependency).into_iter().flatten() {
+                    awaited.entry(at).or_default().extend(own_probes);
+                }
+            }
+        }
+
+        for (at, mut probes) in awaited {
+            let inputs = &mut self.transition.synapses[at].inputs;
+            probes.retain(|probe| !inputs.contains(probe));
+            inputs.extend(probes);
+        }
     }
 
     /// Starts and migrations wait for `load_stopped` of their target, unless the placement strategy ignores capacity.

@@ -495,6 +495,10 @@ impl Cluster {
         guest.cloned().iter().for_each(|(guest, _)| self.power_off(guest));
     }
 
+    fn is_fenced(&self, node: &str) -> bool {
+        self.id_of(node).is_some_and(|id| self.fenced.contains(&id))
+    }
+
     /// Simulates an agent and returns its exit status.
     fn act(&mut self, operation: &Operation, node: String) -> i32 {
         let param = |name: &str| operation.params.iter().find(|p| p.0 == name).map(|p| &*p.1);
@@ -505,6 +509,9 @@ impl Cluster {
             "promote" => _ = self.active.insert(place, true),
             // A connection moves only when the target takes it over.
             "migrate_to" if operation.agent.is_remote_connection() => {}
+            "migrate_to" if self.is_fenced(param("CRM_meta_migrate_target").unwrap()) => {
+                return code::ERROR;
+            }
             "migrate_to" | "migrate_from" => {
                 let on = |name: &str| (place.0.clone(), param(name).unwrap().to_owned());
                 self.active.remove(&on("CRM_meta_migrate_source"));

@@ -117,6 +117,8 @@ impl Specification {
 
         if !is_success {
             self.failed.insert(call.clone());
+            // The recovery may have to stop a dependent that the move would have left running.
+            self.outlasting.clear();
         } else if matches!(&*call.what, "stop" | "probe") {
             self.failed
                 .retain(|failed| failed.resource != call.resource || failed.node != call.node);
