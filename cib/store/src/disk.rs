@@ -164,7 +164,7 @@ pub fn sign(new: &Files, former: Option<&str>) -> Vec<u8> {
 /// A CIB that was read from files.
 #[derive(Clone, Debug)]
 pub struct Recovered {
-    /// The CIB in stored form; see [`snapshot`].
+    /// The CIB in stored form; see `snapshot`.
     pub stored: Doc,
     /// The digest of `cib.xml`.
     pub digest: String,

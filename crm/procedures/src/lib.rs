@@ -1,6 +1,6 @@
 //! Procedures: planned work of several steps, such as a restart or a switchover.
 //!
-//! A client [orders](orders) a procedure, and its node stores a [`Record`] in the CIB. From then on, the DC
+//! A client [orders] a procedure, and its node stores a [`Record`] in the CIB. From then on, the DC
 //! [advances](engine) it, so it depends on neither the client nor any one node. Each of the [`kinds`] only
 //! chooses its next step, and how to undo it. Claims, checks, time limits and storage are common.
 //!

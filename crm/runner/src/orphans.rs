@@ -7,7 +7,7 @@
 //! never touched.
 //!
 //! Invariant: no agent is called for a resource while a process of an interrupted action on it is
-//! alive. Such a call waits for [`EXIT_TIMEOUT`] and then fails.
+//! alive. Such a call waits for `EXIT_TIMEOUT` and then fails.
 
 mod record;
 

@@ -92,7 +92,7 @@ pub async fn kill_on<W: Future, T>(
     }
 }
 
-/// Like [`run`], but kills the process after `timeout`, and then returns `None`.
+/// Like `run`, but kills the process after `timeout`, and then returns `None`.
 pub async fn run_within(
     timeout: Duration,
     command: Command,

@@ -3,7 +3,7 @@
 //!
 //! Corosync's manual pages and headers define each function's behaviour and types. Any pointer may be null,
 //! which is an error unless the manual says otherwise. Panics never cross the FFI boundary
-//! ([`calls::guard`]).
+//! (`calls::guard`).
 //!
 //! A handle's file descriptor is the event socket itself. It must stay readable while events are pending, so
 //! dispatching one event reads only that event from the socket.

@@ -2,7 +2,7 @@
 //!
 //! The cluster's daemons are the members of one group. Corosync delivers messages and group changes in total
 //! order, but a joining member knows nothing about the others. After each change every member therefore
-//! broadcasts its state ([`Message::State`]). The next view begins when the last state is delivered, at the
+//! broadcasts its state (`Message::State`). The next view begins when the last state is delivered, at the
 //! same point on all members. Payloads delivered in between are ignored by all members and resent by their
 //! senders.
 //!

@@ -45,7 +45,7 @@ pub fn begin_incarnation(state_dir: &Path) -> Result<Incarnation, StartError> {
 /// Why a message was not accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SubmitError {
-    /// Too many messages are waiting; [`Event::Ready`] follows once there is room again.
+    /// Too many messages are waiting; [`crate::Event::Ready`] follows once there is room again.
     #[error("too many messages are waiting to be sent")]
     Busy,
     /// Larger than 64 MiB.
@@ -178,7 +178,7 @@ impl Transport {
     ///
     /// # Errors
     /// If not all messages were accepted; the rest stay in `queue`. After [`SubmitError::Busy`],
-    /// [`Event::GroupsReady`] follows once there is room.
+    /// [`crate::Event::GroupsReady`] follows once there is room.
     pub fn submit_to_groups(&self, queue: &mut VecDeque<Vec<u8>>) -> Result<(), SubmitError> {
         let sent = self.post_to_groups(queue);
         self.shared.groups_want_room.fetch_or(sent == Err(SubmitError::Busy), Ordering::AcqRel);

@@ -26,7 +26,7 @@ pub(crate) const GROUPS_MAX: usize = 1 << 20;
 #[derive(Clone, Debug)]
 pub struct Options {
     pub config: Config,
-    /// Path of the configuration, reread by [`crate::Transport::reload`].
+    /// Path of the configuration, which a reload reads again.
     pub config_file: Option<PathBuf>,
     /// The local node's name or address, if the host's name and addresses do not identify it.
     pub local: Option<String>,

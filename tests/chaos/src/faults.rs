@@ -103,7 +103,7 @@ pub enum Kind {
     CutPower(Vec<Host>),
     /// The daemon is killed; the host's service manager restarts it.
     KillDaemon(Host),
-    /// [`ROLES`] is restarted, and the daemon is killed during the next action of this name on the host.
+    /// `ROLES` is restarted, and the daemon is killed during the next action of this name on the host.
     KillDuring(String, Host),
     /// The daemon is suspended.
     StopDaemon(Host),

@@ -4,7 +4,7 @@ use crate::faults::{FRONT, PROMOTED, ROLES};
 use crate::ledger::{Entry, Evidence, Tenure, What, time};
 
 impl Evidence {
-    /// Invariant 9: [`FRONT`] starts only where a promotion has finished, and is stopped before the
+    /// Invariant 9: `FRONT` starts only where a promotion has finished, and is stopped before the
     /// demotion begins.
     pub fn dependent_runs_within_promotion(&self) -> Vec<String> {
         let (tenures, _) = self.tenures(&[FRONT, PROMOTED]);
