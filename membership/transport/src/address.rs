@@ -140,12 +140,21 @@ pub(crate) fn reuse_resolved(
     }
 }
 
-/// Resolves all addresses; those of the local node must succeed.
+/// Which of the local node's addresses must resolve.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OwnLinks {
+    All,
+    Any,
+}
+
+/// Resolves all addresses, and lists those that have to be tried again.
 pub(crate) fn resolve_nodes(
     config: &Config,
     me: NodeId,
+    required: OwnLinks,
 ) -> Result<(PeerAddresses, Vec<Unresolved>), AddressError> {
     let (mut places, mut later) = (PeerAddresses::new(), Vec::new());
+    let mut own_error = None;
     for node in &config.nodes {
         for (link, address) in &node.addresses {
             let port = config.port(*link);
@@ -153,12 +162,16 @@ pub(crate) fn resolve_nodes(
                 Ok(place) => {
                     places.insert((node.id, *link), place);
                 }
-                Err(problem) if node.id == me => {
-                    let (link, address) = (*link, address.clone());
-                    return Err(AddressError::Unresolved { link, address, problem });
-                }
                 Err(problem) => {
                     tracing::warn!(node = %node.id, link, %address, %problem, "unresolved address");
+                    if node.id == me {
+                        let address = address.clone();
+                        own_error.get_or_insert(AddressError::Unresolved {
+                            link: *link,
+                            address,
+                            problem,
+                        });
+                    }
                     later.push(Unresolved {
                         node: node.id,
                         link: *link,
@@ -169,6 +182,14 @@ pub(crate) fn resolve_nodes(
             }
         }
     }
+
+    let has_link = places.keys().any(|(node, _)| *node == me);
+    if let Some(error) = own_error
+        && (required == OwnLinks::All || !has_link)
+    {
+        return Err(error);
+    }
+
     for (link, ip) in cut_off(&places, me) {
         tracing::warn!(
             "ring{link}_addr of this node resolves to {ip}, which other hosts cannot reach: correct this \

@@ -187,16 +187,14 @@ impl Driver {
         let DriverShared { shared, mail, sink } = wiring;
         let Options { config, config_file, key: key_option, state_dir, lock_memory, .. } = options;
         let Options { pulse, versions, silence_limit, .. } = options;
-        let (places, unresolved) = address::resolve_nodes(&config, me)?;
+        let (places, unresolved) = address::resolve_nodes(&config, me, address::OwnLinks::Any)?;
         let mut sockets = Vec::new();
         let mut v6 = false;
         for (_, link) in places.keys().filter(|(node, _)| *node == me) {
             let local = places[&(me, *link)];
             v6 |= local.is_ipv6();
-            let socket = LinkSocket::bind(*link, local).map_err(|source| StartError::Socket {
-                link: *link,
-                address: local.to_string(),
-                source,
+            let socket = LinkSocket::bind_early(*link, local).map_err(|source| {
+                StartError::Socket { link: *link, address: local.to_string(), source }
             })?;
             sockets.push(socket);
         }
@@ -269,6 +267,28 @@ impl Driver {
         self.places.insert((node, link), place);
         self.targets.insert((node, link), place.into());
         self.known_sources.insert(place.ip());
+    }
+
+    /// Begins to use an address that could not be resolved earlier.
+    fn resolved(&mut self, node: NodeId, link: u8, place: SocketAddr) {
+        if node != self.me {
+            return self.place(node, link, place);
+        }
+        // A reload has opened the link meanwhile.
+        if self.places.contains_key(&(node, link)) {
+            return;
+        }
+
+        match LinkSocket::bind_early(link, place) {
+            Ok(socket) => {
+                self.place(node, link, place);
+                self.new_sockets.get_or_insert_default().push(socket);
+                self.drain();
+            }
+            Err(error) => tracing::error!(
+                "link {link}: cannot use {place}: {error}; fix that, and reload corosync.conf"
+            ),
+        }
     }
 
     /// Runs until the node has left the ring.
@@ -511,7 +531,7 @@ impl Driver {
                 DriverRequest::Status(answer) => answer(self.status()),
                 // The configured address may have changed meanwhile.
                 DriverRequest::Resolved(found, place) if found.is_in(&self.config) => {
-                    self.place(found.node, found.link, place);
+                    self.resolved(found.node, found.link, place);
                 }
                 DriverRequest::Resolved(..) => {}
                 DriverRequest::Reload(request, answer) => self.reload(request, answer),

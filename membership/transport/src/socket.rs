@@ -81,7 +81,31 @@ struct Control([u8; 64]);
 impl LinkSocket {
     /// Binds to the local address of a link.
     pub(crate) fn bind(link: u8, local: SocketAddr) -> io::Result<LinkSocket> {
-        let socket = Socket::new(Domain::for_address(local), Type::DGRAM, Some(Protocol::UDP))?;
+        LinkSocket::bind_socket(udp_socket(local)?, link, local)
+    }
+
+    /// Like [`LinkSocket::bind`], but accepts an address that this host does not have yet. The link is down until
+    /// the address appears, as if it had been removed later.
+    pub(crate) fn bind_early(link: u8, local: SocketAddr) -> io::Result<LinkSocket> {
+        match LinkSocket::bind(link, local) {
+            Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {}
+            result => return result,
+        }
+        tracing::warn!(
+            "link {link} is down until this host has the address {}: check its interface, and ring{link}_addr in \
+             corosync.conf",
+            local.ip()
+        );
+
+        let socket = udp_socket(local)?;
+        match local {
+            SocketAddr::V4(_) => socket.set_freebind_v4(true)?,
+            SocketAddr::V6(_) => socket.set_freebind_v6(true)?,
+        }
+        LinkSocket::bind_socket(socket, link, local)
+    }
+
+    fn bind_socket(socket: Socket, link: u8, local: SocketAddr) -> io::Result<LinkSocket> {
         socket.set_nonblocking(true)?;
         if local.is_ipv6() {
             socket.set_only_v6(true)?;
@@ -299,6 +323,10 @@ impl LinkSocket {
 }
 
 const NAME_LEN: libc::socklen_t = size_of::<libc::sockaddr_storage>() as libc::socklen_t;
+
+fn udp_socket(local: SocketAddr) -> io::Result<Socket> {
+    Socket::new(Domain::for_address(local), Type::DGRAM, Some(Protocol::UDP))
+}
 
 /// Large buffers absorb bursts; without the privilege to force them, the system's limit applies.
 fn grow_buffers(socket: &Socket) {

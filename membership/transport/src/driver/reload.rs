@@ -116,7 +116,8 @@ impl Reader {
             ));
         }
         let (places, unresolved) =
-            address::resolve_nodes(&read.config, self.me).map_err(|e| e.to_string())?;
+            address::resolve_nodes(&read.config, self.me, address::OwnLinks::All)
+                .map_err(|e| e.to_string())?;
         let mut sockets = Vec::new();
         for ((_, link), place) in places.iter().filter(|((node, _), _)| *node == self.me) {
             if !self.bound.contains(&(*link, *place)) {
