@@ -10,6 +10,8 @@
 //!
 //! Source: `org.freedesktop.systemd1(5)`, `systemd.unit(5)`, `sd_booted(3)`.
 
+mod reconnect;
+
 use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::io;
@@ -24,6 +26,8 @@ use tracing::{info, warn};
 use zbus::export::futures_core::Stream;
 use zbus::{Connection, OwnedObjectPath, proxy};
 
+use reconnect::{is_interruption, lost, until_answered};
+
 /// This directory exists if and only if PID 1 is systemd.
 const BOOTED: &str = "/run/systemd/system";
 /// The drop-in of a managed unit.
@@ -32,8 +36,8 @@ const DROP_IN: &str = "50-systole.conf";
 const PACEMAKER_DROP_IN: &str = "50-pacemaker.conf";
 /// The units of the daemon. Pacemaker's names are aliases of these.
 const DAEMON_UNITS: [&str; 2] = ["systole.service", "systole-remote.service"];
-/// Interval for checking whether a job is deadlocked with the daemon.
-const DEADLOCK_CHECK: Duration = Duration::from_secs(1);
+/// Interval for checking whether a job has vanished, or is deadlocked with the daemon.
+const JOB_CHECK: Duration = Duration::from_secs(1);
 /// Polling interval for a unit in a transitional state.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A service that fails within this time after its start job has failed to start.
@@ -104,8 +108,12 @@ pub(crate) async fn run(operation: &Operation, kill: oneshot::Receiver<()>) -> O
             format!("this node is not running systemd, so {unit} is not available"),
         );
     }
+
+    // Give up just before the timeout, which would hide the reason.
+    let timeout = Duration::from_millis(operation.timeout_ms);
+    let limit = timeout.saturating_sub(POLL_INTERVAL);
     tokio::select! {
-        result = execute_action(action, &unit) => result.unwrap_or_else(|error| {
+        result = until_answered(limit, || execute_action(action, &unit)) => result.unwrap_or_else(|error| {
             let reason = format!("cannot query systemd about {unit}: {error}");
             Outcome::broken(Status::Error, code::ERROR, reason)
         }),
@@ -193,6 +201,9 @@ async fn execute_action(action: &str, unit: &str) -> zbus::Result<Outcome> {
         }
         "stop" => {
             if let Err(error) = release_unit(&manager, &state, unit).await {
+                if is_interruption(&error) {
+                    return Err(error);
+                }
                 warn!("systemd may still apply the cluster's drop-in to {unit}: {error}");
             }
             let result = job(&manager, action, unit).await?;
@@ -282,7 +293,7 @@ async fn job(manager: &ManagerProxy<'_>, action: &str, unit: &str) -> zbus::Resu
     };
     let break_deadlock = async {
         loop {
-            tokio::time::sleep(DEADLOCK_CHECK).await;
+            tokio::time::sleep(JOB_CHECK).await;
             // A query fails if a job has just ended.
             if waits_for_daemon(manager, &job).await.unwrap_or(false) {
                 break;
@@ -293,11 +304,23 @@ async fn job(manager: &ManagerProxy<'_>, action: &str, unit: &str) -> zbus::Resu
         queue("ignore-dependencies").await?;
         std::future::pending().await
     };
-    // Both are polled: a connection stalls if its signals are not read.
+    // systemd sends no signal for a job that ends while it is not connected to the bus.
+    let missed_end = async {
+        loop {
+            tokio::time::sleep(JOB_CHECK).await;
+            if !manager.list_jobs().await?.iter().any(|(.., path, _)| *path == job) {
+                // The signal may be on its way.
+                tokio::time::sleep(POLL_INTERVAL).await;
+                return Err(lost());
+            }
+        }
+    };
+    // All are polled: a connection stalls if its signals are not read.
     tokio::select! {
         biased;
         result = ended => result,
         error = break_deadlock => error,
+        error = missed_end => error,
     }
 }
 
@@ -322,10 +345,6 @@ async fn waits_for_daemon(manager: &ManagerProxy<'_>, job: &OwnedObjectPath) -> 
 
 async fn next<S: Stream + Unpin>(stream: &mut S) -> Option<S::Item> {
     poll_fn(|context| Pin::new(&mut *stream).poll_next(context)).await
-}
-
-fn lost() -> zbus::Error {
-    zbus::Error::Failure("the connection to systemd was lost".into())
 }
 
 fn drop_in(unit: &str) -> PathBuf {

@@ -4,7 +4,8 @@
 //! would kill the container while the cluster is still stopping its dependents.
 
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, ExitStatus};
+use std::time::Duration;
 use std::{fs, io};
 
 use crate::ocf::Failure;
@@ -21,10 +22,23 @@ pub(super) fn order_before_daemon(id: &str) -> Result<(), Failure> {
         eprintln!("drop_in_dependency has no effect: the container has no systemd scope");
         return Ok(());
     }
-    match Command::new("systemctl").arg("daemon-reload").status() {
+    match reload() {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(failed(&format!("systemctl daemon-reload: {status}"))),
         Err(error) => Err(failed(&format!("systemctl: {error}"))),
+    }
+}
+
+/// A request fails while systemd restarts.
+fn reload() -> io::Result<ExitStatus> {
+    let mut retries_left = 10;
+    loop {
+        let status = Command::new("systemctl").arg("daemon-reload").status()?;
+        if status.success() || retries_left == 0 {
+            return Ok(status);
+        }
+        retries_left -= 1;
+        std::thread::sleep(Duration::from_millis(500));
     }
 }
 
