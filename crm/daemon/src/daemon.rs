@@ -2,6 +2,7 @@
 
 mod database_preflight;
 mod effects;
+mod full_disk;
 mod ignored_settings;
 mod library_clients;
 mod load;
@@ -69,8 +70,19 @@ pub fn run(options: Options, log: &Log) -> anyhow::Result<i32> {
     panics::abort_unless_contained(log.clone());
     log.keep_recent();
     runtime::protect_memory();
-    runtime::block_on(runtime::with_workers(), async |signals| {
-        Daemon::start(options, log.clone())?.serve(signals).await
+    runtime::block_on(runtime::with_workers(), async |mut signals| {
+        let storage = tokio::select! {
+            biased;
+            storage = full_disk::open(&options) => storage?,
+            () = signals.end() => return Ok(0),
+        };
+
+        let run_dir = options.run_dir.clone();
+        let status = Daemon::start(options, storage, log.clone())?.serve(signals).await?;
+        if status == effects::EXIT_DISK {
+            full_disk::count_exit(&run_dir);
+        }
+        Ok(status)
     })
 }
 

@@ -136,10 +136,10 @@ fn a_typo_in_the_cib_and_a_missing_agent() {
 }
 
 /// A small disk that survives the host's power cycles.
-struct SmallDisk(PathBuf);
+pub(crate) struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    fn new(directory: PathBuf) -> Self {
+    pub(crate) fn new(directory: PathBuf) -> Self {
         std::fs::create_dir_all(&directory).unwrap();
         let mut mount = Command::new("mount");
         mount.args(["-t", "tmpfs", "-o", "size=4m", "tmpfs"]).arg(&directory);
@@ -147,7 +147,7 @@ impl SmallDisk {
         Self(directory)
     }
 
-    fn fill(&self) {
+    pub(crate) fn fill(&self) {
         let file = self.0.join("fill");
         let mut length = 1 << 20;
         let mut content = Vec::new();
@@ -160,7 +160,7 @@ impl SmallDisk {
         }
     }
 
-    fn free(&self) {
+    pub(crate) fn free(&self) {
         std::fs::remove_file(self.0.join("fill")).unwrap();
     }
 }
@@ -201,12 +201,11 @@ fn a_node_with_a_full_disk_leaves_and_the_others_continue() {
     assert_eq!(cluster.owners(&watch), ["node3", new.as_str()]);
     cluster.wait("node3 has left", || cluster.consoles().contains("left the cluster"));
     assert!(cluster.fencing_of(&new, "node3").is_empty(), "nobody has to be fenced for that");
-    // The daemon cannot restart until there is free space.
+    // The daemon does not join until there is free space.
     cluster.power_off("node3").unwrap();
     cluster.power_on("node3").unwrap();
     cluster.wait("node3 says at its start what is wrong", || {
-        let console = cluster.consoles();
-        console.contains("systole daemon: ") && console.contains("free space")
+        cluster.consoles().contains("joins the cluster once the disk has free space")
     });
     let lost = || {
         let seen = cluster.json(&new, "cluster status").unwrap();
@@ -224,10 +223,8 @@ fn a_node_with_a_full_disk_leaves_and_the_others_continue() {
     cluster.must(&new, "node attribute node1 long=");
     cluster.must(&new, "property set cluster-recheck-interval=8min");
 
-    // Once there is free space, the daemon is started again.
+    // Once there is free space, the daemon joins by itself.
     disk.free();
-    cluster.power_off("node3").unwrap();
-    cluster.power_on("node3").unwrap();
     cluster.wait("node3 is back with what it has missed", || {
         cluster.ok("node3", "property list").is_ok_and(|list| list.contains("=8min"))
     });

@@ -27,7 +27,7 @@ use crate::self_fence::{host, watchdog};
 const EXIT_FATAL: i32 = 100;
 /// The exit status of a daemon that left because it cannot write the CIB. It may be restarted, and joins once
 /// it can write.
-const EXIT_DISK: i32 = 74;
+pub(super) const EXIT_DISK: i32 = 74;
 
 impl Driver for Daemon {
     fn send(&mut self, bytes: Vec<u8>, guarantee: Guarantee) -> Result<(), String> {

@@ -1,4 +1,4 @@
-//! Starts the parts of the daemon: takes the locks, reads the files, and joins the ring last.
+//! Starts the parts of the daemon: reads the files, and joins the ring last.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -8,9 +8,10 @@ use crm_logging::Log;
 use crm_node::Node;
 use crm_runner::{Agents, KillHandles, StartParams};
 use membership_base::Instant;
-use tracing::{error, info, warn};
+use tracing::{info, warn};
 
 use super::database_preflight::Preflight;
+use super::full_disk::Storage;
 use super::ignored_settings::IgnoredSettings;
 use super::load::LoadMeter;
 use super::readiness::ReadinessJobs;
@@ -30,29 +31,16 @@ use crate::self_fence::watchdog::{self, SILENCE_NOTICED, Watchdog};
 use crate::statistics::Durations;
 use crate::storage::archive::Archive;
 use crate::storage::attributes::AttributeFile;
-use crate::storage::cib::CibFiles;
 use crate::storage::incidents::{self, Incidents};
-use crate::storage::{last_run, lock};
+use crate::storage::last_run;
 use crate::{Options, environment, ipc};
 
 impl Daemon {
-    pub(super) fn start(options: Options, log: Log) -> anyhow::Result<Daemon> {
-        let locks = lock::take(&options)?;
+    pub(super) fn start(options: Options, storage: Storage, log: Log) -> anyhow::Result<Daemon> {
+        let Storage { locks, files, loaded } = storage;
         let (sender, receiver) = event_queue::channel();
         let heartbeat = Heartbeat::new();
         let clock = Clock::start();
-        let files = CibFiles::open(&options.state_dir.join("cib")).with_context(|| {
-            format!("cannot use the directory {}", options.state_dir.join("cib").display())
-        })?;
-        let loaded = files.load().context("cannot read the CIB")?;
-        loaded.warnings.iter().for_each(|text| error!("{text}"));
-        files.try_to_write(&loaded.doc).with_context(|| {
-            format!(
-                "cannot write the CIB to {}, so this node will not join the cluster; check that the disk \
-                 has free space",
-                files.directory().display()
-            )
-        })?;
         let prepared = Prepared::read(&options)?;
         let mut environment = environment::read()?;
         let config = &prepared.config;

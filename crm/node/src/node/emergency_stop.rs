@@ -42,7 +42,7 @@ impl Node {
         }
         let text = format!(
             "the CIB cannot be written to {reason}; this node stores no further changes and is leaving the \
-             cluster: check that the disk works and has free space, then start the daemon again"
+             cluster: check that the disk works and has free space. The restarted daemon waits for space"
         );
         self.log(Level::Error, text);
         self.controller.handle(now, crm_controller::Input::Shutdown);
