@@ -49,6 +49,16 @@ pub fn secret_owner<'a>(resource: &'a str, params: &[(String, String)]) -> &'a s
     bundle.map(|(bundle, _)| bundle).find(is_named).unwrap_or(resource)
 }
 
+/// The timeout of the stop of a bundle's container, with the native agent.
+pub const STOP_TIMEOUT_MS: u64 = 90_000;
+
+/// The bundle's id, if `resource` is named like the container of a replica: `web-podman-0`.
+pub fn bundle_of(resource: &str) -> Option<&str> {
+    let (rest, replica) = resource.rsplit_once('-')?;
+    replica.parse::<u32>().ok()?;
+    rest.strip_suffix("-podman").or(rest.strip_suffix("-docker"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -27,6 +27,7 @@ mod maintained;
 mod metadata;
 mod model;
 pub mod moves;
+pub mod not_ready;
 mod nvpair;
 mod options;
 mod reader;

@@ -24,6 +24,7 @@ mod started;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cib_model::not_ready::Lack;
 use membership_base::Instant;
 use serde::{Deserialize, Serialize};
 
@@ -73,6 +74,13 @@ impl Operation {
     /// Whether this operation can make the resource active or promoted.
     pub fn may_activate(&self) -> bool {
         matches!(self.action.as_str(), "start" | "promote" | "migrate_from")
+    }
+
+    /// Whether `on-fail` asks for something other than a restart.
+    pub fn has_own_failure_policy(&self) -> bool {
+        self.params.iter().any(|(name, value)| {
+            name == "CRM_meta_on_fail" && !matches!(value.as_str(), "restart" | "restart-container")
+        })
     }
 
     /// Whether this operation applies new parameters to a running resource. Before OCF 1.1, `reload` did
@@ -125,6 +133,14 @@ impl Outcome {
     /// A run that ended with `code` and no further information.
     pub fn done(code: i32) -> Outcome {
         Outcome { status: Status::Done, code, reason: String::new(), output: String::new() }
+    }
+
+    /// What the host lacks, if the agent failed only for that reason.
+    pub fn lack(&self) -> Option<Lack> {
+        if self.status != Status::Done || self.code == code::OK {
+            return None;
+        }
+        Lack::in_output(&self.output)
     }
 
     /// A run that failed outside the agent.

@@ -279,9 +279,7 @@ impl Executor {
         let operation = &run.job.operation;
 
         // The start may yet succeed, and these reactions to a failure cost more than waiting does.
-        let has_severe_reaction = operation.params.iter().any(|(name, value)| {
-            name == "CRM_meta_on_fail" && !matches!(value.as_str(), "restart" | "restart-container")
-        });
+        let has_severe_reaction = operation.has_own_failure_policy();
         if operation.action == "start" && !run.timed_out && !has_severe_reaction {
             run.is_aborted = true;
             run.deadline = now;
@@ -387,7 +385,8 @@ impl Executor {
             Some(flaw) => Err(Outcome::broken(Status::NotInstalled, code::NOT_INSTALLED, flaw)),
             None => prepared,
         };
-        let operation = job.operation.clone();
+        let mut operation = job.operation.clone();
+        self.activity.note_lack(&mut operation);
         self.activity.begins(&operation);
         resource_queue.current = Some(Run {
             id: run,

@@ -16,6 +16,7 @@ mod cib;
 mod database_access;
 mod driver;
 mod history;
+mod host_waits;
 mod node;
 mod protocol;
 mod query;

@@ -10,6 +10,7 @@ mod incidents;
 mod log;
 mod lost_state;
 mod names;
+mod not_ready;
 mod observed;
 mod ping;
 mod procedures;
@@ -43,6 +44,7 @@ use self::observed::Observations;
 use self::ping::Pings;
 use self::remote::Remotes;
 use self::voting::Voters;
+use crate::host_waits::{self, HostWaits};
 use crate::secrets::Secrets;
 use crate::watchdog::Watchdogs;
 use crate::{Effect, Exit, Input, MESSAGE_MAX, Message, Setup, cib, history};
@@ -130,6 +132,9 @@ pub struct Node {
     barrier: Barrier,
     pings: Pings,
     observations: Observations,
+    host_waits: HostWaits,
+    /// See [`Node::end_inherited_waits`].
+    may_inherit_waits: bool,
     /// See [`Node::with_readiness_checks`].
     readiness: Option<crm_readiness::Checker>,
     /// The node has left the ring and is stopping its resources: see [`Node::emergency_stop`].
@@ -201,6 +206,8 @@ impl Node {
             barrier: Barrier::default(),
             pings: Pings::default(),
             observations: Observations::default(),
+            host_waits: HostWaits::default(),
+            may_inherit_waits: true,
             readiness: None,
             emergency: false,
             disk_failed: false,
@@ -352,6 +359,7 @@ impl Node {
         self.fencer.handle_timeout(now);
         self.executor.handle_timeout(now);
         self.remotes.handle_timeout(now);
+        self.host_waits.handle_timeout(now);
         self.controller.handle_timeout(now);
         self.with_secrets(now, Secrets::handle_timeout);
         self.readiness_timeout(now);
@@ -383,6 +391,7 @@ impl Node {
             self.fencer.poll_timeout(),
             self.executor.poll_timeout(),
             self.remotes.poll_timeout(),
+            self.host_waits.poll_timeout(),
             self.controller.poll_timeout(),
             self.secrets.poll_timeout(),
             self.readiness.as_ref().and_then(crm_readiness::Checker::poll_timeout),
@@ -446,7 +455,9 @@ impl Node {
 
     /// Operations that were requested from this node and have not been reported yet.
     pub fn pending_operations(&self) -> impl Iterator<Item = &crm_executor::Operation> {
-        self.executor.pending().filter(|operation| !update::is_pull(operation))
+        self.executor
+            .pending()
+            .filter(|operation| !update::is_pull(operation) && !host_waits::is_check(operation))
     }
 
     /// Number of queued and in-flight alert agent calls.
@@ -621,6 +632,7 @@ impl Node {
                 if is_own {
                     self.save_attributes();
                     self.observations.is_stale = true;
+                    self.may_inherit_waits = true;
                 }
             }
             Ok(Message::Fencer(message)) => {
@@ -715,6 +727,8 @@ impl Node {
                 self.executor_effect(now, effect);
             } else if let Some((node, effect)) = self.remotes.poll_effect() {
                 self.remote_effect(now, node, effect);
+            } else if let Some((place, effect)) = self.host_waits.poll_effect() {
+                self.host_wait_effect(now, place, effect);
             } else if let Some(effect) = self.controller.poll_effect() {
                 self.controller_effect(now, effect);
             } else if !self.with_watchdogs(now, Watchdogs::check) && !self.alerts_effect() {
@@ -722,6 +736,7 @@ impl Node {
             }
         }
         self.publish_observations();
+        self.end_inherited_waits();
         while self.waiting_replies.front().is_some_and(|(at, ..)| *at <= self.own_delivered) {
             if let Some((_, id, response)) = self.waiting_replies.pop_front() {
                 self.reply(id, response);

@@ -26,6 +26,8 @@ use crate::{address_watcher, bundles, process, systemd, tasks};
 const PROCESS: &str = "pid=";
 /// Timeout for querying a container's process from its runtime.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long to wait for a runtime that is restarting.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Watches resources for process exits.
 #[derive(Clone)]
@@ -108,17 +110,25 @@ impl WatchTarget {
 
     /// Waits for the exit.
     async fn has_ended(self) -> io::Result<()> {
-        let process = match self {
+        let process = match &self {
             WatchTarget::Unit(unit) => {
-                return systemd::wait_until_dead(&unit).await.map_err(io::Error::other);
+                return systemd::wait_until_dead(unit).await.map_err(io::Error::other);
             }
-            WatchTarget::Process(process) => process,
-            WatchTarget::Container { runtime, name } => first_process(&runtime, &name).await?,
+            WatchTarget::Process(process) => *process,
+            WatchTarget::Container { runtime, name } => first_process(runtime, name).await?,
         };
         let process = pidfd_open(process, PidfdFlags::NONBLOCK)?;
         // SAFETY: the descriptor belongs to `process`, which stays open until this is over.
         let end = unsafe { AsyncFd::register_with_interest(process, Interest::READABLE) }?;
-        end.readable().await.map(|_| ())
+        drop(end.readable().await?);
+
+        // A restart of Docker ends its containers. Until it is back, the stock agent could not recover them.
+        if let WatchTarget::Container { runtime, name } = &self
+            && runtime == "docker"
+        {
+            tokio::time::timeout(RESTART_TIMEOUT, until_answers(runtime, name)).await??;
+        }
+        Ok(())
     }
 }
 
@@ -128,12 +138,27 @@ fn named_process(output: &str) -> Option<Pid> {
     pid.trim().parse().ok().filter(|pid| *pid > 1).and_then(Pid::from_raw)
 }
 
-/// The init process of a container, as found by the `ocf:systole` agent.
-async fn first_process(runtime: &str, name: &str) -> io::Result<Pid> {
+/// Monitors a container with the `ocf:systole` agent. Returns `None` after a timeout.
+async fn inspect(runtime: &str, name: &str) -> io::Result<Option<process::Ended>> {
     let mut command = Command::new(bundles::own_program());
     command.args(["agent", "container", "monitor"]);
     command.env("OCF_RESKEY_runtime", runtime).env("OCF_RESKEY_name", name);
-    let ended = process::run_within(RESPONSE_TIMEOUT, command, Vec::new()).await.transpose()?;
+    process::run_within(RESPONSE_TIMEOUT, command, Vec::new()).await.transpose()
+}
+
+async fn until_answers(runtime: &str, name: &str) -> io::Result<()> {
+    loop {
+        let answer = inspect(runtime, name).await?.and_then(|ended| ended.status.code());
+        if matches!(answer, Some(code::OK | code::NOT_RUNNING)) {
+            return Ok(());
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}
+
+/// The init process of a container.
+async fn first_process(runtime: &str, name: &str) -> io::Result<Pid> {
+    let ended = inspect(runtime, name).await?;
     let unknown = || io::Error::other(format!("{runtime} reported no process for {name}"));
     ended.and_then(|ended| named_process(&ended.stdout)).ok_or_else(unknown)
 }

@@ -3,11 +3,14 @@
 mod api;
 mod command;
 mod health;
+mod host;
 pub(crate) mod image;
 mod scopes;
 mod secrets;
 
 use std::time::{Duration, Instant};
+
+use cib_model::not_ready::{CHECK, Lack};
 
 use self::health::{Health, Verdict};
 use crate::metadata::{Action, Kind, Metadata, Parameter};
@@ -304,6 +307,7 @@ pub(crate) fn act(context: &Context, action: &str) -> Result<(), Failure> {
     let config = Config::of(context)?;
     match action {
         "start" => start(context, config),
+        CHECK => host::check(context, &config),
         "reload-agent" => monitor(context, &config),
         "validate-all" => {
             // An unknown runtime is wrong on every host, a missing one only on this one.
@@ -417,10 +421,9 @@ impl Config {
 }
 
 fn start(context: &Context, mut config: Config) -> Result<(), Failure> {
-    // Leave time to report why the container is unhealthy, instead of a bare timeout.
+    // Leave time to report a hanging pull or an unhealthy container, instead of a bare timeout.
     let deadline = Instant::now() + context.timeout() - REPORT_TIME.min(context.timeout() / 4);
-    let runtime = config.runtime()?;
-    let state = runtime.state(&config.name)?;
+    let (runtime, state) = host::ask_engine(&config, Duration::ZERO)?;
     if !state.may_have_processes() {
         config.run_opts.extend(secrets::provide(context, &config.name)?);
         for directory in
@@ -436,9 +439,9 @@ fn start(context: &Context, mut config: Config) -> Result<(), Failure> {
         State::Ended { .. } if config.reuse => runtime.resume(&config.name)?,
         State::Ended { .. } => {
             runtime.remove(&config.name)?;
-            config.command()?.run(config)?;
+            config.command()?.run(config, deadline)?;
         }
-        State::Absent => config.command()?.run(config)?,
+        State::Absent => config.command()?.run(config, deadline)?,
         State::Unsettled { status } => return Err(unsettled(config, &status)),
     }
     if config.drop_in_dependency {
@@ -488,7 +491,13 @@ fn unsettled(config: &Config, status: &str) -> Failure {
 }
 
 fn stop(context: &Context, config: &Config) -> Result<(), Failure> {
-    let runtime = match config.runtime() {
+    // The container was stopped before its start, and the start did not reach the engine.
+    let was_never_started = context.earlier_lack() == Some(Lack::Engine);
+    let wait = if was_never_started { Duration::ZERO } else { host::engine_wait(context) };
+
+    let began = Instant::now();
+    let (runtime, mut state) = match host::ask_engine(config, wait) {
+        Err(_) if was_never_started => return Ok(()),
         // Without the runtime there can be no container. A missing socket is inconclusive: its server may be
         // down while containers are running.
         Err(failure) if failure.code == ExitCode::NotInstalled && config.socket.is_none() => {
@@ -503,12 +512,15 @@ fn stop(context: &Context, config: &Config) -> Result<(), Failure> {
         }
         runtime.state(&config.name)
     };
-    let mut state = runtime.state(&config.name)?;
     if matches!(&state, State::Unsettled { status } if status == "paused") {
         state = attempt(runtime.unpause(&config.name))?;
     }
     if state.may_have_processes() {
-        state = attempt(runtime.stop(&config.name, config.stop_timeout))?;
+        // The wait for the engine must not make the stop time out.
+        let waited = Duration::from_secs(began.elapsed().as_secs());
+        let grace_period =
+            config.stop_timeout.min((context.timeout() * 3 / 4).saturating_sub(waited));
+        state = attempt(runtime.stop(&config.name, grace_period))?;
     }
     if state.may_have_processes() {
         state = attempt(runtime.kill(&config.name))?;
@@ -532,13 +544,13 @@ fn stop(context: &Context, config: &Config) -> Result<(), Failure> {
 }
 
 fn monitor(context: &Context, config: &Config) -> Result<(), Failure> {
-    let runtime = match config.runtime() {
+    let (_, state) = match host::ask_engine(config, host::engine_wait(context)) {
         Err(failure) if failure.code == ExitCode::NotInstalled && context.is_probe() => {
             return Err(Failure::answer(ExitCode::NotRunning));
         }
         other => other?,
     };
-    match runtime.state(&config.name)? {
+    match state {
         State::Running { pid } => {
             pid.into_iter().for_each(ocf::name_process);
             check_inside(config)?.map_err(Failure::generic)?;

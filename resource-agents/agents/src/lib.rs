@@ -35,6 +35,7 @@ pub use vip::watch::{Fault, Findings, Watcher};
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use cib_model::not_ready::CHECK;
 use metadata::Metadata;
 use ocf::{Context, Failure};
 
@@ -55,14 +56,14 @@ pub struct Agent {
 
 /// The agents in this crate.
 const AGENTS: &[Agent] = &[
-    Agent { metadata: &vip::METADATA, internal: &[], act: vip::act },
+    Agent { metadata: &vip::METADATA, internal: &[CHECK], act: vip::act },
     Agent {
         metadata: &container::METADATA,
-        internal: &[container::image::PULL],
+        internal: &[container::image::PULL, CHECK],
         act: container::act,
     },
     Agent { metadata: &dummy::METADATA, internal: &[], act: dummy::act },
-    Agent { metadata: &process::METADATA, internal: &[], act: process::act },
+    Agent { metadata: &process::METADATA, internal: &[CHECK], act: process::act },
     Agent { metadata: &stateful::METADATA, internal: &[], act: stateful::act },
 ];
 
@@ -117,7 +118,12 @@ impl Agent {
         let context = Context::new(environment, action, self.metadata);
         match (self.act)(&context, action) {
             Ok(()) => ExitCode::Success,
+            // The check is repeated, and would fill the log with a reason that is known.
+            Err(failure) if action == CHECK => failure.code,
             Err(failure) => {
+                if let Some(lack) = failure.lack {
+                    print(&lack.line());
+                }
                 if let Some(reason) = &failure.reason {
                     eprintln!("ocf-exit-reason:{}", reason.replace('\n', " "));
                 }

@@ -9,6 +9,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use cib_model::exit;
+use cib_model::not_ready::{self, Lack};
 
 use crate::metadata::Metadata;
 
@@ -50,11 +51,13 @@ impl ExitCode {
 pub struct Failure {
     pub code: ExitCode,
     pub reason: Option<String>,
+    /// Set if the cause is a condition of the host that may pass.
+    pub lack: Option<Lack>,
 }
 
 impl Failure {
     pub fn new(code: ExitCode, reason: impl Display) -> Self {
-        Self { code, reason: Some(reason.to_string()) }
+        Self { code, reason: Some(reason.to_string()), lack: None }
     }
 
     /// A generic failure; retrying may help.
@@ -64,7 +67,13 @@ impl Failure {
 
     /// A result that is not an error and needs no reason, such as "not running".
     pub fn answer(code: ExitCode) -> Self {
-        Self { code, reason: None }
+        Self { code, reason: None, lack: None }
+    }
+
+    /// Attributes the failure to the host. The agent must implement [`not_ready::CHECK`].
+    #[must_use]
+    pub fn for_lack_of(self, lack: Lack) -> Self {
+        Self { lack: Some(lack), ..self }
     }
 }
 
@@ -151,6 +160,11 @@ impl Context {
     /// The name of this node in the cluster, if the cluster has passed it.
     pub fn node(&self) -> Option<&str> {
         self.variable("OCF_RESKEY_CRM_meta_on_node")
+    }
+
+    /// See [`not_ready::PARAMETER`].
+    pub fn earlier_lack(&self) -> Option<Lack> {
+        Lack::parse(self.variable(&format!("OCF_RESKEY_{}", not_ready::PARAMETER))?)
     }
 
     /// The action's timeout.

@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use cib_model::not_ready::{CHECK, Lack};
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, setsid};
@@ -83,11 +84,12 @@ pub(crate) fn act(context: &Context, action: &str) -> Result<(), Failure> {
     };
     let state = StateFile::of(context, "process")?;
     match action {
-        "validate-all" | "start" if !Path::new(program).exists() => Err(Failure::new(
+        "validate-all" | "start" | CHECK if !Path::new(program).exists() => Err(Failure::new(
             ExitCode::NotInstalled,
             format!("{program} does not exist on this node"),
-        )),
-        "validate-all" => Ok(()),
+        )
+        .for_lack_of(Lack::Path)),
+        "validate-all" | CHECK => Ok(()),
         "start" => start(context, &state, program, words),
         "reload-agent" => monitor(context, &state),
         _ => Err(Failure::answer(ExitCode::Unimplemented)),

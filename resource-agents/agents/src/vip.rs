@@ -12,6 +12,7 @@ pub(crate) mod watch;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
+use cib_model::not_ready::{CHECK, Lack};
 use nix::libc;
 use resource_agents_netlink::{Address, Link, Netlink, NewAddress};
 
@@ -172,6 +173,7 @@ pub(crate) fn act(context: &Context, action: &str) -> Result<(), Failure> {
     match action {
         "start" => start(context, &config),
         "reload-agent" => monitor(context, &config.wanted),
+        CHECK => Network::read()?.find_usable_place(&config.wanted).map(drop),
         "validate-all" => validate(context, &config),
         _ => Err(Failure::answer(ExitCode::Unimplemented)),
     }
@@ -205,8 +207,20 @@ impl Network {
 
     fn find_place(&mut self, wanted: &AddressSpec) -> Result<Placement, Failure> {
         let routes = self.netlink.routes().map_err(Failure::generic)?;
-        place::find(wanted, &self.links, &self.addresses, &routes).map_err(Failure::generic)
+        place::find(wanted, &self.links, &self.addresses, &routes).map_err(no_interface)
     }
+
+    fn find_usable_place(&mut self, wanted: &AddressSpec) -> Result<Placement, Failure> {
+        let place = self.find_place(wanted)?;
+        if !place.link.up {
+            return Err(no_interface(format!("Interface {} is down", place.link.name)));
+        }
+        Ok(place)
+    }
+}
+
+fn no_interface(reason: impl std::fmt::Display) -> Failure {
+    Failure::generic(reason).for_lack_of(Lack::Interface)
 }
 
 fn start(context: &Context, config: &Config) -> Result<(), Failure> {
@@ -220,10 +234,7 @@ fn start(context: &Context, config: &Config) -> Result<(), Failure> {
         announce(config, &link);
         return Ok(());
     }
-    let place = network.find_place(&config.wanted)?;
-    if !place.link.up {
-        return Err(Failure::generic(format!("Interface {} is down", place.link.name)));
-    }
+    let place = network.find_usable_place(&config.wanted)?;
     if !config.conflict_wait.is_zero() {
         refuse_if_owned(config, &place.link)?;
     }
@@ -235,6 +246,7 @@ fn start(context: &Context, config: &Config) -> Result<(), Failure> {
         Err(error) if error.errno() == Some(libc::EEXIST) => {}
         Err(error) => {
             let code = match error.errno() {
+                Some(libc::ENODEV | libc::ENETDOWN) => return Err(no_interface(error)),
                 Some(libc::EPERM) => ExitCode::Permission,
                 _ => ExitCode::Generic,
             };
@@ -286,7 +298,7 @@ fn refuse_if_unusable(link: &Link, address: &Address) -> Result<(), Failure> {
     }
     if !link.up {
         let reason = format!("{} is on interface {}, which is down", address.ip, link.name);
-        return Err(Failure::generic(reason));
+        return Err(no_interface(reason));
     }
     Ok(())
 }
@@ -302,6 +314,9 @@ fn refuse_if_owned(config: &Config, link: &Link) -> Result<(), Failure> {
             let owner = frame::mac_text(mac);
             let reason = format!("{ip} is already in use on {} by {owner}", link.name);
             Err(Failure::generic(reason))
+        }
+        Err(error) if error.raw_os_error() == Some(libc::ENETDOWN) => {
+            Err(no_interface(format!("Interface {} is down", link.name)))
         }
         Err(error) => {
             Err(Failure::generic(format!("Cannot check whether {ip} is in use: {error}")))
@@ -413,7 +428,8 @@ fn monitor(context: &Context, wanted: &AddressSpec) -> Result<(), Failure> {
             return Err(Failure::answer(ExitCode::NotRunning));
         }
         let reason = format!("{} is not on any interface", wanted.ip);
-        return Err(Failure::new(ExitCode::NotRunning, reason));
+        let lack = network.find_usable_place(wanted).err().and_then(|failure| failure.lack);
+        return Err(Failure { lack, ..Failure::new(ExitCode::NotRunning, reason) });
     };
     refuse_if_own(own::reason(context, wanted, &mut network))?;
     Record::of(context, wanted.ip).create();

@@ -5,5 +5,6 @@
 mod concurrent;
 mod container;
 mod neighbours;
+mod not_ready;
 mod ocf_tester;
 mod stopped;

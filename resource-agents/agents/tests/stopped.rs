@@ -5,16 +5,16 @@
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixListener;
-use std::process::Command;
+use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-struct Sandbox(TempDir);
+pub(crate) struct Sandbox(TempDir);
 
 impl Sandbox {
     /// A directory with the shell script `program`.
-    fn new(script: &str) -> Self {
+    pub(crate) fn new(script: &str) -> Self {
         let sandbox = Self(tempfile::tempdir().unwrap());
         let text = format!("#!/bin/sh\ncd {}\n{script}\n", sandbox.path(""));
         fs::write(sandbox.path("text"), text).unwrap();
@@ -24,18 +24,22 @@ impl Sandbox {
         sandbox
     }
 
-    fn path(&self, name: &str) -> String {
+    pub(crate) fn path(&self, name: &str) -> String {
         self.0.path().join(name).display().to_string()
     }
 
-    fn act(&self, agent: &str, action: &str, parameters: &[(&str, &str)]) -> i32 {
+    pub(crate) fn act(&self, agent: &str, action: &str, parameters: &[(&str, &str)]) -> i32 {
+        self.output(agent, action, parameters).status.code().unwrap()
+    }
+
+    pub(crate) fn output(&self, agent: &str, action: &str, parameters: &[(&str, &str)]) -> Output {
         let mut command = Command::new(env!("CARGO_BIN_EXE_systole-agent"));
         command.args([agent, action]).env("HA_RSCTMP", self.0.path());
         command.env("OCF_RESOURCE_INSTANCE", "web");
         for (name, value) in parameters {
             command.env(format!("OCF_RESKEY_{name}"), value);
         }
-        command.output().unwrap().status.code().unwrap()
+        command.output().unwrap()
     }
 
     /// The results of a probe and a stop, with the script as the runtime.

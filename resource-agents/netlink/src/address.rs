@@ -178,3 +178,13 @@ impl Address {
         })
     }
 }
+
+/// Whether both addresses are in one network of this prefix length.
+pub fn same_network(a: IpAddr, b: IpAddr, prefix_len: u8) -> bool {
+    let differing = match (a, b) {
+        (IpAddr::V4(a), IpAddr::V4(b)) => (u32::from(a) ^ u32::from(b)).leading_zeros(),
+        (IpAddr::V6(a), IpAddr::V6(b)) => (u128::from(a) ^ u128::from(b)).leading_zeros(),
+        _ => return false,
+    };
+    differing >= u32::from(prefix_len)
+}

@@ -21,7 +21,7 @@ mod neighbour;
 mod route;
 mod socket;
 
-pub use address::{Address, NewAddress};
+pub use address::{Address, NewAddress, same_network};
 pub use changes::Changes;
 pub use link::{Link, LinkKind, VethPeer};
 pub use losses::AddressRemovals;

@@ -115,6 +115,8 @@ struct Faults {
     parts: Vec<BTreeSet<NodeId>>,
     /// One-way losses between pairs of nodes, on one link or on all.
     unheard: BTreeSet<(NodeId, NodeId, Option<u8>)>,
+    /// Hosts on which no resource can start.
+    not_ready: BTreeSet<NodeId>,
     /// Failed links.
     dead_links: BTreeSet<u8>,
     /// A host that can send but not receive.
@@ -183,6 +185,8 @@ struct World {
     counts: [u64; 5],
     writes: u64,
     cleanups: usize,
+    /// The kinds of all faults so far.
+    kinds_of_faults: BTreeSet<fault::Kind>,
     /// The time of the last view installation on any host.
     regrouped: Instant,
     loaded: bool,
@@ -335,6 +339,7 @@ impl World {
             counts: [0; 5],
             writes: 0,
             cleanups: 0,
+            kinds_of_faults: BTreeSet::new(),
             regrouped: Instant(0),
             loaded: false,
             look_at: Instant(0),
@@ -648,7 +653,8 @@ impl World {
         if self.cleanups <= resources::OPERATED.len() {
             return resources::role_of(self.workload, self.cleanups, "Started").1;
         }
-        if self.cleanups.is_multiple_of(2) {
+        let must_recover_alone = self.kinds_of_faults.iter().eq(&[fault::Kind::Hosts]);
+        if self.cleanups.is_multiple_of(2) && !must_recover_alone {
             return Request::ForgetResource { node: None, resource: None };
         }
         resources::role_of(self.workload, self.cleanups / 2, "Started").1

@@ -2,6 +2,7 @@
 //! `recovery.rs`.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use tests_sim::{Case, Kind, Scenario};
 
@@ -16,4 +17,22 @@ fn the_cluster_recovers_in_time_from_each_kind_of_fault() {
             assert_eq!(case.run().violation, None, "{kind:?} alone:\n{case}");
         }
     }
+}
+
+#[test]
+fn hosts_that_were_not_ready_need_no_cleanup() {
+    let mut tried = 0;
+    for seed in (1_798_530_000_000..).take(16) {
+        let mut case = Case::of(&Scenario { nodes: 3, seed, chaos_ms: 40_000, trace: false });
+        case.faults.retain(|planned| planned.fault.kind() == Kind::Hosts);
+        if case.faults.is_empty() {
+            continue;
+        }
+
+        // Random runs have few starts apart from the first ones.
+        case.faults[0].at = Duration::ZERO;
+        assert_eq!(case.run().violation, None, "{case}");
+        tried += 1;
+    }
+    assert!(tried >= 4, "{tried}");
 }

@@ -194,4 +194,15 @@ mod tests {
         executor.handle(Instant(1), stop_all());
         assert_eq!(drain(&mut executor), [Effect::AllStopped { left: Vec::new() }]);
     }
+
+    #[test]
+    fn a_slow_stop_gets_its_configured_timeout() {
+        let mut executor = running(&["db"]);
+        executor.set_stop_timeouts(|_| 600_000);
+        executor.handle(Instant(0), stop_all());
+
+        let [Effect::Run { operation, .. }] = &drain(&mut executor)[..] else { panic!("one stop") };
+        assert!(operation.params.contains(&("CRM_meta_timeout".into(), "600000".into())));
+        assert_eq!(executor.poll_timeout().map(Instant::as_millis), Some(600_000));
+    }
 }

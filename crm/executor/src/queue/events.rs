@@ -7,13 +7,13 @@ use std::time::Duration;
 use membership_base::Instant;
 
 use super::Recurring;
+use crate::environment::NATIVE_PROVIDER;
 use crate::{Executor, Operation};
 
 /// Minimum interval between event-triggered runs of a monitor. Bounds the cost of a flapping network
 /// interface.
 const PAUSE: Duration = Duration::from_secs(2);
-/// Grace period for a removed address. Tools remove and immediately re-add addresses, and so does the `vip`
-/// agent if the kernel has removed other addresses along with its own.
+/// Grace period for a removed address. Tools remove and immediately re-add addresses.
 const SETTLE: Duration = Duration::from_millis(100);
 /// The address parameter of agents such as `IPaddr2` and `vip`.
 const ADDRESS: &str = "ip";
@@ -22,9 +22,12 @@ const ADDRESS: &str = "ip";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Suspect {
     Resource(String),
-    /// The resources whose parameter `ip` is this address.
+    /// The built-in resources whose parameter `ip` is this address.
     Address(IpAddr),
-    /// All resources with an address, because events were missed.
+    /// The other resources with this address, whose network still works. During an outage of the network their
+    /// restart would fail and ban the node, whereas their regular monitor may never notice it.
+    RestorableAddress(IpAddr),
+    /// All built-in resources with an address, because events were missed.
     AnyAddress,
 }
 
@@ -34,10 +37,14 @@ impl Suspect {
         let is_local = operation.agent.class != "stonith";
         let given = operation.params.iter().filter(|(name, _)| is_local && name == ADDRESS);
         let mut addresses = given.filter_map(|(_, value)| value.trim().parse::<IpAddr>().ok());
+        let is_built_in = operation.agent.provider.as_deref() == Some(NATIVE_PROVIDER);
         match self {
             Suspect::Resource(resource) => operation.resource == *resource,
-            Suspect::Address(ip) => addresses.any(|address| address == *ip),
-            Suspect::AnyAddress => addresses.next().is_some(),
+            Suspect::Address(ip) => is_built_in && addresses.any(|address| address == *ip),
+            Suspect::RestorableAddress(ip) => {
+                !is_built_in && addresses.any(|address| address == *ip)
+            }
+            Suspect::AnyAddress => is_built_in && addresses.next().is_some(),
         }
     }
 }
@@ -45,7 +52,7 @@ impl Suspect {
 impl Executor {
     pub(super) fn check_now(&mut self, now: Instant, suspect: &Suspect) {
         let from = match suspect {
-            Suspect::Resource(_) => now,
+            Suspect::Resource(_) | Suspect::RestorableAddress(_) => now,
             Suspect::Address(_) | Suspect::AnyAddress => now + SETTLE,
         };
         let all = self.recurring.values_mut();
@@ -118,7 +125,11 @@ mod tests {
             interval_ms: INTERVAL_MS,
             timeout_ms: 1000,
             start_delay_ms: 0,
-            agent: Agent { class: class.into(), provider: None, name: "x".into() },
+            agent: Agent {
+                class: class.into(),
+                provider: Some(NATIVE_PROVIDER.into()),
+                name: "x".into(),
+            },
             params: vec![(parameter.into(), value.into())],
             tag: String::new(),
         }
@@ -201,5 +212,15 @@ mod tests {
             executor.handle(at(now), Input::Finished { run, outcome: Outcome::done(found) });
             assert_eq!(executor.poll_timeout(), Some(at(next)), "{found}");
         }
+    }
+
+    #[test]
+    fn other_agents_are_only_hurried_if_their_address_can_be_restored() {
+        let ip = "10.0.0.1".parse().unwrap();
+        let mut monitor = monitor("ocf", "x", "ip", "10.0.0.1");
+        monitor.agent.provider = Some("heartbeat".into());
+
+        let suspects = [Suspect::Address(ip), Suspect::AnyAddress, Suspect::RestorableAddress(ip)];
+        assert_eq!(suspects.map(|suspect| suspect.includes(&monitor)), [false, false, true]);
     }
 }

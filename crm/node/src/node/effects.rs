@@ -13,7 +13,7 @@ use super::{Node, Originator};
 use crate::query::refusal;
 use crate::secrets::{self, Secrets};
 use crate::watchdog::{self, Watchdogs};
-use crate::{Effect, Exit, Message, cib, history};
+use crate::{Effect, Exit, Message, cib, history, host_waits};
 
 /// Fencing delay of one side in a two-node split, to avoid a fence race, unless the configuration has its own
 /// delays. An agent needs a few seconds to cut the power.
@@ -314,8 +314,13 @@ impl Node {
             E::Report(report) if super::update::is_pull(&report.operation) => {
                 self.image_pulled(&report)
             }
-            E::Report(report) => {
-                self.alert_result(now, self.name().to_owned(), &report);
+            E::Report(mut report) => {
+                let node = self.name().to_owned();
+                if host_waits::is_check(&report.operation) {
+                    return self.host_checked(now, &node, &report);
+                }
+                self.note_lack(now, &node, &mut report);
+                self.alert_result(now, node, &report);
                 self.pass_on_remote_history(now, &report);
                 self.controller.handle(now, crm_controller::Input::Report(report));
             }
@@ -351,8 +356,15 @@ impl Node {
                 let input = self.with_probe_timeout(now, input);
                 self.remotes.handle(now, &node, input);
             }
-            E::Connected { node, started, calls } => self.remotes.connect(node, started, calls),
-            E::Disconnected { node } => self.remotes.disconnect(&node),
+            E::Connected { node, started, calls } => {
+                self.host_waits.abandon(&node);
+                self.may_inherit_waits = true;
+                self.remotes.connect(node, started, calls);
+            }
+            E::Disconnected { node } => {
+                self.host_waits.abandon(&node);
+                self.remotes.disconnect(&node);
+            }
             E::RemoteReturned { node } => {
                 self.fencer.handle(now, crm_fencer::Input::Returned { target: node });
             }

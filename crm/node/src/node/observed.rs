@@ -37,7 +37,7 @@ impl Node {
         let node = self.name();
         let own = self.attributes.all().filter(|(_, of, _)| *of == node);
         let own: BTreeMap<&str, &str> = own.map(|(name, _, value)| (name, value)).collect();
-        let updates: Vec<Update> = observed.iter().flat_map(|o| updates(node, o, &own)).collect();
+        let updates: Vec<Update> = observed.iter().flat_map(|o| o.updates(node, &own)).collect();
         self.observations.is_stale = false;
         if !updates.is_empty() {
             self.send(crate::Message::Attributes(Message::Update(updates)));
@@ -46,15 +46,19 @@ impl Node {
     }
 }
 
-fn updates(node: &str, observed: &Observed, own: &BTreeMap<&str, &str>) -> Vec<Update> {
-    let Observed { prefix, private, values } = observed;
-    let is_over = |name: &str| name.strip_prefix(prefix).is_some_and(|id| !values.contains_key(id));
-    let over = own.keys().filter(|name| is_over(name));
-    let over = over.map(|name| Update::new(node, name, Change::Delete));
-    let named = values.iter().map(|(id, value)| (format!("{prefix}{id}"), value.as_str()));
-    let changed = named.filter(|(name, value)| own.get(name.as_str()) != Some(value));
-    let changed = changed.map(|(name, value)| Update::set(node, &name, value));
-    over.chain(changed).map(|update| Update { private: *private, ..update }).collect()
+impl Observed {
+    /// The updates after which `node`, whose attributes are `own`, has these values.
+    pub fn updates(&self, node: &str, own: &BTreeMap<&str, &str>) -> Vec<Update> {
+        let Observed { prefix, private, values } = self;
+        let is_over =
+            |name: &str| name.strip_prefix(prefix).is_some_and(|id| !values.contains_key(id));
+        let over = own.keys().filter(|name| is_over(name));
+        let over = over.map(|name| Update::new(node, name, Change::Delete));
+        let named = values.iter().map(|(id, value)| (format!("{prefix}{id}"), value.as_str()));
+        let changed = named.filter(|(name, value)| own.get(name.as_str()) != Some(value));
+        let changed = changed.map(|(name, value)| Update::set(node, &name, value));
+        over.chain(changed).map(|update| Update { private: *private, ..update }).collect()
+    }
 }
 
 #[cfg(test)]
@@ -71,9 +75,6 @@ mod tests {
             Update::set("a", "#x-changed", "2"),
             Update::set("a", "#x-new", "3"),
         ];
-        assert_eq!(
-            updates("a", &Observed { prefix: "#x-", private: false, values }, &own),
-            expected
-        );
+        assert_eq!(Observed { prefix: "#x-", private: false, values }.updates("a", &own), expected);
     }
 }

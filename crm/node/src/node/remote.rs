@@ -10,7 +10,7 @@ use crm_executor::{Executor, Report, StartedWith};
 use membership_base::Instant;
 
 use super::Node;
-use crate::Effect;
+use crate::{Effect, host_waits};
 
 /// The executors, by the names of the remote nodes.
 #[derive(Default)]
@@ -40,6 +40,10 @@ impl Remotes {
             remote.executor = remote.executor.reconnected(BTreeMap::new(), 0);
             remote.connected = false;
         }
+    }
+
+    pub(super) fn is_connected(&self, node: &str) -> bool {
+        self.0.get(node).is_some_and(|remote| remote.connected)
     }
 
     pub(super) fn handle(&mut self, now: Instant, node: &str, input: crm_executor::Input) {
@@ -90,7 +94,11 @@ impl Node {
                 self.effects.push_back(Effect::RunRemotely { node, run, operation });
             }
             E::Kill { run } => self.effects.push_back(Effect::KillRemotely { node, run }),
-            E::Report(report) => {
+            E::Report(report) if host_waits::is_check(&report.operation) => {
+                self.host_checked(now, &node, &report)
+            }
+            E::Report(mut report) => {
+                self.note_lack(now, &node, &mut report);
                 self.alert_result(now, node.clone(), &report);
                 self.controller.handle(now, crm_controller::Input::RemoteReport { node, report });
             }

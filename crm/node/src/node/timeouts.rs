@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cib_model::{Attrs, Model, OpDef, ResourceDef, RuleInput, timeout_ms};
+use cib_model::{Attrs, Model, OpDef, ResourceDef, RuleInput, container, timeout_ms};
 use crm_executor::Input;
 use membership_base::Instant;
 
@@ -18,11 +18,12 @@ pub(super) struct Timeouts(BTreeMap<String, u64>);
 impl Timeouts {
     pub(super) fn of(&self, resource: &str) -> u64 {
         let id = resource.rsplit_once(':').map_or(resource, |(id, _)| id);
-        self.0.get(id).or(self.0.get(OTHERS)).copied().unwrap_or(0)
+        let of_bundle = container::bundle_of(id).and_then(|bundle| self.0.get(bundle));
+        self.0.get(id).or(of_bundle).or(self.0.get(OTHERS)).copied().unwrap_or(0)
     }
 }
 
-/// The key for resources without a definition: deleted ones, and the containers and addresses of bundles.
+/// The key for resources without a definition: deleted ones, and the addresses of bundles.
 const OTHERS: &str = "";
 
 impl Node {
@@ -53,6 +54,11 @@ fn configured(model: &Model, action: &str) -> Timeouts {
     let mut open: Vec<&Arc<ResourceDef>> = model.resources.iter().chain([&others]).collect();
     while let Some(def) = open.pop() {
         open.extend(&def.children);
+        if action == "stop" && container::needs_native_agent(def) {
+            found.insert(def.id.to_string(), container::STOP_TIMEOUT_MS);
+            continue;
+        }
+
         let input = RuleInput {
             now: Some(model.now),
             agent: (def.class.as_deref(), def.provider.as_deref(), def.agent.as_deref()),
@@ -91,5 +97,18 @@ mod tests {
         let found = configured(&model, "monitor");
         let timeouts = ["slow:1", "inner", "plain", "deleted"].map(|id| found.of(id));
         assert_eq!(timeouts, [90_000, 90_000, 120_000, 120_000]);
+    }
+
+    #[test]
+    fn stops_have_the_timeouts_of_planned_ones() {
+        let cib =
+            "<cib><configuration><resources><primitive id='db' class='lsb' type='x'><operations>
+            <op id='o' name='stop' interval='0' timeout='10min'/></operations></primitive>
+            <bundle id='b'><podman image='i'/><instance_attributes id='a'>
+            <nvpair id='p' name='health_port' value='80'/></instance_attributes></bundle>
+            </resources></configuration></cib>";
+        let model = Model::from_doc(&Arc::new(Doc::parse(cib).unwrap()), Time::from_epoch(0));
+        let found = configured(&model, "stop");
+        assert_eq!(["db", "b-podman-1"].map(|id| found.of(id)), [600_000, 90_000]);
     }
 }

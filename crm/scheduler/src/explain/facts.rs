@@ -333,6 +333,12 @@ fn threshold(plan: &Ordered, rsc: RscIx, node: NodeIx) -> String {
     let worst = counts.max_by_key(|(_, (count, _))| *count);
     let Some((part, (count, last))) = worst else { return "too many failures".to_owned() };
     let p = &plan[part];
+    let id = p.history_id.as_ref().unwrap_or(&p.id);
+    let id = if p.is(RscFlags::UNIQUE) { id } else { cib_model::base_name(id) };
+    if let Some(lack) = plan[node].attrs.get(&format!("{}{id}", cib_model::not_ready::ATTRIBUTE)) {
+        return format!("{id} waits for the host, which lacks its {lack}; no cleanup is needed");
+    }
+
     let times = match count {
         cib_model::INFINITY => "had a failure that rules out this node".to_owned(),
         n => format!("failed {n} time{} there", if n == 1 { "" } else { "s" }),

@@ -23,10 +23,11 @@ pub(super) fn adapt(stock: ResourceDef, bundle: &ResourceDef) -> ResourceDef {
     // The command and the port are checked one after the other.
     let checks_ms = setting(TIMEOUT).and_then(parse_ms).unwrap_or(0).saturating_mul(2);
     let monitor_timeout = format!("{}ms", checks_ms.saturating_add(ENGINE_MS));
+    let stop_timeout = format!("{}s", container::STOP_TIMEOUT_MS / 1000);
     let operations = [
         ("monitor", setting(INTERVAL).unwrap_or("10s"), monitor_timeout.as_str()),
         ("start", "0", setting(START_TIMEOUT).unwrap_or("90s")),
-        ("stop", "0", "90s"),
+        ("stop", "0", stop_timeout.as_str()),
     ];
     for (name, interval, timeout) in operations {
         def.ops.push(OpDef::implicit_op(&stock.id, name, interval, Some(timeout)));

@@ -3,12 +3,14 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command as Process, Output, Stdio};
 use std::sync::mpsc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use cib_model::not_ready::Lack;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::health::Verdict;
+use super::host::missing_sources;
 use super::{Config, Runtime, State, could_be_id, is_ambiguous, is_another, is_not_found};
 use crate::ocf::{ExitCode, Failure};
 
@@ -75,19 +77,27 @@ impl Command {
         name.to_string_lossy().into_owned()
     }
 
-    /// Creates and starts the container.
-    pub(super) fn run(&self, config: &Config) -> Result<(), Failure> {
-        let has_image = self.call(&["image", "inspect", &config.image])?.status.success();
-        if !has_image {
-            if !config.allow_pull {
-                let reason = format!(
-                    "Image {} is not on this host; pull it, or set allow_pull=true",
-                    config.image
-                );
-                return Err(Failure::new(ExitCode::NotInstalled, reason));
-            }
-            self.call_successfully(&["pull", &config.image])?;
+    /// Pulls the image if it is missing, and if that is allowed.
+    pub(super) fn ensure_image(&self, config: &Config, deadline: Instant) -> Result<(), Failure> {
+        let image = &config.image;
+        if self.call(&["image", "inspect", image])?.status.success() {
+            return Ok(());
         }
+        if !config.allow_pull {
+            let reason =
+                format!("Image {image} is not on this host; pull it, or set allow_pull=true");
+            return Err(Failure::new(ExitCode::NotInstalled, reason));
+        }
+
+        let left = deadline.saturating_duration_since(Instant::now());
+        let verdict = self.call_within(left, &["pull", image])?;
+        verdict.map_err(|reason| Failure::generic(format!("{} pull {reason}", self.name())))
+    }
+
+    /// Creates and starts the container.
+    pub(super) fn run(&self, config: &Config, deadline: Instant) -> Result<(), Failure> {
+        self.ensure_image(config, deadline).map_err(|failure| failure.for_lack_of(Lack::Image))?;
+
         let mut arguments = vec!["run", "--detach", "--name", &config.name];
         if let Some(network) = &config.network {
             arguments.extend(["--network", network]);
@@ -105,7 +115,12 @@ impl Command {
         let error = error_line(&output);
         // After a crash, Podman's storage can have a container that its database lacks.
         if !(error.contains("container storage") && error.contains("already in use")) {
-            return Err(Failure::generic(format!("{} run failed: {error}", self.name())));
+            let failure = Failure::generic(format!("{} run failed: {error}", self.name()));
+            let errors = String::from_utf8_lossy(&output.stderr);
+            if missing_sources(config).any(|source| errors.contains(source)) {
+                return Err(failure.for_lack_of(Lack::Path));
+            }
+            return Err(failure);
         }
         eprintln!("removing leftover container {} from the container storage", config.name);
         self.call_successfully(&["rm", "--force", "--storage", &config.name])?;
@@ -125,9 +140,15 @@ impl Command {
         words: &[String],
         timeout: Duration,
     ) -> Result<Verdict, Failure> {
+        let mut arguments = vec!["exec", name];
+        arguments.extend(words.iter().map(String::as_str));
+        self.call_within(timeout, &arguments)
+    }
+
+    fn call_within(&self, timeout: Duration, arguments: &[&str]) -> Result<Verdict, Failure> {
         let broken = |error| Failure::generic(format!("Cannot run {}: {error}", self.name()));
         let mut process = Process::new(&self.path);
-        process.args(["exec", name]).args(words).stdin(Stdio::null()).stdout(Stdio::null());
+        process.args(arguments).stdin(Stdio::null()).stdout(Stdio::null());
         let child = process.stderr(Stdio::piped()).spawn().map_err(broken)?;
         let (pid, (sender, receiver)) = (Pid::from_raw(child.id().cast_signed()), mpsc::channel());
         std::thread::spawn(move || {

@@ -11,9 +11,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
-use resource_agents_netlink::{Address, Link, LinkKind, Route};
+use resource_agents_netlink::{Address, Link, LinkKind, Route, same_network};
 
-use super::place::{AddressSpec, bits_max, same_network};
+use super::place::{AddressSpec, bits_max};
 use super::{METADATA, Network};
 use crate::ocf::Context;
 

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use resource_agents_netlink::{Address, Link, LinkKind, Route};
+use resource_agents_netlink::{Address, Link, LinkKind, Route, same_network};
 
 /// The configured address, and where to put it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,16 +37,6 @@ pub(super) fn prefix_len(text: &str, ip: IpAddr) -> Option<u8> {
 /// The last address of the network, if it is large enough to have a broadcast address.
 pub(super) fn last_of_network(ip: Ipv4Addr, prefix_len: u8) -> Option<Ipv4Addr> {
     (prefix_len < 31).then(|| Ipv4Addr::from(u32::from(ip) | (u32::MAX >> prefix_len)))
-}
-
-/// Whether both addresses are in one network of this prefix length.
-pub(super) fn same_network(a: IpAddr, b: IpAddr, prefix_len: u8) -> bool {
-    let differing = match (a, b) {
-        (IpAddr::V4(a), IpAddr::V4(b)) => (u32::from(a) ^ u32::from(b)).leading_zeros(),
-        (IpAddr::V6(a), IpAddr::V6(b)) => (u128::from(a) ^ u128::from(b)).leading_zeros(),
-        _ => return false,
-    };
-    differing >= u32::from(prefix_len)
 }
 
 /// Chooses the interface: the configured one, else the one whose network contains the address (longest prefix

@@ -202,3 +202,32 @@ fn a_bundle_is_updated_after_approval_and_a_broken_file_is_rolled_back() {
     assert_eq!(service.starts(), [3, 2, 2]);
     service.assert_two_always_served();
 }
+
+/// The clone has the native agent, and the bundle the stock one.
+#[test]
+fn containers_start_once_their_registry_is_back() {
+    let mut service = Service::cloned();
+    let cluster = &service.cluster;
+    let refuse = "nft add table inet outage
+        nft add chain inet outage input '{ type filter hook input priority 0; }'
+        nft add rule inet outage input tcp dport 5000 reject with tcp reset";
+    cluster.follow(CLIENT, refuse);
+    cluster.must("node1", &format!("resource update web image={REGISTRY}/web:2 allow_pull=true"));
+    let bundle = format!(
+        "site podman image={REGISTRY}/web:3 network ip-range-start=10.77.0.110 port port=81"
+    );
+    cluster.must("node1", &format!("resource bundle create {bundle}"));
+
+    let failures =
+        || cluster.json("node1", "status").unwrap()["failures"].as_array().unwrap().len();
+    cluster.wait_for(TIME_LIMIT, "both have failed on every node", || failures() == 6);
+    cluster.follow(CLIENT, "nft delete table inet outage");
+    cluster.wait_for(TIME_LIMIT, "no failure is left", || failures() == 0);
+    cluster.wait("the bundle runs", || {
+        cluster
+            .nodes()
+            .iter()
+            .any(|node| cluster.sh(node, "podman ps | grep site-podman-0").is_ok())
+    });
+    service.wait_versions(["2"; 3]);
+}

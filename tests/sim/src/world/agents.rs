@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use cib_model::not_ready::{CHECK, Lack};
 use crm_api::Request;
 use crm_attributes::{Change, Dampening, Update};
 use crm_executor::{Outcome, RunId, Status, code};
@@ -279,7 +280,10 @@ impl World {
         let answer = answer.or(super::updates::answer(action, &ended.at, is_active));
         // The other instances of a clone return their normal result.
         let answer = answer.filter(|answer| *answer != code::DEGRADED_PROMOTED || is_promoted);
+        let needs_host = action == CHECK || (action == "start" && ended.changes());
+        let is_unready = needs_host && self.faults.not_ready.contains(&id);
         let code = match action.as_str() {
+            _ if is_unready => code::ERROR,
             _ if ended.refused => code::NOT_CONFIGURED,
             _ if answer.is_some() => answer.unwrap_or_default(),
             "start"
@@ -316,7 +320,11 @@ impl World {
         if let Some(text) = self.ended(id, &ended, code) {
             self.tell(|_| text);
         }
-        self.input(id, Input::AgentFinished { run, outcome: Outcome::done(code) });
+        let output = if is_unready { Lack::Interface.line() } else { String::new() };
+        self.input(
+            id,
+            Input::AgentFinished { run, outcome: Outcome { output, ..Outcome::done(code) } },
+        );
         let scores = matches!(ended.action.as_str(), "start" | "promote" | "demote");
         if ended.resource == "pg" && code == code::OK && (scores || self.rng.chance(100)) {
             self.say_score(id);

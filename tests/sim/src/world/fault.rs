@@ -54,6 +54,10 @@ pub enum Fault {
     LiveDevice(NodeId),
     /// `NODE fence device is unreliable`: it may hang, or cut the power and report a failure.
     UnreliableDevice(NodeId),
+    /// `NODE is not ready`: every start fails there, and its agent blames the host.
+    NotReady(NodeId),
+    /// `NODE is ready`
+    Ready(NodeId),
     /// `witness stops`
     WitnessStops,
     /// `witness starts`, without its previous state.
@@ -162,6 +166,8 @@ pub enum Kind {
     Plans,
     /// Wall clocks are stepped.
     Clocks,
+    /// Hosts are not ready for a while.
+    Hosts,
 }
 
 impl Fault {
@@ -186,6 +192,7 @@ impl Fault {
             }
             Fault::Often(Often::PlansSlow, _) => Kind::Plans,
             Fault::Often(..) | Fault::Jitter(_) => Kind::Noise,
+            Fault::NotReady(_) | Fault::Ready(_) => Kind::Hosts,
             Fault::Clock(..) => Kind::Clocks,
             Fault::Dump(..) | Fault::Snapshot(_) | Fault::Forget(..) => Kind::Power,
             Fault::ForgedDump(_) => Kind::Devices,
@@ -201,6 +208,7 @@ impl Fault {
             Fault::PowerOn(_)
                 | Fault::StartDaemon(_)
                 | Fault::Heal
+                | Fault::Ready(_)
                 | Fault::Hears(_)
                 | Fault::LinkWorks(_)
                 | Fault::WitnessStarts
@@ -243,6 +251,8 @@ impl Fault {
             ["remote", "host", "is", "in", "reach"] => Fault::FarReached,
             [name, "hears", "nothing"] => Fault::Deaf(node(name)?),
             [name, "hears", "again"] => Fault::Hears(node(name)?),
+            [name, "is", "not", "ready"] => Fault::NotReady(node(name)?),
+            [name, "is", "ready"] => Fault::Ready(node(name)?),
             ["witness", "stops"] => Fault::WitnessStops,
             ["witness", "starts"] => Fault::WitnessStarts,
             [name, "does", "not", "reach", "the", "witness"] => Fault::WitnessCut(node(name)?),
@@ -348,6 +358,8 @@ impl fmt::Display for Fault {
             }
             Fault::LinkFails(link) => write!(f, "link {link} fails"),
             Fault::LinkWorks(link) => write!(f, "link {link} works"),
+            Fault::NotReady(id) => write!(f, "node{id} is not ready"),
+            Fault::Ready(id) => write!(f, "node{id} is ready"),
             Fault::WitnessStops => write!(f, "witness stops"),
             Fault::WitnessStarts => write!(f, "witness starts"),
             Fault::WitnessCut(id) => write!(f, "node{id} does not reach the witness"),

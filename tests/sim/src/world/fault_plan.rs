@@ -18,6 +18,9 @@ pub(super) const CALM_MS: u64 = 3000;
 /// are listed in `seeds.txt`.
 const FORGETFUL_FROM: u64 = 1_798_450_000_000;
 
+/// From this seed on, hosts are not ready for a while in every other run.
+const NOT_READY_FROM: u64 = 1_798_530_000_000;
+
 /// A scheduled fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Planned {
@@ -62,6 +65,9 @@ pub(super) fn draw_with(scenario: &Scenario, forgets: bool) -> Vec<Planned> {
     }
     if Workload::of(scenario.seed).has_far() {
         draw.lose_remote_host(end);
+    }
+    if scenario.seed >= NOT_READY_FROM && draw.rng.chance(500) {
+        draw.make_hosts_unready(end);
     }
     // One run in five has only one kind of fault, from which the cluster must recover sooner.
     if scenario.seed.is_multiple_of(5) && !draw.all.is_empty() {
@@ -256,6 +262,21 @@ impl Draw {
     fn pass(&mut self, low_ms: u64, high_ms: u64) {
         let time = self.within(low_ms, high_ms);
         self.at += time;
+    }
+
+    /// Intermittently keeps resources from starting on one host, or on all.
+    fn make_hosts_unready(&mut self, end: Duration) {
+        self.at = ms(CALM_MS);
+        while self.at < end {
+            let one = self.node().0;
+            let hosts = if self.rng.chance(400) { 1..=self.nodes } else { one..=one };
+            for id in hosts.map(NodeId) {
+                let lasts = self.within(500, 15_000);
+                self.add(Fault::NotReady(id));
+                self.add_after(lasts, Fault::Ready(id));
+            }
+            self.pass(2000, 15_000);
+        }
     }
 
     /// Intermittently stops the witness or makes it unreachable for a node.

@@ -125,6 +125,7 @@ impl World {
         self.tell_fault(fault);
         if fault.is_harm() {
             self.counts[4] += 1;
+            self.kinds_of_faults.insert(fault.kind());
             self.checker.fault();
         }
         match fault {
@@ -170,6 +171,8 @@ impl World {
             Fault::RingFull(id) => self.host(*id).ring_is_full = true,
             Fault::Install(id, release) => self.host(*id).release = *release,
             Fault::Often(what, per_mille) => *self.faults.often(*what) = *per_mille,
+            Fault::NotReady(id) => _ = self.faults.not_ready.insert(*id),
+            Fault::Ready(id) => _ = self.faults.not_ready.remove(id),
             Fault::WitnessStops => self.stop_witness(),
             Fault::WitnessStarts => self.start_witness(),
             Fault::WitnessCut(id) => _ = self.faults.witness_cut.insert(*id),

@@ -8,7 +8,7 @@ use super::fault_plan::Planned;
 /// For each kind of fault, the seconds after the last one within which all resources must run where they
 /// should and no actions are pending, with no help except an operator's periodic cleanup. The comments give
 /// the worst cases.
-const BOUNDS: [(Kind, u64); 10] = [
+const BOUNDS: [(Kind, u64); 11] = [
     // A host boots, is fenced at that moment, and boots again.
     (Kind::Power, 60),
     (Kind::Daemon, 60),
@@ -24,6 +24,8 @@ const BOUNDS: [(Kind, u64); 10] = [
     (Kind::Disks, 60),
     (Kind::Plans, 60),
     (Kind::Clocks, 60),
+    // If there is no other kind of fault, the operator does not clean up.
+    (Kind::Hosts, 60),
 ];
 
 /// The recovery time limit for these faults: the maximum over their kinds.

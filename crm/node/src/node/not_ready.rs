@@ -1,0 +1,113 @@
+//! Connects [`crate::host_waits`] to the executors, the node attributes and the history.
+
+use cib_model::not_ready::{ATTRIBUTE, Lack};
+use cib_model::{EXIT_REASON_MAX, RecordedNode};
+use crm_attributes::{Change, Update};
+use crm_controller::Level;
+use crm_executor::{Input, Report};
+use membership_base::Instant;
+
+use super::Node;
+use crate::Message;
+use crate::host_waits::{Effect, Place};
+
+/// Appended to the exit reason, which every front end shows.
+const REMEDY: &str = "; this failure clears itself once the host is ready";
+
+impl Node {
+    /// Call with each result before it is recorded.
+    pub(super) fn note_lack(&mut self, now: Instant, node: &str, report: &mut Report) {
+        if self.host_waits.ended(now, node, &report.operation, &report.outcome) {
+            let reason = &mut report.outcome.reason;
+            reason.truncate(reason.floor_char_boundary(EXIT_REASON_MAX - REMEDY.len()));
+            reason.push_str(REMEDY);
+        }
+    }
+
+    pub(super) fn host_checked(&mut self, now: Instant, node: &str, report: &Report) {
+        let can_clean_up = self.can_clean_up();
+        self.host_waits.checked(now, node, &report.operation, &report.outcome, can_clean_up);
+    }
+
+    /// Quorum is not needed: `no-quorum-policy` decides whether the resource then starts.
+    fn can_clean_up(&self) -> bool {
+        self.is_synced() && self.dc().is_some() && self.attributes.agreed().is_some()
+    }
+
+    pub(super) fn host_wait_effect(&mut self, now: Instant, place: Place, effect: Effect) {
+        match effect {
+            Effect::Publish(lack) => self.publish_lack(&place, lack),
+            // The resource was cleaned up, changed or deleted.
+            Effect::Check(_) if self.can_clean_up() && !self.has_failure(&place) => {
+                self.host_waits.end(&place)
+            }
+            Effect::Check(check) if place.node == self.name() => {
+                self.executor.handle(now, Input::Execute(*check))
+            }
+            Effect::Check(check) => self.remotes.handle(now, &place.node, Input::Execute(*check)),
+            Effect::CleanUp => {
+                let Place { node, resource } = place;
+                let text = match self.forget(Some(node.clone()), Some(resource.clone())) {
+                    Ok(()) => {
+                        format!("{node} is ready for {resource} again: clearing its failures there")
+                    }
+                    Err(reason) => format!("cannot clean up {resource}: {reason}"),
+                };
+                self.log(Level::Notice, text);
+            }
+        }
+    }
+
+    fn publish_lack(&mut self, place: &Place, lack: Option<Lack>) {
+        let change = lack.map_or(Change::Delete, |lack| Change::Set(lack.name().to_owned()));
+        let update = Update::new(&place.node, &format!("{ATTRIBUTE}{}", place.resource), change);
+        self.send(Message::Attributes(crm_attributes::Message::Update(vec![update])));
+    }
+
+    fn has_failure(&self, Place { node, resource }: &Place) -> bool {
+        let fail_count = format!("fail-count-{resource}#");
+        if self.attributes.all().any(|(name, of, _)| of == node && name.starts_with(&fail_count)) {
+            return true;
+        }
+
+        // The DC may have been lost before it counted the failure.
+        let id = if node == self.name() { self.setup.local.to_string() } else { node.clone() };
+        let state = RecordedNode::all(self.cib().root()).find(|state| state.id() == Some(&id));
+        let history = state.map(RecordedNode::history).unwrap_or_default();
+        let last_failure = format!("{resource}_last_failure_0");
+        history.get(resource).is_some_and(|record| record.operations.contains_key(&last_failure))
+    }
+
+    /// Fail counts outlast a crash of the daemon and a move of a remote connection, but the parameters for the checks
+    /// do not. Such a node gets another try, whose failure begins a new wait.
+    pub(super) fn end_inherited_waits(&mut self) {
+        // An undelivered message may delete the attribute of a wait that has ended otherwise.
+        if !self.may_inherit_waits || self.own_undelivered > 0 || self.dc().is_none() {
+            return;
+        }
+
+        let mut inherited = Vec::new();
+        for (name, node, _) in self.attributes.all() {
+            let Some(resource) = name.strip_prefix(ATTRIBUTE) else { continue };
+            let place = Place { node: node.to_owned(), resource: resource.to_owned() };
+            let is_ours = node == self.name() || self.remotes.is_connected(node);
+            if is_ours && !self.host_waits.is_waiting(&place) {
+                inherited.push(place);
+            }
+        }
+
+        if !inherited.is_empty() && !self.can_clean_up() {
+            return;
+        }
+
+        self.may_inherit_waits = false;
+        for place in inherited {
+            for kind in ["fail-count", "last-failure"] {
+                let node = place.node.clone();
+                let prefix = format!("{kind}-{}#", place.resource);
+                self.send(Message::Attributes(crm_attributes::Message::Clear { node, prefix }));
+            }
+            self.publish_lack(&place, None);
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Agents tell a host that is not ready from a failure of the resource, and notice when it is ready.
+
+use std::fs;
+
+use cib_model::not_ready::{CHECK, Lack, PARAMETER};
+
+use crate::stopped::Sandbox;
+
+/// A runtime that needs a file for each kind of lack, and whose containers never start.
+const RUNTIME: &str = r#"test -e engine || exit 125
+case $1 in
+container) shift 4; echo "no such container $1" >&2; exit 125;;
+image|pull) test -e image;;
+run) test -e path || echo "statfs $PWD/path: no such file or directory" >&2; exit 125;;
+esac"#;
+
+fn lack_at_start(sandbox: &Sandbox, agent: &str, parameters: &[(&str, &str)]) -> Option<Lack> {
+    let output = sandbox.output(agent, "start", parameters);
+    assert!(!output.status.success());
+    Lack::in_output(&String::from_utf8_lossy(&output.stdout))
+}
+
+#[test]
+fn a_container_waits_for_its_engine_image_and_mounts() {
+    let sandbox = Sandbox::new(RUNTIME);
+    let runtime = sandbox.path("program");
+    let volume = format!("-v {}:/data", sandbox.path("path"));
+    let start =
+        [("runtime", &*runtime), ("image", "web:1"), ("allow_pull", "true"), ("run_opts", &volume)];
+    let needs = [Lack::Engine, Lack::Image, Lack::Path];
+    for lack in needs {
+        fs::write(sandbox.path(lack.name()), "").unwrap();
+    }
+    assert_eq!(lack_at_start(&sandbox, "container", &start), None);
+
+    for lack in needs {
+        fs::remove_file(sandbox.path(lack.name())).unwrap();
+        assert_eq!(lack_at_start(&sandbox, "container", &start), Some(lack));
+
+        let later = [&start[..], &[(PARAMETER, lack.name())]].concat();
+        assert_eq!(sandbox.act("container", "stop", &later), 0, "{lack:?}");
+        assert_eq!(sandbox.act("container", CHECK, &later), 1, "{lack:?}");
+        fs::write(sandbox.path(lack.name()), "").unwrap();
+        assert_eq!(sandbox.act("container", CHECK, &later), 0, "{lack:?}");
+    }
+}
+
+#[test]
+fn a_stop_without_an_engine_fails_if_the_start_had_reached_it() {
+    let sandbox = Sandbox::new(RUNTIME);
+    let runtime = sandbox.path("program");
+    let stop = [
+        ("runtime", &*runtime),
+        (PARAMETER, "path"),
+        ("CRM_meta_on_node", "a"),
+        ("CRM_meta_timeout", "200"),
+    ];
+    assert_eq!(sandbox.act("container", "stop", &stop), 1);
+}
+
+#[test]
+fn probes_and_stops_outlast_a_restart_of_the_engine() {
+    for (action, expected) in [("monitor", 7), ("stop", 0)] {
+        let sandbox = Sandbox::new(&format!("trap 'touch engine' EXIT\n{RUNTIME}"));
+        let parameters = [("runtime", &*sandbox.path("program")), ("CRM_meta_on_node", "a")];
+        assert_eq!(sandbox.act("container", action, &parameters), expected);
+    }
+}
+
+#[test]
+fn a_process_waits_for_its_program() {
+    let sandbox = Sandbox::new("");
+    let parameters = [("command", &*sandbox.path("late"))];
+    assert_eq!(lack_at_start(&sandbox, "process", &parameters), Some(Lack::Path));
+    assert_eq!(sandbox.act("process", CHECK, &parameters), 5);
+
+    fs::write(sandbox.path("late"), "").unwrap();
+    assert_eq!(sandbox.act("process", CHECK, &parameters), 0);
+}
+
+#[test]
+fn a_pull_that_hangs_is_given_up() {
+    let sandbox =
+        Sandbox::new(&format!("touch engine; [ $1 = pull ] && exec sleep 600\n{RUNTIME}"));
+    let runtime = sandbox.path("program");
+    let start = [
+        ("runtime", &*runtime),
+        ("image", "web:1"),
+        ("allow_pull", "true"),
+        ("CRM_meta_timeout", "200"),
+    ];
+    assert_eq!(lack_at_start(&sandbox, "container", &start), Some(Lack::Image));
+}
