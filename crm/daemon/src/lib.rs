@@ -4,6 +4,7 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
 
+mod addresses;
 mod clock;
 mod daemon;
 mod environment;

@@ -8,9 +8,11 @@ mod init;
 mod listener;
 mod proxy;
 mod resident_memory;
+mod vip_watcher;
 
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -29,7 +31,7 @@ use crate::clock::Clock;
 use crate::ipc::{self, ClientRequest};
 use crate::runtime::{self, Signalled, Signals};
 use crate::storage::lock;
-use crate::{Options, environment, heartbeat};
+use crate::{Options, addresses, environment, heartbeat};
 use listener::{Acceptor, FromCluster, Outbox};
 use proxy::Tools;
 
@@ -64,6 +66,8 @@ struct Daemon {
     kills: KillHandles<RunId>,
     clock: Clock,
     requests: ipc::Requests,
+    socket: PathBuf,
+    watches_links: bool,
     /// The listener; `None` during shutdown.
     acceptor: Option<Acceptor>,
     from_clusters: mpsc::Receiver<FromCluster>,
@@ -122,6 +126,8 @@ impl Daemon {
             kills: KillHandles::default(),
             clock,
             requests,
+            socket,
+            watches_links: false,
             acceptor: Some(acceptor),
             from_clusters,
             outboxes: BTreeMap::new(),
@@ -260,7 +266,26 @@ impl Daemon {
         }
     }
 
+    /// Begins with the first probe or start of an address, because most remote daemons never see one.
+    fn watch_links(&mut self) {
+        // Pacemaker would ignore the reports.
+        let is_systole = self.service.server().is_some_and(|server| server.is_systole);
+        if self.watches_links || !is_systole {
+            return;
+        }
+        let Some(node) = self.service.node() else { return };
+
+        self.watches_links = true;
+        if let Err(error) = vip_watcher::start(self.socket.clone(), node.to_owned()) {
+            addresses::warn_unwatched(&error);
+        }
+    }
+
     fn run(&mut self, run: RunId, operation: Operation, keep: Option<StartedWith>) {
+        if addresses::is_vip(&operation.agent) {
+            self.watch_links();
+        }
+
         let kept = keep.map_or(Ok(()), |with| self.started.keep(&operation.resource, Some(with)));
         let (inputs, agents) = (self.inputs.clone(), self.agents.clone());
         let killed = self.kills.register(run);

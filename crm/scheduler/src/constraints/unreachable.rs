@@ -24,8 +24,18 @@ struct Unit {
 impl Constrained {
     pub(super) fn avoid_unreachable_nodes(&mut self) {
         let mut reports = self.unreachable_reports();
+
+        // Clones come first, because they limit where the resources that need them can go.
+        let mut of_clones: BTreeMap<RscIx, Reports> = BTreeMap::new();
+        for (rsc, found) in reports.extract_if(.., |rsc, _| self.replicated(*rsc).is_some()) {
+            of_clones.entry(self.top_of(rsc, true)).or_default().extend(found);
+        }
+        for (clone, found) in of_clones {
+            self.withdraw_instances(clone, &found);
+        }
+
         while let Some(&first) = reports.keys().next() {
-            let unit = self.unit_of(first);
+            let unit = self.unit_of(first, Role::Unknown);
             let found: Reports =
                 unit.members.iter().filter_map(|rsc| reports.remove(rsc)).flatten().collect();
             let is_reported = |node| found.iter().any(|report| report.0 == node);
@@ -37,7 +47,7 @@ impl Constrained {
                 // A node that clients cannot reach now is still better than none.
                 continue;
             }
-            // If the resource has also failed, a restart there would fail again and need a cleanup.
+            // If the resource has also failed, a restart there would fail again.
             let has_failed = unit.members.iter().any(|rsc| self[*rsc].is(RscFlags::FAILED));
             let stays = home.filter(|node| !has_better || !(has_failed || is_confirmed(*node)));
             let banned: Vec<RscIx> = (unit.members.iter().copied())
@@ -52,6 +62,52 @@ impl Constrained {
         }
     }
 
+    /// Bans a clone from the reported nodes, if it and each resource that is tied to it have a better one.
+    fn withdraw_instances(&mut self, clone: RscIx, reports: &Reports) {
+        let alone = Unit { clones: [(clone, self.is_promotable(clone))].into(), ..Unit::default() };
+        let mut better = self.node_order.to_vec();
+        better.retain(|node| {
+            reports.iter().all(|report| report.0 != *node) && self.suits(&alone, *node)
+        });
+
+        let constraints = self.constraints_of(clone);
+        let is_mandatory = |coloc: &&Coloc| coloc.score >= INFINITY && &*coloc.attr == "#uname";
+        for coloc in constraints.this_with.iter().map(|at| &self.colocs[*at]).filter(is_mandatory) {
+            let primary = self.unit_of(coloc.primary, coloc.primary_role);
+            better.retain(|node| self.suits(&primary, *node));
+        }
+        if better.is_empty() {
+            return;
+        }
+        for coloc in constraints.with_this.iter().map(|at| &self.colocs[*at]).filter(is_mandatory) {
+            let dependent = self.unit_of(coloc.dependent, coloc.dependent_role);
+            if coloc.influence && !better.iter().any(|node| self.suits(&dependent, *node)) {
+                return;
+            }
+        }
+
+        for (node, is_confirmed, text) in reports {
+            if *is_confirmed || !self.works_on(clone, *node) {
+                self.resource_location(
+                    clone,
+                    Some(*node),
+                    -INFINITY,
+                    Reason::Unreachable(text.clone()),
+                );
+            }
+        }
+    }
+
+    /// Whether a part of the resource is active on the node, and has not failed.
+    fn works_on(&self, rsc: RscIx, node: NodeIx) -> bool {
+        let resource = &self[rsc];
+        if self.is_primitive(rsc) {
+            return resource.active.contains(&node) && !resource.is(RscFlags::FAILED);
+        }
+        resource.children.iter().any(|child| self.works_on(*child, node))
+    }
+
+    /// The reports about a cloned resource are listed for its first instance.
     fn unreachable_reports(&self) -> BTreeMap<RscIx, Reports> {
         let mut by_id: BTreeMap<&str, Reports> = BTreeMap::new();
         for node in self.node_order.iter().copied().filter(|node| self[*node].online) {
@@ -66,8 +122,10 @@ impl Constrained {
             return BTreeMap::new();
         }
         let all = (0..self.rscs.len()).map(|at| RscIx(at as u32));
-        let single = all.filter(|rsc| self.is_primitive(*rsc) && self.replicated(*rsc).is_none());
-        single.filter_map(|rsc| Some((rsc, by_id.remove(&*self[rsc].id)?))).collect()
+        let primitives = all.filter(|rsc| {
+            self.is_primitive(*rsc) && !self.is_bundled(*rsc) && !self[*rsc].is(RscFlags::REMOVED)
+        });
+        primitives.filter_map(|rsc| Some((rsc, by_id.remove(&*self[rsc].def.id)?))).collect()
     }
 
     /// The clone or bundle that a resource is, or is part of.
@@ -78,9 +136,9 @@ impl Constrained {
 
     /// Follows groups and mandatory colocations. A clone only ties resources to each other by its
     /// promoted role.
-    fn unit_of(&self, first: RscIx) -> Unit {
+    fn unit_of(&self, first: RscIx, role: Role) -> Unit {
         let mut unit = Unit::default();
-        let mut next = vec![(first, Role::Unknown)];
+        let mut next = vec![(first, role)];
         while let Some((rsc, role)) = next.pop() {
             let clone = self.replicated(rsc).map(|clone| (clone, role == Role::Promoted));
             let is_new = match clone {
