@@ -42,6 +42,7 @@ mod orphans;
 mod package;
 mod pages;
 mod parameters;
+mod passing_conditions;
 mod patience;
 mod peers;
 mod postgresql;
