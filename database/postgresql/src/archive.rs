@@ -77,6 +77,7 @@ impl Archive {
         }
 
         report.problem = (!problems.is_empty()).then(|| problems.join("; "));
+        report.details.is_archive_failing = !self.decision.problems.is_empty();
         report.needs = report.needs.min(self.decision.needs.unwrap_or(u64::MAX));
         report.archive = self.archiver.progress();
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::{Context, anyhow, bail};
 use cib_store::{Operation, Target};
@@ -214,7 +214,12 @@ impl Cluster {
             self.published = last;
             return Ok(());
         }
-        let mut updates = vec![update(names::report(&self.id), Some(report.encode()), true)];
+
+        let mut stamped = report.clone();
+        let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+        stamped.details.published_s = i64::try_from(now.as_secs()).ok();
+
+        let mut updates = vec![update(names::report(&self.id), Some(stamped.encode()), true)];
         // The cluster ignores unchanged values.
         updates.push(update(names::score(&self.id), score.map(|score| score.to_string()), false));
         updates.push(update(problem_name(&self.id), report.problem.clone(), false));
@@ -230,6 +235,7 @@ fn essence(report: &Report) -> Report {
     essence.position.iter_mut().for_each(|position| position.offset = 0);
     essence.seen.values_mut().for_each(|position| position.offset = 0);
     essence.lag.values_mut().for_each(|lag| *lag = 0);
+    essence.details.replay_lag.clear();
     essence.details.progress = essence.details.progress.filter(|_| report.state != State::Copying);
     essence
 }

@@ -25,7 +25,8 @@ const STATE: &str = "
            pg_last_wal_receive_lsn(), redo_lsn, timeline_id, current_setting('synchronous_standby_names'),
            case when r then pg_is_wal_replay_paused() end
     from pg_is_in_recovery() r, pg_control_checkpoint();
-    select application_name, state, flush_lsn from pg_stat_replication where flush_lsn is not null and usename =";
+    select application_name, state, flush_lsn, replay_lsn
+    from pg_stat_replication where flush_lsn is not null and usename =";
 
 /// The context needed to interpret the results.
 pub(super) struct Known<'a> {
@@ -44,6 +45,9 @@ pub(super) struct Observer {
     receiver: Option<(String, Instant)>,
     /// The applied and received offsets at which no further record was found.
     drained: Option<(u64, Option<u64>)>,
+    /// For a primary: the bytes that each connected standby has yet to replay.
+    pub(super) replay_lag: BTreeMap<String, u64>,
+    pub(super) is_replay_paused: bool,
 }
 
 impl Observer {
@@ -75,16 +79,24 @@ impl Observer {
             history,
             needs: offset(redo).unwrap_or_default(),
         };
+
+        self.replay_lag.clear();
+        self.is_replay_paused = is_paused == "t";
         if recovers != "t" {
-            let link = |row: &Vec<String>| {
-                let [name, state, flushed] = &row[..] else { return None };
-                let node = known.nodes.iter().find(|node| slot(node) == *name)?;
-                Some((
-                    node.clone(),
-                    Link { has_caught_up: state == "streaming", flushed: offset(flushed)? },
-                ))
-            };
-            let links: BTreeMap<String, Link> = senders.iter().filter_map(link).collect();
+            let mut links = BTreeMap::new();
+            for row in senders {
+                let [name, state, flushed, replayed] = &row[..] else { continue };
+                let Some(node) = known.nodes.iter().find(|node| slot(node) == *name) else {
+                    continue;
+                };
+                let Some(flushed) = offset(flushed) else { continue };
+
+                links.insert(node.clone(), Link { has_caught_up: state == "streaming", flushed });
+                if let Some(replayed) = offset(replayed) {
+                    self.replay_lag.insert(node.clone(), end.saturating_sub(replayed));
+                }
+            }
+
             let is_in_effect = *names == standby_names(known.quorum);
             let unknown = Quorum { copies: u32::MAX, ..Quorum::default() };
             let enforced = if is_in_effect { known.quorum.clone() } else { unknown };

@@ -25,6 +25,11 @@ pub(super) fn of_server(data: &Path) -> Vec<i32> {
     entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).filter(is_member).collect()
 }
 
+/// Whether the postmaster has finished its startup, and is not shutting down.
+pub(super) fn is_ready(data: &Path) -> bool {
+    lock_line::<String>(data, 7).is_some_and(|status| status == "ready")
+}
+
 /// A line of `postmaster.pid`, counted from 0.
 pub(super) fn lock_line<T: std::str::FromStr>(data: &Path, line: usize) -> Option<T> {
     let text = crate::untrusted::read_text(&data.join("postmaster.pid")).ok()?;

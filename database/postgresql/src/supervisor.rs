@@ -457,8 +457,7 @@ impl Supervisor {
 
     /// A refused connection would cost a process and a line in the server's log.
     fn is_ready(&self) -> bool {
-        super::processes::lock_line::<String>(&self.config.place.data, 7)
-            .is_some_and(|status| status == "ready")
+        super::processes::is_ready(&self.config.place.data)
     }
 
     fn notice(&mut self, text: &str) {
@@ -481,6 +480,7 @@ impl Supervisor {
         // Tools treat the settings as applied, so the server must have had time to process them.
         let is_checked = postmaster.is_none()
             || self.checked_at.is_some_and(|at| at >= self.reloaded_at + PAUSES[1]);
+        let refusal = self.watchdog.refusal();
         report.details = Details {
             host: self.config.address.clone().unwrap_or_else(|| self.cluster.address.clone()),
             port: self.config.port,
@@ -493,6 +493,11 @@ impl Supervisor {
             settings_error: self.settings_error.clone(),
             pending_restart,
             started_ms: postmaster.map_or(0, |server| server.started_ms),
+            replay_lag: self.observer.replay_lag.clone(),
+            is_replay_paused: self.observer.is_replay_paused,
+            refuses_connections: refusal.is_some(),
+            has_kept_commits: self.member.progress().is_kept,
+            ..Details::default()
         };
         let recent = |entry: &Option<(String, Instant)>, time: Duration| {
             entry.clone().filter(|(_, at)| at.elapsed() < time).map(|(text, _)| text)
@@ -510,6 +515,7 @@ impl Supervisor {
         let problems = [
             low,
             report.problem.take(),
+            refusal.map(|reason| format!("it refuses new connections: {reason}")),
             error,
             invalid,
             self.checked.problem.clone(),

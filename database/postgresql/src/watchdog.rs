@@ -1,4 +1,5 @@
-//! Detects a hung server or storage. Each check has its own thread, because it may hang too.
+//! Detects a hung server or storage, and a server that refuses connections. Each check has its own thread,
+//! because it may hang too.
 
 use std::fs::{self, OpenOptions};
 use std::io::{ErrorKind, Write};
@@ -10,7 +11,7 @@ use nix::sys::signal::Signal;
 
 use super::config::Config;
 use super::journal::Journal;
-use super::processes::signal;
+use super::processes::{is_ready, signal};
 use super::sql::{Connection, Error};
 
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -19,12 +20,20 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const OVERLOAD_FACTOR: u32 = 6;
 /// PostgreSQL's tools ignore files with this prefix.
 const PROBE_FILE: &str = "pgsql_tmp.systole";
+/// Whether only reserved connection slots would be left without the asking session. As a superuser, the agent
+/// gets such a slot, but an application does not.
+const IS_FULL: &str = "
+    select count(*) > current_setting('max_connections')::int
+                      - current_setting('superuser_reserved_connections')::int
+                      - coalesce(current_setting('reserved_connections', true)::int, 0)
+    from pg_stat_activity where backend_type = 'client backend'";
 
 struct State {
     config: Config,
     postmaster: Option<i32>,
     writing_since: Option<Instant>,
     write_error: Option<String>,
+    refusal: Option<String>,
 }
 
 #[derive(Clone)]
@@ -37,6 +46,7 @@ impl Watchdog {
             postmaster: None,
             writing_since: None,
             write_error: None,
+            refusal: None,
         };
         let watchdog = Watchdog(Arc::new(Mutex::new(state)));
         let (server, storage) = (watchdog.clone(), watchdog.clone());
@@ -54,7 +64,14 @@ impl Watchdog {
     }
 
     pub(super) fn watch(&self, postmaster: Option<i32>) {
-        self.state().postmaster = postmaster;
+        let mut state = self.state();
+        state.postmaster = postmaster;
+        state.refusal = None;
+    }
+
+    /// Why the running server did not serve the latest new connection.
+    pub(super) fn refusal(&self) -> Option<String> {
+        self.state().refusal.clone()
     }
 
     /// The storage fault, if any.
@@ -85,19 +102,29 @@ impl Watchdog {
         loop {
             let (config, pid) = self.next();
             let before = switches(pid);
-            match Connection::open(&config, config.response_timeout) {
-                Err(Error::TimedOut) => timeouts = if watched == pid { timeouts + 1 } else { 1 },
-                answer => {
-                    answer.into_iter().for_each(Connection::close);
-                    timeouts = 0;
-                }
-            }
+            let was_ready = is_ready(&config.place.data);
+            let answer = try_connection(&config);
+            timeouts = match answer {
+                Err(Error::TimedOut) if watched == pid => timeouts + 1,
+                Err(Error::TimedOut) => 1,
+                _ => 0,
+            };
             watched = pid;
             let has_hung = timeouts >= OVERLOAD_FACTOR || (timeouts > 0 && switches(pid) == before);
             if has_hung && self.state().postmaster == Some(pid) {
                 journal.note("killing the server, which accepts no connections");
                 signal(pid, Signal::SIGKILL);
             }
+
+            // Refusals are normal while a server starts or stops.
+            let should_accept = was_ready && is_ready(&config.place.data);
+            let mut state = self.state();
+            state.refusal = match answer {
+                Err(error) if should_accept && state.postmaster == Some(pid) => {
+                    Some(error.to_string())
+                }
+                _ => None,
+            };
         }
     }
 
@@ -126,6 +153,18 @@ impl Watchdog {
                 written.err().filter(is_fault).map(|error| format!("storage failure: {error}"));
         }
     }
+}
+
+/// Checks that an application could connect. Only the connection itself can time out.
+fn try_connection(config: &Config) -> Result<(), Error> {
+    let connection = Connection::open(config, config.response_timeout)?;
+    let is_full = connection.query(IS_FULL, INTERVAL).is_ok_and(|rows| rows == [["t"]]);
+    connection.close();
+
+    if is_full {
+        return Err(Error::Failed("all connection slots are in use or reserved".to_owned()));
+    }
+    Ok(())
 }
 
 /// The lines with a process's context switches, which change whenever it runs.

@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{History, Position, Record};
 
+/// Several times the interval at which a member repeats an unchanged report.
+const STALE_AFTER_S: i64 = 30;
+
 /// Reports by node. A node without a running instance has none.
 pub type Reports = BTreeMap<String, Report>;
 
@@ -132,9 +135,33 @@ pub struct Details {
     pub pending_restart: Vec<String>,
     /// Start time of the server, in milliseconds since the epoch by the node's own clock.
     pub started_ms: u64,
+    /// When the report was published, in seconds since the epoch by the node's own clock.
+    pub published_s: Option<i64>,
+    /// For the primary: the bytes that each connected standby has yet to replay.
+    pub replay_lag: BTreeMap<String, u64>,
+    pub is_replay_paused: bool,
+    /// The server is running, but a new connection fails. [`Report::problem`] has the reason.
+    pub refuses_connections: bool,
+    /// The log is not being archived, or the archive may have a gap.
+    pub is_archive_failing: bool,
+    /// See [`Progress::is_kept`](crate::Progress::is_kept).
+    pub has_kept_commits: bool,
 }
 
 impl Report {
+    /// For the primary: the bytes that a connected standby has yet to flush or replay. A primary of an earlier
+    /// release reports only the former.
+    pub fn lag_of(&self, standby: &str) -> Option<u64> {
+        let unflushed = *self.lag.get(standby)?;
+        let unreplayed = self.details.replay_lag.get(standby).copied().unwrap_or(0);
+        Some(unflushed.max(unreplayed))
+    }
+
+    /// Whether the member has stopped reporting. This compares clocks, so no election may depend on it.
+    pub fn is_stale(&self, now_s: i64) -> bool {
+        self.details.published_s.is_some_and(|at_s| now_s.saturating_sub(at_s) > STALE_AFTER_S)
+    }
+
     /// Whether a server at this position can follow this member without a rewind.
     pub fn continues(&self, position: Position) -> bool {
         self.position.is_some_and(|own| own.timeline == position.timeline)
