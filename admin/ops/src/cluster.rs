@@ -13,6 +13,7 @@ use crm_api::{CibProblems, Idle, Info, Membership, Request, Response, exit};
 use crm_fencer::{Readiness, Record};
 use crm_ipc::{Client, Error};
 use crm_readiness::Results;
+use database_replication::{Report, Reports, names};
 
 /// The payload of a response that must be this variant.
 macro_rules! payload {
@@ -261,6 +262,12 @@ impl Cluster {
         node: Option<String>,
     ) -> anyhow::Result<Vec<(String, String, String)>> {
         Ok(payload!(self.ask(Request::QueryAttributes { name, node })?, Attributes))
+    }
+
+    /// The reports of a database's instances.
+    pub(crate) fn database_reports(&mut self, id: &str) -> anyhow::Result<Reports> {
+        let values = self.attributes(Some(names::report(id)), None)?.into_iter();
+        Ok(values.filter_map(|(_, node, text)| Some((node, Report::decode(&text)?))).collect())
     }
 
     /// The whole CIB, filtered by the user's permissions.

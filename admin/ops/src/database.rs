@@ -7,10 +7,12 @@ mod operate;
 mod settings;
 mod status;
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
 use cib_xml::{Doc, Node};
+use crm_failover::promotion::{self, Occasion};
 use database_replication::{Record, Report, Reports, election, names};
 
 use crate::edit::{pairs_of, unknown};
@@ -18,6 +20,7 @@ use crate::status::view_of;
 use crate::{Cluster, ErrorKind, resource};
 
 pub use create::{Created, New, create, delete, wait_until_ready};
+pub use database_replication::State as Activity;
 pub use operate::{check_switchover, loss, promote, rebuild, switchover, switchover_target};
 pub use settings::set;
 pub use status::{Instance, Status, status};
@@ -70,9 +73,7 @@ impl Snapshot {
         let record = text.map(str::parse).transpose();
         let record =
             record.map_err(|error| anyhow!("the property {name} cannot be read: {error}"))?;
-        let reports = attributes(cluster, names::report(id))?.into_iter();
-        let reports =
-            reports.filter_map(|(node, text)| Some((node, Report::decode(&text)?))).collect();
+        let reports = cluster.database_reports(id)?;
         Ok(Snapshot { id: id.to_owned(), cib, record, reports })
     }
 
@@ -80,6 +81,11 @@ impl Snapshot {
     fn primary(&self) -> Option<(&str, &Report)> {
         let record = self.record.as_ref()?;
         Some((&record.primary, election::running_primary(record, &self.reports)?))
+    }
+
+    /// The standbys that the cluster would not promote, each with the reason.
+    fn barred(&self, occasion: Occasion) -> BTreeMap<String, String> {
+        promotion::barred(&view_of(self.cib.clone()), &self.id, occasion)
     }
 
     /// The report of a node that a command names.

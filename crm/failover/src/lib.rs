@@ -8,6 +8,7 @@
 
 mod assessment;
 mod prerequisites;
+pub mod promotion;
 mod requirements;
 pub mod services;
 mod survey;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cib_model::Model;
+use crm_failover::promotion::{self, Occasion};
 use crm_failover::services;
 use crm_procedures::Facts;
 use crm_procedures::database::Database;
@@ -26,9 +27,10 @@ impl Cluster<'_> {
             let instances = cluster.instances_of(id).filter(|rsc| !rsc.removed).count();
             let mut reports = facts.reports.get(id).cloned().unwrap_or_default();
             reports.retain(|node, _| !facts.absent.contains(node));
-            cluster
-                .databases
-                .insert(id.to_owned(), Database::read(&facts.cib, id, instances, reports));
+
+            let mut database = Database::read(&facts.cib, id, instances, reports);
+            database.barred = promotion::barred(&cluster.view, id, Occasion::Switchover);
+            cluster.databases.insert(id.to_owned(), database);
         }
         cluster
     }

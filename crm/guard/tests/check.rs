@@ -7,6 +7,7 @@ use std::sync::Arc;
 use cib_model::Time;
 use cib_xml::{Doc, Style};
 use crm_api::{ProcedureOrder, exit};
+use crm_procedures::database::best_standby;
 use crm_procedures::guard::{Disruption, Interruption, Rule};
 use crm_procedures::job::{Job, Timers};
 use crm_procedures::kinds::{NEVER, Restart, Settings, Switchover, Work};
@@ -190,4 +191,27 @@ fn a_record_is_masked_and_can_be_removed_if_it_is_damaged() {
 
     order(&mut facts, &ProcedureOrder::Cancel(damaged.id)).unwrap();
     assert_eq!(registry::in_progress(&facts.cib, NOW), []);
+}
+
+#[test]
+fn a_switchover_that_a_constraint_prevents_is_refused_at_once() {
+    for (location, best) in
+        [("node='b' score='-INFINITY'", Some("c")), ("node='a' score='INFINITY'", None)]
+    {
+        let mut facts = database(1, "");
+        let constraints = format!(
+            "<constraints><rsc_location id='rule' rsc='pg-clone' role='Promoted' {location}/></constraints>"
+        );
+        let xml = facts.cib.root().to_xml(Style::Compact).replace("<constraints/>", &constraints);
+        facts.cib = Arc::new(Doc::parse(&xml).unwrap());
+
+        let pg = crm_guard::observe(&facts).databases["pg"].clone();
+        assert_eq!(best_standby(&pg.reports["a"], &pg.reports, &pg.barred), best);
+
+        begin(&mut facts, Work::Switchover(Switchover::new("pg", "b"))).unwrap();
+        run_rounds(&mut facts, 3);
+        let result = record::results(&facts.cib).next().unwrap();
+        assert_eq!(result.state, State::Failed);
+        assert!(result.line().contains("the constraint rule"), "{result:?}");
+    }
 }

@@ -1,5 +1,7 @@
 //! The state of a database, as far as planned work depends on it.
 
+use std::collections::BTreeMap;
+
 use cib_xml::Doc;
 use crm_api::Request;
 use crm_attributes::Update;
@@ -8,7 +10,7 @@ use database_replication::{Durability, Record, Report, Reports, State, election,
 use crate::edit;
 
 /// A streaming standby has caught up once it lags by less than one WAL segment.
-const LAG_MAX_BYTES: u64 = 16 << 20;
+pub const LAG_MAX_BYTES: u64 = 16 << 20;
 
 #[derive(Clone, Debug)]
 pub struct Database {
@@ -19,6 +21,8 @@ pub struct Database {
     pub durability: Durability,
     pub record: Option<Record>,
     pub reports: Reports,
+    /// The nodes that a switchover cannot promote, each with the reason.
+    pub barred: BTreeMap<String, String>,
 }
 
 impl Database {
@@ -31,6 +35,7 @@ impl Database {
             durability: durability.unwrap_or(Durability::default_for(instances)),
             record: record.and_then(|text| text.parse().ok()),
             reports,
+            barred: BTreeMap::new(),
         }
     }
 
@@ -98,11 +103,52 @@ impl Database {
     }
 }
 
-/// The streaming standby that would take over fastest.
-pub fn best_standby<'a>(primary: &Report, reports: &'a Reports) -> Option<&'a str> {
-    let streaming = reports.iter().filter(|(_, report)| report.state == State::Streaming);
-    let best = streaming.min_by_key(|(node, own)| (!own.is_candidate, primary.lag.get(*node)));
+/// The streaming standby that would take over fastest, except those on `barred` nodes.
+pub fn best_standby<'a>(
+    primary: &Report,
+    reports: &'a Reports,
+    barred: &BTreeMap<String, String>,
+) -> Option<&'a str> {
+    let eligible = reports
+        .iter()
+        .filter(|(node, report)| report.state == State::Streaming && !barred.contains_key(*node));
+    let best = eligible.min_by_key(|(node, own)| {
+        (!own.is_candidate, own.details.is_replay_paused, primary.lag_of(node).unwrap_or(u64::MAX))
+    });
     best.map(|(node, _)| node.as_str())
+}
+
+/// The standbys that could replace a failed primary, except those on `barred` nodes.
+///
+/// # Errors
+/// The reason why there is none.
+pub fn successors<'a>(
+    record: &Record,
+    reports: &'a Reports,
+    barred: &BTreeMap<String, String>,
+) -> Result<Vec<&'a str>, String> {
+    const NO_CANDIDATE: &str = "no standby is known to have all commits";
+    if election::outlook(record, reports).is_err() {
+        return Err(NO_CANDIDATE.to_owned());
+    }
+
+    let mut found = Vec::new();
+    let mut reasons = Vec::new();
+    for (node, report) in reports {
+        if !report.is_candidate || report.state == State::Primary {
+            continue;
+        }
+        match barred.get(node) {
+            Some(reason) => reasons.push(reason.as_str()),
+            None => found.push(node.as_str()),
+        }
+    }
+    if !found.is_empty() {
+        return Ok(found);
+    }
+
+    reasons.dedup();
+    Err(if reasons.is_empty() { NO_CANDIDATE.to_owned() } else { reasons.join("; ") })
 }
 
 /// Passes a request to the supervisor of one server.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crm_failover::promotion::Occasion;
 use crm_procedures::claims::Claims;
 use crm_procedures::database::best_standby;
 use crm_procedures::guard::{Disruption, Interruption};
@@ -25,7 +26,7 @@ fn unsafe_refusal(reason: String) -> anyhow::Error {
 /// The present primary, and the node that a switchover would promote: `to`, or the standby with the least lag.
 ///
 /// # Errors
-/// If there is no primary, or no such standby that is streaming.
+/// If there is no primary, or no such standby that is streaming and may be promoted.
 pub fn switchover_target(
     cluster: &mut Cluster,
     id: &str,
@@ -33,6 +34,8 @@ pub fn switchover_target(
 ) -> anyhow::Result<(String, String)> {
     let snapshot = Snapshot::read(cluster, id)?;
     let (primary, report) = snapshot.primary().ok_or_else(|| no_primary(id))?;
+    let barred = snapshot.barred(Occasion::Switchover);
+
     let target = match to {
         Some(node) => match snapshot.report(node)?.state {
             State::Primary | State::Streaming => node,
@@ -43,9 +46,21 @@ pub fn switchover_target(
                 )));
             }
         },
-        None => best_standby(report, &snapshot.reports)
-            .ok_or_else(|| unsafe_refusal(format!("no standby of {id} is streaming")))?,
+        None => best_standby(report, &snapshot.reports, &barred).ok_or_else(|| {
+            let mut reasons: Vec<&str> = barred.values().map(String::as_str).collect();
+            reasons.dedup();
+            unsafe_refusal(if reasons.is_empty() {
+                format!("no standby of {id} is streaming")
+            } else {
+                format!("no streaming standby of {id} can be promoted: {}", reasons.join("; "))
+            })
+        })?,
     };
+    if target != primary
+        && let Some(reason) = barred.get(target)
+    {
+        return Err(unsafe_refusal(format!("{target} cannot be promoted: {reason}")));
+    }
     Ok((primary.to_owned(), target.to_owned()))
 }
 

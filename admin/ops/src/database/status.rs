@@ -1,7 +1,10 @@
 //! The state of a database, and what would happen if its primary failed.
 
+use admin_base::dates::Date;
 use cib_xml::Node;
-use database_replication::{Durability, Record, Report, State, election};
+use crm_failover::promotion::Occasion;
+use crm_procedures::database::successors;
+use database_replication::{Durability, Record, State, election};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -46,9 +49,12 @@ pub struct Instance {
     pub role: String,
     /// Such as `streaming` or `copying`.
     pub state: String,
+    /// What `role` and `state` describe; `None` if the instance is stopped.
+    #[serde(skip)]
+    pub activity: Option<State>,
     /// The instance's timeline.
     pub timeline: Option<u32>,
-    /// WAL not yet flushed, in bytes.
+    /// WAL not yet flushed or replayed, in bytes.
     pub lag_bytes: Option<u64>,
     /// Whether the instance's acknowledgements count towards commits.
     pub synchronous: bool,
@@ -124,9 +130,10 @@ fn instance(snapshot: &Snapshot, node: String) -> Instance {
     let details = report.map(|report| report.details.clone()).unwrap_or_default();
     Instance {
         role: role.to_owned(),
+        activity: report.map(|report| report.state),
         state: report.map_or("stopped", |report| report.state.name()).to_owned(),
         timeline: report.and_then(|report| report.position).map(|position| position.timeline),
-        lag_bytes: snapshot.primary().and_then(|(_, primary)| primary.lag.get(&node).copied()),
+        lag_bytes: snapshot.primary().and_then(|(_, primary)| primary.lag_of(&node)),
         synchronous: snapshot.record.as_ref().is_some_and(counts),
         pending_restart: details.pending_restart,
         copy_progress: details.progress,
@@ -143,13 +150,20 @@ fn outlook(snapshot: &Snapshot, durability: Durability) -> (bool, String) {
     let Some(record) = record else {
         return (false, "The database has not been created yet.".to_owned());
     };
-    let is_candidate =
-        |(_, report): &(&String, &Report)| report.is_candidate && report.state != State::Primary;
-    let candidates: Vec<&str> =
-        reports.iter().filter(is_candidate).map(|(node, _)| node.as_str()).collect();
-    let names = candidates.join(" or ");
-    let text = match (snapshot.primary(), election::outlook(record, reports)) {
-        (Some((primary, _)), Ok(_)) if !candidates.is_empty() => {
+
+    let now_s = Date::now().epoch();
+    if let Some((node, _)) = reports.iter().find(|(_, report)| report.is_stale(now_s)) {
+        return (
+            false,
+            format!(
+                "The outlook is unknown: the report from {node} is stale, or its clock is wrong."
+            ),
+        );
+    }
+
+    let successors = successors(record, reports, &snapshot.barred(Occasion::Failover));
+    let text = match (snapshot.primary(), successors.map(|nodes| nodes.join(" or "))) {
+        (Some((primary, _)), Ok(names)) => {
             let loss = if record.is_async {
                 "might lose the latest commits"
             } else {
@@ -163,22 +177,20 @@ fn outlook(snapshot: &Snapshot, durability: Durability) -> (bool, String) {
                 format!("If {primary} failed now, {names} would take over and {loss}.{after}"),
             );
         }
-        (Some((primary, _)), _) => {
-            format!(
-                "If {primary} failed now, no node would take over: no standby is known to have all commits."
-            )
+        (Some((primary, _)), Err(reason)) => {
+            format!("If {primary} failed now, no node would take over: {reason}.")
         }
         (None, _) if reports.is_empty() => {
             format!("The database is stopped. Its last primary was {}.", record.primary)
         }
-        (None, Err(obstacle)) => format!(
-            "There is no primary: {obstacle}. Restore that node, or see 'systole database promote {id} \
-             --node NODE'."
-        ),
-        (None, Ok(_)) if candidates.is_empty() => {
-            "There is no primary, and no node can be promoted yet.".to_owned()
-        }
-        (None, Ok(_)) => format!(
+        (None, Err(reason)) => match election::outlook(record, reports) {
+            Ok(_) => format!("There is no primary, and no node can be promoted yet: {reason}."),
+            Err(obstacle) => format!(
+                "There is no primary: {obstacle}. Restore that node, or see 'systole database promote {id} \
+                 --node NODE'."
+            ),
+        },
+        (None, Ok(names)) => format!(
             "There is no primary. {names} can be promoted; see 'systole explain {id}' if this persists."
         ),
     };

@@ -219,7 +219,7 @@ impl Settings {
             }
             _ => return Ok(done(database, "the settings were applied")),
         };
-        let standby = best_standby(report, &database.reports);
+        let standby = best_standby(report, &database.reports, &database.barred);
         let Some(standby) = standby.filter(|node| !needs_restart(&database.reports[*node])) else {
             return Ok(self.restart(primary, report));
         };

@@ -47,10 +47,8 @@ impl Switchover {
         if !database.serves_on(to) {
             return Err(refused(format!("{to} is not streaming")));
         }
-        let mut involved =
-            seen.instances_of(id).filter(|one| one.node == primary || one.node == *to);
-        if let Some(instance) = involved.find(|one| !one.is_managed) {
-            return Err(refused(format!("{id} is not managed on {}", instance.node)));
+        if let Some(reason) = database.barred.get(to) {
+            return Err(refused(reason.clone()));
         }
 
         let action =

@@ -1,0 +1,146 @@
+//! The instances that the cluster would not promote, although their agent offers them.
+
+use std::collections::BTreeMap;
+
+use cib_model::{INFINITY, Role, add_scores, parse_score};
+use crm_scheduler::overview::{LocationView, Overview};
+
+use crate::services::{is_up, lineage};
+
+/// Why another instance is to be promoted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Occasion {
+    /// The promoted instance is gone, and the others have their present scores.
+    Failover,
+    /// The promoted instance keeps running, and another one outbids it.
+    Switchover,
+}
+
+/// The nodes whose unpromoted instance of the primitive `id` could not take over, each with the reason.
+pub fn barred(view: &Overview, id: &str, occasion: Occasion) -> BTreeMap<String, String> {
+    let mut promoted = Vec::new();
+    let mut others = Vec::new();
+    for (ix, rsc) in view.resources.iter().enumerate().filter(|(_, rsc)| *rsc.def.id == *id) {
+        let list = if rsc.role == Role::Promoted { &mut promoted } else { &mut others };
+        list.extend(rsc.nodes.iter().map(|&node| Instance { view, ix, node }));
+    }
+
+    let mut found = BTreeMap::new();
+    for instance in &others {
+        let reason = instance.unavailable().or_else(|| instance.banned(occasion));
+        if let Some(reason) = reason.or_else(|| promoted.first()?.keeps_role(occasion)) {
+            found.insert(instance.node_name().to_owned(), reason);
+        }
+    }
+    found
+}
+
+struct Instance<'a> {
+    view: &'a Overview,
+    ix: usize,
+    node: usize,
+}
+
+impl Instance<'_> {
+    fn id(&self) -> &str {
+        &self.view.resources[self.ix].def.id
+    }
+
+    fn node_name(&self) -> &str {
+        &self.view.nodes[self.node].name
+    }
+
+    fn unmanaged(&self) -> Option<String> {
+        if self.view.resources[self.ix].managed {
+            return None;
+        }
+        Some(format!("{} is not managed on {}", self.id(), self.node_name()))
+    }
+
+    fn unavailable(&self) -> Option<String> {
+        let node = &self.view.nodes[self.node];
+        if self.view.in_maintenance {
+            Some("the cluster is in maintenance mode".to_owned())
+        } else if !is_up(node) || node.shutdown {
+            Some(format!("{} is lost or leaving", node.name))
+        } else if node.standby {
+            Some(format!("{} is in standby", node.name))
+        } else {
+            self.unmanaged()
+        }
+    }
+
+    fn banned(&self, occasion: Occasion) -> Option<String> {
+        let node = self.node_name();
+
+        // A finite penalty counts only against the ordinary score, because a bid outweighs it.
+        let own = self.locations(self.ix);
+        let for_promotion = own.iter().filter(|(location, _)| location.role == Role::Promoted);
+        let priority = for_promotion.map(|(_, score)| *score).fold(self.score(), add_scores);
+        let is_outweighed = occasion == Occasion::Failover && priority < 0;
+        if let Some((location, score)) = own.iter().min_by_key(|(_, score)| *score)
+            && (*score <= -INFINITY || is_outweighed)
+        {
+            return Some(format!("the constraint {} bars {node} from promotion", location.id));
+        }
+
+        for partner in self.partners() {
+            let locations = self.locations(partner);
+            if let Some((location, _)) = locations.iter().find(|(_, score)| *score <= -INFINITY) {
+                let id = &self.view.resources[partner].def.id;
+                return Some(format!("the constraint {} keeps {id} off {node}", location.id));
+            }
+        }
+        None
+    }
+
+    /// Why this promoted instance would not be replaced.
+    fn keeps_role(&self, occasion: Occasion) -> Option<String> {
+        if occasion == Occasion::Switchover {
+            let resources = self.partners().into_iter().chain([self.ix]);
+            let mut locations = resources.flat_map(|ix| self.locations(ix));
+            if let Some((location, _)) = locations.find(|(_, score)| *score >= INFINITY) {
+                let node = self.node_name();
+                return Some(format!("the constraint {} keeps the primary on {node}", location.id));
+            }
+        }
+        self.unmanaged()
+    }
+
+    /// The agent's promotion score, or 0.
+    fn score(&self) -> i32 {
+        let mut attributes = self.view.nodes[self.node].attrs.iter();
+        let own = attributes.find(|(name, _)| name.strip_prefix("master-") == Some(self.id()));
+        own.and_then(|(_, value)| parse_score(value)).unwrap_or(0).max(0)
+    }
+
+    /// The location constraints on a resource or its containers, with their scores for this instance's node.
+    fn locations(&self, resource: usize) -> Vec<(&LocationView, i32)> {
+        let view = self.view;
+        let mut found = Vec::new();
+        for ix in lineage(view, resource).flat_map(|ix| &view.resources[ix].locations) {
+            let location = &view.locations[*ix];
+            let here = location.nodes.iter().filter(|(node, _)| *node == self.node);
+            found.extend(here.map(|(_, score)| (location, *score)));
+        }
+        found
+    }
+
+    /// The active resources that must share a node with the promoted instance, such as its address.
+    fn partners(&self) -> Vec<usize> {
+        let is_own = |resource: usize| lineage(self.view, self.ix).any(|ix| ix == resource);
+        let mut found = Vec::new();
+        for colocation in &self.view.colocations {
+            if colocation.score < INFINITY || &*colocation.attr != "#uname" {
+                continue;
+            }
+            if colocation.primary_role == Role::Promoted && is_own(colocation.primary) {
+                found.push(colocation.dependent);
+            } else if colocation.dependent_role == Role::Promoted && is_own(colocation.dependent) {
+                found.push(colocation.primary);
+            }
+        }
+        found.retain(|ix| self.view.resources[*ix].partly_active);
+        found
+    }
+}
