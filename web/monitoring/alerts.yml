@@ -10,8 +10,32 @@ groups:
         annotations:
           summary: "The cluster daemon on {{ $labels.instance }} is not responding"
           description: "Check its log: journalctl -u systole"
+      - alert: ClusterServiceDown
+        expr: max by (job, resource) (systole_problem{code="service-down"}) == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.resource }} is not running"
+          description: "'systole health' shows the cause and the remedy."
+      - alert: ClusterStandbyLagging
+        expr: max by (job, resource, node) (systole_problem{code="standby-lagging"}) == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The standby of {{ $labels.resource }} on {{ $labels.node }} is lagging"
+          description: "'systole health' shows the cause and the remedy."
+      - alert: ClusterArchiveFailing
+        expr: max by (job, resource, node) (systole_problem{code="archive-failing"}) == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "WAL of {{ $labels.resource }} on {{ $labels.node }} is not archived"
+          description: "'systole health' shows the cause and the remedy."
       - alert: ClusterWithoutQuorum
-        expr: ha_cluster_corosync_quorate == 0
+        expr: max by (job, instance) (systole_problem{code="no-quorum"}) == 1
         for: 30s
         labels:
           severity: critical
@@ -19,7 +43,7 @@ groups:
           summary: "{{ $labels.instance }} is in a partition without quorum"
           description: "No resources are started there. Restore nodes or network links."
       - alert: ClusterNodeMissing
-        expr: min by (job, node) (systole_node_member) == 0
+        expr: max by (job, node) (systole_problem{code="node-offline"}) == 1
         for: 5m
         labels:
           severity: warning
@@ -27,7 +51,7 @@ groups:
           summary: "Node {{ $labels.node }} is not a member of its cluster"
           description: "'systole membership' shows when the outage began and how the cluster responded."
       - alert: ClusterNodeNotFenced
-        expr: max by (job, node) (ha_cluster_pacemaker_nodes{status="unclean"}) == 1
+        expr: max by (job, node) (systole_problem{code=~"node-lost|fencing-failed"}) == 1
         for: 1m
         labels:
           severity: critical
@@ -35,7 +59,7 @@ groups:
           summary: "Node {{ $labels.node }} was lost and is not confirmed to be down"
           description: "Its resources are not recovered until it is fenced; see 'systole status'."
       - alert: ClusterNodeCannotBeFenced
-        expr: min by (job, node) (systole_node_fence_ready) == 0
+        expr: max by (job, node) (systole_problem{code="cannot-fence"}) == 1
         for: 5m
         labels:
           severity: critical
@@ -43,13 +67,13 @@ groups:
           summary: "Node {{ $labels.node }} cannot be fenced at the moment"
           description: "If it fails, its resources will not be recovered; see 'systole stonith readiness'."
       - alert: ClusterResourceCannotFailOver
-        expr: max by (job, resource) (systole_resource_failover{state="not-ready"}) == 1
+        expr: max by (job, resource) (systole_problem{code=~"no-failover|no-successor"}) == 1
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: "Resource {{ $labels.resource }} has nowhere to fail over"
-          description: "No other node could take over; see 'systole readiness'."
+          description: "No other node could take over; see 'systole health'."
       - alert: ClusterFencingDisabled
         expr: ha_cluster_pacemaker_stonith_enabled == 0
         for: 15m
@@ -58,15 +82,15 @@ groups:
         annotations:
           summary: "Fencing is disabled in the cluster of {{ $labels.instance }}"
       - alert: ClusterResourceFailed
-        expr: max by (job, resource, node) (ha_cluster_pacemaker_resources{status=~"failed|blocked"}) == 1
+        expr: max by (job, resource, node) (systole_problem{code="operation-failed"}) == 1
         for: 2m
         labels:
           severity: warning
         annotations:
           summary: "Resource {{ $labels.resource }} failed on {{ $labels.node }}"
-          description: "'systole explain {{ $labels.resource }}' shows what prevents its recovery."
+          description: "'systole health' shows the cause; 'systole resource cleanup {{ $labels.resource }}' clears the failure."
       - alert: ClusterWithoutPromotedInstance
-        expr: max by (job, resource) (systole_promoted_instances) == 0
+        expr: max by (job, resource) (systole_problem{code="not-promoted"}) == 1
         for: 1m
         labels:
           severity: critical
@@ -74,7 +98,7 @@ groups:
           summary: "No instance of {{ $labels.resource }} is promoted"
           description: "'systole explain {{ $labels.resource }}' shows the reason."
       - alert: ClusterResourceProblem
-        expr: max by (job, resource, node) (systole_resource_problem) == 1
+        expr: max by (job, resource, node) (systole_problem{code="agent-problem"}) == 1
         for: 1m
         labels:
           severity: warning
@@ -82,7 +106,7 @@ groups:
           summary: "The agent of {{ $labels.resource }} reports a problem on {{ $labels.node }}"
           description: "'systole status' shows the details."
       - alert: ClusterLinkDown
-        expr: systole_link_up == 0 and on (instance, node) max by (instance, node) (systole_link_up) == 1
+        expr: systole_link_up == 0 and on (instance, node) systole_problem{code="link-down"}
         for: 1m
         labels:
           severity: warning
@@ -90,12 +114,12 @@ groups:
           summary: "Link {{ $labels.link }} from {{ $labels.instance }} to {{ $labels.node }} is down"
           description: "The remaining links carry all traffic; if they also fail, the nodes lose connectivity."
       - alert: ClusterInMaintenance
-        expr: ha_cluster_pacemaker_maintenance_mode_enabled == 1
+        expr: max by (job, instance) (systole_problem{code=~"maintenance-mode|resource-in-maintenance"}) == 1
         for: 4h
         labels:
           severity: warning
         annotations:
-          summary: "The cluster of {{ $labels.instance }} has been in maintenance for hours"
+          summary: "The cluster of {{ $labels.instance }}, or part of it, has been in maintenance for hours"
           description: "Resources are not recovered during maintenance."
       - alert: ClusterAlertAgentSlow
         expr: systole_queue_length{queue="alerts"} > 10
@@ -105,3 +129,34 @@ groups:
         annotations:
           summary: "Alerts are queuing up on {{ $labels.instance }}"
           description: "An alert agent is slow or hung. Once 256 events are queued for it, further events are dropped."
+      # All problems without a rule of their own, including those that later releases add.
+      - alert: ClusterCritical
+        expr: >-
+          max by (job, code, resource, node) (systole_problem{severity="critical",
+          code!~"service-down|not-promoted|archive-failing|no-quorum|fencing-failed"}) == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }} has the problem {{ $labels.code }} {{ $labels.resource }} {{ $labels.node }}"
+          description: "'systole health' shows the cause and the remedy."
+      - alert: ClusterDegraded
+        expr: >-
+          max by (job, code, resource, node) (systole_problem{severity="warning",
+          code!~"operation-failed|agent-problem|standby-lagging|no-failover|no-successor|node-offline|node-lost|cannot-fence|link-down"}) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }} has the problem {{ $labels.code }} {{ $labels.resource }} {{ $labels.node }}"
+          description: "'systole health' shows the cause and the remedy."
+      - alert: ClusterHealthUnknown
+        expr: >-
+          max by (job, code, resource, node) (systole_problem{severity="unknown",
+          code!~"maintenance-mode|resource-in-maintenance"}) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }} has the problem {{ $labels.code }} {{ $labels.resource }} {{ $labels.node }}"
+          description: "'systole health' shows the cause and the remedy."

@@ -45,7 +45,7 @@ pub fn history(cluster: &mut Cluster) -> anyhow::Result<Vec<Entry>> {
     Ok(entries.collect())
 }
 
-pub(crate) fn state_name(state: &State) -> &'static str {
+fn state_name(state: &State) -> &'static str {
     match state {
         State::Pending => "pending",
         State::Done => "done",

@@ -44,7 +44,7 @@ pub fn remaining_on(view: &Overview, node: &str) -> Vec<String> {
         rsc.children.is_empty() && rsc.nodes.iter().any(|ix| *view.nodes[*ix].name == *node)
     };
     let told = |rsc: &RscView| {
-        let notes = status::notes(view, rsc);
+        let notes: Vec<String> = status::notes(view, rsc).iter().map(ToString::to_string).collect();
         let why = match &rsc.pending {
             Some(operation) => format!("{operation} in progress"),
             None if notes.is_empty() => "not stopped yet".to_owned(),

@@ -6,7 +6,7 @@ pub(crate) mod tests;
 use std::time::{Duration, Instant};
 
 use crm_api::Request;
-use crm_failover::{Assessment, Candidate, Failover, Survey, assess, stranded};
+use crm_failover::{Assessment, Candidate, Failover, Survey, assess};
 use crm_scheduler::overview::Overview;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -16,8 +16,6 @@ use crate::{Cluster, ErrorKind, model_of};
 pub use crm_failover::Effort;
 pub use crm_readiness::Results;
 
-/// Maximum number of resources that the status names.
-const ATTENTION_MAX: usize = 10;
 /// How long to wait for repeated checks: longer than the timeout of one check.
 const RECHECK_WAIT: Duration = Duration::from_secs(25);
 const RECHECK_POLL: Duration = Duration::from_millis(300);
@@ -203,22 +201,4 @@ pub fn recheck(cluster: &mut Cluster) -> anyhow::Result<()> {
         }
         std::thread::sleep(RECHECK_POLL.max(began.elapsed()));
     }
-}
-
-/// The status lines for resources that a defect leaves with nowhere to fail over.
-pub(crate) fn attention(cluster: &mut Cluster, view: &Overview) -> anyhow::Result<Vec<String>> {
-    let results = cluster.failover_checks()?.filter(|results| !results.is_empty());
-    Ok(results.map_or_else(Vec::new, |results| warnings(view, &results)))
-}
-
-fn warnings(view: &Overview, results: &Results) -> Vec<String> {
-    let all = stranded(view, results);
-    let mut lines: Vec<String> = all.iter().take(ATTENTION_MAX).map(Assessment::warning).collect();
-    if all.len() > ATTENTION_MAX {
-        let all = all.len();
-        lines.push(format!(
-            "In all, {all} resources have nowhere to fail over: see 'systole readiness'."
-        ));
-    }
-    lines
 }

@@ -1,35 +1,35 @@
 //! The state of a cluster: nodes, resources, failures, and what needs attention.
 
-mod attention;
+mod condition;
+mod facts;
+pub mod health;
 mod instances;
+mod intent;
 mod probes;
+mod serving;
+mod states;
 
-use admin_base::dates::Date;
+use std::collections::BTreeSet;
+
 use cib_model::{HistoryOp, Role};
 use cib_xml::Doc;
-use crm_api::{CibProblems, Info, Membership};
-use crm_fencer::{Ready, Record, State, Verdict, listens_for_dumps};
-use crm_scheduler::disruption::{Hold, holds, unreadable};
-use crm_scheduler::overview::{NodeView, Overview, RscView, overview};
+use crm_api::Membership;
+use crm_fencer::{Ready, Record, State};
+use crm_scheduler::disruption::{Hold, holds};
+use crm_scheduler::overview::{Overview, RscView, overview};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use self::attention::{attention, blocked, dumping, problems, waiting};
-use crate::fencing::{left_off, state_name};
+use self::health::Health;
+use crate::outage::Outage;
 use crate::outage::schema::Absence;
-use crate::outage::{self, Outage};
 use crate::procedure_list::Procedure;
-use crate::{Cluster, model_of, settings, time};
+use crate::{Cluster, model_of, time};
 
-pub use attention::failed_links;
+pub use facts::Facts;
 pub use instances::Instances;
-
-/// The note on a resource whose node is lost, and not known to be down.
-pub const LOST: &str = "its node is lost";
-/// The note on a deleted resource that the cluster still tracks.
-pub const REMOVED: &str = "no longer in the configuration";
-/// The state of a vote-only node.
-pub const VOTES_ONLY: &str = "votes only";
+pub use serving::{Serving, serving};
+pub use states::{FenceState, NodeFlag, NodeState, Note, ResourceState};
 
 /// The cluster status, as visible to the user.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -48,8 +48,12 @@ pub struct Status {
     pub failures: Vec<Failure>,
     /// The latest fencing attempt per node.
     pub fencing: Vec<Fencing>,
-    /// Urgent problems and their remedies.
+    /// The problems that the other lists do not make evident, and their remedies, as text.
     pub attention: Vec<String>,
+    /// All problems, and the overall result.
+    #[serde(default)]
+    #[schema(required = true)]
+    pub health: Health,
     /// The procedures in progress; absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub procedures: Vec<Procedure>,
@@ -65,7 +69,8 @@ pub struct Node {
     /// The node name.
     pub name: String,
     /// The node state as text, such as `online, standby`.
-    pub state: String,
+    #[schema(value_type = String)]
+    pub state: NodeState,
     /// Whether the node is the DC.
     pub dc: bool,
     /// The outage timeline, while the node is absent.
@@ -81,15 +86,15 @@ pub struct Node {
 impl Node {
     /// Whether the node is in standby, for any reason.
     pub fn is_standby(&self) -> bool {
-        self.says("standby")
+        self.state.has(NodeFlag::Standby) || self.state.has(NodeFlag::StandbyAfterFailure)
     }
 
     pub fn is_in_maintenance(&self) -> bool {
-        self.says("maintenance")
+        self.state.has(NodeFlag::Maintenance)
     }
 
-    fn says(&self, word: &str) -> bool {
-        self.state.split(", ").any(|part| part.starts_with(word))
+    pub fn is_online(&self) -> bool {
+        self.state.has(NodeFlag::Online)
     }
 }
 
@@ -101,14 +106,19 @@ pub struct Resource {
     /// The agent, or the resource kind in brackets.
     pub agent: String,
     /// `Started`, `Stopped`, `Promoted`, `Starting` and so on; empty if it has members.
-    pub state: String,
+    #[schema(value_type = String)]
+    pub state: ResourceState,
     /// The nodes where the resource is active.
     pub nodes: Vec<String>,
     /// When the resource entered this state on these nodes, in seconds since the epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since_s: Option<i64>,
     /// Notable conditions, such as `disabled` or `blocked`.
-    pub notes: Vec<String>,
+    #[schema(value_type = Vec<String>)]
+    pub notes: Vec<Note>,
+    /// Whether the operator keeps this primitive from running, perhaps through a resource that it needs.
+    #[serde(skip)]
+    pub is_held_back: bool,
     /// For a clone or bundle: how many of its instances are running.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub instances: Option<Instances>,
@@ -141,7 +151,8 @@ pub struct Fencing {
     /// `reboot`, `off` or `on`.
     pub action: String,
     /// `pending`, `done` or `failed`.
-    pub state: String,
+    #[schema(value_type = String)]
+    pub state: FenceState,
     /// The failure reason; for a pending operation, why the previous attempt failed.
     pub reason: Option<String>,
     /// Whether fencing has failed too often to be retried immediately.
@@ -151,119 +162,36 @@ pub struct Fencing {
     pub at_s: Option<i64>,
 }
 
-/// Retry notes for a failed fence.
-const RETRIED: &str = "the operation is being retried";
-
-impl Fencing {
-    /// Describes when a failed fence is retried.
-    fn again(&self) -> &'static str {
-        match self.given_up {
-            true => {
-                "the operation is retried when the configuration or the membership changes, or after \
-                 cluster-recheck-interval"
-            }
-            false => RETRIED,
-        }
-    }
-}
-
 /// Queries the cluster status.
 ///
 /// # Errors
 /// As [`Cluster::ask`].
 pub fn of(cluster: &mut Cluster) -> anyhow::Result<Status> {
-    let info = cluster.info()?;
-    let cib = cluster.cib()?;
-    let mut fencing = cluster.fencing_history()?;
-    let powerless = last_of_each(&fencing).into_iter();
-    let powerless: Vec<Record> =
-        powerless.filter(|record| record.is_failed_power_on()).cloned().collect();
-    // Failed power-ons are neither fencing nor unfencing.
-    fencing.retain(|(record, _)| !record.is_failed_power_on());
-    let unsupported = cib_model::unsupported(cib.root());
-    let idle = settings::without_effect(&cib).len().saturating_sub(unsupported.len());
-    let attempts_max = cib_model::cluster_options(cib.root(), Date::now().time())
-        .get("fencing-max-attempts")
-        .map(str::to_owned);
-    // INFINITY is not a number.
-    let attempts_max = attempts_max.and_then(|max| max.trim().parse().ok()).unwrap_or(usize::MAX);
-    let away = outage::present(cluster, &info)?;
-    let waiting = waiting(&cib, Date::now().epoch());
-    let procedures = crate::procedure_list::in_progress(cluster, &cib)?;
-    let takeover = admin_base::takeover::attention(&cib);
-    let blocked = blocked(&cib, &info);
-    let (model, now) = model_of(cib);
-    let view = overview(model.clone(), now);
-    let ring = cluster.membership_if_allowed()?;
-    let mut voters = ring.as_ref().map(voters).unwrap_or_default();
-    // A node converted to vote-only stays in the CIB view while it may still run resources.
-    voters.retain(|voter| view.nodes.iter().all(|node| *node.name != *voter.name));
-    // Corosync does not report which vote-only nodes are online.
-    let counted = match &ring {
-        Some(ring) if !ring.health.peers.is_empty() => &voters[..],
-        _ => &[],
-    };
-    let cib_problems = cluster.cib_problems()?.unwrap_or_default();
-    let mut shown = collect(&info, &view, &fencing, attempts_max, counted, &cib_problems);
-    let is_symmetric = model.options.flag("symmetric-cluster");
-    for (resource, at) in shown.resources.iter_mut().zip(&view.top) {
-        resource.instances = Instances::of(&view, &view.resources[*at], is_symmetric);
+    Ok(Status::of(&Facts::read(cluster)?))
+}
+
+impl Status {
+    /// Interprets the facts, without any I/O.
+    pub fn of(facts: &Facts) -> Status {
+        let nodes = nodes(facts);
+        let mut status = Status {
+            cluster: facts.info.cluster.clone(),
+            dc: facts.info.dc.clone(),
+            quorate: facts.info.quorate,
+            resources: resources(facts),
+            failures: failures(&facts.view),
+            fencing: fencing(facts, &nodes),
+            nodes,
+            attention: Vec::new(),
+            health: Health::default(),
+            procedures: facts.procedures.clone(),
+            at_s: facts.now_s(),
+        };
+
+        status.health = Health::of(facts, &status);
+        status.attention = status.health.attention();
+        status
     }
-    if cluster.is_live() && info.dc.is_some() {
-        probes::mark_unknown(&mut shown.resources, &view, &model, now);
-    }
-    if !cluster.is_live() {
-        // A CIB file has no membership state, so report only configuration problems.
-        shown.attention = problems(&view);
-    }
-    if let Some(takeover) = takeover {
-        shown.attention.retain(|text| text != attention::IN_MAINTENANCE);
-        shown.attention.insert(0, takeover);
-    }
-    shown.attention.extend(powerless.iter().filter_map(|record| left_off(record, &view, &away)));
-    shown.attention.extend(blocked);
-    shown.attention.extend(waiting);
-    // A takeover has its own warning, above.
-    let others = procedures.iter().filter(|one| one.kind != crm_procedures::registry::TAKEOVER);
-    shown.attention.extend(others.map(|one| one.text.clone()));
-    shown.procedures = procedures;
-    shown.attention.extend(unreadable(&view, Date::now().time()));
-    shown.attention.extend(ring.iter().flat_map(failed_links));
-    shown.nodes.extend(voters);
-    // The fencing history outlives a removed node.
-    shown.fencing.retain(|fence| {
-        let names = shown.nodes.iter().map(|node| &node.name);
-        let mut names = names.chain(info.nodes.iter().map(|(_, name, _)| name));
-        fence.state == "pending" || names.any(|name| name.eq_ignore_ascii_case(&fence.target))
-    });
-    let is_listener = |device: &str| {
-        let agents = view.resources.iter().filter(|rsc| *rsc.def.id == *device);
-        agents.filter_map(|rsc| rsc.def.agent.as_deref()).any(listens_for_dumps)
-    };
-    for away in away {
-        let mut fences = fencing.iter().rev().map(|(record, _)| record);
-        let last = fences.find(|record| record.target == away.timeline.node);
-        shown.attention.extend(last.and_then(|last| dumping(&away.timeline, last, is_listener)));
-        if let Some(node) = shown.nodes.iter_mut().find(|node| node.name == away.timeline.node) {
-            node.absence = Some(away);
-        }
-    }
-    let readiness = cluster.readiness()?;
-    let mut verdicts = Verdict::all(&readiness);
-    verdicts.retain(|verdict| matches!(verdict.state, Ready::No | Ready::Reduced));
-    shown.attention.extend(verdicts.iter().map(ToString::to_string));
-    for readiness in readiness {
-        if let Some(node) = shown.nodes.iter_mut().find(|node| node.name == readiness.node) {
-            node.fence_ready = Some(readiness.state);
-        }
-    }
-    shown.attention.extend(crate::readiness::attention(cluster, &view)?);
-    shown.attention.extend(unsupported);
-    if idle > 0 {
-        let what = if idle == 1 { "1 setting has" } else { &format!("{idle} settings have") };
-        shown.attention.push(format!("{what} no effect: see 'systole cluster verify'"));
-    }
-    Ok(shown)
 }
 
 /// Builds the cluster overview from a CIB.
@@ -272,70 +200,100 @@ pub fn view_of(cib: Doc) -> Overview {
     overview(model, now)
 }
 
-fn collect(
-    info: &Info,
-    view: &Overview,
-    fencing: &[(Record, u64)],
-    attempts_max: usize,
-    voters: &[Node],
-    cib_problems: &CibProblems,
-) -> Status {
-    let nodes: Vec<Node> = view
-        .nodes
-        .iter()
-        .map(|n| Node {
-            name: n.name.to_string(),
-            state: match info.awaited.iter().any(|(awaited, _)| **awaited == *n.name) {
-                true => "missing".to_owned(),
-                false => node_state(n),
+fn nodes(facts: &Facts) -> Vec<Node> {
+    let Facts { info, view, .. } = facts;
+    let mut nodes = Vec::new();
+    for node in &view.nodes {
+        let is_missing = info.awaited.iter().any(|(awaited, _)| **awaited == *node.name);
+        nodes.push(Node {
+            name: node.name.to_string(),
+            state: if is_missing {
+                NodeState(vec![NodeFlag::Missing])
+            } else {
+                NodeState::of(node)
             },
-            dc: info.dc.as_deref() == Some(&*n.name),
+            dc: info.dc.as_deref() == Some(&*node.name),
             absence: None,
             fence_ready: None,
-        })
-        .collect();
-    let resources = view.top.iter().map(|ix| resource(view, &view.resources[*ix])).collect();
-    let failures = view
-        .failed
-        .iter()
-        .map(|f| Failure {
-            operation: f.op.key().unwrap_or("an operation").to_owned(),
-            node: view.nodes[f.node].name.to_string(),
-            code: f.op.rc.unwrap_or(-1),
-            reason: f.op.exit_reason().unwrap_or_default().to_owned(),
-            at_s: f.op.last_rc_change(),
-        })
-        .collect();
-    let last = last_of_each(fencing);
-    let newest_first = || fencing.iter().rev().map(|(record, _)| (&*record.target, &record.state));
-    let fencing: Vec<Fencing> = last
-        .iter()
-        .map(|r| Fencing {
-            target: r.target.clone(),
-            action: r.action.clone(),
-            given_up: failed_in_a_row(newest_first(), &r.target) >= attempts_max,
-            state: state_name(&r.state).to_owned(),
-            at_s: i64::try_from(r.at_s).ok().filter(|at_s| *at_s > 0),
-            reason: match &r.state {
-                State::Failed(reason) => Some(reason.clone()),
-                State::Pending => failed_before(fencing, r),
-                State::Done => None,
-            },
-        })
-        .collect();
-    let attention = attention(info, view, &fencing, voters, cib_problems);
-    Status {
-        cluster: info.cluster.clone(),
-        dc: info.dc.clone(),
-        quorate: info.quorate,
-        nodes,
-        resources,
-        failures,
-        fencing,
-        attention,
-        procedures: Vec::new(),
-        at_s: Date::now().epoch(),
+        });
     }
+
+    // A node converted to vote-only stays in the CIB view while it may still run resources.
+    let voters = facts.ring.iter().flat_map(voters);
+    nodes.extend(voters.filter(|voter| view.nodes.iter().all(|node| *node.name != *voter.name)));
+
+    for node in &mut nodes {
+        node.absence = facts.outages.iter().rfind(|away| away.timeline.node == node.name).cloned();
+        let readiness = facts.fence_readiness.iter().find(|readiness| readiness.node == node.name);
+        node.fence_ready = readiness.map(|readiness| readiness.state);
+    }
+    nodes
+}
+
+fn resources(facts: &Facts) -> Vec<Resource> {
+    let Facts { view, model, .. } = facts;
+    let held_back = intent::held_back(view);
+    let is_symmetric = model.options.flag("symmetric-cluster");
+
+    let mut resources = Vec::new();
+    for top in view.top.iter().map(|ix| &view.resources[*ix]) {
+        let instances = Instances::of(view, top, is_symmetric);
+        resources.push(Resource { instances, ..resource(view, top, &held_back) });
+    }
+
+    if facts.is_live && facts.info.dc.is_some() {
+        probes::mark_unknown(&mut resources, view, model, model.now);
+    }
+    resources
+}
+
+fn failures(view: &Overview) -> Vec<Failure> {
+    let failures = view.failed.iter().map(|failed| Failure {
+        operation: failed.op.key().unwrap_or("an operation").to_owned(),
+        node: view.nodes[failed.node].name.to_string(),
+        code: failed.op.rc.unwrap_or(-1),
+        reason: failed.op.exit_reason().unwrap_or_default().to_owned(),
+        at_s: failed.op.last_rc_change(),
+    });
+    failures.collect()
+}
+
+fn fencing(facts: &Facts, nodes: &[Node]) -> Vec<Fencing> {
+    // Failed power-ons are neither fencing nor unfencing.
+    let mut history = facts.fencing.clone();
+    history.retain(|(record, _)| !record.is_failed_power_on());
+
+    // INFINITY is not a number.
+    let attempts_max = facts.model.options.get("fencing-max-attempts");
+    let attempts_max = attempts_max.and_then(|max| max.trim().parse().ok()).unwrap_or(usize::MAX);
+
+    let mut found = Vec::new();
+    for record in last_of_each(&history) {
+        // The fencing history outlives a removed node.
+        let members = facts.info.nodes.iter().map(|(_, name, _)| name);
+        let mut names = nodes.iter().map(|node| &node.name).chain(members);
+        if record.state != State::Pending
+            && !names.any(|name| name.eq_ignore_ascii_case(&record.target))
+        {
+            continue;
+        }
+
+        let newest_first = history.iter().rev().map(|(record, _)| (&*record.target, &record.state));
+        let (state, reason) = match &record.state {
+            State::Failed(reason) => (FenceState::Failed, Some(reason.clone())),
+            State::Pending => (FenceState::Pending, failed_before(&history, record)),
+            State::Done => (FenceState::Done, None),
+        };
+        found.push(Fencing {
+            target: record.target.clone(),
+            action: record.action.clone(),
+            state,
+            reason,
+            given_up: failed_in_a_row(newest_first, &record.target) >= attempts_max,
+            at_s: i64::try_from(record.at_s).ok().filter(|at_s| *at_s > 0),
+        });
+    }
+    found
 }
 
 /// The latest attempt per node.
@@ -371,27 +329,6 @@ fn failed_before(fencing: &[(Record, u64)], pending: &Record) -> Option<String> 
     }
 }
 
-fn node_state(node: &NodeView) -> String {
-    let mut words = Vec::new();
-    words.push(match (node.online, node.unclean, node.pending) {
-        (true, true, _) => "UNCLEAN: online, but must be fenced",
-        (_, true, _) => "UNCLEAN: lost, and not confirmed to be down",
-        (_, _, true) => "joining",
-        (true, ..) => "online",
-        (false, ..) => "offline",
-    });
-    if node.standby {
-        words.push(if node.fail_standby { "standby after a failure" } else { "standby" });
-    }
-    if node.maintenance {
-        words.push("maintenance");
-    }
-    if node.shutdown {
-        words.push("leaving");
-    }
-    words.join(", ")
-}
-
 /// Notes about the nodes that a fail count excludes although no failure is listed, as after a takeover.
 fn fail_counts(view: &Overview, rsc: &RscView) -> Vec<String> {
     let is_listed = |node: usize, id: &str| {
@@ -409,24 +346,19 @@ fn fail_counts(view: &Overview, rsc: &RscView) -> Vec<String> {
 }
 
 /// Notes about unusual conditions of a resource.
-pub(crate) fn notes(view: &Overview, rsc: &RscView) -> Vec<String> {
-    let mut notes = Vec::new();
-    let mut note = |holds: bool, text: &str| {
-        if holds {
-            notes.push(text.to_owned());
-        }
-    };
-    note(rsc.removed, REMOVED);
-    note(rsc.disabled, "disabled");
-    note(rsc.blocked, "blocked: a stop failed and its node cannot be fenced");
-    note(rsc.failed, "failed");
-    note(rsc.maintenance, "in maintenance");
-    note(!rsc.managed && !rsc.maintenance, "not managed");
-    // Until the node is known to be down, its resources may still be running.
+pub(crate) fn notes(view: &Overview, rsc: &RscView) -> Vec<Note> {
     let is_lost = |node: &usize| !view.nodes[*node].online && view.nodes[*node].unclean;
     let was_there = rsc.children.is_empty() && !rsc.nodes.is_empty();
-    note(was_there && rsc.nodes.iter().all(is_lost), LOST);
-    notes
+    let notes = [
+        (Note::Removed, rsc.removed),
+        (Note::Disabled, rsc.disabled),
+        (Note::Blocked, rsc.blocked),
+        (Note::Failed, rsc.failed),
+        (Note::Maintenance, rsc.maintenance),
+        (Note::Unmanaged, !rsc.managed && !rsc.maintenance),
+        (Note::Lost, was_there && rsc.nodes.iter().all(is_lost)),
+    ];
+    notes.into_iter().filter(|(_, applies)| *applies).map(|(note, _)| note).collect()
 }
 
 /// Describes uncleared `move` and `ban` constraints, which may be unsatisfiable or not yet satisfied.
@@ -474,38 +406,48 @@ fn is_on(view: &Overview, rsc: &RscView, node: usize, promoted: bool) -> bool {
     own || rsc.children.iter().any(|part| is_on(view, &view.resources[*part], node, promoted))
 }
 
-fn resource(view: &Overview, rsc: &RscView) -> Resource {
-    let members: Vec<Resource> =
-        rsc.children.iter().map(|ix| resource(view, &view.resources[*ix])).collect();
-    let in_flight = rsc.pending.as_deref().and_then(|operation| match operation {
-        "start" => Some("Starting"),
-        "stop" => Some("Stopping"),
-        "promote" => Some("Promoting"),
-        "demote" => Some("Demoting"),
-        "migrate_to" | "migrate_from" => Some("Migrating"),
+fn resource_state(view: &Overview, rsc: &RscView) -> ResourceState {
+    match rsc.pending.as_deref() {
+        _ if !rsc.children.is_empty() => ResourceState::Collective,
+        Some("start") => ResourceState::Starting,
+        Some("stop") => ResourceState::Stopping,
+        Some("promote") => ResourceState::Promoting,
+        Some("demote") => ResourceState::Demoting,
+        Some("migrate_to" | "migrate_from") => ResourceState::Migrating,
         // Ignore a pending probe if the resource is already known to run elsewhere.
-        _ => rsc.nodes.is_empty().then_some("Checking"),
-    });
-    let mut notes = [notes(view, rsc), moves_and_bans(view, rsc), fail_counts(view, rsc)].concat();
-    let mut held: Vec<String> =
-        holds(view, rsc, Date::now().time()).iter().map(Hold::terms).collect();
-    // All instances of a clone may be held at once.
-    held.dedup();
-    notes.extend(held);
-    let began = rsc.pending_since.and_then(|seconds| u64::try_from(seconds).ok());
-    if let Some(seconds) = began.filter(|_| in_flight.is_some()) {
-        notes.push(format!("since {}", time(seconds.saturating_mul(1000))));
+        Some(_) if rsc.nodes.is_empty() => ResourceState::Checking,
+        None if rsc.nodes.is_empty() => ResourceState::Stopped,
+        _ => match role(view, rsc) {
+            Role::Started => ResourceState::Started,
+            Role::Unpromoted => ResourceState::Unpromoted,
+            Role::Promoted => ResourceState::Promoted,
+            Role::Stopped => ResourceState::Stopped,
+            Role::Unknown => ResourceState::Other("Unknown".to_owned()),
+        },
     }
-    let state = if !members.is_empty() {
-        String::new()
-    } else if let Some(state) = in_flight {
-        state.to_owned()
-    } else if rsc.nodes.is_empty() {
-        "Stopped".to_owned()
-    } else {
-        format!("{:?}", role(view, rsc))
-    };
-    let is_settled = in_flight.is_none() && members.is_empty();
+}
+
+fn resource(view: &Overview, rsc: &RscView, held_back: &BTreeSet<&str>) -> Resource {
+    let members: Vec<Resource> =
+        rsc.children.iter().map(|ix| resource(view, &view.resources[*ix], held_back)).collect();
+    let state = resource_state(view, rsc);
+
+    // All instances of a clone may be held at once.
+    let mut held: Vec<String> =
+        holds(view, rsc, view.model().now).iter().map(Hold::terms).collect();
+    held.dedup();
+
+    let mut remarks = [moves_and_bans(view, rsc), fail_counts(view, rsc), held].concat();
+    let began = rsc.pending_since.and_then(|seconds| u64::try_from(seconds).ok());
+    if state.is_transitional()
+        && let Some(seconds) = began
+    {
+        remarks.push(format!("since {}", time(seconds.saturating_mul(1000))));
+    }
+    let mut notes = notes(view, rsc);
+    notes.extend(remarks.into_iter().map(Note::Other));
+
+    let is_settled = !state.is_transitional() && members.is_empty();
     Resource {
         id: rsc.shown_id.to_string(),
         agent: agent(rsc),
@@ -515,6 +457,7 @@ fn resource(view: &Overview, rsc: &RscView) -> Resource {
             .then(|| since(view, &rsc.shown_id, |node| rsc.nodes.contains(&node)))
             .flatten(),
         notes,
+        is_held_back: held_back.contains(&*rsc.def.id),
         instances: None,
         members,
     }
@@ -558,8 +501,8 @@ fn voters(ring: &Membership) -> Vec<Node> {
         // On Corosync, only members that run the daemon are known.
         let is_missing = !is_member && ring.health.peers.iter().any(|peer| peer.node == *id);
         let state = match is_missing {
-            true => format!("offline, {VOTES_ONLY}"),
-            false => VOTES_ONLY.to_owned(),
+            true => NodeState(vec![NodeFlag::Offline, NodeFlag::VotesOnly]),
+            false => NodeState(vec![NodeFlag::VotesOnly]),
         };
         Node { name: name.clone(), state, dc: false, absence: None, fence_ready: None }
     });
@@ -568,29 +511,19 @@ fn voters(ring: &Membership) -> Vec<Node> {
 
 #[cfg(test)]
 mod tests {
-    use cib_store::unconfirmed;
-    use crm_history::Absence;
+    use admin_base::dates::Date;
+    use crm_api::Info;
     use crm_scheduler::overview::lacks_promoted;
     use membership_base::NodeId;
 
     use super::*;
 
-    #[test]
-    fn crash_dump_is_reported_only_for_current_outage() {
-        let story = Absence { node: "b".to_owned(), since_ms: 50_500, ..Absence::default() };
-        let fence = |device: &str, at_s: u64, state: &str| -> Record {
-            let id =
-                serde_json::json!({"owner": "a", "incarnation": 1, "asked_by": "a", "number": 1});
-            let record = serde_json::json!({
-                "id": id, "target": "b", "action": "off", "incarnation": null, "client": "c",
-                "state": state, "cause": null, "device": device, "executor": null, "at_s": at_s
-            });
-            serde_json::from_value(record).unwrap()
-        };
-        let told = |record| dumping(&story, &record, |device| device == "dump").is_some();
-        assert!(told(fence("dump", 50, "Done")) && told(fence("dump", 60, "Done")));
-        assert!(!told(fence("dump", 40, "Done")), "it was back since");
-        assert!(!told(fence("bmc", 60, "Done")) && !told(fence("dump", 60, "Pending")));
+    fn first(view: &Overview) -> Resource {
+        resource(view, &view.resources[view.top[0]], &BTreeSet::new())
+    }
+
+    fn first_notes(view: &Overview) -> Vec<String> {
+        first(view).notes.iter().map(ToString::to_string).collect()
     }
 
     const DB: &str = "<primitive id=\"db\" class=\"ocf\" provider=\"x\" type=\"y\"/>";
@@ -630,10 +563,10 @@ mod tests {
     #[test]
     fn uptime_counts_from_start_not_from_monitor() {
         let view = after(DB, &["start", "monitor"]);
-        let told = resource(&view, &view.resources[view.top[0]]);
-        assert_eq!((&*told.state, told.since_s), ("Started", Some(1000)));
+        let told = first(&view);
+        assert_eq!((told.state, told.since_s), (ResourceState::Started, Some(1000)));
         let view = after(DB, &["start", "stop"]);
-        assert_eq!(resource(&view, &view.resources[view.top[0]]).since_s, None);
+        assert_eq!(first(&view).since_s, None);
     }
 
     #[test]
@@ -645,7 +578,7 @@ mod tests {
             );
             let view =
                 view_of(Doc::parse(&cib(DB, &["stop"]).replace("</lrm>", &attributes)).unwrap());
-            resource(&view, &view.resources[view.top[0]]).notes
+            first_notes(&view)
         };
         assert_eq!(told("INFINITY"), ["kept off a by its fail count"]);
         assert_eq!(told("1"), [""; 0]);
@@ -658,7 +591,7 @@ mod tests {
                 format!("<constraints><rsc_location {location} node=\"a\"/></constraints>");
             let text = cib.replace("<constraints/>", &location);
             let view = view_of(Doc::parse(&text).unwrap());
-            resource(&view, &view.resources[view.top[0]]).notes
+            first_notes(&view)
         };
         let started = || cib(DB, &["start"]);
         let stopped = || cib(DB, &["start", "stop"]);
@@ -685,7 +618,7 @@ mod tests {
     fn started_promotable_instance_is_unpromoted() {
         let state = |operations: &[&str]| {
             let view = after(&promotable(""), operations);
-            resource(&view, &view.resources[view.top[0]]).members[0].state.clone()
+            first(&view).members[0].state.to_string()
         };
         assert_eq!(state(&["start"]), "Unpromoted");
         assert_eq!(state(&["start", "promote"]), "Promoted");
@@ -710,27 +643,27 @@ mod tests {
                     last-rc-change=\"2000\"/></lrm_resource>";
         let cib = cib(DB, &["start"]).replace("</lrm_resource>", stop);
         let view = view_of(Doc::parse(&cib).unwrap());
-        let db = resource(&view, &view.resources[view.top[0]]);
+        let db = first(&view);
         let since = format!("since {}", time(2_000_000));
-        assert_eq!((db.state.as_str(), db.notes), ("Stopping", vec![since]));
+        assert_eq!((db.state, db.notes), (ResourceState::Stopping, vec![Note::Other(since)]));
     }
 
     #[test]
     fn status_reports_why_resources_cannot_start() {
-        let view = view_of(
-            Doc::parse(
+        let cib = Doc::parse(
                 "<cib validate-with=\"pacemaker-4.0\" have-quorum=\"1\"><configuration><crm_config/><nodes>\
                  <node id=\"1\" uname=\"a\"/></nodes><resources/><constraints/></configuration><status>\
                  <node_state id=\"1\" uname=\"a\" in_ccm=\"true\" crmd=\"online\" join=\"member\" \
                  expected=\"member\"/></status></cib>",
             )
-            .unwrap(),
-        );
+            .unwrap();
         let told = |quorate, waits_for: Option<&str>, fencing: &[Fencing]| {
             let nodes = vec![(NodeId(1), "a".to_owned(), true)];
             let (dc, waits_for) = (Some("a".to_owned()), waits_for.map(str::to_owned));
             let info = Info { nodes, dc, quorate, waits_for, ..Info::default() };
-            attention(&info, &view, fencing, &[], &CibProblems::default()).join("\n")
+            let facts = Facts::new(info, cib.clone(), Date::now().time());
+            let status = Status { fencing: fencing.to_vec(), ..Status::of(&facts) };
+            Health::of(&facts, &status).attention().join("\n")
         };
         assert!(told(true, Some("b to join"), &[]).contains("it waits for b to join"));
         let alone = told(false, Some("b to join"), &[]);
@@ -738,7 +671,7 @@ mod tests {
         let unfencing = |state: &str| Fencing {
             target: "a".to_owned(),
             action: "on".to_owned(),
-            state: state.to_owned(),
+            state: state.to_owned().into(),
             reason: (state == "failed").then(|| "no key".to_owned()),
             given_up: false,
             at_s: None,
@@ -752,28 +685,8 @@ mod tests {
         assert!(!told(true, None, &[unfencing("done")]).contains("unfenced"));
     }
 
-    #[test]
-    fn status_reports_remaining_confirmation_time() {
-        let cib = |agent: &str| {
-            Doc::parse(&format!(
-                "<cib validate-with=\"pacemaker-4.0\" admin_epoch=\"0\" epoch=\"1\" num_updates=\"0\">\
-                 <configuration><crm_config/><nodes/><resources><primitive id=\"a\" class=\"ocf\" \
-                 provider=\"x\" type=\"{agent}\"/></resources><constraints/></configuration><status/></cib>"
-            ))
-            .unwrap()
-        };
-        let change = unconfirmed::change(&cib("old"), &cib("new"), "1970-01-01 01:00:00Z").unwrap();
-        let waits = crate::change::after(&cib("old"), &change).unwrap();
-        assert_eq!(waiting(&cib("old"), 0), None);
-        assert!(waiting(&waits, 3475).unwrap().contains("rolled back in 2 min 5 s"));
-        assert!(waiting(&waits, 3600).unwrap().contains("as soon as there is a DC"));
-        let text = waits.root().to_xml(cib_xml::Style::Compact);
-        let changed = Doc::parse(&text.replace("type=\"new\"", "type=\"newer\"")).unwrap();
-        assert!(waiting(&changed, 3600).unwrap().contains("cannot be rolled back"));
-    }
-
-    #[test]
-    fn status_marks_vote_only_nodes() {
+    /// Of two vote-only nodes, `n3` is missing.
+    fn ring_with_voters() -> Membership {
         let peer = |id: u32| -> crm_api::PeerHealth {
             let peer = serde_json::json!({
                 "node": id, "name": format!("n{id}"), "state": "heard", "for_ms": 1, "links": []
@@ -782,32 +695,31 @@ mod tests {
         };
         let peers = vec![peer(2), peer(3)];
         let votes_only = peers.iter().map(|peer| (peer.node, peer.name.clone())).collect();
-        let ring = Membership {
+        Membership {
             members: vec![(peers[0].node, "n2".to_owned(), 1, String::new())],
             health: crm_api::RingHealth { peers, ..Default::default() },
             votes_only,
             ..Membership::default()
-        };
-        let states: Vec<String> = voters(&ring).into_iter().map(|node| node.state).collect();
+        }
+    }
+
+    #[test]
+    fn status_marks_vote_only_nodes() {
+        let ring = ring_with_voters();
+        let states: Vec<String> =
+            voters(&ring).into_iter().map(|node| node.state.to_string()).collect();
         assert_eq!(states, ["votes only", "offline, votes only"]);
     }
 
     #[test]
     fn status_lists_missing_vote_only_nodes_without_quorum() {
-        let voter = |name: &str, state: &str| Node {
-            name: name.to_owned(),
-            state: state.to_owned(),
-            dc: false,
-            absence: None,
-            fence_ready: None,
-        };
         let nodes = vec![(NodeId(1), "a".to_owned(), true), (NodeId(2), "b".to_owned(), false)];
         let info = Info { nodes, ..Info::default() };
-        let voters = [voter("c", "offline, votes only"), voter("d", VOTES_ONLY)];
-        let told =
-            attention(&info, &after(DB, &[]), &[], &voters, &CibProblems::default()).join("\n");
+        let mut facts = Facts::new(info, Doc::parse(&cib(DB, &[])).unwrap(), Date::now().time());
+        facts.ring = Some(ring_with_voters());
+        let told = Status::of(&facts).attention.join("\n");
         assert!(told.contains("only 2 of 4 nodes are online"), "{told}");
-        assert!(told.contains("Restore nodes, including c (votes only), or"), "{told}");
+        assert!(told.contains("Restore nodes, including n3 (votes only), or"), "{told}");
     }
 
     #[test]
@@ -829,7 +741,10 @@ mod tests {
     fn an_online_node_that_must_be_fenced_is_not_called_lost() {
         let failed_stop = cib(DB, &["stop"]).replace("rc-code=\"0\"", "rc-code=\"1\"");
         let view = view_of(Doc::parse(&failed_stop).unwrap());
-        assert_eq!(node_state(&view.nodes[0]), "UNCLEAN: online, but must be fenced");
+        assert_eq!(
+            NodeState::of(&view.nodes[0]).to_string(),
+            "UNCLEAN: online, but must be fenced"
+        );
     }
 
     #[test]
@@ -837,9 +752,9 @@ mod tests {
         let state = |text: String| {
             let (model, now) = model_of(Doc::parse(&text).unwrap());
             let view = overview(model.clone(), now);
-            let mut all = vec![resource(&view, &view.resources[view.top[0]])];
+            let mut all = vec![first(&view)];
             probes::mark_unknown(&mut all, &view, &model, now);
-            all[0].members.first().unwrap_or(&all[0]).state.clone()
+            all[0].members.first().unwrap_or(&all[0]).state.to_string()
         };
         assert_eq!(state(cib(DB, &[])), "Checking");
         assert_eq!(state(cib(&promotable(""), &[])), "Checking");

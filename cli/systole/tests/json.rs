@@ -62,6 +62,7 @@ fn results_match_schema() {
     };
     for words in [
         "status",
+        "health",
         "explain",
         "explain db",
         "resource list",

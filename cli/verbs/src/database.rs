@@ -270,14 +270,15 @@ fn text(status: &Status) -> String {
             copy_progress,
             ..
         } = instance;
+        let is_primary = instance.activity == Some(database::Activity::Primary);
         let state = match copy_progress {
             Some(percent) => format!("{state} {percent} %"),
-            None if role == "primary" => "running".to_owned(),
+            None if is_primary => "running".to_owned(),
             None => state.clone(),
         };
         let timeline = timeline.map_or_else(|| "-".to_owned(), |timeline| timeline.to_string());
         let lag = lag_bytes.map_or_else(|| "-".to_owned(), bytes);
-        let sync = if role == "primary" {
+        let sync = if is_primary {
             "-"
         } else if *synchronous {
             "yes"

@@ -54,6 +54,7 @@ mod drill;
 mod editor;
 mod explain;
 mod force;
+mod health;
 mod history;
 mod import;
 mod incident;
@@ -223,6 +224,11 @@ enum Noun {
     Doctor(DoctorArgs),
     /// Show cluster status: nodes, resources and failures
     Status(status::Args),
+    /// List the cluster's problems with their causes and remedies, as a monitoring plugin
+    ///
+    /// The exit status is 0 if all is fine, 1 if the cluster is degraded, 2 if a service is down or data is at
+    /// risk, and 3 if the state is unknown, as when the daemon cannot be asked.
+    Health,
     /// Explain resource placement and planned actions
     Explain(explain::Args),
     /// Apply a configuration file, after previewing its effects
@@ -447,6 +453,7 @@ pub fn run(
         Noun::Cib(verb) => finish(verb.run_offline(cli.json).map_err(Noun::Cib)),
         Noun::Quorum(verb) => finish(verb.run_offline(cli.json).map_err(Noun::Quorum)),
         Noun::History(args) => history::run(args, cli.json, cli.force),
+        Noun::Health => Ok(health::run(&options)),
         Noun::Compare(args) => compare::run(&args, cli.json),
         Noun::Stonith(stonith::Verb::Audit(args)) => {
             open().and_then(|mut s| audit::run(&mut s, &args))
@@ -542,6 +549,7 @@ fn execute(noun: Noun, session: &mut Session) -> anyhow::Result<()> {
         | Noun::Keygen { .. }
         | Noun::Demo(_)
         | Noun::Doctor(_)
+        | Noun::Health
         | Noun::Compare(_)
         | Noun::Takeover(_)
         | Noun::Completion { .. }

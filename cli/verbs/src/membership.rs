@@ -1,6 +1,6 @@
 //! `systole membership`: connectivity between the nodes.
 
-use admin_ops::status::VOTES_ONLY;
+use admin_ops::status::NodeFlag;
 use admin_ops::{outage, time};
 use crm_api::{LinkHealth, Membership, PeerHealth};
 
@@ -45,7 +45,7 @@ fn lines(ring: &Membership) -> Vec<String> {
     ];
     let member = |peer: &PeerHealth| ring.members.iter().any(|(id, ..)| *id == peer.node);
     let role = |id| match ring.votes_only.iter().any(|(voter, _)| *voter == id) {
-        true => format!(", {VOTES_ONLY}"),
+        true => format!(", {}", NodeFlag::VotesOnly),
         false => String::new(),
     };
     for (id, name, ..) in ring.members.iter().filter(|(id, ..)| *id == ring.local) {
@@ -116,7 +116,7 @@ fn seconds(ms: u64) -> String {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use admin_ops::status::failed_links;
+    use admin_ops::status::health::failed_links;
     use crm_api::RingHealth;
 
     use super::*;
@@ -165,7 +165,7 @@ mod tests {
             ..Membership::default()
         };
         let failed = failed_links(&ring);
-        assert!(failed[0].starts_with("Link 2 from this node to node2 (10.0.2.2) is down"));
+        assert!(failed[0].cause.starts_with("Link 2 from this node to node2 (10.0.2.2) is down"));
         assert_eq!(failed.len(), 1);
         assert_eq!(
             lines(&ring),

@@ -10,7 +10,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 const DEFAULT_WAIT: &str = "3600";
 
 /// Nouns that accept `--file`, and whether their changes support preview and waiting.
-const NOUNS: [(&str, bool); 17] = [
+const NOUNS: [(&str, bool); 18] = [
     ("acl", true),
     ("alert", true),
     ("apply", false),
@@ -19,6 +19,7 @@ const NOUNS: [(&str, bool); 17] = [
     ("constraint", true),
     ("edit", false),
     ("explain", false),
+    ("health", false),
     ("import", false),
     ("node", true),
     ("property", true),

@@ -50,6 +50,7 @@ pub(crate) fn routes() -> Router<App> {
         .route("/openapi.json", get(async || Json(Document::openapi())))
         .route("/session", login(session::begin).get(session::show).delete(session::end))
         .route("/status", get(status::status))
+        .route("/health", get(status::health))
         .route("/events", get(events::events))
         .route("/nodes", get(nodes::list))
         .route("/nodes/{name}", patch(nodes::update))
@@ -131,6 +132,7 @@ pub(crate) fn login<T: 'static>(handler: impl Handler<T, App>) -> MethodRouter<A
         session::show,
         session::end,
         status::status,
+        status::health,
         nodes::list,
         nodes::update,
         nodes::act,

@@ -1,17 +1,17 @@
 //! Health checks for load balancers and monitoring: whether the cluster works on this node, and whether a
-//! resource is active here. The result is the status code; no login is needed.
+//! resource would serve a client here. The result is the status code;
+//! no login is needed.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_ops::status::{role, view_of};
+use admin_ops::status::{Facts, Serving, serving};
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::routing::get;
 use axum::{Json, Router};
-use cib_model::{ResourceKind, Role};
+use cib_model::Role;
 use crm_api::Info;
-use crm_scheduler::overview::{Overview, RscView};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -23,25 +23,16 @@ use crate::problem::Problem;
 /// Cache lifetime, because many load balancers poll frequently.
 const AGE: Duration = Duration::from_millis(250);
 
-/// A snapshot of this node's state.
-pub(crate) struct Snapshot {
-    info: Info,
-    view: Overview,
-}
-
 /// State shared by the handlers.
 #[derive(Clone)]
 pub(crate) struct HealthState {
     daemon: Daemon,
-    latest: Arc<Cached<Snapshot>>,
+    latest: Arc<Cached<Facts>>,
 }
 
 impl HealthState {
-    async fn seen(&self) -> Result<Arc<Snapshot>, Problem> {
-        let look = self.daemon.run_as_server(|cluster| {
-            Ok(Snapshot { info: cluster.info()?, view: view_of(cluster.cib()?) })
-        });
-        self.latest.get(look).await
+    async fn seen(&self) -> Result<Arc<Facts>, Problem> {
+        self.latest.get(self.daemon.run_as_server(Facts::read_services)).await
     }
 }
 
@@ -71,10 +62,11 @@ impl Health {
 
 pub(crate) fn routes<S>(app: &App) -> Router<S> {
     let look = HealthState { daemon: app.daemon.clone(), latest: Arc::new(Cached::new(AGE)) };
+    // `get` also answers HEAD. OPTIONS is HAProxy's default.
     Router::new()
-        .route("/health", get(health))
-        .route("/primary", get(primary))
-        .route("/replica", get(replica))
+        .route("/health", get(health).options(health))
+        .route("/primary", get(primary).options(primary))
+        .route("/replica", get(replica).options(replica))
         .with_state(look)
 }
 
@@ -101,6 +93,9 @@ pub(crate) async fn health(
 pub(crate) struct ResourceQuery {
     /// The id of the resource. For a clone, either its own id or its child's.
     resource: String,
+    /// The most WAL that a standby may have left to replay: bytes, or a size such as `16MB`. A standby whose
+    /// lag is unknown fails the check. A primary has no lag.
+    lag: Option<String>,
 }
 
 /// A resource's role on this node.
@@ -113,11 +108,15 @@ pub(crate) struct Part {
     /// `Started`, `Promoted` or `Unpromoted`; `null` if the resource is not active here, or this node is not
     /// a working cluster member.
     pub(crate) role: Option<String>,
+    /// Why the check fails although the resource is active here.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) reason: Option<String>,
 }
 
 /// Whether to route writes to this node: the resource is promoted here, or is active here and not promotable.
 #[utoipa::path(get, path = "/primary", operation_id = "primary", tag = "health", params(ResourceQuery), responses(
     (status = 200, description = "Writes should be routed to this node", body = Part),
+    (status = 400, description = "The lag limit is invalid", body = Problem),
     (status = 404, description = "The resource does not exist", body = Problem),
     (status = 503, description = "Writes should not be routed to this node", body = Part),
 ))]
@@ -132,6 +131,7 @@ pub(crate) async fn primary(
 /// promoted.
 #[utoipa::path(get, path = "/replica", operation_id = "replica", tag = "health", params(ResourceQuery), responses(
     (status = 200, description = "Read-only clients should be routed to this node", body = Part),
+    (status = 400, description = "The lag limit is invalid", body = Problem),
     (status = 404, description = "The resource does not exist", body = Problem),
     (status = 503, description = "Read-only clients should not be routed to this node", body = Part),
 ))]
@@ -144,42 +144,54 @@ pub(crate) async fn replica(
 
 async fn part(
     look: &HealthState,
-    ResourceQuery { resource }: ResourceQuery,
+    ResourceQuery { resource, lag }: ResourceQuery,
     wanted: impl Fn(Role) -> bool,
 ) -> Result<(StatusCode, Json<Part>), Problem> {
-    let seen = look.seen().await?;
-    let node = seen.info.name.clone();
-    let Some(role) = role_on(&seen.view, &resource, &node) else {
+    let lag_max = lag.as_deref().map(parse_size).transpose()?;
+    let facts = look.seen().await?;
+    let node = facts.info.name.clone();
+    let Some(mut found) = serving(&facts, &resource, &node) else {
         let text = format!("resource '{resource}' does not exist");
         return Err(Problem::new(StatusCode::NOT_FOUND, text));
     };
+
     // A partitioned node's state may be stale.
-    let role = role.filter(|_| Health::of(&seen.info).is_good());
-    let good = role.is_some_and(wanted);
-    let role = role.map(|role| format!("{role:?}"));
-    Ok((status(good), Json(Part { node, resource, role })))
-}
-
-/// The role of a resource on a node, if it is active there; `None` if there is no such resource.
-fn role_on(view: &Overview, id: &str, node: &str) -> Option<Option<Role>> {
-    let node = view.nodes.iter().position(|known| *known.name == *node);
-    let named = |rsc: &&RscView| *rsc.id == *id || *rsc.shown_id == *id || *rsc.def.id == *id;
-    let mut found = view.resources.iter().filter(named).peekable();
-    found.peek()?;
-    Some(node.and_then(|node| found.filter_map(|rsc| role_of(view, rsc, node)).max()))
-}
-
-fn role_of(view: &Overview, rsc: &RscView, node: usize) -> Option<Role> {
-    let mut parts = rsc.children.iter().map(|part| role_of(view, &view.resources[*part], node));
-    match rsc.def.kind {
-        _ if rsc.children.is_empty() => {
-            let active = rsc.nodes.contains(&node) && !rsc.failed;
-            active.then(|| role(view, rsc))
-        }
-        // A group is active only if all its members are.
-        ResourceKind::Group => parts.by_ref().collect::<Option<Vec<Role>>>()?.into_iter().min(),
-        _ => parts.flatten().max(),
+    if !Health::of(&facts.info).is_good() {
+        found = Serving::default();
     }
+
+    let reason = found.obstacle.or_else(|| excess_lag(&found, lag_max?)).map(str::to_owned);
+    let is_good = found.role.is_some_and(wanted) && reason.is_none();
+    let role = found.role.map(|role| format!("{role:?}"));
+    Ok((status(is_good), Json(Part { node, resource, role, reason })))
+}
+
+fn excess_lag(found: &Serving, lag_max: u64) -> Option<&'static str> {
+    match (found.role?, found.lag_bytes) {
+        (Role::Unpromoted, None) => Some("the lag is unknown"),
+        (Role::Unpromoted, Some(lag)) if lag > lag_max => Some("the lag exceeds the limit"),
+        _ => None,
+    }
+}
+
+/// As in PostgreSQL, units are powers of 1024.
+fn parse_size(text: &str) -> Result<u64, Problem> {
+    let invalid = || {
+        let problem = Problem::new(StatusCode::BAD_REQUEST, format!("lag={text} is not a size"));
+        problem.remedy("give a whole number of bytes, or of kB, MB, GB or TB")
+    };
+
+    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
+    let (number, unit) = text.split_at(digits);
+    let factor: u64 = match unit.trim().to_ascii_lowercase().as_str() {
+        "" | "b" => 1,
+        "kb" | "kib" => 1 << 10,
+        "mb" | "mib" => 1 << 20,
+        "gb" | "gib" => 1 << 30,
+        "tb" | "tib" => 1 << 40,
+        _ => return Err(invalid()),
+    };
+    number.parse().ok().and_then(|number| factor.checked_mul(number)).ok_or_else(invalid)
 }
 
 #[cfg(test)]
@@ -188,9 +200,27 @@ mod tests {
     use crate::recorded;
 
     #[test]
+    fn a_lag_limit_is_a_size() {
+        assert_eq!(["0", "512", "16MB"].map(|text| parse_size(text).unwrap()), [0, 512, 16 << 20]);
+        for text in ["", "-1", "1.5MB", "5s", "MB", "99999999999TB"] {
+            assert!(parse_size(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn an_unknown_lag_fails_only_a_standby() {
+        let passes = |role, lag_bytes| {
+            excess_lag(&Serving { role: Some(role), obstacle: None, lag_bytes }, 10).is_none()
+        };
+        assert!(passes(Role::Promoted, None) && passes(Role::Unpromoted, Some(10)));
+        assert!(!passes(Role::Unpromoted, None) && !passes(Role::Unpromoted, Some(11)));
+    }
+
+    #[test]
     fn reports_role_of_local_instance() {
-        let view = view_of(recorded::cib());
-        let role = |id: &str, node: &str| role_on(&view, id, node);
+        let facts =
+            Facts::new(Info::default(), recorded::cib(), admin_base::dates::Date::now().time());
+        let role = |id: &str, node: &str| serving(&facts, id, node).map(|found| found.role);
         assert_eq!(role("db-clone", "node1"), Some(Some(Role::Promoted)));
         assert_eq!(role("db", "node2"), Some(Some(Role::Unpromoted)));
         assert_eq!(role("db", "node3"), Some(None));

@@ -5,6 +5,7 @@
 //! are accumulated, from the cluster's history.
 
 mod drbd;
+mod health;
 mod readiness;
 mod ring;
 mod statistics;
@@ -17,18 +18,19 @@ use std::time::Duration;
 use admin_base::dates::Date;
 use admin_ops::Cluster;
 use admin_ops::readiness::{Effort, Report};
-use admin_ops::status::{role, view_of};
+use admin_ops::status::health::Health;
+use admin_ops::status::{Facts, Status, role};
 use axum::Router;
 use axum::extract::{FromRef, State as Shared};
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::routing::get;
-use cib_model::{Model, ResourceKind, Role};
+use cib_model::{ResourceKind, Role};
 use cib_store::Version;
 use cib_xml::Doc;
-use crm_api::{Info, Membership, Request, Response};
-use crm_fencer::{Readiness, Ready, State};
+use crm_api::{Membership, Request, Response};
+use crm_fencer::{Ready, State};
 use crm_history::{Absence, Transition};
-use crm_scheduler::overview::{NodeSort, Overview, RscView, overview, reported_problems};
+use crm_scheduler::overview::{NodeSort, Overview, RscView, reported_problems};
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -113,10 +115,9 @@ pub(crate) async fn metrics(
 
 /// The raw data for the metrics.
 struct Collected {
-    info: Info,
-    cib: Arc<Doc>,
+    facts: Facts,
+    health: Health,
     ring: Membership,
-    readiness: Vec<Readiness>,
     failover: Report,
     absences: Vec<Absence>,
     transitions: Vec<Transition>,
@@ -131,18 +132,16 @@ fn collect(cluster: &mut Cluster) -> anyhow::Result<Collected> {
         anyhow::bail!("unexpected response from the daemon");
     };
     let transitions = record::transitions(record::entries(cluster, None, HISTORY)?);
-    let fences = cluster.fencing_history()?;
-    let cib = Arc::new(cluster.cib()?);
-    let checks = cluster.failover_checks()?.unwrap_or_default();
-    let failover = Report::of(&view_of(Doc::clone(&cib)), &checks, Effort::QUICK);
+    let facts = Facts::read(cluster)?;
+    let failover =
+        Report::of(&facts.view, &facts.checks.clone().unwrap_or_default(), Effort::QUICK);
     Ok(Collected {
-        info: cluster.info()?,
-        fencing: fences.iter().filter(|(record, _)| record.state == State::Pending).count(),
+        health: Status::of(&facts).health,
+        fencing: facts.fencing.iter().filter(|(record, _)| record.state == State::Pending).count(),
         drbd: drbd::resources(),
         statistics: Statistics::read(cluster)?,
-        cib,
+        facts,
         ring: cluster.membership()?,
-        readiness: cluster.readiness()?,
         failover,
         absences,
         transitions,
@@ -194,18 +193,17 @@ fn without_cluster(problem: &Problem) -> Result<String, std::fmt::Error> {
 }
 
 fn text(all: &Collected, timings: &Timings, traces: &Traces) -> Result<String, std::fmt::Error> {
-    let now = Date::now().time();
-    let model = Arc::new(Model::from_doc(&all.cib, now));
+    let Facts { cib, model, view, .. } = &all.facts;
     let (fencing, maintenance) =
         (model.options.flag("fencing-enabled"), model.options.flag("maintenance-mode"));
-    let view = overview(model, now);
     let mut registry = Registry::default();
     let to = &mut registry;
     one(to, "systole_up", "Whether the cluster daemon on this node is responding", 1.0);
-    nodes(to, all, &view);
-    resources(to, &view);
+    health::register(to, &all.facts, &all.health);
+    nodes(to, &all.facts, view);
+    resources(to, view);
     readiness::register(to, &all.failover);
-    configuration(to, &all.cib);
+    configuration(to, cib);
     one(to, "ha_cluster_pacemaker_stonith_enabled", "Whether fencing is enabled", flag(fencing));
     let help = "The number of fencing operations in progress";
     one(to, "systole_fencing_pending", help, all.fencing as f64);
@@ -223,7 +221,7 @@ fn text(all: &Collected, timings: &Timings, traces: &Traces) -> Result<String, s
     Ok(text)
 }
 
-fn nodes(to: &mut Registry, all: &Collected, view: &Overview) {
+fn nodes(to: &mut Registry, all: &Facts, view: &Overview) {
     let states = view.nodes.iter().flat_map(|node| {
         let kind = if node.sort == NodeSort::Cluster { "member" } else { "remote" };
         let dc = all.info.dc.as_deref() == Some(&*node.name);
@@ -267,7 +265,7 @@ fn nodes(to: &mut Registry, all: &Collected, view: &Overview) {
     many(to, "systole_node_health", help, health);
     let members = all.info.nodes.iter().map(|(_, name, member)| (of(name), flag(*member)));
     many(to, "systole_node_member", "Whether each node is a member of the cluster", members);
-    let ready = all.readiness.iter().filter_map(|readiness| {
+    let ready = all.fence_readiness.iter().filter_map(|readiness| {
         let value = match readiness.state {
             Ready::Unknown => return None,
             Ready::Yes => 1.0,
@@ -432,7 +430,8 @@ fn seconds_of(text: &str) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
-    use crm_api::RingHealth;
+    use crm_api::{Info, RingHealth};
+    use crm_fencer::Readiness;
 
     use super::*;
     use crate::recorded;
@@ -481,22 +480,20 @@ mod tests {
         let attributes = "<instance_attributes id=\"status-2\">";
         let problem = "<nvpair id=\"p\" name=\"#problem-db\" value=\"it is not streaming\"/>";
         let cib = recorded::text().replace(attributes, &format!("{attributes}{problem}"));
+        let info = Info {
+            name: "node1".to_owned(),
+            dc: Some("node1".to_owned()),
+            quorate: true,
+            nodes: (1..=3).map(|id| (node(id), format!("node{id}"), id < 3)).collect(),
+            ..Info::default()
+        };
+        let mut facts = Facts::new(info, Doc::parse(&cib).unwrap(), Date::now().time());
+        facts.fence_readiness = vec![readiness(1, Ready::Yes), readiness(2, Ready::No)];
         let all = Collected {
-            info: Info {
-                name: "node1".to_owned(),
-                dc: Some("node1".to_owned()),
-                quorate: true,
-                nodes: (1..=3).map(|id| (node(id), format!("node{id}"), id < 3)).collect(),
-                ..Info::default()
-            },
-            cib: Arc::new(cib_xml::Doc::parse(&cib).unwrap()),
             ring,
-            readiness: vec![readiness(1, Ready::Yes), readiness(2, Ready::No)],
-            failover: Report::of(
-                &view_of(Doc::parse(&cib).unwrap()),
-                &Default::default(),
-                Effort::QUICK,
-            ),
+            health: Status::of(&facts).health,
+            failover: Report::of(&facts.view, &Default::default(), Effort::QUICK),
+            facts,
             absences: Vec::new(),
             transitions: Vec::new(),
             fencing: 1,
@@ -511,6 +508,9 @@ mod tests {
         let text = recorded_text();
         for line in [
             "systole_up 1.0",
+            "systole_health 2.0",
+            "systole_problem{code=\"service-down\",node=\"\",resource=\"cache\",severity=\"critical\"} 1.0",
+            "systole_problem{code=\"cannot-fence\",node=\"node2\",resource=\"\",severity=\"warning\"} 1.0",
             "ha_cluster_pacemaker_nodes{node=\"node1\",status=\"dc\",type=\"member\"} 1.0",
             "ha_cluster_pacemaker_nodes{node=\"node3\",status=\"online\",type=\"member\"} 0.0",
             "ha_cluster_pacemaker_resources{agent=\"ocf::test:db\",clone=\"db-clone\",group=\"\",\

@@ -65,7 +65,9 @@ fn app(nodes: usize, entries: &str, missing: &[&str]) -> (Resource, Vec<String>)
     let (results, view) = (checked(&cib, missing), view_of(cib));
     let report = Report::of(&view, &results, Effort::QUICK);
     assert!(report.pending.is_empty());
-    (report.resources.into_iter().find(|one| one.id == "app").unwrap(), warnings(&view, &results))
+    let warnings =
+        crm_failover::stranded(&view, &results).iter().map(Assessment::warning).collect();
+    (report.resources.into_iter().find(|one| one.id == "app").unwrap(), warnings)
 }
 
 #[test]

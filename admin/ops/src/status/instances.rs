@@ -14,6 +14,9 @@ use super::{is_on, primitives};
 pub struct Instances {
     /// Instances that are active on an online node and have not failed.
     pub running: usize,
+    /// Those of the running instances whose start has not finished.
+    #[serde(skip)]
+    pub starting: usize,
     /// Instances that should run. A clone needs none on nodes that are in standby or that constraints exclude.
     pub expected: usize,
     /// Whether an instance should be promoted, but none is.
@@ -49,6 +52,9 @@ impl Instances {
             parts.iter().any(works) && parts.iter().all(|part| works(part) || !is_wanted(part))
         };
         let running = all.iter().filter(runs).count();
+        let is_starting = |part: &&RscView| part.pending.as_deref() == Some("start");
+        let starting =
+            all.iter().filter(runs).filter(|parts| parts.iter().any(is_starting)).count();
         let mut expected = match rsc.disabled || view.stop_all {
             true => 0,
             false => all.iter().filter(|parts| parts.iter().any(is_wanted)).count(),
@@ -71,6 +77,7 @@ impl Instances {
             all.iter().flatten().any(|part| works(part) && part.role == Role::Promoted);
         Some(Instances {
             running,
+            starting,
             expected: expected.max(running),
             lacks_promoted: running > 0 && needs_promoted && !has_promoted,
             missing_on: nodes.iter().map(|node| view.nodes[*node].name.to_string()).collect(),

@@ -7,7 +7,7 @@ use cib_model::{Model, Time, base_name};
 use crm_scheduler::explain::explain_plan;
 use crm_scheduler::overview::{NodeSort, Overview};
 
-use super::Resource;
+use super::{Resource, ResourceState};
 
 /// Changes the state `Stopped` to `Checking` for resources that are about to be probed.
 pub(super) fn mark_unknown(
@@ -28,7 +28,9 @@ pub(super) fn mark_unknown(
     let (mut left, mut unknown) = (Vec::from_iter(resources), Vec::new());
     while let Some(Resource { id, state, members, .. }) = left.pop() {
         left.extend(members);
-        if state == "Stopped" && known_on.get(&**id).is_none_or(|known| !probing.is_subset(known)) {
+        if *state == ResourceState::Stopped
+            && known_on.get(&**id).is_none_or(|known| !probing.is_subset(known))
+        {
             unknown.push((id, state));
         }
     }
@@ -41,6 +43,6 @@ pub(super) fn mark_unknown(
     let probes = probes.filter_map(|action| action.key.strip_suffix("_monitor_0"));
     let probed: BTreeSet<&str> = probes.flat_map(|id| [id, base_name(id)]).collect();
     for (_, state) in unknown.into_iter().filter(|(id, _)| probed.contains(id.as_str())) {
-        "Checking".clone_into(state);
+        *state = ResourceState::Checking;
     }
 }

@@ -391,7 +391,11 @@ fn test_devices(session: &mut Session) -> anyhow::Result<()> {
 /// Reports that the cluster is healthy, or what is missing.
 fn report_health(session: &mut Session, cluster: &str, own: &str) -> anyhow::Result<()> {
     let (status, nodes) = (status::of(session)?, session.info()?.nodes);
-    let mut missing = status.attention;
+    // Setup may be repeated on a cluster with resources, which are not its concern.
+    let mut problems = status.health.problems;
+    problems.retain(|problem| problem.code.is_headline() && problem.subject.resource.is_none());
+
+    let mut missing: Vec<String> = problems.iter().map(ToString::to_string).collect();
     if session.readiness()?.is_empty() && nodes.len() > 1 {
         missing.push(
             "No node has a fence device, so the resources of a failed node cannot be recovered: see \

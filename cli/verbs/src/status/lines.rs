@@ -1,7 +1,7 @@
 //! The status as lines of text, each tagged with its subject.
 
 use admin_ops::approximate_duration;
-use admin_ops::status::{LOST, Node, Resource, Status, VOTES_ONLY};
+use admin_ops::status::{FenceState, Node, NodeFlag, Note, Resource, Status};
 use crm_fencer::Ready;
 
 /// The subject of a line.
@@ -74,8 +74,9 @@ pub(super) fn lines(shown: &Status) -> Vec<Line> {
     if !shown.fencing.is_empty() {
         all.extend(Line::title("Fencing"));
         for f in &shown.fencing {
-            let again = f.state == "pending" && f.reason.is_some();
-            let state = if again { "retrying; the last attempt failed" } else { &f.state };
+            let again = f.state == FenceState::Pending && f.reason.is_some();
+            let state =
+                if again { "retrying; the last attempt failed" } else { &f.state.to_string() };
             let why = f.reason.as_ref().map_or_else(String::new, |r| format!(": {r}"));
             let ago = f.at_s.map(|at_s| {
                 format!(" ({} ago)", approximate_duration(shown.at_s.saturating_sub(at_s)))
@@ -93,7 +94,7 @@ fn node(node: &Node) -> Line {
     let is_unready = node.fence_ready == Some(Ready::No);
     let unready = if is_unready { ", cannot be fenced" } else { "" };
     let text = format!("  {:<20} {}{unready}{since}", node.name, node.state);
-    let is_up = node.state.starts_with("online") || node.state == VOTES_ONLY;
+    let is_up = node.is_online() || node.state.0 == [NodeFlag::VotesOnly];
     let is_alarm = is_unready || !is_up;
     Line::new(Subject::Node(node.name.clone()), is_alarm, text)
 }
@@ -112,11 +113,10 @@ fn resource(resource: &Resource, depth: usize, now_s: i64, all: &mut Vec<Line>) 
     for note in &resource.notes {
         text.push_str(&format!(" [{note}]"));
     }
-    let notes = || resource.notes.iter().map(String::as_str);
-    let is_idle = resource.state == "Stopped" && !notes().any(|note| note == "disabled");
-    let is_wrong = |note: &str| note == LOST || note == "failed" || note.starts_with("blocked");
+    let is_wrong = |note: &Note| matches!(note, Note::Lost | Note::Failed | Note::Blocked);
     let about = Subject::Resource(resource.id.clone());
-    let is_alarm = is_idle || degraded.is_some() || notes().any(is_wrong);
+    let is_alarm =
+        !resource.down().is_empty() || degraded.is_some() || resource.notes.iter().any(is_wrong);
     all.push(Line::new(about, is_alarm, text.trim_end().to_owned()));
     resource.members.iter().for_each(|member| self::resource(member, depth + 1, now_s, all));
 }

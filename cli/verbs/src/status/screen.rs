@@ -337,7 +337,7 @@ impl Screen {
     /// Menu of destinations for a resource.
     fn places(&self, resource: &str) -> Overlay {
         let nodes = self.status.iter().flat_map(|status| &status.nodes);
-        let nodes = nodes.filter(|node| node.state.starts_with("online"));
+        let nodes = nodes.filter(|node| node.is_online());
         let to =
             |node: &Node| ResourceAction::Move { node: node.name.clone(), scope: Scope::default() };
         let actions = nodes.map(to).chain([ResourceAction::Clear]);
@@ -413,9 +413,9 @@ fn node_text(status: &Status, name: &str) -> String {
         false => "\nActive there:\n",
     };
     text.extend(active);
-    let is_word = |word: &str| word.trim_matches(|c: char| !c.is_alphanumeric()) == name;
-    let about = status.attention.iter().filter(|text| text.split_whitespace().any(is_word));
-    about.for_each(|about| text += &format!("\n{about}\n"));
+    for problem in status.health.problems.iter().filter(|problem| problem.is_on(name)) {
+        text += &format!("\n{problem}\n");
+    }
     text
 }
 

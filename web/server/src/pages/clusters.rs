@@ -1,12 +1,13 @@
 //! Overview of all known clusters, one per row.
 
 use admin_base::dates::Date;
-use admin_ops::status::{self, Status, VOTES_ONLY};
+use admin_ops::status::health::{Health, list};
+use admin_ops::status::{self, NodeFlag, Status};
 use askama::Template;
 use axum::extract::State as Shared;
 
 use super::frame::{ConsoleUser, Frame, PageResult, render};
-use super::health::{active, list, matters, verdict};
+use super::health::{active, overall};
 use super::severity::Severity;
 use super::time::Timestamp;
 use crate::app::App;
@@ -63,18 +64,17 @@ pub(super) async fn show(Shared(app): Shared<App>, ConsoleUser(user): ConsoleUse
 
 impl Row {
     fn of(name: String, url: &str, status: &Status, heard_s: i64) -> Row {
-        let all = matters(status);
-        let (tone, verdict) = verdict(status, all.len());
-        let nodes = status.nodes.iter().filter(|node| !node.state.ends_with(VOTES_ONLY));
-        let online = nodes.clone().filter(|node| node.state.starts_with("online")).count();
+        let health = Health::of_remote(status);
+        let nodes = status.nodes.iter().filter(|node| !node.state.has(NodeFlag::VotesOnly));
+        let online = nodes.clone().filter(|node| node.is_online()).count();
         let running: usize = status.resources.iter().map(|resource| active(resource).0).sum();
         Row {
             name,
             url: url.to_owned(),
-            tone,
-            verdict,
-            further: all.len().saturating_sub(ISSUES_MAX),
-            matters: all.into_iter().take(ISSUES_MAX).map(|matter| matter.text).collect(),
+            tone: overall(&health),
+            verdict: health.summary,
+            further: health.problems.len().saturating_sub(ISSUES_MAX),
+            matters: health.problems.iter().take(ISSUES_MAX).map(ToString::to_string).collect(),
             nodes: format!("{online} of {}", nodes.count()),
             running: running.to_string(),
             heard: Some(Timestamp::of(heard_s)),

@@ -77,7 +77,7 @@ pub(super) async fn show(
     render(&Page {
         frame: Frame::new(&app, &user, "overview"),
         tone: Severity::of_node(&node.state),
-        state: node.state.clone(),
+        state: node.state.to_string(),
         is_dc: node.dc,
         done: after.done,
         may_change: rights.may_change("nodes", Some(&view.id)),

@@ -4,12 +4,13 @@ mod databases;
 mod nodes;
 mod rows;
 
+use admin_ops::status::health::Problem;
 use askama::Template;
 use axum::extract::{Query, State as Shared};
 
 use super::action::After;
 use super::frame::{ConsoleUser, Frame, PageResult, render};
-use super::health::{Issue, is_fence_device, matters, verdict};
+use super::health::overall;
 use super::rights::Rights;
 use super::severity::Severity;
 use super::state::State;
@@ -25,7 +26,7 @@ struct Page {
     may_create: bool,
     tone: Severity,
     verdict: String,
-    matters: Vec<Issue>,
+    matters: Vec<Problem>,
     quorum: String,
     nodes: Vec<nodes::Card>,
     databases: Vec<databases::Panel>,
@@ -44,17 +45,15 @@ pub(super) async fn show(
     let read = app.daemon.run(&user.name, move |cluster| {
         let state = State::read(cluster)?;
         // With part of the replication state hidden, a healthy database would look broken.
-        let databases = if sees_all { databases::read(cluster, &state.cib) } else { Vec::new() };
+        let databases = if sees_all { databases::read(cluster, &state) } else { Vec::new() };
         Ok((state, databases))
     });
     let (mut state, databases) = read.await?;
     state.status.nodes.retain(|node| nodes::container(&state.view, &node.name).is_none());
-    let mut matters = matters(&state.status);
-    matters.extend(databases.iter().filter_map(databases::Panel::issue));
-    let (tone, verdict) = verdict(&state.status, matters.len());
+    let health = &state.status.health;
     let (mut services, mut devices) = (Vec::new(), Vec::new());
     for top in &state.status.resources {
-        let table = if is_fence_device(top) { &mut devices } else { &mut services };
+        let table = if top.is_fence_device() { &mut devices } else { &mut services };
         table.extend(rows::of(&state, top));
     }
     let votes = state.ring.as_ref().map(|ring| {
@@ -66,9 +65,9 @@ pub(super) async fn show(
         cluster: state.status.cluster.clone(),
         done: after.done,
         may_create: rights.may_change("resources", None),
-        tone,
-        verdict,
-        matters,
+        tone: overall(health),
+        verdict: health.summary.clone(),
+        matters: health.problems.clone(),
         quorum: format!("This partition {has} quorum{}.", votes.unwrap_or_default()),
         nodes: nodes::cards(&state),
         databases,

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use admin_ops::status::{NodeFlag, NodeState, health};
+
 /// Status severity, worst last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Severity {
@@ -29,14 +31,24 @@ impl Severity {
         }
     }
 
-    /// The severity of a node's state text.
-    pub(super) fn of_node(state: &str) -> Severity {
-        match state {
-            "online" => Severity::Good,
-            "joining" => Severity::Busy,
-            _ if state.starts_with("UNCLEAN") || state.starts_with("missing") => Severity::Bad,
-            _ if state.starts_with("offline") || state.contains("failure") => Severity::Warning,
+    pub(super) fn of_node(state: &NodeState) -> Severity {
+        let severities = state.0.iter().map(|flag| match flag {
+            NodeFlag::Online => Severity::Good,
+            NodeFlag::Joining => Severity::Busy,
+            NodeFlag::Unclean | NodeFlag::Lost | NodeFlag::Missing => Severity::Bad,
+            NodeFlag::Offline | NodeFlag::StandbyAfterFailure => Severity::Warning,
             _ => Severity::Off,
+        });
+        severities.max().unwrap_or(Severity::Off)
+    }
+
+    /// The severity of the worst of these problems. A failure that is only on record colours nothing.
+    pub(super) fn of_problems<'a>(problems: impl Iterator<Item = &'a health::Problem>) -> Severity {
+        let current = problems.filter(|problem| problem.code != health::Code::OperationFailed);
+        match current.map(|problem| problem.severity).max() {
+            None | Some(health::Severity::Notice) => Severity::Good,
+            Some(health::Severity::Warning | health::Severity::Unknown) => Severity::Warning,
+            Some(health::Severity::Critical) => Severity::Bad,
         }
     }
 }

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use admin_ops::Cluster;
-use admin_ops::status::{self, Resource, Status};
+use admin_ops::status::{self, Facts, Resource, Status};
 use cib_model::{Model, parse_op_key};
 use cib_xml::Doc;
 use crm_api::Membership;
-use crm_scheduler::overview::{Overview, overview, reported_problems};
+use crm_scheduler::overview::Overview;
 
 use super::health;
 use super::severity::Severity;
@@ -28,20 +28,20 @@ impl State {
     /// # Errors
     /// If the daemon is unreachable or rejects the request.
     pub(super) fn read(cluster: &mut Cluster) -> anyhow::Result<State> {
-        let status = status::of(cluster)?;
-        let ring = cluster.membership_if_allowed()?;
-        let cib = cluster.cib()?;
-        let (model, now) = admin_ops::model_of(cib.clone());
-        Ok(State { status, view: overview(model.clone(), now), model, cib, ring })
+        let facts = Facts::read(cluster)?;
+        let status = Status::of(&facts);
+        let Facts { view, model, cib, ring, .. } = facts;
+        Ok(State { status, view, model, cib: Arc::unwrap_or_clone(cib), ring })
     }
 
     /// The severity of a resource, including problems that its agent reports while it keeps running.
     pub(super) fn tone(&self, resource: &Resource) -> Severity {
-        let leaves = health::leaves(resource);
-        let has_problem = reported_problems(&self.view).any(|(id, node, _)| {
-            leaves.iter().any(|leaf| leaf.id == id && leaf.nodes.iter().any(|own| own == node))
+        let leaves = resource.leaves();
+        let own = self.status.health.problems.iter().filter(|problem| {
+            let mut instances = leaves.iter().filter(|leaf| problem.is_about(&leaf.id));
+            instances.any(|leaf| leaf.nodes.iter().any(|node| problem.is_on(node)))
         });
-        health::tone(resource).max(if has_problem { Severity::Warning } else { Severity::Good })
+        health::tone(resource).max(Severity::of_problems(own))
     }
 
     /// The number of working and total links to another node.

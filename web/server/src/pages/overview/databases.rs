@@ -1,12 +1,12 @@
 //! The replication state of each database.
 
 use admin_ops::Cluster;
-use admin_ops::database::{self, Instance, Status};
+use admin_ops::database::{self, Activity, Instance, Status};
 use admin_ops::error::full_text;
-use cib_xml::Doc;
+use admin_ops::status::health::{Problem, sentence};
 
-use crate::pages::health::{Issue, sentence};
 use crate::pages::severity::Severity;
+use crate::pages::state::State;
 
 pub(super) struct Panel {
     pub(super) id: String,
@@ -26,9 +26,9 @@ pub(super) struct Server {
     pub(super) note: String,
 }
 
-pub(super) fn read(cluster: &mut Cluster, cib: &Doc) -> Vec<Panel> {
+pub(super) fn read(cluster: &mut Cluster, state: &State) -> Vec<Panel> {
     let panel = |id: &str| match database::status(cluster, id) {
-        Ok(status) => Panel::of(status),
+        Ok(status) => Panel::of(status, &state.status.health.problems),
         // One unreadable database must not hide the rest of the page.
         Err(error) => Panel {
             id: id.to_owned(),
@@ -38,16 +38,18 @@ pub(super) fn read(cluster: &mut Cluster, cib: &Doc) -> Vec<Panel> {
             servers: Vec::new(),
         },
     };
-    database::all(cib).into_iter().map(panel).collect()
+    database::all(&state.cib).into_iter().map(panel).collect()
 }
 
 impl Panel {
-    fn of(status: Status) -> Panel {
+    fn of(status: Status, problems: &[Problem]) -> Panel {
+        let own: Vec<&Problem> =
+            problems.iter().filter(|problem| problem.is_about(&status.id)).collect();
         let tone = match status.primary {
             Some(_) if status.can_fail_over => Severity::Good,
             Some(_) => Severity::Warning,
             // The resource's state shows whether that is intended.
-            None if status.instances.iter().all(|one| one.role == "stopped") => Severity::Off,
+            None if status.instances.iter().all(|one| one.activity.is_none()) => Severity::Off,
             None => Severity::Bad,
         };
         let address = status.address.map(|address| format!("{address}, ")).unwrap_or_default();
@@ -59,28 +61,26 @@ impl Panel {
             servers: status
                 .instances
                 .into_iter()
-                .map(|one| server(one, tone == Severity::Off))
+                .map(|one| server(one, &own, tone == Severity::Off))
                 .collect(),
         }
     }
-
-    pub(super) fn issue(&self) -> Option<Issue> {
-        let text = format!("Database {}: {}", self.id, self.outlook);
-        (self.tone >= Severity::Warning).then(|| Issue { text, resource: Some(self.id.clone()) })
-    }
 }
 
-fn server(instance: Instance, is_database_stopped: bool) -> Server {
+fn server(instance: Instance, problems: &[&Problem], is_database_stopped: bool) -> Server {
     let Instance { node, role, state, problem, pending_restart, .. } = instance;
-    let tone = match &*state {
+    let tone = match instance.activity {
         _ if is_database_stopped => Severity::Off,
-        _ if problem.is_some() => Severity::Warning,
-        "primary" | "streaming" => Severity::Good,
-        "stopped" | "not streaming" => Severity::Warning,
+        Some(Activity::Primary | Activity::Streaming) => Severity::Good,
+        None | Some(Activity::Detached) => Severity::Warning,
         _ => Severity::Busy,
     };
+    let own = problems.iter().copied().filter(|problem| problem.is_on(&node));
+    let tone = tone.max(Severity::of_problems(own));
+
     let notes = [
-        (instance.synchronous && state == "streaming").then(|| "synchronous".to_owned()),
+        (instance.synchronous && instance.activity == Some(Activity::Streaming))
+            .then(|| "synchronous".to_owned()),
         instance.copy_progress.map(|percent| format!("{percent}% copied")),
         (!pending_restart.is_empty())
             .then(|| format!("restart needed for {}", pending_restart.join(", "))),
@@ -90,7 +90,7 @@ fn server(instance: Instance, is_database_stopped: bool) -> Server {
         node,
         tone,
         lag: match instance.lag_bytes {
-            _ if role != "standby" => String::new(),
+            _ if matches!(instance.activity, None | Some(Activity::Primary)) => String::new(),
             Some(bytes) => size(bytes),
             None => "unknown".to_owned(),
         },

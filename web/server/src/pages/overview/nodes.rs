@@ -2,13 +2,12 @@
 
 use std::cmp::Reverse;
 
-use admin_ops::status::{Node, Resource};
+use admin_ops::status::{Node, Note, Resource, ResourceState};
 use cib_model::ResourceKind;
 use crm_fencer::Ready;
 use crm_scheduler::overview::{NodeView, Overview};
 
 use super::rows::failure_on;
-use crate::pages::health::{is_fence_device, leaves};
 use crate::pages::severity::Severity;
 use crate::pages::state::State;
 
@@ -43,7 +42,7 @@ pub(super) fn container<'a>(view: &'a Overview, name: &str) -> Option<&'a NodeVi
 
 pub(super) fn cards(state: &State) -> Vec<Card> {
     let card = |node: &Node| {
-        let all = state.status.resources.iter().filter(|top| !is_fence_device(top));
+        let all = state.status.resources.iter().filter(|top| !top.is_fence_device());
         let mut services: Vec<Service> =
             all.filter_map(|top| service(state, top, &node.name)).collect();
         let further = services.len().saturating_sub(SERVICES_MAX);
@@ -54,7 +53,7 @@ pub(super) fn cards(state: &State) -> Vec<Card> {
         Card {
             name: node.name.clone(),
             tone: Severity::of_node(&node.state),
-            state: node.state.clone(),
+            state: node.state.to_string(),
             is_dc: node.dc,
             services,
             further,
@@ -69,9 +68,10 @@ fn service(state: &State, top: &Resource, node: &str) -> Option<Service> {
         let host = container(&state.view, name).and_then(|container| container.host);
         host.map_or(&**name, |host| &state.view.nodes[host].name) == node
     };
-    let mut here = leaves(top);
+    let mut here = top.leaves();
     here.retain(|leaf| leaf.nodes.iter().any(is_here));
-    let Some(worst) = here.iter().max_by_key(|leaf| (state.tone(leaf), leaf.state != "Started"))
+    let Some(worst) =
+        here.iter().max_by_key(|leaf| (state.tone(leaf), leaf.state != ResourceState::Started))
     else {
         top.instances.as_ref()?.missing_on.iter().find(|missing| *missing == node)?;
         let (tone, label) = match failure_on(state, top, node) {
@@ -82,14 +82,15 @@ fn service(state: &State, top: &Resource, node: &str) -> Option<Service> {
     };
     let (tone, label) = match state.tone(worst) {
         Severity::Good if top.instances.is_none() && state.tone(top) == Severity::Bad => {
-            (Severity::Bad, "partly running")
+            (Severity::Bad, "partly running".to_owned())
         }
-        tone if tone >= Severity::Warning => (
-            tone,
-            worst.notes.first().and_then(|note| note.split(':').next()).unwrap_or("degraded"),
-        ),
-        tone if worst.state == "Started" => (tone, ""),
-        tone => (tone, &*worst.state),
+        tone if tone >= Severity::Warning => match worst.notes.first() {
+            Some(Note::Blocked) => (tone, "blocked".to_owned()),
+            Some(Note::Other(_)) | None => (tone, "degraded".to_owned()),
+            Some(note) => (tone, note.to_string()),
+        },
+        tone if worst.state == ResourceState::Started => (tone, String::new()),
+        tone => (tone, worst.state.to_string()),
     };
     Some(Service { id: top.id.clone(), tone, label: label.to_lowercase() })
 }

@@ -2,7 +2,7 @@
 
 use admin_ops::status::Resource;
 
-use crate::pages::health::{leaves, words};
+use crate::pages::health::words;
 use crate::pages::severity::Severity;
 use crate::pages::state::State;
 use crate::pages::time::Timestamp;
@@ -48,7 +48,7 @@ pub(super) fn of(state: &State, top: &Resource) -> Vec<Row> {
 
 /// A failure of any part of a resource on a node.
 pub(super) fn failure_on(state: &State, resource: &Resource, node: &str) -> Option<String> {
-    leaves(resource).iter().find_map(|leaf| state.last_failure(&leaf.id, |at| at == node))
+    resource.leaves().iter().find_map(|leaf| state.last_failure(&leaf.id, |at| at == node))
 }
 
 fn add(state: &State, resource: &Resource, depth: usize, is_cloned: bool, rows: &mut Vec<Row>) {
@@ -65,7 +65,7 @@ fn add(state: &State, resource: &Resource, depth: usize, is_cloned: bool, rows: 
         failure: state.last_failure(&resource.id, is_own),
     });
     let is_stopped_instance = |member: &Resource| {
-        is_cloned && depth == 0 && leaves(member).iter().all(|leaf| leaf.nodes.is_empty())
+        is_cloned && depth == 0 && member.leaves().iter().all(|leaf| leaf.nodes.is_empty())
     };
     let mut members: Vec<_> =
         resource.members.iter().filter(|member| !is_stopped_instance(member)).collect();

@@ -1,0 +1,282 @@
+//! The one definition of health: a list of problems, as a pure function of the [`Facts`].
+//!
+//! Front ends display this list, and decide by its codes, severities and subjects, never by its text.
+
+mod cluster;
+mod code;
+mod configuration;
+mod databases;
+mod nodes;
+mod services;
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::{Facts, Status};
+
+pub use code::{Code, Severity};
+pub use nodes::failed_links;
+
+/// Maximum number of resources with the same problem at the top of the status.
+const HEADLINES_MAX: usize = 10;
+/// Maximum names listed in a sentence; the rest are counted.
+const NAMES_MAX: usize = 3;
+
+/// The health of a cluster, as one node sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = ClusterHealth)]
+pub struct Health {
+    /// Follows from the most severe problem.
+    pub state: State,
+    /// The result in one sentence.
+    pub summary: String,
+    /// The most severe first.
+    pub problems: Vec<Problem>,
+}
+
+/// The overall result. With `critical`, a service is down or data is at risk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+#[schema(as = ClusterHealthState)]
+pub enum State {
+    Ok,
+    Warning,
+    Critical,
+    #[default]
+    Unknown,
+}
+
+impl State {
+    /// The exit status of a monitoring plugin.
+    pub fn exit_status(self) -> i32 {
+        match self {
+            State::Ok => 0,
+            State::Warning => 1,
+            State::Critical => 2,
+            State::Unknown => 3,
+        }
+    }
+}
+
+/// Something that is wrong, or could not be checked.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = HealthProblem)]
+pub struct Problem {
+    /// A stable name, such as `service-down`. Later releases may add codes.
+    #[schema(value_type = String)]
+    pub code: Code,
+    pub severity: Severity,
+    pub subject: Subject,
+    /// What is wrong and why. The wording may change.
+    pub cause: String,
+    /// What to do, or where to look next.
+    pub remedy: String,
+}
+
+/// What a problem concerns. Without a resource and nodes, that is the whole cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = ProblemSubject)]
+pub struct Subject {
+    pub resource: Option<String>,
+    pub nodes: Vec<String>,
+}
+
+impl Problem {
+    fn new(code: Code, cause: impl AsRef<str>, remedy: impl AsRef<str>) -> Problem {
+        Problem {
+            code,
+            severity: code.severity(),
+            subject: Subject::default(),
+            cause: sentence(cause.as_ref()),
+            remedy: sentence(remedy.as_ref()),
+        }
+    }
+
+    fn of(mut self, resource: &str) -> Problem {
+        self.subject.resource = Some(resource.to_owned());
+        self
+    }
+
+    fn on(mut self, node: &str) -> Problem {
+        self.subject.nodes.push(node.to_owned());
+        self
+    }
+
+    pub fn is_about(&self, resource: &str) -> bool {
+        self.subject.resource.as_deref() == Some(resource)
+    }
+
+    pub fn is_on(&self, node: &str) -> bool {
+        self.subject.nodes.iter().any(|own| own == node)
+    }
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.cause, self.remedy)
+    }
+}
+
+impl Health {
+    /// Finds all problems. `status` has the nodes, resources and failures for the same facts.
+    pub(super) fn of(facts: &Facts, status: &Status) -> Health {
+        let mut problems = Vec::new();
+        if let Some(problem) = cluster::unknown_state(facts) {
+            problems.push(problem);
+        } else {
+            problems.extend(cluster::problems(facts, status));
+            problems.extend(nodes::problems(facts, status));
+
+            // Otherwise the services may be running in another partition, or under Pacemaker.
+            if status.quorate && status.dc.is_some() && facts.takeover.is_none() {
+                problems.extend(services::problems(facts, status));
+                problems.extend(databases::problems(facts, status));
+            }
+            problems.extend(services::failures(status));
+            problems.extend(databases::reported_by_agents(facts));
+        }
+
+        problems.extend(nodes::fence_readiness(facts));
+        problems.extend(configuration::problems(facts));
+        Health::rate(problems, status)
+    }
+
+    /// The health if the daemon cannot be asked.
+    pub fn unreachable(reason: &str) -> Health {
+        let remedy = "Check the daemon with 'systemctl status systole', or ask another node";
+        Health {
+            state: State::Unknown,
+            summary: "The state of the cluster cannot be read.".to_owned(),
+            problems: vec![Problem::new(Code::DaemonUnreachable, reason, remedy)],
+        }
+    }
+
+    /// The health of another cluster. An earlier release reports none, so it is derived from the status.
+    pub fn of_remote(status: &Status) -> Health {
+        if status.health != Health::default() {
+            return status.health.clone();
+        }
+
+        let problem = |code, cause: &str| Problem::new(code, cause, "See that cluster's console");
+        let mut problems = Vec::new();
+        if !status.quorate {
+            problems.push(problem(Code::NoQuorum, "No quorum"));
+        } else if status.dc.is_none() {
+            problems.push(problem(Code::ClusterForming, "No DC has been elected yet"));
+        } else {
+            problems.extend(services::conditions(status, &BTreeMap::new()));
+        }
+        problems.extend(status.attention.iter().map(|text| problem(Code::Other, text)));
+        problems.extend(status.nodes.iter().filter_map(nodes::out_of_service));
+        problems.extend(services::failures(status));
+        Health::rate(problems, status)
+    }
+
+    fn rate(mut problems: Vec<Problem>, status: &Status) -> Health {
+        problems.sort_by_key(|problem| Reverse(problem.severity));
+        let state = match problems.first().map(|problem| problem.severity) {
+            None | Some(Severity::Notice) => State::Ok,
+            Some(Severity::Warning) => State::Warning,
+            Some(Severity::Unknown) => State::Unknown,
+            Some(Severity::Critical) => State::Critical,
+        };
+        Health { state, summary: summary(&problems, status), problems }
+    }
+
+    /// The lines at the top of the status.
+    pub(super) fn attention(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        let mut counts: BTreeMap<Code, usize> = BTreeMap::new();
+        for problem in self.problems.iter().filter(|problem| problem.code.is_headline()) {
+            let count = counts.entry(problem.code).or_default();
+            *count += usize::from(problem.subject.resource.is_some());
+            if *count <= HEADLINES_MAX {
+                lines.push(problem.to_string());
+            }
+        }
+        // One message of an agent can have several codes.
+        lines.dedup();
+
+        for (code, count) in counts.into_iter().filter(|(_, count)| *count > HEADLINES_MAX) {
+            let code = code.name();
+            lines.push(format!(
+                "In all, {count} problems have the code {code}: see 'systole health'."
+            ));
+        }
+        lines
+    }
+}
+
+/// Describes the first of the sorted problems, together with those like it.
+fn summary(problems: &[Problem], status: &Status) -> String {
+    let Some(worst) = problems.first().filter(|worst| worst.severity > Severity::Notice) else {
+        let online = status.nodes.iter().filter(|node| node.is_online()).count();
+        let services = status.resources.iter().filter(|top| !top.is_fence_device() && top.is_up());
+        return format!(
+            "Healthy: {} online, {} running.",
+            count(online, "node"),
+            count(services.count(), "service")
+        );
+    };
+
+    let phrases: [(&[Code], &str); 7] = [
+        (&[Code::ServiceDown], "not running"),
+        (&[Code::NotPromoted], "running without a primary"),
+        (&[Code::ResourceBlocked], "blocked"),
+        (&[Code::PrimaryRefusesConnections], "refusing connections"),
+        (&[Code::WritesBlocked], "not accepting writes"),
+        (&[Code::ArchiveFailing], "not archiving all WAL"),
+        (&[Code::InstancesMissing, Code::AgentProblem, Code::StandbyLagging], "degraded"),
+    ];
+    if problems.iter().any(|problem| problem.code == Code::NoQuorum) {
+        return "This partition has no quorum, so it cannot start resources.".to_owned();
+    }
+    for (codes, phrase) in phrases {
+        let matching = problems
+            .iter()
+            .filter(|one| one.severity == worst.severity && codes.contains(&one.code));
+        let ids: BTreeSet<&str> =
+            matching.filter_map(|one| one.subject.resource.as_deref()).collect();
+        if !ids.is_empty() {
+            let verb = if ids.len() == 1 { "is" } else { "are" };
+            return format!("{} {verb} {phrase}.", list(&Vec::from_iter(ids)));
+        }
+    }
+
+    match worst.code {
+        Code::DataLoss => "Acknowledged data is missing.".to_owned(),
+        Code::FencingFailed => "A node could not be fenced.".to_owned(),
+        Code::ClusterForming => "The cluster is forming.".to_owned(),
+        Code::TakeoverUnfinished => "A takeover is in progress.".to_owned(),
+        _ if worst.severity > Severity::Warning => worst.cause.clone(),
+        _ if problems.len() == 1 => "No service is down, but 1 issue needs attention.".to_owned(),
+        _ => format!("No service is down, but {} issues need attention.", problems.len()),
+    }
+}
+
+fn count(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+/// `a, b and c`.
+pub fn list(names: &[&str]) -> String {
+    match names {
+        [] => String::new(),
+        [one] => (*one).to_owned(),
+        [first @ .., last] if names.len() <= NAMES_MAX => {
+            format!("{} and {last}", first.join(", "))
+        }
+        _ => format!("{} and {} more", names[..NAMES_MAX].join(", "), names.len() - NAMES_MAX),
+    }
+}
+
+/// Ends a text, which may come from an agent, with exactly one full stop.
+pub fn sentence(text: &str) -> String {
+    format!("{}.", text.trim_end_matches(['.', ' ']))
+}

@@ -1,0 +1,122 @@
+//! Problems of the partition as a whole.
+
+use super::{Code, Problem};
+use crate::status::{Facts, Node, NodeFlag, Status};
+
+/// Why nothing can be said about nodes and resources, if so.
+pub(super) fn unknown_state(facts: &Facts) -> Option<Problem> {
+    let members = facts.info.nodes.iter().filter(|(.., is_member)| *is_member);
+    let members: Vec<&str> = members.map(|(_, name, _)| name.as_str()).collect();
+
+    if !facts.is_live && (members.is_empty() || facts.info.dc.is_none()) {
+        let cause = "The file does not contain the state of a running cluster";
+        return Some(Problem::new(Code::StateUnavailable, cause, "Ask a node instead"));
+    }
+
+    // A node that has joined lists itself as a member.
+    if members.is_empty() {
+        return Some(Problem::new(
+            Code::NotJoined,
+            "This node has not joined the cluster and shows its last known state",
+            "See 'systole membership' and the node's log for what it is waiting for",
+        ));
+    }
+
+    let is_visible = |name: &&str| {
+        facts.view.nodes.iter().any(|node| *node.name == **name && (node.online || node.pending))
+    };
+    let has_formed = facts.info.quorate && facts.info.dc.is_some();
+    if facts.checks.is_none() && has_formed && !members.iter().all(is_visible) {
+        let cause = "The state of some nodes is not visible to this user";
+        return Some(Problem::new(Code::StateUnavailable, cause, "Grant read access to /cib"));
+    }
+    None
+}
+
+pub(super) fn problems(facts: &Facts, status: &Status) -> Vec<Problem> {
+    const MEMBERSHIP: &str = "See 'systole membership'";
+    let info = &facts.info;
+    let mut found = Vec::new();
+
+    for loss in &facts.cib_problems.losses {
+        found.push(Problem::new(Code::DataLoss, loss, "Repeat the changes that you still need"));
+    }
+    if let Some(wait) = &facts.cib_problems.wait {
+        found.push(Problem::new(Code::NoQuorum, wait, MEMBERSHIP));
+    } else if !info.quorate {
+        found.push(no_quorum(facts, status));
+    }
+
+    let witness = facts.ring.as_ref().and_then(|ring| ring.device.as_ref());
+    if witness.is_some_and(|(_, holders)| holders.is_empty()) {
+        let cause = "The witness gives this partition no vote";
+        found.push(Problem::new(
+            Code::WitnessDown,
+            cause,
+            "Check the witness, and the network to it",
+        ));
+    }
+
+    // Without quorum, nothing starts anyway.
+    if info.quorate
+        && let Some(what) = &info.waits_for
+    {
+        let cause = format!(
+            "The cluster is forming: no resources are started or recovered while it waits for {what}"
+        );
+        found.push(Problem::new(Code::ClusterForming, cause, MEMBERSHIP));
+    } else if info.dc.is_none() {
+        let cause = "The cluster is forming: no DC has been elected yet";
+        found.push(Problem::new(Code::ClusterForming, cause, MEMBERSHIP));
+    }
+
+    if let Some(dc) = &info.dc
+        && let Some(reason) = cib_model::write::blocked(facts.cib.root(), dc)
+    {
+        let cause = format!("The cluster cannot complete its plan: {reason}");
+        found.push(Problem::new(
+            Code::PlanBlocked,
+            cause,
+            "See 'systole explain' for these resources",
+        ));
+    }
+
+    if facts.view.in_maintenance && facts.takeover.is_none() {
+        found.push(Problem::new(
+            Code::MaintenanceMode,
+            "The whole cluster is in maintenance: resources are not monitored or recovered",
+            "To resume, run 'systole property set maintenance-mode=false'",
+        ));
+    }
+    if facts.checks.is_none() {
+        found.push(Problem::new(
+            Code::ViewRestricted,
+            "ACLs apply to this user, so links, failover readiness and hidden resources are not covered",
+            "Run 'systole health' as root to include them",
+        ));
+    }
+    found
+}
+
+fn no_quorum(facts: &Facts, status: &Status) -> Problem {
+    // Corosync does not report which vote-only nodes are online.
+    let mut voters: Vec<&Node> = Vec::new();
+    if facts.ring.as_ref().is_some_and(|ring| !ring.health.peers.is_empty()) {
+        voters.extend(status.nodes.iter().filter(|node| node.state.has(NodeFlag::VotesOnly)));
+    }
+    let missing = voters.iter().filter(|voter| voter.state.has(NodeFlag::Offline));
+    let missing: Vec<&str> = missing.map(|voter| voter.name.as_str()).collect();
+
+    let members = facts.info.nodes.iter().filter(|(.., is_member)| *is_member).count();
+    let online = members + voters.len() - missing.len();
+    let all = facts.info.nodes.len() + voters.len();
+    let cause =
+        format!("No quorum: only {online} of {all} nodes are online; no resources will be started");
+
+    let remedy = if missing.is_empty() {
+        "Restore nodes or network links".to_owned()
+    } else {
+        format!("Restore nodes, including {} (votes only), or network links", missing.join(", "))
+    };
+    Problem::new(Code::NoQuorum, cause, remedy)
+}

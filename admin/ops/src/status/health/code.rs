@@ -1,0 +1,142 @@
+//! The kinds of problem. Their names are a public contract; `manual/src/health.md` describes them.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// How serious a problem is. `unknown` ranks above `warning`, because it may hide an outage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+#[schema(as = ProblemSeverity)]
+pub enum Severity {
+    Notice,
+    Warning,
+    Unknown,
+    Critical,
+}
+
+impl Severity {
+    pub fn name(self) -> &'static str {
+        match self {
+            Severity::Notice => "notice",
+            Severity::Warning => "warning",
+            Severity::Unknown => "unknown",
+            Severity::Critical => "critical",
+        }
+    }
+}
+
+macro_rules! codes {
+    ($($severity:ident { $($code:ident = $name:literal,)* })*) => {
+        /// The kind of a problem.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        #[serde(from = "String")]
+        pub enum Code {
+            $($(#[serde(rename = $name)] $code,)*)*
+        }
+
+        impl Code {
+            pub const ALL: &[Code] = &[$($(Code::$code,)*)*];
+
+            pub fn name(self) -> &'static str {
+                match self {
+                    $($(Code::$code => $name,)*)*
+                }
+            }
+
+            pub fn severity(self) -> Severity {
+                match self {
+                    $($(Code::$code)|* => Severity::$severity,)*
+                }
+            }
+        }
+    };
+}
+
+codes! {
+    Critical {
+        ServiceDown = "service-down",
+        NotPromoted = "not-promoted",
+        ResourceBlocked = "resource-blocked",
+        WritesBlocked = "writes-blocked",
+        PrimaryRefusesConnections = "primary-refuses-connections",
+        ArchiveFailing = "archive-failing",
+        DataLoss = "data-loss",
+        NoQuorum = "no-quorum",
+        FencingFailed = "fencing-failed",
+    }
+    Unknown {
+        DaemonUnreachable = "daemon-unreachable",
+        NotJoined = "not-joined",
+        ClusterForming = "cluster-forming",
+        StateUnavailable = "state-unavailable",
+        MaintenanceMode = "maintenance-mode",
+        TakeoverUnfinished = "takeover-unfinished",
+        ResourceInMaintenance = "resource-in-maintenance",
+        ResourceUnchecked = "resource-unchecked",
+        DatabaseUnchecked = "database-unchecked",
+        FencingUnchecked = "fencing-unchecked",
+    }
+    Warning {
+        InstancesMissing = "instances-missing",
+        OperationFailed = "operation-failed",
+        AgentProblem = "agent-problem",
+        StandbyLagging = "standby-lagging",
+        NoFailover = "no-failover",
+        NoSuccessor = "no-successor",
+        ResourceUnmanaged = "resource-unmanaged",
+        AddressUnreachable = "address-unreachable",
+        NodeOffline = "node-offline",
+        NodeLost = "node-lost",
+        NodeFailed = "node-failed",
+        NodeLeftOff = "node-left-off",
+        NodeDumping = "node-dumping",
+        NodeCannotLeave = "node-cannot-leave",
+        NodeNotUnfenced = "node-not-unfenced",
+        CannotFence = "cannot-fence",
+        FencingReduced = "fencing-reduced",
+        FenceDeviceStopped = "fence-device-stopped",
+        WitnessDown = "witness-down",
+        LinkDown = "link-down",
+        PlanBlocked = "plan-blocked",
+        ConfigurationError = "configuration-error",
+        EditReplaced = "edit-replaced",
+        RollbackOverdue = "rollback-overdue",
+        ProcedureInterrupted = "procedure-interrupted",
+        Other = "other",
+    }
+    Notice {
+        ProcedureRunning = "procedure-running",
+        ChangeUnconfirmed = "change-unconfirmed",
+        SettingIgnored = "setting-ignored",
+        ViewRestricted = "view-restricted",
+    }
+}
+
+impl Code {
+    /// Whether the status begins with such a problem. Its tables show most of the others.
+    pub fn is_headline(self) -> bool {
+        !matches!(
+            self,
+            Code::StateUnavailable
+                | Code::ResourceInMaintenance
+                | Code::ResourceUnchecked
+                | Code::DatabaseUnchecked
+                | Code::FencingUnchecked
+                | Code::InstancesMissing
+                | Code::OperationFailed
+                | Code::NoSuccessor
+                | Code::ResourceUnmanaged
+                | Code::NodeOffline
+                | Code::NodeFailed
+                | Code::WitnessDown
+                | Code::FenceDeviceStopped
+                | Code::ViewRestricted
+        )
+    }
+}
+
+impl From<String> for Code {
+    fn from(name: String) -> Code {
+        Code::ALL.iter().copied().find(|code| code.name() == name).unwrap_or(Code::Other)
+    }
+}

@@ -1,0 +1,105 @@
+//! Problems of the configuration, and planned work in progress.
+
+use cib_store::unconfirmed;
+use cib_xml::Doc;
+use crm_procedures::registry;
+use crm_scheduler::disruption::unreadable;
+
+use super::{Code, Problem};
+use crate::procedure_list::ProcedureState;
+use crate::status::Facts;
+
+pub(super) fn problems(facts: &Facts) -> Vec<Problem> {
+    const PROCEDURES: &str = "See 'systole procedure list'";
+    let mut found = Vec::new();
+
+    if let Some(warning) = &facts.takeover {
+        found.push(Problem::new(Code::TakeoverUnfinished, warning, PROCEDURES));
+    }
+    for procedure in facts.procedures.iter().filter(|one| one.kind != registry::TAKEOVER) {
+        let code = match procedure.state {
+            ProcedureState::Running | ProcedureState::Succeeded => Code::ProcedureRunning,
+            _ => Code::ProcedureInterrupted,
+        };
+        let mut problem = Problem::new(code, &procedure.text, PROCEDURES);
+        problem.subject.nodes.clone_from(&procedure.nodes);
+        found.push(problem);
+    }
+    found.extend(unconfirmed_change(&facts.cib, facts.now_s()));
+
+    let unsupported = cib_model::unsupported(facts.cib.root());
+    let errors = facts.view.problems.iter().filter(|(is_error, _)| *is_error).map(|(_, text)| text);
+    for error in errors.chain(&unsupported) {
+        found.push(Problem::new(Code::ConfigurationError, error, "See 'systole verify'"));
+    }
+
+    for hold in unreadable(&facts.view, facts.model.now) {
+        found.push(Problem::new(Code::SettingIgnored, hold, "Correct or delete it"));
+    }
+    let idle = facts.idle_settings.saturating_sub(unsupported.len());
+    if idle > 0 {
+        let what = if idle == 1 { "1 setting has" } else { &format!("{idle} settings have") };
+        let cause = format!("{what} no effect: see 'systole cluster verify'");
+        found.push(Problem::new(Code::SettingIgnored, cause, "Remove what it lists"));
+    }
+    found
+}
+
+fn unconfirmed_change(cib: &Doc, now_s: i64) -> Option<Problem> {
+    const CONFIRM: &str = "To keep it, run 'systole confirm'";
+    const OVERDUE: &str = "A configuration change was not confirmed in time";
+
+    let left = unconfirmed::deadline(cib)?.seconds - now_s;
+    if left > 0 {
+        let cause = format!(
+            "A configuration change is awaiting confirmation: it will be rolled back in {} min {} s",
+            left / 60,
+            left % 60
+        );
+        return Some(Problem::new(Code::ChangeUnconfirmed, cause, CONFIRM));
+    }
+
+    Some(match unconfirmed::rollback_operation(cib) {
+        Ok(_) => Problem::new(
+            Code::RollbackOverdue,
+            format!("{OVERDUE}: it will be rolled back as soon as there is a DC with quorum"),
+            "See 'systole membership'",
+        ),
+        Err(why) => Problem::new(
+            Code::RollbackOverdue,
+            format!("{OVERDUE} and cannot be rolled back: {why}"),
+            "Undo that change as well (see 'systole history'), or keep both with 'systole confirm'",
+        ),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn status_reports_remaining_confirmation_time() {
+        let cib = |agent: &str| {
+            Doc::parse(&format!(
+                "<cib validate-with=\"pacemaker-4.0\" admin_epoch=\"0\" epoch=\"1\" num_updates=\"0\">\
+                 <configuration><crm_config/><nodes/><resources><primitive id=\"a\" class=\"ocf\" \
+                 provider=\"x\" type=\"{agent}\"/></resources><constraints/></configuration><status/></cib>"
+            ))
+            .unwrap()
+        };
+        let change = unconfirmed::change(&cib("old"), &cib("new"), "1970-01-01 01:00:00Z").unwrap();
+        let waits = crate::change::after(&cib("old"), &change).unwrap();
+        assert_eq!(unconfirmed_change(&cib("old"), 0), None);
+        assert!(
+            unconfirmed_change(&waits, 3475).unwrap().cause.contains("rolled back in 2 min 5 s")
+        );
+        assert!(
+            unconfirmed_change(&waits, 3600).unwrap().cause.contains("as soon as there is a DC")
+        );
+        let text = waits.root().to_xml(cib_xml::Style::Compact);
+        let changed = Doc::parse(&text.replace("type=\"new\"", "type=\"newer\"")).unwrap();
+        assert!(
+            unconfirmed_change(&changed, 3600).unwrap().cause.contains("cannot be rolled back")
+        );
+    }
+}

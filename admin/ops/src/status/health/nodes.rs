@@ -1,0 +1,274 @@
+//! Problems of nodes, their links and their fencing.
+
+use std::collections::BTreeMap;
+
+use crm_api::Membership;
+use crm_fencer::{Ready, Record, State, Verdict, listens_for_dumps};
+use crm_history::Absence;
+use crm_scheduler::overview::{NodeSort, NodeView};
+use crm_scheduler::reachability::{self, Unreachable};
+
+use super::{Code, Problem};
+use crate::fencing::left_off;
+use crate::status::{Facts, FenceState, Fencing, Node, NodeFlag, Status, last_of_each};
+use crate::time;
+
+pub(super) fn problems(facts: &Facts, status: &Status) -> Vec<Problem> {
+    let mut found = Vec::new();
+    for node in &facts.view.nodes {
+        let fence = status.fencing.iter().find(|fence| *fence.target == *node.name);
+        found.extend(lost(facts, node, fence));
+        if node.online {
+            found.extend(fence.and_then(not_unfenced));
+            found.extend(unreachable_addresses(node));
+            found.extend(replaced_edits(node));
+        }
+    }
+
+    for (name, why) in &facts.info.detained {
+        let cause = format!("Node {name} cannot leave the cluster: {why}");
+        let remedy = "After shutdown-escalation it leaves anyway";
+        found.push(Problem::new(Code::NodeCannotLeave, cause, remedy).on(name));
+    }
+    found.extend(after_fencing(facts));
+
+    let expected = status.nodes.iter().filter(|node| is_expected(facts, status, &node.name));
+    found.extend(expected.filter_map(out_of_service));
+    found.extend(facts.ring.iter().flat_map(failed_links));
+    found
+}
+
+/// A guest's absence is a problem of its resource, and a remote node's connection may be disabled.
+fn is_expected(facts: &Facts, status: &Status, name: &str) -> bool {
+    match facts.view.nodes.iter().find(|node| *node.name == *name).map(|node| node.sort) {
+        Some(NodeSort::Guest) => false,
+        Some(NodeSort::Remote) => {
+            let mut primitives = status.resources.iter().flat_map(|top| top.leaves());
+            primitives.any(|connection| connection.id == name && connection.is_wanted())
+        }
+        Some(NodeSort::Cluster) | None => true,
+    }
+}
+
+pub(super) fn out_of_service(node: &Node) -> Option<Problem> {
+    let (code, remedy) = if node.state.has(NodeFlag::Offline) {
+        (Code::NodeOffline, "Start the node and its daemon")
+    } else if node.state.has(NodeFlag::Joining) {
+        (Code::NodeOffline, "If this persists, see its log")
+    } else if node.state.has(NodeFlag::StandbyAfterFailure) {
+        (Code::NodeFailed, "Repair the failed resource, and run 'systole resource cleanup'")
+    } else {
+        return None;
+    };
+
+    let since = node.absence.as_ref().map(|away| format!(" {}", away.since())).unwrap_or_default();
+    let cause = format!("Node {} is {}{since}", node.name, node.state);
+    Some(Problem::new(code, cause, remedy).on(&node.name))
+}
+
+fn lost(facts: &Facts, node: &NodeView, fence: Option<&Fencing>) -> Option<Problem> {
+    let name = &*node.name;
+    if let Some((_, left_ms)) = facts.info.awaited.iter().find(|(awaited, _)| awaited == name) {
+        let cause = format!(
+            "Node {name} is missing. Its resources are not recovered until it returns, its fence \
+             device reports it as off, or the grace period ends in {:.1} s",
+            *left_ms as f64 / 1000.0
+        );
+        return Some(Problem::new(Code::NodeLost, cause, "See 'systole membership'").on(name));
+    }
+    if !node.unclean {
+        return None;
+    }
+
+    let state = if node.online { "is unclean" } else { "was lost" };
+    if let Some(fence) = fence
+        && let Some(reason) = &fence.reason
+    {
+        let cause = format!(
+            "Node {name} {state} and could not be fenced: {reason}. Its resources will not be \
+             recovered until fencing succeeds; {}",
+            retry(fence)
+        );
+        let remedy = format!(
+            "If you have verified that the node is down, run 'systole stonith confirm {name} \
+             --i-have-checked'"
+        );
+        return Some(Problem::new(Code::FencingFailed, cause, remedy).on(name));
+    }
+
+    let cause =
+        format!("Node {name} {state}; its resources will be recovered once it has been fenced");
+    Some(Problem::new(Code::NodeLost, cause, "See 'systole incident'").on(name))
+}
+
+fn retry(fence: &Fencing) -> &'static str {
+    if fence.given_up {
+        "the operation is retried when the configuration or the membership changes, or after \
+         cluster-recheck-interval"
+    } else {
+        "the operation is being retried"
+    }
+}
+
+fn not_unfenced(fence: &Fencing) -> Option<Problem> {
+    if fence.action != "on" || fence.state == FenceState::Done {
+        return None;
+    }
+
+    let node = &fence.target;
+    let what = match &fence.reason {
+        Some(reason) => format!("could not be unfenced: {reason}; {}", retry(fence)),
+        None => "is being unfenced".to_owned(),
+    };
+    let cause = format!(
+        "Node {node} {what}. Resources that require unfencing do not start there until unfencing \
+         succeeds"
+    );
+    Some(
+        Problem::new(Code::NodeNotUnfenced, cause, "If this persists, check its fence device")
+            .on(node),
+    )
+}
+
+/// Fenced nodes that stay away for a known reason.
+fn after_fencing(facts: &Facts) -> Vec<Problem> {
+    let is_listener = |device: &str| {
+        let agents = facts.view.resources.iter().filter(|rsc| *rsc.def.id == *device);
+        agents.filter_map(|rsc| rsc.def.agent.as_deref()).any(listens_for_dumps)
+    };
+
+    let mut found = Vec::new();
+    for last in last_of_each(&facts.fencing) {
+        if let Some(cause) = left_off(last, &facts.view, &facts.outages) {
+            let remedy = "Then check its fence device";
+            found.push(Problem::new(Code::NodeLeftOff, cause, remedy).on(&last.target));
+        }
+        for away in facts.outages.iter().filter(|away| away.timeline.node == last.target) {
+            found.extend(dumping(&away.timeline, last, is_listener));
+        }
+    }
+    found
+}
+
+/// Warns about a node that counts as fenced because it reported a crash dump: it appears to be off, and an
+/// operator might restart it. `last` is its last fence.
+fn dumping(
+    absence: &Absence,
+    last: &Record,
+    is_listener: impl Fn(&str) -> bool,
+) -> Option<Problem> {
+    let at_ms = last.at_s.saturating_mul(1000);
+    // The node may have rejoined and been shut down since.
+    let is_current = at_ms.saturating_add(1000) > absence.since_ms;
+    if !is_current || last.state != State::Done || !is_listener(last.device.as_deref()?) {
+        return None;
+    }
+
+    let node = &last.target;
+    let cause =
+        format!("Node {node} crashed and has been writing a crash dump since {}", time(at_ms));
+    let remedy = "It reboots automatically when the dump is complete; check its console before you \
+                  restart it";
+    Some(Problem::new(Code::NodeDumping, cause, remedy).on(node))
+}
+
+pub(super) fn fence_readiness(facts: &Facts) -> Vec<Problem> {
+    let mut found = Vec::new();
+    for verdict in Verdict::all(&facts.fence_readiness) {
+        let code = match verdict.state {
+            Ready::Yes => continue,
+            Ready::Unknown => Code::FencingUnchecked,
+            Ready::Reduced => Code::FencingReduced,
+            Ready::No => Code::CannotFence,
+        };
+        let mut problem =
+            Problem::new(code, verdict.to_string(), "See 'systole stonith readiness'");
+        problem.subject.nodes = verdict.nodes;
+        found.push(problem);
+    }
+    found
+}
+
+fn replaced_edits(node: &NodeView) -> Vec<Problem> {
+    let mut found = Vec::new();
+    for (name, path) in &node.attrs {
+        if name.starts_with(membership_conf::SAVED_EDIT_ATTRIBUTE) {
+            let cause = format!(
+                "The edited corosync.conf of {} was replaced by the cluster's, and saved there as {path}",
+                node.name
+            );
+            let remedy = "To apply the edit, make it on all nodes and run 'systole cluster reload'. \
+                          Delete the saved file to dismiss this message";
+            found.push(Problem::new(Code::EditReplaced, cause, remedy).on(&node.name));
+        }
+    }
+    found
+}
+
+fn unreachable_addresses(node: &NodeView) -> Vec<Problem> {
+    let mut by_reason: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (name, value) in &node.attrs {
+        let Some(id) = name.strip_prefix(reachability::PREFIX) else { continue };
+        if let Unreachable { is_confirmed: true, reason } = Unreachable::parse(value) {
+            by_reason.entry(reason).or_default().push(id);
+        }
+    }
+
+    let mut found = Vec::new();
+    for (reason, ids) in by_reason {
+        let cause = format!("Clients cannot reach {} on {}: {reason}", ids.join(", "), node.name);
+        let remedy = "The node is used only as a last resort; check its cable and switch port. No \
+                      cleanup is needed";
+        found.push(Problem::new(Code::AddressUnreachable, cause, remedy).on(&node.name));
+    }
+    found
+}
+
+/// Local links that are down while other links to the same node work.
+pub fn failed_links(ring: &Membership) -> Vec<Problem> {
+    let mut failed: BTreeMap<u8, Vec<(&str, &str)>> = BTreeMap::new();
+    for peer in ring.health.peers.iter().filter(|peer| peer.links.iter().any(|link| link.up)) {
+        for link in peer.links.iter().filter(|link| !link.up) {
+            failed.entry(link.link).or_default().push((&peer.name, &link.address));
+        }
+    }
+
+    let mut found = Vec::new();
+    for (link, peers) in failed {
+        let ends: Vec<String> =
+            peers.iter().map(|(name, address)| format!("{name} ({address})")).collect();
+        let cause = format!(
+            "Link {link} from this node to {} is down. The other links carry all traffic; if they also \
+             fail, the nodes lose contact",
+            ends.join(", ")
+        );
+        let mut problem =
+            Problem::new(Code::LinkDown, cause, "Check the link's cables, switches and addresses");
+        problem.subject.nodes = peers.iter().map(|(name, _)| name.to_string()).collect();
+        found.push(problem);
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn crash_dump_is_reported_only_for_current_outage() {
+        let story = Absence { node: "b".to_owned(), since_ms: 50_500, ..Absence::default() };
+        let fence = |device: &str, at_s: u64, state: &str| -> Record {
+            let id =
+                serde_json::json!({"owner": "a", "incarnation": 1, "asked_by": "a", "number": 1});
+            let record = serde_json::json!({
+                "id": id, "target": "b", "action": "off", "incarnation": null, "client": "c",
+                "state": state, "cause": null, "device": device, "executor": null, "at_s": at_s
+            });
+            serde_json::from_value(record).unwrap()
+        };
+        let told = |record| dumping(&story, &record, |device| device == "dump").is_some();
+        assert!(told(fence("dump", 50, "Done")) && told(fence("dump", 60, "Done")));
+        assert!(!told(fence("dump", 40, "Done")), "it was back since");
+        assert!(!told(fence("bmc", 60, "Done")) && !told(fence("dump", 60, "Pending")));
+    }
+}

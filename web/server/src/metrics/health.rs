@@ -1,0 +1,68 @@
+//! The cluster's problems, and the lag of standbys.
+
+use admin_ops::status::Facts;
+use admin_ops::status::health::{Health, Problem};
+use prometheus_client::registry::Registry;
+
+use super::{Labels, many, one};
+
+pub(super) fn register(to: &mut Registry, facts: &Facts, health: &Health) {
+    let help = "The exit status of 'systole health': 0 fine, 1 degraded, 2 critical, 3 unknown";
+    one(to, "systole_health", help, f64::from(health.state.exit_status()));
+
+    let problems = health.problems.iter().flat_map(series).map(|labels| (labels, 1.0));
+    many(to, "systole_problem", "The problems that 'systole health' lists; always 1", problems);
+
+    let mut lags = Vec::new();
+    for database in &facts.databases {
+        let Some((_, primary)) = database.primary() else { continue };
+        if primary.is_stale(facts.model.now.seconds) {
+            continue;
+        }
+        for node in database.reports.keys() {
+            let labels = vec![("node", node.clone()), ("resource", database.id.clone())];
+            lags.extend(primary.lag_of(node).map(|bytes| (labels, bytes as f64)));
+        }
+    }
+    let help = "The WAL that each connected standby has yet to replay";
+    many(to, "systole_database_lag_bytes", help, lags);
+}
+
+/// One series for each node of a problem, and at least one.
+fn series(problem: &Problem) -> Vec<Labels> {
+    let labels = |node: &str| {
+        vec![
+            ("code", problem.code.name().to_owned()),
+            ("node", node.to_owned()),
+            ("resource", problem.subject.resource.clone().unwrap_or_default()),
+            ("severity", problem.severity.name().to_owned()),
+        ]
+    };
+    match &problem.subject.nodes[..] {
+        [] => vec![labels("")],
+        nodes => nodes.iter().map(|node| labels(node)).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use admin_ops::status::health::Code;
+
+    /// The codes that follow these label matchers in the shipped rules.
+    fn codes(matchers: &[&str]) -> BTreeSet<&'static str> {
+        let rules = include_str!("../../../monitoring/alerts.yml");
+        let values = matchers.iter().flat_map(|matcher| rules.split(matcher).skip(1));
+        values.flat_map(|rest| rest.split('"').next().unwrap().split('|')).collect()
+    }
+
+    #[test]
+    fn the_general_rules_omit_exactly_the_codes_with_their_own_rule() {
+        let own = codes(&["code=\"", "code=~\""]);
+        assert_eq!(own, codes(&["code!~\""]));
+        for name in own {
+            assert!(Code::ALL.iter().any(|code| code.name() == name), "{name}");
+        }
+    }
+}
