@@ -21,6 +21,7 @@ mod failover_readiness;
 mod failures;
 mod fencing;
 mod guests;
+mod health;
 mod history;
 mod incidents;
 mod init_scripts;

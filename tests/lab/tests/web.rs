@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use tests_lab::{CLIENT, Cluster, PASSWORD, UNPACKED};
+use tests_lab::{CLIENT, Cluster, PASSWORD, Prometheus, UNPACKED};
 
 const URL: &str = "https://10.77.0.1:7630";
 
@@ -115,32 +115,14 @@ fn generated_client(web: &Web) {
 
 /// Prometheus scrapes the metrics, loads all alert rules, and answers the dashboard's queries.
 fn monitoring(web: &Web) {
-    let rules = include_str!("../../../web/monitoring/alerts.yml");
     let token = web.who.rsplit(' ').next().unwrap().trim_end_matches('\'');
-    let config = format!(
-        "global: {{scrape_interval: 1s, evaluation_interval: 1s}}\nrule_files: [/run/alerts.yml]\n\
-         scrape_configs:\n- job_name: lab\n  scheme: https\n  authorization: {{credentials: {token}}}\n  \
-         tls_config: {{ca_file: /run/own.crt}}\n  static_configs: [{{targets: ['10.77.0.1:7630']}}]\n"
+    let options = format!(
+        "scheme: https, authorization: {{credentials: {token}}}, tls_config: {{ca_file: /run/own.crt}}"
     );
-    for (file, text) in [("alerts.yml", rules), ("prometheus.yml", config.as_str())] {
-        web.cluster.sh(CLIENT, &format!("cat >/run/{file} <<'END'\n{text}\nEND\n")).unwrap();
-    }
-    let serve = format!(
-        "exec {UNPACKED}/prometheus/usr/bin/prometheus --config.file=/run/prometheus.yml \
-         --storage.tsdb.path=/run/prometheus --web.listen-address=127.0.0.1:9090 >/run/prometheus.log 2>&1"
-    );
-    web.cluster.spawn(CLIENT, &["sh", "-c", &serve]).unwrap();
-    let ask = |path: &str| -> Value {
-        let ask = format!("curl --silent --get http://127.0.0.1:9090/api/v1/{path}");
-        serde_json::from_str(&web.cluster.sh(CLIENT, &ask).unwrap_or_default()).unwrap_or_default()
-    };
-    let query = |text: &str| ask(&format!("query --data-urlencode 'query={text}'"));
-    web.cluster.wait("Prometheus has metrics", || {
-        query("systole_up")["data"]["result"][0]["value"][1] == "1"
-    });
+    let prometheus = Prometheus::start(&web.cluster, &options);
     let mut groups = Value::Null;
     web.cluster.wait("all rules have been evaluated", || {
-        groups = ask("rules")["data"]["groups"].take();
+        groups = prometheus.ask("rules")["data"]["groups"].take();
         groups[0]["rules"].is_array() && !groups.to_string().contains("\"health\":\"unknown\"")
     });
     assert!(!groups.to_string().contains("\"health\":\"err\""), "{groups}");
@@ -152,7 +134,7 @@ fn monitoring(web: &Web) {
         let text = text.replace("$__rate_interval", "1m").replace("$__range", "1m");
         // A panel without a result would be empty.
         web.cluster.wait(&format!("there is a result of {text}"), || {
-            let found = query(&text);
+            let found = prometheus.query(&text);
             found["data"]["result"].as_array().is_some_and(|results| !results.is_empty())
         });
     }
@@ -189,6 +171,7 @@ fn same_as_verbs(web: &Web) {
         serde_json::from_str(&text).unwrap()
     };
     for (path, words) in [
+        ("health", "health"),
         ("fencing/audit", "stonith audit"),
         ("agents?class=ocf:systole", "resource agents ocf:systole"),
         ("agents/ocf:systole:vip", "resource describe ocf:systole:vip"),
