@@ -65,7 +65,7 @@ impl Facts {
         }
     }
 
-    /// Reads only what [`serving`](super::serving) needs: the CIB, the members and the databases.
+    /// Reads only what [`serving`](super::serving()) needs: the CIB, the members and the databases.
     ///
     /// # Errors
     /// As [`Cluster::ask`].
