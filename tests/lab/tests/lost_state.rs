@@ -63,7 +63,7 @@ fn going_on_without_the_intact_node_keeps_its_cib_and_reports_the_loss() {
     cluster.wait("all nodes report the loss", all_report);
     assert!(cluster.must("node3", "cib show").contains("8min"));
     let compare = "systole cib diff /var/lib/pacemaker/cib/cib.xml \
-        $(systole status --json | grep -o '/var/[a-z/]*cib.xml.lost[-0-9a-f]*') | grep 7min";
+        $(systole status | grep -o '/var/[a-z/]*cib.xml.lost[-0-9a-f]*') | grep 7min";
     cluster.wait("the named file has the change", || cluster.sh("node3", compare).is_ok());
 
     for node in cluster.nodes() {
