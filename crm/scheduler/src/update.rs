@@ -31,11 +31,19 @@ pub fn observe(cib: &Arc<Doc>, now: Time) -> Vec<Service> {
 fn service(plan: &Ordered, top: RscIx) -> Service {
     let mut members = Vec::new();
     add_primitives(plan, top, &mut members);
+
     let mut instances = Instances { plan, by_name: BTreeMap::new() };
-    members.iter().for_each(|rsc| instances.add_state(*rsc));
-    members.iter().for_each(|rsc| instances.add_actions(*rsc));
+    for &rsc in &members {
+        instances.add_state(rsc);
+    }
+    for &rsc in &members {
+        instances.add_actions(rsc);
+    }
     instances.add_failures(&members);
-    members.iter().for_each(|rsc| instances.add_forgotten_starts(*rsc));
+    for &rsc in &members {
+        instances.add_forgotten_starts(rsc);
+    }
+
     let mut instances: Vec<Instance> = instances.by_name.into_values().collect();
     for rsc in members.iter().filter(|rsc| is_missing(plan, **rsc)) {
         // The other members of its group or replica may be running.
@@ -46,6 +54,7 @@ fn service(plan: &Ordered, top: RscIx) -> Service {
             instance.health = Health::Unhealthy(format!("{} is stopped", plan[*rsc].def.id));
         }
     }
+
     let limits = members.iter().map(|rsc| scan_min_int(plan[*rsc].meta.get(MIN_RUNNING), 0));
     let eligible = plan.node_order.iter().filter(|node| is_eligible(plan, top, **node));
     Service {
