@@ -18,7 +18,7 @@ use resource_agents_netlink::{Netlink, NewAddress};
 
 use crate::config::{HostConfig, Plan};
 use crate::init::{self, InitCommand, InitPlan, READY_WITHOUT_PROC};
-use crate::lossy::LossyDisk;
+use crate::lossy::{DiskFault, LossyDisk};
 use crate::namespace::{NetworkNamespace, on_thread};
 use crate::switch::Switch;
 use crate::{Context, Error, mounts};
@@ -196,6 +196,10 @@ impl Host {
             let init = Pid::from_raw(running.init);
             // The process may have just exited.
             let _ = kill(init, Signal::SIGKILL);
+            // A process that waits for a hung disk cannot exit.
+            for disk in &self.disks {
+                disk.set_fault(DiskFault::None)?;
+            }
             let _ = waitpid(init, None);
             let _ = std::fs::remove_file(self.process_file());
         }
@@ -203,6 +207,12 @@ impl Host {
             disk.cut_power()?;
         }
         Ok(())
+    }
+
+    /// The disk of a lossy directory, while the host is on.
+    pub(crate) fn lossy_disk(&self, directory: &str) -> Option<&LossyDisk> {
+        let at = self.config.lossy.iter().position(|known| known.as_os_str() == directory)?;
+        self.disks.get(at)
     }
 
     fn process_file(&self) -> PathBuf {

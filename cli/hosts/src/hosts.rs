@@ -23,7 +23,7 @@ use crate::namespace::NetworkNamespace;
 use crate::power::HostPower;
 use crate::power_log::PowerLog;
 use crate::switch::Switch;
-use crate::{Context, Error};
+use crate::{Context, DiskFault, Error};
 
 /// UDP port of the BMCs.
 const BMC_PORT: u16 = 623;
@@ -169,6 +169,20 @@ impl Hosts {
             None => return Err(Error::Config(format!("host {name} has no embedded BMC"))),
         }
         Ok(())
+    }
+
+    /// Injects a fault into the disk of a lossy directory, or clears it.
+    pub fn set_disk_fault(
+        &self,
+        name: &str,
+        directory: &str,
+        fault: DiskFault,
+    ) -> Result<(), Error> {
+        let host = lock(&self.inner.hosts[self.at(name)?]);
+        match host.lossy_disk(directory) {
+            Some(disk) => disk.set_fault(fault),
+            None => Err(Error::Config(format!("{name} has no lossy disk at {directory}"))),
+        }
     }
 
     /// The pid of a running host's init, in this process's namespace. Only init lives as long as the host.

@@ -35,6 +35,7 @@ mod switch;
 pub use config::{BmcSettings, Config, HostConfig};
 pub use exec::Output;
 pub use hosts::Hosts;
+pub use lossy::DiskFault;
 pub use namespace::NetworkNamespace;
 pub use power_log::{PowerEvent, PowerLog};
 pub use stage::become_root;

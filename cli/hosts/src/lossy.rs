@@ -24,6 +24,19 @@ const WITHOUT_FLUSH: u32 = 2;
 const RELEASE_MAX: Duration = Duration::from_secs(60);
 
 nix::ioctl_read!(shut_down, b'X', 125, u32);
+nix::ioctl_readwrite!(freeze, b'X', 119, i32);
+nix::ioctl_readwrite!(thaw, b'X', 120, i32);
+
+/// A fault of a lossy disk. It ends when the host is powered off.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DiskFault {
+    /// Ends a hang.
+    None,
+    /// Every write blocks, and the writing process cannot be killed.
+    Hung,
+    /// Every access fails with an I/O error.
+    Failing,
+}
 
 /// An image on a loop device.
 pub(crate) struct LossyDisk {
@@ -74,14 +87,30 @@ impl LossyDisk {
         run(Command::new("losetup").arg("--detach").arg(&self.device)).map(drop)
     }
 
+    pub(crate) fn set_fault(&self, fault: DiskFault) -> Result<(), Error> {
+        let Some(root) = &self.root else { return Ok(()) };
+        let mut unused = 0;
+        let mut flags = WITHOUT_FLUSH;
+
+        // SAFETY: the descriptor is open, and the kernel accesses at most the integer.
+        let result = unsafe {
+            match fault {
+                DiskFault::None => thaw(root.as_raw_fd(), &raw mut unused),
+                DiskFault::Hung => freeze(root.as_raw_fd(), &raw mut unused),
+                DiskFault::Failing => shut_down(root.as_raw_fd(), &raw mut flags),
+            }
+        };
+        let was_not_hung = fault == DiskFault::None && result == Err(nix::errno::Errno::EINVAL);
+        if was_not_hung {
+            return Ok(());
+        }
+        result.map(drop).context(|| format!("set {} to {fault:?}", self.device.display()))
+    }
+
     /// Discards the unsynced writes of a host that has ended, and waits until the image is free.
     pub(crate) fn cut_power(mut self) -> Result<(), Error> {
-        if let Some(root) = self.root.take() {
-            let mut flags = WITHOUT_FLUSH;
-            // SAFETY: the descriptor is open, and the kernel only reads the integer.
-            let result = unsafe { shut_down(root.as_raw_fd(), &raw mut flags) };
-            result.context(|| format!("shut down {}", self.device.display()))?;
-        }
+        self.set_fault(DiskFault::Failing)?;
+        self.root = None;
 
         let began = Instant::now();
         while self.is_attached() {

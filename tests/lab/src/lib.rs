@@ -38,6 +38,7 @@ mod web;
 mod writers;
 
 pub use certificates::Certificates;
+pub use cli_hosts::DiskFault;
 pub use cluster::{ADD_SECOND_LINK, corosync_conf, systole};
 pub use database::Database;
 pub use guest::{Guest, ONE_NODE};
