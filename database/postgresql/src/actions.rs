@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use nix::sys::signal::Signal;
+use cib_model::not_ready::Lack;
 
 use super::config::{self, Config, Place};
 use super::control::{self, Order, Status};
@@ -14,7 +14,7 @@ use super::directory::Marker;
 use super::installation::Installation;
 use super::password::Delivered;
 use super::untrusted::as_user;
-use super::{cluster, processes};
+use super::{cluster, mounts, processes};
 use resource_agents_agents::ocf::{self, Context, ExitCode, Failure};
 use resource_agents_agents::process_tree::{self, Process, ProcessTree};
 use resource_agents_agents::statefile::StateFile;
@@ -22,10 +22,19 @@ use resource_agents_agents::statefile::StateFile;
 const POLL: Duration = Duration::from_millis(5);
 /// Reply timeout. The supervisor replies from a thread that never blocks.
 const ANSWER_TIME: Duration = Duration::from_secs(20);
+/// The same for an order to stop or demote, after which the supervisor is killed.
+const END_ANSWER_TIME: Duration = Duration::from_secs(5);
+/// How long killed processes may show no progress if their storage is already known to hang.
+const HUNG_KILL_TIME: Duration = Duration::from_secs(1);
 
 /// The supervisor's pid file.
 fn state_file(context: &Context) -> StateFile {
     StateFile::named(context, &format!("postgresql-{}", config::id(context)))
+}
+
+/// Exists from when the instance is known to hang until it has stopped. It outlasts the supervisor.
+fn hung_file(context: &Context) -> StateFile {
+    StateFile::named(context, &format!("hung-postgresql-{}", config::id(context)))
 }
 
 fn supervisor(context: &Context) -> Result<Option<ProcessTree>, Failure> {
@@ -35,7 +44,9 @@ fn supervisor(context: &Context) -> Result<Option<ProcessTree>, Failure> {
 }
 
 fn ask(context: &Context, order: &Order) -> Result<Status, Failure> {
-    control::ask(&control::path(context), order, ANSWER_TIME.min(context.timeout() / 2))
+    let time =
+        if matches!(order, Order::Stop | Order::Demote) { END_ANSWER_TIME } else { ANSWER_TIME };
+    control::ask(&control::path(context), order, time.min(context.timeout() / 2))
         .map_err(|error| Failure::generic(format!("The supervisor is not responding: {error}")))
 }
 
@@ -62,13 +73,34 @@ pub(super) fn validate(context: &Context) -> Result<(), Failure> {
     installed(&config)
 }
 
+/// Needs no secret, because the cluster's repeated check gets none.
+pub(super) fn check_host(context: &Context) -> Result<(), Failure> {
+    if let Some(directory) = config::path(context, "bin_dir")?
+        && !directory.exists()
+    {
+        let reason = format!(
+            "PostgreSQL is not installed in {}: mount or install it, or change bin_dir",
+            directory.display()
+        );
+        return Err(Failure::new(ExitCode::NotInstalled, reason).for_lack_of(Lack::Path));
+    }
+
+    let place = Place::of(context)?;
+    match as_user(&place.user, || mounts::missing(&place)).map_err(Failure::generic)? {
+        Some(reason) => Err(Failure::generic(reason).for_lack_of(Lack::Path)),
+        None => Ok(()),
+    }
+}
+
 pub(super) fn start(context: &Context) -> Result<(), Failure> {
     let meta = |name: &str| context.variable(&format!("OCF_RESKEY_CRM_meta_{name}"));
     if meta("promoted_max").or(meta("master_max")) != Some("1") || context.node().is_none() {
         let reason = "The resource must be in a promotable clone with promoted-max=1: see 'systole database create'";
         return Err(Failure::new(ExitCode::Configured, reason));
     }
-    installed(&Config::of(context)?)?;
+    let config = Config::of(context)?;
+    check_host(context)?;
+    installed(&config)?;
     if supervisor(context)?.is_some_and(|tree| tree.living_leader().is_some()) {
         return monitor(context);
     }
@@ -145,7 +177,7 @@ pub(super) fn monitor(context: &Context) -> Result<(), Failure> {
         Status::Changing => {
             Err(Failure::new(ExitCode::FailedPromoted, "A role change has not finished"))
         }
-        Status::Failed { reason, is_primary: true } => {
+        Status::Failed { reason, is_primary: true, .. } => {
             Err(Failure::new(ExitCode::FailedPromoted, reason))
         }
         Status::Failed { reason, .. } => Err(Failure::generic(reason)),
@@ -166,7 +198,9 @@ pub(super) fn demote(context: &Context) -> Result<(), Failure> {
         Ok(Status::Standby) => Ok(()),
         // No primary may remain. The next monitor reports the stop, unless the cluster stops the instance
         // anyway.
-        _ => end(context, Duration::ZERO),
+        other => {
+            end(context, Duration::ZERO, matches!(other, Ok(Status::Failed { is_hung: true, .. })))
+        }
     }
 }
 
@@ -178,59 +212,96 @@ pub(super) fn reload(context: &Context) -> Result<(), Failure> {
 }
 
 pub(super) fn stop(context: &Context) -> Result<(), Failure> {
-    end(context, context.timeout() / 3 * 2)
+    end(context, context.timeout() / 3 * 2, false)
 }
 
 /// Stops all of the instance's processes, allowing `grace` for a clean shutdown.
-fn end(context: &Context, grace: Duration) -> Result<(), Failure> {
-    let began = Instant::now();
-    let tree = supervisor(context)?;
+fn end(context: &Context, grace: Duration, mut is_hung: bool) -> Result<(), Failure> {
+    let deadline = Instant::now() + grace;
+    let mut tree = supervisor(context)?;
     let has_run = tree.is_some();
-    if let Some(mut tree) = tree {
-        let is_orderly =
-            !grace.is_zero() && ask(context, &Order::Stop).is_ok_and(|status| !is_broken(&status));
-        let mut list = || Process::all().map(|all| tree.living(&all)).map_err(Failure::generic);
-        // The supervisor exits after the server, but its jobs do not.
-        let is_running =
-            || supervisor(context).ok().flatten().is_some_and(|own| own.living_leader().is_some());
-        list()?;
-        while is_orderly && began.elapsed() < grace && is_running() {
-            sleep(POLL.max(began.elapsed() / 100));
-        }
-        while let left @ [pid, ..] = &list()?[..] {
-            if began.elapsed() >= context.timeout() {
-                return Err(Failure::generic(format!("Process {pid} still exists after SIGKILL")));
-            }
-            left.iter().for_each(|pid| processes::signal(*pid, Signal::SIGKILL));
-            sleep(POLL);
-        }
+    is_hung |= has_run && hung_file(context).read()?.is_some();
+
+    if let Some(tree) = &mut tree
+        && !is_hung
+        && !grace.is_zero()
+    {
+        // The supervisor exits after the server, but its jobs do not. The tree remembers them.
+        tree.living(&Process::all().map_err(Failure::generic)?);
+        is_hung = matches!(
+            shut_down(context, tree, deadline),
+            Some(Status::Failed { is_hung: true, .. })
+        );
     }
-    if let Ok(place) = Place::of(context) {
-        let end_server = || {
-            // A damaged marker must not hide the processes of an instance that was running.
-            let is_intact = Marker::read(&place).is_ok_and(|marker| !marker.was_damaged);
-            let is_own = Marker::is_managed(&place) || (has_run && !is_intact);
-            if !is_own {
-                return Ok(());
-            }
-            processes::end_server(
-                &place.data,
-                grace.saturating_sub(began.elapsed()),
-                context.timeout(),
-            )
-        };
-        as_user(&place.user, end_server).map_err(Failure::generic)?.map_err(Failure::generic)?;
+
+    // A failure gets the node fenced, so storage that may only be slow gets the time that it always has.
+    let seconds: u32 = context.parsed_or_default("response_timeout").unwrap_or_default();
+    let response_time = Duration::from_secs(seconds.into()).max(END_ANSWER_TIME);
+    let stall_time = if is_hung { HUNG_KILL_TIME } else { response_time };
+    if let Err(error) = end_processes(context, tree, deadline, stall_time) {
+        hung_file(context).write("hung")?;
+        return Err(Failure::generic(format!("Not stopped: {error}")));
     }
+
     if has_run {
         // Without a daemon the attributes are gone anyway.
         let _ = cluster::withdraw(config::id(context));
         let _ = std::fs::remove_file(control::path(context));
         Delivered::of(context).remove();
     }
+    hung_file(context).remove()?;
     state_file(context).remove()
 }
 
-/// Whether to skip a clean shutdown, which would only delay the failover if the storage hangs.
-fn is_broken(status: &Status) -> bool {
-    matches!(status, Status::Failed { .. })
+/// Waits for a clean shutdown, unless the instance fails: that would only delay the failover. Returns the last status.
+fn shut_down(context: &Context, tree: &ProcessTree, deadline: Instant) -> Option<Status> {
+    let began = Instant::now();
+    let mut status = ask(context, &Order::Stop).ok()?;
+    while !matches!(status, Status::Failed { .. })
+        && tree.living_leader().is_some()
+        && Instant::now() < deadline
+    {
+        sleep(POLL.max(began.elapsed() / 100));
+        status = ask(context, &Order::Status).ok()?;
+    }
+    Some(status)
+}
+
+/// Kills the supervisor's `tree`, and then ends a server that has outlived its supervisor.
+fn end_processes(
+    context: &Context,
+    tree: Option<ProcessTree>,
+    deadline: Instant,
+    stall_time: Duration,
+) -> anyhow::Result<()> {
+    let has_run = tree.is_some();
+    if let Some(mut tree) = tree {
+        processes::kill_all(|| Ok(tree.living(&Process::all()?)), stall_time)?;
+    }
+
+    let Ok(place) = Place::of(context) else { return Ok(()) };
+    if !owns_server(&place, has_run, stall_time)? {
+        return Ok(());
+    }
+    let grace = deadline.saturating_duration_since(Instant::now());
+    as_user(&place.user, || processes::end_server(&place.data, grace, stall_time))?
+}
+
+/// Reads on a thread, because a network file system can hang although its users can be killed.
+fn owns_server(place: &Place, has_run: bool, timeout: Duration) -> anyhow::Result<bool> {
+    let (sender, answer) = std::sync::mpsc::sync_channel(1);
+    let own = place.clone();
+    std::thread::Builder::new().spawn(move || {
+        let is_own = || {
+            // A damaged marker must not hide the processes of an instance that was running.
+            let is_intact = Marker::read(&own).is_ok_and(|marker| !marker.was_damaged);
+            Marker::is_managed(&own) || (has_run && !is_intact)
+        };
+        let _ = sender.send(as_user(&own.user, is_own));
+    })?;
+
+    match answer.recv_timeout(timeout) {
+        Ok(is_own) => Ok(is_own?),
+        Err(_) => anyhow::bail!("the storage of {} completes no read", place.data.display()),
+    }
 }

@@ -23,6 +23,7 @@ use crate::journal::Journal;
 use crate::observe::QUERY_TIME;
 use crate::sql::Connection;
 use crate::{processes, untrusted};
+pub(crate) use command::interrupt_server;
 use spool::Spool;
 pub(crate) use spool::{forget_copied_marks, save_pending};
 
@@ -121,7 +122,7 @@ impl Archive {
         self.stepped = Some((now, role));
 
         if self.decision.interrupts_server {
-            command::interrupt_server(&instance.place.data);
+            interrupt_server(&instance.place.data);
         }
         if let Some(task) = self.decision.task.take() {
             self.begin(instance, spool, task, template.unwrap_or_default());

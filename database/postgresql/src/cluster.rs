@@ -1,7 +1,7 @@
 //! The supervisor's connection to the cluster: the record, the members' reports, and this node's attributes.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::{Context, anyhow, bail};
@@ -74,6 +74,53 @@ struct Published {
     score: Option<u32>,
 }
 
+impl Published {
+    fn request(&self, id: &str) -> Request {
+        let mut stamped = self.report.clone();
+        let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+        stamped.details.published_s = i64::try_from(now.as_secs()).ok();
+
+        // The cluster ignores unchanged values.
+        Request::UpdateAttributes(vec![
+            update(names::report(id), Some(stamped.encode()), true),
+            update(names::score(id), self.score.map(|score| score.to_string()), false),
+            update(problem_name(id), stamped.problem, false),
+        ])
+    }
+}
+
+/// Changes the last report from another thread. Senders hold the lock, so no report replaces a later one.
+#[derive(Clone)]
+pub(super) struct Amender {
+    id: String,
+    published: Arc<Mutex<Option<Published>>>,
+}
+
+impl Amender {
+    fn published(&self) -> MutexGuard<'_, Option<Published>> {
+        self.published.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn report_impairment(
+        &self,
+        problem: String,
+        keeps_score: bool,
+    ) -> anyhow::Result<()> {
+        let mut published = self.published();
+        let Some(last) = published.as_mut() else { return Ok(()) };
+        last.report.problem = Some(problem);
+        last.report.is_impaired = true;
+        last.report.details.is_storage_stalled = true;
+        if !keeps_score {
+            last.score = None;
+            last.report.is_candidate = false;
+        }
+
+        connect()?.ask(&last.request(&self.id))?;
+        Ok(())
+    }
+}
+
 pub(super) struct Cluster {
     id: String,
     client: Option<Client>,
@@ -86,7 +133,9 @@ pub(super) struct Cluster {
     pub(super) nodes: Vec<String>,
     /// This node's first address.
     pub(super) address: String,
-    published: Option<Published>,
+    amender: Amender,
+    /// The connection broke, so the daemon may have forgotten the attributes.
+    must_republish: bool,
 }
 
 impl Cluster {
@@ -109,8 +158,13 @@ impl Cluster {
             record: None,
             nodes,
             address,
-            published: None,
+            amender: Amender { id: id.to_owned(), published: Arc::default() },
+            must_republish: false,
         })
+    }
+
+    pub(super) fn amender(&self) -> Amender {
+        self.amender.clone()
     }
 
     fn ask(&mut self, request: &Request) -> Result<Response, crm_ipc::Error> {
@@ -118,7 +172,10 @@ impl Cluster {
         let answer = client.ask(request);
         match answer {
             Ok(_) | Err(crm_ipc::Error::Failed { .. }) => self.client = Some(client),
-            Err(_) => (self.read_at, self.published) = (None, None),
+            Err(_) => {
+                self.read_at = None;
+                self.must_republish = true;
+            }
         }
         answer
     }
@@ -202,7 +259,12 @@ impl Cluster {
         score: Option<u32>,
         is_missing: bool,
     ) -> anyhow::Result<()> {
-        let last = self.published.take().filter(|_| !is_missing);
+        let amender = self.amender();
+        let mut published = amender.published();
+        if std::mem::take(&mut self.must_republish) || is_missing {
+            *published = None;
+        }
+
         let is_current = |last: &Published| {
             let is_recent = last.at.elapsed() < REPORT_EVERY && report.final_for.is_none();
             last.score == score
@@ -210,21 +272,13 @@ impl Cluster {
                 && (last.report == *report
                     || (is_recent && essence(&last.report) == essence(report)))
         };
-        if last.as_ref().is_some_and(is_current) {
-            self.published = last;
+        if published.as_ref().is_some_and(is_current) {
             return Ok(());
         }
 
-        let mut stamped = report.clone();
-        let now = UNIX_EPOCH.elapsed().unwrap_or_default();
-        stamped.details.published_s = i64::try_from(now.as_secs()).ok();
-
-        let mut updates = vec![update(names::report(&self.id), Some(stamped.encode()), true)];
-        // The cluster ignores unchanged values.
-        updates.push(update(names::score(&self.id), score.map(|score| score.to_string()), false));
-        updates.push(update(problem_name(&self.id), report.problem.clone(), false));
-        self.ask(&Request::UpdateAttributes(updates))?;
-        self.published = Some(Published { at: Instant::now(), report: report.clone(), score });
+        let next = Published { at: Instant::now(), report: report.clone(), score };
+        self.ask(&next.request(&self.id))?;
+        *published = Some(next);
         Ok(())
     }
 }

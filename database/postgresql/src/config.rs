@@ -21,7 +21,13 @@ pub(super) struct Place {
 
 /// The id of the primitive, without the number of a clone instance.
 pub(super) fn id(context: &Context) -> &str {
-    context.instance().split(':').next().unwrap_or_default()
+    let name = context.instance().split(':').next().unwrap_or_default();
+
+    // A check of the host runs under a name of its own.
+    match name.split_once('.') {
+        Some((cib_model::not_ready::CHECK, id)) if context.earlier_lack().is_some() => id,
+        _ => name,
+    }
 }
 
 fn invalid(reason: String) -> Failure {
@@ -84,6 +90,7 @@ impl Config {
         let instances = context.variable("OCF_RESKEY_CRM_meta_clone_max");
         let instances = instances.and_then(|text| text.parse().ok()).unwrap_or(1);
         let durability = context.parsed("durability", "strict, degrade or async")?;
+        let response_timeout = Duration::from_secs(positive("response_timeout")?.into());
         let policy = Policy {
             id: id(context).to_owned(),
             initial_primary: text("initial_primary"),
@@ -94,6 +101,7 @@ impl Config {
             max_lag: context.parsed("max_lag", "a number of bytes")?.unwrap_or_default(),
             rejoin: context.parsed("rejoin", "rewind, copy or manual")?.unwrap_or(Rejoin::Rewind),
             restart_within: Duration::from_secs(positive("restart_within")?.into()),
+            response_timeout,
         };
         let password = context.required("password")?.to_owned();
         if password.contains(char::is_control) {
@@ -118,7 +126,7 @@ impl Config {
             settings: text("settings").unwrap_or_default(),
             hba: hba.into_iter().map(str::to_owned).collect(),
             keep_diverged: Duration::from_secs(u64::from(days) * 86_400),
-            response_timeout: Duration::from_secs(positive("response_timeout")?.into()),
+            response_timeout,
             address: text("replication_address"),
             copy_command: text("copy_command"),
             initdb_options: options.split_whitespace().map(str::to_owned).collect(),

@@ -39,6 +39,9 @@ pub(super) enum Status {
     Failed {
         reason: String,
         is_primary: bool,
+        /// The storage is known to hang, so processes that survive SIGKILL will not exit soon.
+        #[serde(default)]
+        is_hung: bool,
     },
 }
 

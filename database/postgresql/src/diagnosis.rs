@@ -3,6 +3,14 @@
 //! Only the former may cost a full copy. So an unknown or translated message counts as temporary: the member
 //! retries, and reports the message with the command for a rebuild.
 
+use std::io::ErrorKind;
+use std::path::Path;
+
+use database_replication::Rejection;
+
+use crate::directory::CONTROL_FILE;
+use crate::sql;
+
 const REWIND_MESSAGES: [&str; 10] = [
     "could not find previous WAL record",
     "could not read WAL record",
@@ -16,7 +24,9 @@ const REWIND_MESSAGES: [&str; 10] = [
     "WAL record modifies a relation, but record type is not recognized",
 ];
 
-const SERVER_MESSAGES: [&str; 13] = [
+const SERVER_MESSAGES: [&str; 15] = [
+    "is not a valid data directory",
+    "could not open critical system index",
     "could not locate a valid checkpoint record",
     "could not locate required checkpoint record",
     "could not find redo location",
@@ -32,14 +42,47 @@ const SERVER_MESSAGES: [&str; 13] = [
     "replication checkpoint has wrong magic",
 ];
 
+/// What the server says about one of its files that is missing, short or overwritten.
+const FILE_MESSAGES: [&str; 4] =
+    ["No such file", "\": read ", "contains invalid data", "incorrect checksum"];
+
 /// Whether this error of `pg_rewind` will recur however long the member waits.
 pub(super) fn prevents_rewind(reason: &str) -> bool {
     REWIND_MESSAGES.iter().any(|message| reason.contains(message))
 }
 
-/// Whether the server exited for this reason because its data is damaged.
+/// Whether the server failed for this reason because its data is damaged.
 pub(super) fn is_damage(reason: &str) -> bool {
-    SERVER_MESSAGES.iter().any(|message| reason.contains(message))
+    let names_data_file = reason.contains("file \"base/") || reason.contains("file \"global/");
+    let is_incomplete = FILE_MESSAGES.iter().any(|message| reason.contains(message));
+    (names_data_file && is_incomplete)
+        || SERVER_MESSAGES.iter().any(|message| reason.contains(message))
+}
+
+/// The failure of a new connection, unless its cause is load or concerns only the agent's own login.
+pub(super) fn rejection(error: &sql::Error) -> Option<Rejection> {
+    /// Authorization, resources, an object's state or locks, and cancellation.
+    const HARMLESS_CODES: [&str; 5] = ["28", "53", "55", "57014", "57P01"];
+
+    let sql::Error::Server { code, message } = error else { return None };
+    if HARMLESS_CODES.iter().any(|prefix| code.starts_with(prefix)) {
+        return None;
+    }
+    Some(Rejection { reason: message.clone(), is_damage: is_damage(message) })
+}
+
+/// The error that hides what is in a data directory, if any.
+pub(super) fn read_error(data: &Path) -> Option<String> {
+    let control = data.join(CONTROL_FILE);
+    let wal = data.join("pg_wal");
+    let (path, error) = match crate::untrusted::read(&control) {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            return None;
+        }
+        Err(error) => (&control, error),
+        Ok(_) => (&wal, std::fs::read_dir(&wal).err()?),
+    };
+    Some(format!("it cannot read {}: {error}", path.display()))
 }
 
 /// Whether `pg_rewind --progress` got as far as changing files. It announces the amount just before that.
@@ -59,10 +102,12 @@ mod tests {
             "could not create any TCP/IP sockets",
             "could not load pg_hba.conf",
             "No space left on device",
+            "could not read file \"global/pg_filenode.map\": Input/output error",
         ] {
             assert!(!prevents_rewind(reason) && !is_damage(reason), "{reason}");
         }
         assert!(prevents_rewind("could not find previous WAL record at 0/3000060"));
+        assert!(is_damage("could not read file \"global/pg_filenode.map\": read 0 of 512"));
         assert!(is_damage("could not locate a valid checkpoint record"));
     }
 }

@@ -7,6 +7,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
 
 mod actions;
+mod activity;
 mod archive;
 mod checksummed;
 mod cluster;
@@ -19,8 +20,10 @@ mod jobs;
 mod journal;
 mod maintenance;
 mod metadata;
+mod mounts;
 mod observe;
 mod password;
+mod peers;
 mod processes;
 mod progress;
 mod server;
@@ -32,12 +35,14 @@ mod untrusted;
 mod wal;
 mod watchdog;
 
+use cib_model::not_ready::CHECK;
 use metadata::METADATA;
 use resource_agents_agents::Agent;
 use resource_agents_agents::ocf::{Context, ExitCode, Failure};
 
 /// `ocf:systole:postgresql`.
-pub const AGENT: Agent = Agent { metadata: &METADATA, internal: &["supervise", "survey"], act };
+pub const AGENT: Agent =
+    Agent { metadata: &METADATA, internal: &["supervise", "survey", CHECK], act };
 
 fn act(context: &Context, action: &str) -> Result<(), Failure> {
     match action {
@@ -47,6 +52,7 @@ fn act(context: &Context, action: &str) -> Result<(), Failure> {
         "promote" => actions::promote(context),
         "demote" => actions::demote(context),
         "reload-agent" => actions::reload(context),
+        CHECK => actions::check_host(context),
         "validate-all" => actions::validate(context),
         "supervise" => supervisor::run().map_err(|error| Failure::generic(format!("{error:#}"))),
         "survey" => {

@@ -5,8 +5,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
-use database_replication::{Link, Log, Position, Quorum, Server};
+use database_replication::{Link, Log, Position, Quorum, Replay, Server};
 
+use super::activity::Sample;
 use super::installation::{Installation, output};
 use super::settings::{ROLE, slot, standby_names};
 use super::sql::Connection;
@@ -20,7 +21,12 @@ const STREAMING_AFTER: Duration = Duration::from_millis(100);
 const STATE: &str = "
     select (select pid from pg_stat_wal_receiver),
            (select status from pg_stat_wal_receiver),
-           (select wait_event from pg_stat_activity where backend_type = 'startup');
+           max(pid) filter (where backend_type = 'startup'),
+           max(case wait_event_type when 'Lock' then 'Lock' else wait_event end)
+               filter (where backend_type = 'startup'),
+           bool_or(backend_type = 'client backend' and wait_event ~* '^wal(write|insert|sync)$'),
+           pg_backend_pid()
+    from pg_stat_activity;
     select r, case when r then pg_last_wal_replay_lsn() else pg_current_wal_flush_lsn() end,
            pg_last_wal_receive_lsn(), redo_lsn, timeline_id, current_setting('synchronous_standby_names'),
            case when r then pg_is_wal_replay_paused() end
@@ -48,6 +54,12 @@ pub(super) struct Observer {
     /// For a primary: the bytes that each connected standby has yet to replay.
     pub(super) replay_lag: BTreeMap<String, u64>,
     pub(super) is_replay_paused: bool,
+    session_pid: Option<i32>,
+    startup: Sample,
+    pub(super) replay: Replay,
+    pub(super) receiver_pid: Option<i32>,
+    /// A session waits to write WAL.
+    pub(super) awaits_wal: bool,
 }
 
 impl Observer {
@@ -61,7 +73,7 @@ impl Observer {
             bail!("the server's state is incomplete")
         };
         let (
-            [pid, status, waits_for],
+            [pid, status, startup, waits_for, awaits_wal, session],
             [recovers, end, received, redo, checkpoint, names, is_paused],
         ) = (&first[..], &second[..])
         else {
@@ -82,6 +94,10 @@ impl Observer {
 
         self.replay_lag.clear();
         self.is_replay_paused = is_paused == "t";
+        self.session_pid = session.parse().ok();
+        self.receiver_pid = pid.parse().ok();
+        self.awaits_wal = awaits_wal == "t";
+        self.replay = self.judge_replay(startup.parse().ok(), waits_for);
         if recovers != "t" {
             let mut links = BTreeMap::new();
             for row in senders {
@@ -107,9 +123,7 @@ impl Observer {
                 has_checkpoint: checkpoint == position.timeline,
             });
         }
-        if is_paused == "t" && !known.has_upstream {
-            sql.query("select pg_wal_replay_resume()", QUERY_TIME)?;
-        }
+
         let same = self.receiver.take().filter(|(earlier, _)| earlier == pid);
         self.receiver =
             (status == "streaming").then(|| same.unwrap_or((pid.clone(), Instant::now())));
@@ -121,6 +135,30 @@ impl Observer {
             && (received.is_some_and(|received| end >= received)
                 || (is_idle && self.is_drained(known, &wal, position, received)));
         Ok(Server::Standby { log, is_streaming, is_settled })
+    }
+
+    /// Continues the backend of the last observation, in case a signal has stopped it.
+    pub(super) fn resume_session(&self) {
+        if let Some(pid) = self.session_pid {
+            crate::processes::signal(pid, nix::sys::signal::Signal::SIGCONT);
+        }
+    }
+
+    fn judge_replay(&mut self, startup: Option<i32>, waits_for: &str) -> Replay {
+        let Some(pid) = startup else { return Replay::Active };
+        let earlier = std::mem::replace(&mut self.startup, Sample::of(pid));
+        let has_conflict =
+            matches!(waits_for, "Lock" | "BufferPin") || waits_for.starts_with("RecoveryConflict");
+
+        if self.startup.is_suspended() && earlier == self.startup {
+            Replay::Suspended
+        } else if self.is_replay_paused || has_conflict {
+            Replay::Held
+        } else if self.startup.has_run_since(&earlier) {
+            Replay::Active
+        } else {
+            Replay::Inactive
+        }
     }
 
     /// The received WAL may end within a record, which is never applied. After a restart, the server also

@@ -10,6 +10,12 @@ use anyhow::bail;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, Uid, User, geteuid, getresuid, initgroups, setresgid, setresuid};
 
+use crate::activity::Sample;
+
+const POLL: Duration = Duration::from_millis(10);
+/// How long killed processes may take to exit, even if they still run.
+const KILL_TIME_MAX: Duration = Duration::from_secs(120);
+
 /// The server processes for this data directory. Each has its own session and may outlive the postmaster, but
 /// all use it as their working directory.
 pub(super) fn of_server(data: &Path) -> Vec<i32> {
@@ -25,6 +31,12 @@ pub(super) fn of_server(data: &Path) -> Vec<i32> {
     entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).filter(is_member).collect()
 }
 
+/// Whether a process of the server is of this kind, such as `archiver`.
+pub(super) fn is_titled(pid: i32, kind: &str) -> bool {
+    let title = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+    String::from_utf8_lossy(&title).contains(&format!(": {kind} "))
+}
+
 /// Whether the postmaster has finished its startup, and is not shutting down.
 pub(super) fn is_ready(data: &Path) -> bool {
     lock_line::<String>(data, 7).is_some_and(|status| status == "ready")
@@ -36,30 +48,66 @@ pub(super) fn lock_line<T: std::str::FromStr>(data: &Path, line: usize) -> Optio
     text.lines().nth(line)?.trim().parse().ok()
 }
 
+pub(super) fn exists(pid: i32) -> bool {
+    kill(Pid::from_raw(pid), None).is_ok()
+}
+
 /// Sends a signal, ignoring a process that has already exited.
 pub(super) fn signal(pid: i32, signal: Signal) {
     let _ = kill(Pid::from_raw(pid), signal);
 }
 
-/// Stops all servers on this data directory with a fast shutdown, killing them after `grace`.
-pub(super) fn end_server(data: &Path, grace: Duration, timeout: Duration) -> anyhow::Result<()> {
-    let (began, mut left) = (Instant::now(), of_server(data));
-    let postmaster = lock_line(data, 0).filter(|pid| left.contains(pid));
-    for pid in postmaster.iter().filter(|_| !grace.is_zero()) {
-        signal(*pid, Signal::SIGINT);
-        signal(*pid, Signal::SIGCONT);
+/// Continues the server's processes, in case a signal has stopped some.
+pub(super) fn resume_server(data: &Path) {
+    for pid in of_server(data) {
+        signal(pid, Signal::SIGCONT);
     }
-    while let Some(pid) = left.first() {
-        if began.elapsed() >= timeout {
-            bail!("server process {pid} still exists after SIGKILL; its storage may be hung");
+}
+
+/// Stops all servers on this data directory with a fast shutdown, and after `grace` with [`kill_all`].
+pub(super) fn end_server(data: &Path, grace: Duration, stall_time: Duration) -> anyhow::Result<()> {
+    let began = Instant::now();
+    if !grace.is_zero()
+        && let Some(postmaster) = lock_line(data, 0)
+        && of_server(data).contains(&postmaster)
+    {
+        signal(postmaster, Signal::SIGINT);
+        resume_server(data);
+        while began.elapsed() < grace && !of_server(data).is_empty() {
+            sleep(POLL);
         }
-        if postmaster.is_none() || began.elapsed() >= grace {
-            left.iter().for_each(|pid| signal(*pid, Signal::SIGKILL));
-        }
-        sleep(Duration::from_millis(10));
-        left = of_server(data);
     }
-    Ok(())
+    kill_all(|| Ok(of_server(data)), stall_time)
+}
+
+/// Kills processes until `list` finds none. Fails once none of them has exited or run for `stall_time`.
+pub(super) fn kill_all(
+    mut list: impl FnMut() -> std::io::Result<Vec<i32>>,
+    stall_time: Duration,
+) -> anyhow::Result<()> {
+    let began = Instant::now();
+    let mut advanced_at = began;
+    let mut earlier = Vec::new();
+    let mut killed = Vec::new();
+    loop {
+        let left = list()?;
+        let Some(&first) = left.first() else { return Ok(()) };
+        // A repeated signal could wake a process, which would look like progress.
+        for pid in left.iter().filter(|pid| !killed.contains(*pid)) {
+            signal(*pid, Signal::SIGKILL);
+        }
+        killed = left;
+
+        let samples: Vec<Sample> = killed.iter().map(|pid| Sample::of(*pid)).collect();
+        if samples != earlier || samples.iter().any(Sample::is_runnable) {
+            advanced_at = Instant::now();
+        }
+        if advanced_at.elapsed() >= stall_time || began.elapsed() >= KILL_TIME_MAX {
+            bail!("process {first} still exists after SIGKILL; its storage may be hung");
+        }
+        earlier = samples;
+        sleep(POLL.max(began.elapsed() / 50));
+    }
 }
 
 /// Drops privileges to `user`, whose files must not be accessed as root. Only [`as_root`] regains them; child

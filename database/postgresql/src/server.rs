@@ -3,23 +3,24 @@
 use std::fs::{self, File};
 use std::io::{Read, Seek, SeekFrom};
 use std::os::unix::process::CommandExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use database_replication::Role;
+use database_replication::shutdown::{self, Activity, Shutdown};
 use nix::sys::signal::{SigSet, Signal};
 
+use super::activity::{Sample, transfers};
 use super::config::Config;
 use super::directory::{Control, Directory, STANDBY_SIGNAL, write_file};
 use super::installation::{Installation, output, reason};
-use super::processes::{end_server, signal};
+use super::processes::{end_server, is_titled, of_server, resume_server, signal};
 use super::settings::main_file;
+use super::watchdog::Watchdog;
 
-/// How long a fast shutdown may take before the server is killed.
-const SHUTDOWN_TIME: Duration = Duration::from_secs(60);
-/// Timeout for killed processes to exit.
-const KILL_TIME: Duration = Duration::from_secs(10);
+/// The time between observations of a shutdown.
+const SHUTDOWN_POLL: Duration = Duration::from_millis(250);
 /// How much of the end of a log is searched for the reason of a failure.
 const TAIL_BYTES: u64 = 4096;
 
@@ -41,7 +42,15 @@ pub(super) struct Postmaster {
     pub(super) started_ms: u64,
     /// Settings that have the primary's value instead of a lower configured one.
     pub(super) raised: Vec<String>,
-    stopping_since: Option<Instant>,
+    data: PathBuf,
+    stopping: Option<Stopping>,
+}
+
+struct Stopping {
+    since: Instant,
+    observed_at: Instant,
+    transfers: Vec<String>,
+    shutdown: Shutdown,
 }
 
 impl Postmaster {
@@ -51,11 +60,12 @@ impl Postmaster {
         installation: &Installation,
         directory: &mut Directory,
         role: Role,
+        watchdog: Watchdog,
         ended: impl FnOnce(String) + Send + 'static,
     ) -> anyhow::Result<Postmaster> {
         let data = &config.place.data;
         // An adopted server may still be running.
-        end_server(data, SHUTDOWN_TIME, SHUTDOWN_TIME + KILL_TIME)?;
+        end_server(data, shutdown::TIME_MAX, config.response_timeout)?;
         // Remove the stale pid file, because the pid may have been reused after a reboot.
         let _ = fs::remove_file(data.join("postmaster.pid"));
         let server = || {
@@ -92,10 +102,13 @@ impl Postmaster {
         let mut child =
             command.stdout(log.try_clone()?).stderr(log).spawn().context("cannot run postgres")?;
         let (pid, data) = (i32::try_from(child.id())?, data.clone());
+        let stall_time = config.response_timeout;
         std::thread::Builder::new().spawn(move || {
             let status = child.wait();
             // Backends outlive a killed postmaster, and could still acknowledge commits.
-            while end_server(&data, Duration::ZERO, KILL_TIME).is_err() {}
+            while let Err(error) = end_server(&data, Duration::ZERO, stall_time) {
+                watchdog.note_unkillable(error.to_string());
+            }
             ended(match status {
                 Ok(status) if status.code().is_some() => {
                     last_error(&logs).unwrap_or(status.to_string())
@@ -105,7 +118,14 @@ impl Postmaster {
             });
         })?;
         let started_ms = u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or_default();
-        Ok(Postmaster { pid, role, started_ms, raised, stopping_since: None })
+        Ok(Postmaster {
+            pid,
+            role,
+            started_ms,
+            raised,
+            data: config.place.data.clone(),
+            stopping: None,
+        })
     }
 
     pub(super) fn reload(&self) {
@@ -113,21 +133,68 @@ impl Postmaster {
     }
 
     pub(super) fn stop(&mut self) {
-        self.stopping_since.get_or_insert_with(Instant::now);
+        self.stopping.get_or_insert_with(|| Stopping {
+            since: Instant::now(),
+            observed_at: Instant::now(),
+            transfers: Vec::new(),
+            shutdown: Shutdown::default(),
+        });
         signal(self.pid, Signal::SIGINT);
         signal(self.pid, Signal::SIGCONT);
+        resume_server(&self.data);
     }
 
     pub(super) fn kill(&self) {
         signal(self.pid, Signal::SIGKILL);
     }
 
-    /// Whether a shutdown was requested. Kills the server if that takes too long.
     pub(super) fn is_stopping(&self) -> bool {
-        if self.stopping_since.is_some_and(|since| since.elapsed() >= SHUTDOWN_TIME) {
+        self.stopping.is_some()
+    }
+
+    /// Follows a requested shutdown, and kills the server if it is overdue.
+    pub(super) fn watch_shutdown(&mut self, installation: &Installation, is_urgent: bool) {
+        let Some(stopping) = &mut self.stopping else { return };
+        if stopping.observed_at.elapsed() < SHUTDOWN_POLL {
+            return;
+        }
+
+        let activity = stopping.observe(installation, &self.data);
+        if activity == Activity::Archiving {
+            // The server will never write again, so a promotion need not wait for its exit.
+            self.role = Role::Standby;
+        }
+        if stopping.shutdown.is_overdue(stopping.since.elapsed(), activity, is_urgent) {
+            crate::archive::interrupt_server(&self.data);
             self.kill();
         }
-        self.stopping_since.is_some()
+    }
+}
+
+impl Stopping {
+    fn observe(&mut self, installation: &Installation, data: &Path) -> Activity {
+        self.observed_at = Instant::now();
+        let pids = of_server(data);
+        let runs = |kind: &str| pids.iter().any(|pid| is_titled(*pid, kind));
+        if runs("archiver")
+            && !runs("walsender")
+            && Control::read(installation, data).is_ok_and(|control| control.is_shut_down())
+        {
+            return Activity::Archiving;
+        }
+
+        // Refusing and logging connection attempts is no progress.
+        let postmaster = crate::processes::lock_line::<i32>(data, 0);
+        let workers =
+            pids.iter().filter(|pid| Some(**pid) != postmaster && !is_titled(**pid, "logger"));
+        let earlier = std::mem::take(&mut self.transfers);
+        let mut is_busy = false;
+        for &pid in workers {
+            let sample = Sample::of(pid);
+            is_busy |= sample.is_runnable() || sample.awaits_storage();
+            self.transfers.push(transfers(pid));
+        }
+        if is_busy || self.transfers != earlier { Activity::Working } else { Activity::Idle }
     }
 }
 

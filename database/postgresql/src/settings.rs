@@ -42,13 +42,13 @@ pub(super) fn standby_names(quorum: &Quorum) -> String {
 }
 
 /// The connection string for another member. Channel binding proves that the server knows the password, so its
-/// certificate need not be verified.
+/// certificate need not be verified. A WAL receiver ignores `connect_timeout`, but not `tcp_user_timeout`.
 pub(super) fn conninfo(config: &Config, peer: &Details, application: &str) -> String {
     let quoted = |text: &str| format!("'{}'", text.replace('\\', "\\\\").replace('\'', "\\'"));
     format!(
         "host={} port={} user={ROLE} dbname=postgres passfile={} application_name={application} \
          sslmode=require channel_binding=require gssencmode=disable connect_timeout=2 keepalives_idle=5 \
-         keepalives_interval=1 keepalives_count=5",
+         keepalives_interval=1 keepalives_count=5 tcp_user_timeout=10000",
         quoted(&peer.host),
         peer.port,
         quoted(&password_file(config).to_string_lossy()),

@@ -20,6 +20,11 @@ const OPTIONS: &str = "-c synchronous_commit=local -c statement_timeout=0 -c idl
 #[derive(Debug)]
 pub(super) enum Error {
     TimedOut,
+    /// The server has sent an error with this SQLSTATE.
+    Server {
+        code: String,
+        message: String,
+    },
     Failed(String),
 }
 
@@ -27,7 +32,7 @@ impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Error::TimedOut => f.write_str("the server is not responding"),
-            Error::Failed(reason) => f.write_str(reason),
+            Error::Server { message: reason, .. } | Error::Failed(reason) => f.write_str(reason),
         }
     }
 }
@@ -36,9 +41,13 @@ impl std::error::Error for Error {}
 
 impl From<tokio_postgres::Error> for Error {
     fn from(error: tokio_postgres::Error) -> Error {
-        Error::Failed(
-            error.as_db_error().map_or_else(|| error.to_string(), |e| e.message().to_owned()),
-        )
+        match error.as_db_error() {
+            Some(sent) => Error::Server {
+                code: sent.code().code().to_owned(),
+                message: sent.message().to_owned(),
+            },
+            None => Error::Failed(error.to_string()),
+        }
     }
 }
 

@@ -4,6 +4,7 @@
 mod duties;
 mod effects;
 mod setup;
+mod stalls;
 
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -24,6 +25,7 @@ use super::journal::Journal;
 use super::maintenance::{self, Checked};
 use super::observe::{Known, Observer, QUERY_TIME};
 use super::password::PasswordFile;
+use super::peers::Peers;
 use super::progress::{self, ProgressWriter};
 use super::server::Postmaster;
 use super::settings::{self, Replication};
@@ -37,6 +39,8 @@ const PAUSES: [Duration; 3] =
     [Duration::from_millis(10), Duration::from_millis(100), Duration::from_millis(500)];
 /// The longest pause of a primary, which bounds the age of what it remembers as acknowledged.
 const PRIMARY_PAUSE: Duration = Duration::from_millis(200);
+/// How often a pausing standby checks that its WAL receiver exists.
+const RECEIVER_POLL: Duration = Duration::from_millis(50);
 const BUSY_TIME: Duration = Duration::from_secs(2);
 const UPKEEP_EVERY: Duration = Duration::from_secs(1);
 /// Settings are checked this often, and in each maintenance run for some time after a reload.
@@ -91,6 +95,7 @@ struct Supervisor {
     directory: Directory,
     watchdog: Watchdog,
     archive: Archive,
+    peers: Peers,
     passwords: PasswordFile,
     postmaster: Option<Postmaster>,
     sql: Option<Connection>,
@@ -147,6 +152,7 @@ pub(super) fn run() -> anyhow::Result<()> {
         directory: Directory::open(&config.place)?,
         watchdog: Watchdog::start(&config, journal.clone())?,
         archive: Archive::default(),
+        peers: Peers::default(),
         passwords: PasswordFile::open(&config),
         shown: Arc::new(Mutex::new(shown)),
         config,
@@ -179,6 +185,13 @@ pub(super) fn run() -> anyhow::Result<()> {
     std::thread::Builder::new().spawn(move || {
         control::serve(&listener, |order| answer(order, &shown, &events, &watchdog))
     })?;
+
+    let shown = Arc::clone(&supervisor.shown);
+    let watchdog = supervisor.watchdog.clone();
+    let amender = supervisor.cluster.amender();
+    std::thread::Builder::new()
+        .spawn(move || stalls::report_for_hung_loop(&shown, &watchdog, &amender))?;
+
     supervisor.journal.note("instance starting");
     if supervisor.directory.marker.was_damaged {
         supervisor.journal.note("state.json is damaged, and is written anew");
@@ -208,8 +221,16 @@ fn answer(
         let events = events.clone();
         std::thread::spawn(move || events.send(Event::Order(order, number)).is_ok());
     }
-    let fault = watchdog.fault().or_else(|| is_stuck.then(|| "the supervisor is hung".to_owned()));
-    fault.map_or(status, |reason| Status::Failed { reason, is_primary })
+
+    if let Some(reason) = watchdog.hang() {
+        return Status::Failed { reason, is_primary, is_hung: true };
+    }
+    let reason = match watchdog.write_error() {
+        Some(error) => error,
+        None if is_stuck => "the supervisor is hung".to_owned(),
+        None => return status,
+    };
+    Status::Failed { reason, is_primary, is_hung: false }
 }
 
 impl Supervisor {
@@ -220,9 +241,12 @@ impl Supervisor {
     fn run(&mut self, inbox: &Receiver<Event>) {
         let mut pause = Duration::ZERO;
         while !(self.is_stopping && self.postmaster.is_none()) {
-            let first = inbox.recv_timeout(pause).ok();
+            let first = self.await_event(inbox, pause);
             first.into_iter().chain(inbox.try_iter().take(64)).for_each(|event| self.handle(event));
             lock(&self.shown).at = Instant::now();
+            if let Some(postmaster) = &mut self.postmaster {
+                postmaster.watch_shutdown(&self.installation, self.is_stopping);
+            }
             if self.is_stopping {
                 pause = PAUSES[1];
                 self.postmaster
@@ -238,6 +262,22 @@ impl Supervisor {
         }
         setup::withdraw(&self.config);
         self.journal.note("instance stopped");
+    }
+
+    /// The exit of the WAL receiver also ends the pause, because a crashed primary waits for this standby's answer.
+    fn await_event(&mut self, inbox: &Receiver<Event>, pause: Duration) -> Option<Event> {
+        let Some(receiver) = self.observer.receiver_pid.take() else {
+            return inbox.recv_timeout(pause).ok();
+        };
+
+        let began = Instant::now();
+        loop {
+            let left = pause.saturating_sub(began.elapsed());
+            let event = inbox.recv_timeout(left.min(RECEIVER_POLL)).ok();
+            if event.is_some() || left <= RECEIVER_POLL || !super::processes::exists(receiver) {
+                return event;
+            }
+        }
     }
 
     fn failed(&mut self, error: &anyhow::Error) {
@@ -343,7 +383,10 @@ impl Supervisor {
         let local = self.observe();
         let decision = self.member.step(self.now(), &local, shared.as_ref());
         self.progress.update(self.member.progress());
-        let Decision { action, mut report, score, health, is_steady } = decision;
+        let Decision { action, mut report, score, health, is_steady, probes } = decision;
+        if let Some(shared) = &shared {
+            self.peers.probe(&probes, &shared.reports, &self.config, &self.installation);
+        }
         self.complete(&mut report);
         self.step_duties(&local, shared.as_ref(), &mut report);
         if (report.state, &report.problem) != (self.last.state, &self.last.problem) {
@@ -390,12 +433,12 @@ impl Supervisor {
         shown.status = match health {
             _ if is_unknown => {
                 let reason = self.error.clone().map(|(text, _)| text).unwrap_or_default();
-                Status::Failed { reason, is_primary: false }
+                Status::Failed { reason, is_primary: false, is_hung: false }
             }
             Health::Is(Role::Standby) => Status::Standby,
             Health::Is(Role::Primary) => Status::Primary,
             Health::Changing => Status::Changing,
-            Health::Failed(reason) => Status::Failed { reason, is_primary: true },
+            Health::Failed(reason) => Status::Failed { reason, is_primary: true, is_hung: false },
         };
     }
 
@@ -425,7 +468,17 @@ impl Supervisor {
         self.end = server.log().map(|log| log.position).or(self.end);
         let free = space(&self.config.place.data.join("pg_wal")).map_or(u64::MAX, |(free, _)| free);
         let (upstream, stored) = (self.upstream.clone(), self.directory.stored());
-        Local { data, is_replaced, server, upstream, job, stored, has_room: free >= ROOM_MIN }
+        let symptoms = self.symptoms(&data, &server);
+        Local {
+            symptoms,
+            data,
+            is_replaced,
+            server,
+            upstream,
+            job,
+            stored,
+            has_room: free >= ROOM_MIN,
+        }
     }
 
     fn ask_server(&mut self) -> Option<Server> {
@@ -442,8 +495,17 @@ impl Supervisor {
             has_upstream: self.upstream.is_some(),
             nodes: &self.cluster.nodes,
         };
-        let server = self.observer.observe(&sql, &known).ok();
+        let observed = self.observer.observe(&sql, &known);
         self.sql = Some(sql);
+
+        // Without its own session, the member would notice no other stall.
+        if let Err(error) = &observed
+            && matches!(error.downcast_ref(), Some(super::sql::Error::TimedOut))
+        {
+            self.observer.resume_session();
+        }
+
+        let server = observed.ok();
         let role = server.as_ref()?.role()?;
         self.postmaster.iter_mut().for_each(|postmaster| postmaster.role = role);
         if role == Role::Primary && !self.replication.is_primary {
@@ -480,7 +542,8 @@ impl Supervisor {
         // Tools treat the settings as applied, so the server must have had time to process them.
         let is_checked = postmaster.is_none()
             || self.checked_at.is_some_and(|at| at >= self.reloaded_at + PAUSES[1]);
-        let refusal = self.watchdog.refusal();
+        let is_stopping = postmaster.is_some_and(Postmaster::is_stopping);
+        let refusal = if is_stopping { None } else { self.watchdog.refusal() };
         report.details = Details {
             host: self.config.address.clone().unwrap_or_else(|| self.cluster.address.clone()),
             port: self.config.port,
@@ -496,6 +559,7 @@ impl Supervisor {
             replay_lag: self.observer.replay_lag.clone(),
             is_replay_paused: self.observer.is_replay_paused,
             refuses_connections: refusal.is_some(),
+            is_storage_stalled: self.watchdog.storage_stall().is_some(),
             has_kept_commits: self.member.progress().is_kept,
             ..Details::default()
         };

@@ -3,20 +3,28 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::{ErrorKind, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{Builder, sleep};
 use std::time::{Duration, Instant};
 
+use database_replication::Rejection;
 use nix::sys::signal::Signal;
 
+use super::activity::Sample;
 use super::config::Config;
 use super::journal::Journal;
 use super::processes::{is_ready, signal};
 use super::sql::{Connection, Error};
+use super::{diagnosis, mounts};
 
 const INTERVAL: Duration = Duration::from_secs(2);
-/// Timeout multiplier for a postmaster that is still being scheduled. It is overloaded, which a failover
-/// would not fix.
+const STORAGE_INTERVAL: Duration = Duration::from_secs(1);
+/// A write that is pending for this long is reported.
+const STALL_TIME: Duration = Duration::from_secs(4);
+/// Timeout multiplier for a postmaster that is still being scheduled, and for storage that still flushes WAL.
+/// They are overloaded, which a failover would not fix.
 const OVERLOAD_FACTOR: u32 = 6;
 /// PostgreSQL's tools ignore files with this prefix.
 const PROBE_FILE: &str = "pgsql_tmp.systole";
@@ -28,10 +36,23 @@ const IS_FULL: &str = "
                       - coalesce(current_setting('reserved_connections', true)::int, 0)
     from pg_stat_activity where backend_type = 'client backend'";
 
+struct PendingWrite {
+    directory: PathBuf,
+    since: Instant,
+    /// It waits for a flush of the file system that has the WAL.
+    competes_with_wal: bool,
+}
+
 struct State {
     config: Config,
     postmaster: Option<i32>,
-    writing_since: Option<Instant>,
+    /// The postmaster has completed its startup.
+    has_opened: bool,
+    write: Option<PendingWrite>,
+    /// The end of the flushed WAL, and when it last changed.
+    flushed: (u64, Instant),
+    unkillable: Option<String>,
+    rejection: Option<Rejection>,
     write_error: Option<String>,
     refusal: Option<String>,
 }
@@ -44,7 +65,11 @@ impl Watchdog {
         let state = State {
             config: config.clone(),
             postmaster: None,
-            writing_since: None,
+            has_opened: false,
+            write: None,
+            flushed: (0, Instant::now()),
+            unkillable: None,
+            rejection: None,
             write_error: None,
             refusal: None,
         };
@@ -67,6 +92,9 @@ impl Watchdog {
         let mut state = self.state();
         state.postmaster = postmaster;
         state.refusal = None;
+        state.rejection = None;
+        state.unkillable = None;
+        state.has_opened = false;
     }
 
     /// Why the running server did not serve the latest new connection.
@@ -74,20 +102,56 @@ impl Watchdog {
         self.state().refusal.clone()
     }
 
-    /// The storage fault, if any.
-    pub(super) fn fault(&self) -> Option<String> {
+    pub(super) fn rejection(&self) -> Option<Rejection> {
+        self.state().rejection.clone()
+    }
+
+    pub(super) fn note_flushed(&self, offset: u64) {
+        let mut state = self.state();
+        if state.flushed.0 != offset {
+            state.flushed = (offset, Instant::now());
+        }
+    }
+
+    pub(super) fn note_unkillable(&self, reason: String) {
+        self.state().unkillable = Some(reason);
+    }
+
+    /// The early warning of [`Watchdog::hang`].
+    pub(super) fn storage_stall(&self) -> Option<String> {
+        let directory = self.stalled_directory(STALL_TIME)?;
+        Some(format!("the storage of {} completes no write: check its disk", directory.display()))
+    }
+
+    /// Why the instance counts as hung.
+    pub(super) fn hang(&self) -> Option<String> {
+        let limit = self.state().config.response_timeout;
+        let Some(directory) = self.stalled_directory(limit) else {
+            return self.state().unkillable.clone();
+        };
+        Some(format!(
+            "the storage has not completed a write in {} s, in {}",
+            limit.as_secs(),
+            directory.display()
+        ))
+    }
+
+    pub(super) fn write_error(&self) -> Option<String> {
+        self.state().write_error.clone()
+    }
+
+    fn stalled_directory(&self, limit: Duration) -> Option<PathBuf> {
         let state = self.state();
-        let limit = state.config.response_timeout;
-        let hangs = state.writing_since.is_some_and(|since| since.elapsed() >= limit);
-        let hung = hangs
-            .then(|| format!("the storage has not completed a write in {} s", limit.as_secs()));
-        hung.or(state.write_error.clone())
+        let write = state.write.as_ref()?;
+        let is_only_slow = write.competes_with_wal && state.flushed.1.elapsed() < limit;
+        let limit = if is_only_slow { limit * OVERLOAD_FACTOR } else { limit };
+        if write.since.elapsed() >= limit { Some(write.directory.clone()) } else { None }
     }
 
     /// Waits for the next check of a running server.
-    fn next(&self) -> (Config, i32) {
+    fn next(&self, interval: Duration) -> (Config, i32) {
         loop {
-            sleep(INTERVAL);
+            sleep(interval);
             let state = self.state();
             if let Some(pid) = state.postmaster {
                 return (state.config.clone(), pid);
@@ -100,8 +164,8 @@ impl Watchdog {
     fn check_server(&self, journal: &Journal) {
         let (mut watched, mut timeouts) = (0, 0);
         loop {
-            let (config, pid) = self.next();
-            let before = switches(pid);
+            let (config, pid) = self.next(INTERVAL);
+            let before = Sample::of(pid);
             let was_ready = is_ready(&config.place.data);
             let answer = try_connection(&config);
             timeouts = match answer {
@@ -110,7 +174,8 @@ impl Watchdog {
                 _ => 0,
             };
             watched = pid;
-            let has_hung = timeouts >= OVERLOAD_FACTOR || (timeouts > 0 && switches(pid) == before);
+            let has_hung = timeouts >= OVERLOAD_FACTOR
+                || (timeouts > 0 && !Sample::of(pid).has_run_since(&before));
             if has_hung && self.state().postmaster == Some(pid) {
                 journal.note("killing the server, which accepts no connections");
                 signal(pid, Signal::SIGKILL);
@@ -119,10 +184,18 @@ impl Watchdog {
             // Refusals are normal while a server starts or stops.
             let should_accept = was_ready && is_ready(&config.place.data);
             let mut state = self.state();
+            if state.postmaster != Some(pid) {
+                continue;
+            }
+
+            // A server may be shutting down on someone else's order, or have lost the file with its status.
+            state.has_opened |= was_ready;
+            state.rejection = match &answer {
+                Err(error) if state.has_opened => diagnosis::rejection(error),
+                _ => None,
+            };
             state.refusal = match answer {
-                Err(error) if should_accept && state.postmaster == Some(pid) => {
-                    Some(error.to_string())
-                }
+                Err(error) if should_accept || state.rejection.is_some() => Some(error.to_string()),
                 _ => None,
             };
         }
@@ -130,29 +203,77 @@ impl Watchdog {
 
     fn check_storage(&self) {
         loop {
-            let data = self.next().0.place.data;
-            self.state().writing_since = Some(Instant::now());
-            let written = [data.join(PROBE_FILE), data.join("pg_wal").join(PROBE_FILE)]
-                .iter()
-                .try_for_each(|path| {
-                    let mut file =
-                        OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
-                    file.write_all(b"Systole checks with this file that the storage works.\n")?;
-                    file.sync_data()
-                });
-            // A full disk is reported separately, and a job may have removed the directory.
-            let is_fault = |error: &std::io::Error| {
-                !matches!(
-                    error.kind(),
-                    ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::NotFound
-                )
-            };
+            let (config, _) = self.next(STORAGE_INTERVAL);
+            let result = self.write_everywhere(&config);
+
             let mut state = self.state();
-            state.writing_since = None;
-            state.write_error =
-                written.err().filter(is_fault).map(|error| format!("storage failure: {error}"));
+            state.write = None;
+            state.write_error = result.err();
         }
     }
+
+    /// Writes to each directory of the instance, and flushes once for each file system.
+    fn write_everywhere(&self, config: &Config) -> Result<(), String> {
+        let wal = config.place.data.join("pg_wal");
+        let device_of = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();
+        self.begin_write(&wal, false);
+        let wal_device = device_of(&wal);
+
+        let mut flushed = Vec::new();
+        for directory in mounts::directories(&config.place) {
+            self.begin_write(&directory, false);
+            let device = device_of(&directory);
+            let is_new = !flushed.contains(&device);
+            flushed.push(device);
+
+            let written = match write_probe(&directory) {
+                Ok(file) if is_new => {
+                    self.begin_write(&directory, device == wal_device);
+                    file.sync_data()
+                }
+                other => other.map(drop),
+            };
+            if let Err(error) = written
+                && is_storage_fault(&error)
+            {
+                return Err(format!("storage failure in {}: {error}", directory.display()));
+            }
+        }
+        Ok(())
+    }
+
+    fn begin_write(&self, directory: &Path, competes_with_wal: bool) {
+        let directory = directory.to_owned();
+        self.state().write =
+            Some(PendingWrite { directory, since: Instant::now(), competes_with_wal });
+    }
+}
+
+fn write_probe(directory: &Path) -> std::io::Result<fs::File> {
+    let mut options = OpenOptions::new();
+    options.write(true);
+
+    // A file with a name would be in the way when a tablespace is dropped or copied.
+    let mut file = if directory.parent().is_some_and(|parent| parent.ends_with("pg_tblspc")) {
+        options.custom_flags(libc::O_TMPFILE).open(directory)?
+    } else {
+        options.create(true).truncate(false).open(directory.join(PROBE_FILE))?
+    };
+    file.write_all(b"Systole checks with this file that the storage works.\n")?;
+    Ok(file)
+}
+
+/// A full disk is reported separately, a job may have removed the directory, and not all file systems have
+/// unnamed files.
+fn is_storage_fault(error: &std::io::Error) -> bool {
+    !matches!(
+        error.kind(),
+        ErrorKind::StorageFull
+            | ErrorKind::QuotaExceeded
+            | ErrorKind::NotFound
+            | ErrorKind::NotADirectory
+            | ErrorKind::Unsupported
+    )
 }
 
 /// Checks that an application could connect. Only the connection itself can time out.
@@ -165,10 +286,4 @@ fn try_connection(config: &Config) -> Result<(), Error> {
         return Err(Error::Failed("all connection slots are in use or reserved".to_owned()));
     }
     Ok(())
-}
-
-/// The lines with a process's context switches, which change whenever it runs.
-fn switches(pid: i32) -> Vec<String> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    status.lines().filter(|line| line.contains("ctxt_switches")).map(str::to_owned).collect()
 }

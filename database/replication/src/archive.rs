@@ -30,7 +30,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(3);
 const PROBLEM_AFTER: Duration = Duration::from_secs(5);
 /// A backlog that makes no progress for this long is reported, even without a failure.
 const STALLED_AFTER: Duration = Duration::from_secs(20);
-/// How long one file may delay a demotion, during which clients cannot write.
+/// How long one file may delay a shutdown.
 const SHUTDOWN_DELAY_MAX: Duration = Duration::from_secs(10);
 /// The first timeout of the command. It grows with each failure, in case the archive is only slow.
 const COMMAND_TIME: Duration = Duration::from_secs(30);
@@ -222,11 +222,11 @@ impl Archiver {
             if self.running.is_none() {
                 self.turn_since = None;
             }
-            let is_demoting = *view.server == Server::Stopping(Role::Primary);
+            let is_stopping = matches!(view.server, Server::Stopping(_));
             return Decision {
                 keeps_log: !view.files.ready.is_empty(),
                 needs: view.first_ready_offset(),
-                interrupts_server: is_demoting && stalled >= SHUTDOWN_DELAY_MAX,
+                interrupts_server: is_stopping && stalled >= SHUTDOWN_DELAY_MAX,
                 ..Decision::default()
             };
         };

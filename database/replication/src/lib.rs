@@ -28,9 +28,12 @@ mod preflight;
 mod progress;
 mod record;
 mod report;
+pub mod shutdown;
+mod stopwatch;
 mod voters;
 
 pub use local::{Data, Files, Job, JobError, Link, Local, Log, Repair, Role, Server};
+pub use local::{Rejection, Replay, Symptoms};
 pub use member::{Action, Decision, Health, Member, Shared};
 pub use policy::{Durability, Policy, Rejoin};
 pub use position::{History, Position};

@@ -1,6 +1,6 @@
 //! The state of an instance, as its driver observes it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{History, Position, Quorum, Record};
 
@@ -111,7 +111,7 @@ pub enum Server {
     Down,
     /// Not answering queries, usually because it is starting.
     Starting(Role),
-    /// A stop was requested.
+    /// A stop was requested. A primary counts as a standby once its log is complete and has been sent.
     Stopping(Role),
     Standby {
         log: Log,
@@ -151,6 +151,45 @@ impl Server {
     }
 }
 
+/// What a standby's replay has done since the last observation.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Replay {
+    /// Its process has run, or waits for a processor.
+    #[default]
+    Active,
+    /// Its process has not run: it has no work, or it hangs.
+    Inactive,
+    /// It is paused, or waits for a conflicting query.
+    Held,
+    /// Its process was stopped by a signal or a debugger.
+    Suspended,
+}
+
+/// Why a running server rejects new connections. A lack of capacity does not count.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rejection {
+    pub reason: String,
+    /// The reason names the data.
+    pub is_damage: bool,
+}
+
+/// Observations that tell a stalled instance from a slow one.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Symptoms {
+    /// Describes a write that has been pending for some seconds.
+    pub storage_stall: Option<String>,
+    /// Why the data cannot be read. It counts as [`Data::Foreign`] meanwhile.
+    pub read_error: Option<String>,
+    pub rejection: Option<Rejection>,
+    pub replay: Replay,
+    /// A standby has a connection to an upstream, even if it does not stream yet.
+    pub has_receiver: bool,
+    /// Sessions of a primary wait to write its log.
+    pub awaits_log: bool,
+    /// Those of [`Decision::probes`](crate::Decision::probes) that have just accepted a replication connection.
+    pub reaches: BTreeSet<String>,
+}
+
 /// The observed state of a member's own instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Local {
@@ -166,6 +205,7 @@ pub struct Local {
     pub stored: Option<Record>,
     /// The disk has enough free space for a primary.
     pub has_room: bool,
+    pub symptoms: Symptoms,
 }
 
 impl Local {

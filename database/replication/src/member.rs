@@ -3,11 +3,14 @@
 //! It is level-triggered: each step compares the desired role with the observed state and returns at most one
 //! action. The driver steps it again after that action, after any event, and periodically.
 
+mod flow;
 mod loss;
 mod primary;
 mod promotion;
 mod recovery;
+mod relief;
 mod score;
+mod stalls;
 mod standby;
 
 use std::time::Duration;
@@ -49,6 +52,12 @@ pub enum Action {
     Start(Role),
     /// Stop the server gracefully, or forcibly after a timeout.
     Stop,
+    /// Stop the server without a shutdown.
+    Kill,
+    /// End what holds up the standby's replay: a pause, conflicting queries, or suspended processes.
+    ReleaseReplay,
+    /// End the primary's replication connection with this node.
+    Disconnect(String),
     /// Set the standby's upstream.
     Follow(Option<String>),
     /// Promote the standby onto this timeline.
@@ -81,6 +90,8 @@ pub struct Decision {
     pub health: Health,
     /// No change is expected soon, so the next step can be delayed.
     pub is_steady: bool,
+    /// The members with which the driver should keep trying a replication connection.
+    pub probes: Vec<String>,
 }
 
 /// The inputs of a step.
@@ -90,6 +101,15 @@ struct View<'a> {
     local: &'a Local,
     /// `None` while the cluster is unreachable.
     shared: Option<&'a Shared>,
+}
+
+impl<'a> View<'a> {
+    /// The record, and the report of its primary if that is running.
+    fn primary(self) -> Option<(&'a Record, &'a Report)> {
+        let shared = self.shared?;
+        let record = shared.record.as_ref()?;
+        Some((record, election::running_primary(record, &shared.reports)?))
+    }
 }
 
 /// The outcome of the role-specific logic.
@@ -142,6 +162,9 @@ pub struct Member {
     /// The primary's position when this server began to stream.
     confirmed_at: Option<Position>,
     voters: Voters,
+    flow: flow::Flow,
+    relief: relief::Relief,
+    stalls: stalls::Stalls,
     starts: Attempts,
     jobs: Attempts,
     /// The server was started and no stop was requested.
@@ -175,6 +198,9 @@ impl Member {
             is_confirmed: false,
             confirmed_at: None,
             voters: Voters::default(),
+            flow: flow::Flow::default(),
+            relief: relief::Relief::default(),
+            stalls: stalls::Stalls::default(),
             starts: Attempts::default(),
             jobs: Attempts::default(),
             should_run: false,
@@ -302,6 +328,13 @@ impl Member {
         let tainted = self.tainted_by_upstream(local, shared);
         let local = tainted.as_ref().unwrap_or(local);
         self.track(local, shared);
+        self.track_stalls(View { now, local, shared });
+        if let Server::Primary { log, links, .. } = &local.server
+            && let Some(written) = &self.written
+        {
+            self.flow.observe(now, log.position.offset, links, &written.quorum);
+        }
+        self.track_relief(View { now, local, shared });
 
         // The cluster's copy of this member's own report may be stale.
         let mut shared = shared.cloned();
@@ -311,12 +344,12 @@ impl Member {
         }
 
         let view = View { now, local, shared: shared.as_ref() };
-        let next = match self.wanted {
+        let next = self.escalate(view).unwrap_or_else(|| match self.wanted {
             Role::Standby => self.be_standby(view),
             Role::Primary if self.failure.is_some() => self.stop_if_primary(local),
             Role::Primary if self.term.is_some() => self.be_primary(view),
             Role::Primary => self.promote(view),
-        };
+        });
 
         let is_idle = matches!(next, Next::Steady | Next::Stuck(_));
         let mut action = None;
@@ -326,11 +359,24 @@ impl Member {
             Next::Steady => self.waiting_since = None,
             Next::Wait(reason) | Next::Stuck(reason) => problem = self.note_wait(now, reason),
         }
+        if action.is_none() && self.take_release() {
+            action = Some(Action::ReleaseReplay);
+        }
 
         self.score = self.score(view);
         let is_steady = is_idle || problem.is_some();
+        if !self.progress.is_kept {
+            problem = self.stall_problem(local).or(problem);
+        }
         let report = Report { problem, ..self.report(local, view.shared) };
-        Decision { action, report, score: self.score, health: self.health(local), is_steady }
+        Decision {
+            action,
+            report,
+            score: self.score,
+            health: self.health(local),
+            is_steady,
+            probes: self.probes(view),
+        }
     }
 
     /// Returns the reason for a wait once it has lasted long enough to be a problem.
@@ -385,11 +431,12 @@ impl Member {
                 self.should_run = true;
                 self.wants_restart = false;
                 self.voters = Voters::default();
+                self.flow = flow::Flow::default();
                 self.confirmed_at = None;
                 self.standby.started_at = now;
             }
             Action::Adopt => self.progress = Progress::default(),
-            Action::Stop => self.should_run = false,
+            Action::Stop | Action::Kill => self.should_run = false,
             Action::Promote(_) | Action::Follow(Some(_)) => self.waiting_since = None,
             _ => {}
         }
@@ -459,6 +506,10 @@ impl Member {
             inquiry: self.inquiry(),
             instances: Some(self.policy.instances),
             is_candidate: self.score.is_some(),
+            is_impaired: self.is_impaired(local),
+            is_blocked: self.is_blocked() || self.relief.relieved_at.is_some(),
+            wants_relief: self.wants_relief(),
+            reaches: local.symptoms.reaches.clone(),
             ..Report::default()
         };
 
@@ -479,8 +530,12 @@ impl Member {
         {
             // A server that still has an upstream could reconnect, and acknowledge more commits.
             let is_settled = matches!(local.server, Server::Standby { is_settled: true, .. });
-            if record.candidate.is_some() && is_settled && local.upstream.is_none() {
-                report.final_for = Some(record.serial);
+            if record.candidate.is_some() && local.upstream.is_none() {
+                if is_settled {
+                    report.final_for = Some(record.serial);
+                } else if is_trusted && let Some(end) = self.received_end(local, record) {
+                    report.received_for = Some((record.serial, end));
+                }
             }
 
             if let Some(stored) = &local.stored
@@ -495,18 +550,31 @@ impl Member {
             }
         }
 
-        if let Server::Primary { log, links, has_checkpoint, .. } = &local.server {
+        if let Server::Primary { log, has_checkpoint, .. } = &local.server {
             if let Some(acknowledged) = self.progress.acknowledged
                 && acknowledged.timeline == log.position.timeline
             {
                 report.acknowledged = acknowledged.offset;
             }
             report.is_rewind_source = *has_checkpoint;
-            for (node, link) in links {
+            for (node, link) in &self.flow.links {
                 report.lag.insert(node.clone(), log.position.offset.saturating_sub(link.flushed));
             }
         }
         report
+    }
+
+    /// Where the replay of a disconnected standby will end, if that is known.
+    fn received_end(&self, local: &Local, record: &Record) -> Option<Position> {
+        let Server::Standby { log, .. } = &local.server else { return None };
+        let end = Position { offset: log.received, ..log.position };
+
+        // The server only counts what it has received since its start, and does not name the timeline.
+        let has_streamed = self.is_confirmed && self.confirmed_at.is_some() && end > log.position;
+        let is_on_timeline =
+            end.timeline == record.timeline && local.files()?.newest_timeline == record.timeline;
+        let is_known = has_streamed && is_on_timeline && end.is_record_end();
+        if is_known && !local.symptoms.has_receiver { Some(end) } else { None }
     }
 
     /// The value of [`Report::stored`]. It exceeds the record's serial exactly if this member would restore its

@@ -82,6 +82,8 @@ pub struct Policy {
     pub rejoin: Rejoin,
     /// How long a crashed primary may take to recover in place.
     pub restart_within: Duration,
+    /// How long a part of the server may make no progress before the server is restarted.
+    pub response_timeout: Duration,
 }
 
 impl Policy {

@@ -2,7 +2,7 @@
 //!
 //! Members of two releases read each other's reports during an upgrade, so all fields have defaults.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
@@ -69,6 +69,8 @@ pub struct Report {
     /// The serial of the record for whose election the member has stopped streaming and replayed all received
     /// log.
     pub final_for: Option<u64>,
+    /// Instead, while replay is still behind: that serial, and the position at which replay will end.
+    pub received_for: Option<(u64, Position)>,
     /// The highest timeline known to the member's data.
     pub newest_timeline: u32,
     /// The serial of the member's own copy of the record.
@@ -98,7 +100,16 @@ pub struct Report {
     pub is_rewind_source: bool,
     /// Whether the member has a promotion score.
     pub is_candidate: bool,
-    /// For the primary: the bytes that each connected standby has yet to flush.
+    /// The member's storage, replay or receiver is stalled, or its server rejects connections.
+    pub is_impaired: bool,
+    /// For the primary: too few standbys have acknowledged anything for some seconds. It stays set after the
+    /// member was replaced for that reason, until it streams.
+    pub is_blocked: bool,
+    /// For a blocked primary: standbys that could commit without it should take over.
+    pub wants_relief: bool,
+    /// While the primary is blocked: the other standbys from which this one could stream.
+    pub reaches: BTreeSet<String>,
+    /// For the primary: the bytes that each connected standby has yet to flush. Silent ones are omitted.
     pub lag: BTreeMap<String, u64>,
     /// A persistent problem and its remedy.
     pub problem: Option<String>,
@@ -142,6 +153,8 @@ pub struct Details {
     pub is_replay_paused: bool,
     /// The server is running, but a new connection fails. [`Report::problem`] has the reason.
     pub refuses_connections: bool,
+    /// A write has been pending for some seconds.
+    pub is_storage_stalled: bool,
     /// The log is not being archived, or the archive may have a gap.
     pub is_archive_failing: bool,
     /// See [`Progress::is_kept`](crate::Progress::is_kept).
@@ -155,6 +168,15 @@ impl Report {
         let unflushed = *self.lag.get(standby)?;
         let unreplayed = self.details.replay_lag.get(standby).copied().unwrap_or(0);
         Some(unflushed.max(unreplayed))
+    }
+
+    /// Whether a switchover from `primary` to this member can succeed.
+    pub fn can_succeed(&self, primary: &Report) -> bool {
+        match self.state {
+            State::Streaming => true,
+            State::Detached => primary.is_blocked && self.is_candidate,
+            _ => false,
+        }
     }
 
     /// Whether the member has stopped reporting. This compares clocks, so no election may depend on it.

@@ -153,6 +153,13 @@ impl Voters {
             }
         }
 
+        // An election would wait for an impaired voter, so it only stays while commits need it.
+        let is_sound = |node: &String| reports.get(node).is_some_and(|report| !report.is_impaired);
+        let usable = voters.iter().filter(|node| is_sound(node) && is_healthy(node)).count();
+        if usable >= policy.copies as usize {
+            voters.retain(is_sound);
+        }
+
         let copies = policy.copies_with(voters.len(), record.quorum.copies);
         if voters.len() < copies as usize {
             // Commits block until any of them returns.

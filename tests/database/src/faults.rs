@@ -1,13 +1,15 @@
 //! Faults, and random runs with them.
 
 pub(crate) mod forgetting;
+pub(crate) mod stalls;
 
 use std::time::Duration;
 
-use database_replication::{Durability, Request, Role, State};
+use database_replication::{Durability, Replay, Request, Role, State};
 use membership_base::Rng;
 
 use self::forgetting::Damage;
+use self::stalls::Stall;
 use crate::server::{Disk, Entry, Phase};
 use crate::world::{Mutant, World};
 
@@ -50,6 +52,8 @@ pub enum Fault {
     Snapshot,
     /// It loses something that it had stored. Its server must be down.
     Forget(Damage),
+    /// A part of it makes little or no progress.
+    Stall(Stall),
 }
 
 impl World {
@@ -78,7 +82,11 @@ impl World {
             Fault::Busy => host.is_busy = true,
             Fault::Snapshot => self.take_snapshot(at),
             Fault::Forget(damage) => self.forget(at, damage),
+            Fault::Stall(stall) => self.stall(at, stall),
             Fault::Heal => {
+                host.hung_since = None;
+                host.is_slow = false;
+                host.is_mute = false;
                 host.is_busy = false;
                 // A node that outlived its fence stops its resources when it learns of that.
                 if host.is_isolated && !host.is_unclean {
@@ -127,7 +135,10 @@ impl World {
     }
 }
 
-const DRAWN: [Fault; 20] = [
+const DRAWN: [Fault; 23] = [
+    Fault::Stall(Stall::Senders),
+    Fault::Stall(Stall::Replay(Replay::Inactive)),
+    Fault::Stall(Stall::Replay(Replay::Suspended)),
     Fault::PowerOff,
     Fault::PowerOff,
     Fault::PowerOff,
@@ -189,7 +200,9 @@ pub fn run(seed: u64, mutant: Option<Mutant>, trace: bool) -> Result<World, Stri
         }
     }
     (0..nodes).for_each(|at| world.inject(at, Fault::Heal));
+    world.end_stalls();
     world.settle()?;
+    world.run_single_fault(&mut rng)?;
     world.run_forgetting(&mut rng)?;
     if rng.chance(200) {
         world.inject(0, Fault::RestoreBackup(rng.chance(500)));

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use database_replication::{Data, Files, Health, Job, Link, Local, Log, Member, Quorum, Record};
-use database_replication::{Progress, Report, Role, Server};
+use database_replication::{Progress, Rejection, Report, Role, Server, Symptoms};
 
 use crate::server::{Disk, Phase, Process};
 
@@ -14,6 +14,7 @@ pub(crate) struct Instance {
     pub(crate) health: Health,
     pub(crate) next_step: Duration,
     pub(crate) job: Option<Job>,
+    pub(crate) probes: Vec<String>,
     /// Distinguishes it from earlier instances on its host.
     pub(crate) number: u64,
 }
@@ -52,6 +53,12 @@ pub(crate) struct Host {
     pub(crate) is_only_copy: bool,
     /// Its server has no free connection for a rewind.
     pub(crate) is_busy: bool,
+    /// Since when its storage has completed no write.
+    pub(crate) hung_since: Option<Duration>,
+    /// Its server only gets to run now and then.
+    pub(crate) is_slow: bool,
+    /// Its server accepts replication connections, but sends no log.
+    pub(crate) is_mute: bool,
     pub(crate) process: Option<Process>,
     pub(crate) upstream: Option<String>,
     pub(crate) quorum: Quorum,
@@ -77,7 +84,7 @@ impl Host {
         (self.instance, self.report, self.score) = (None, None, None);
     }
 
-    pub(crate) fn observe(&self, names: &[String]) -> Local {
+    pub(crate) fn observe(&self, now: Duration, names: &[String]) -> Local {
         let files = |disk: &Disk| Files {
             system: disk.system.clone(),
             is_tainted: disk.is_tainted,
@@ -100,7 +107,30 @@ impl Host {
             job: self.instance.as_ref().and_then(|instance| instance.job.clone()),
             stored: self.stored.clone(),
             has_room: !self.is_full,
+            symptoms: self.symptoms(now),
         }
+    }
+
+    pub(crate) fn has_hung_for(&self, now: Duration, time: Duration) -> bool {
+        self.hung_since.is_some_and(|since| now >= since + time)
+    }
+
+    fn symptoms(&self, now: Duration) -> Symptoms {
+        let mut symptoms = Symptoms::default();
+        if self.has_hung_for(now, Duration::from_secs(5)) {
+            symptoms.storage_stall = Some("its storage hangs".to_owned());
+        }
+
+        let Some(process) = &self.process else { return symptoms };
+        symptoms.replay = process.replay;
+        symptoms.has_receiver = process.connected.is_some();
+        symptoms.awaits_log =
+            process.role == Role::Primary && (process.is_log_stuck || self.is_slow);
+        if self.disk.as_ref().is_some_and(|disk| disk.lacks_catalog) {
+            symptoms.rejection =
+                Some(Rejection { reason: "a file is missing".to_owned(), is_damage: true });
+        }
+        symptoms
     }
 
     fn server(&self, process: &Process, disk: &Disk, names: &[String]) -> Server {

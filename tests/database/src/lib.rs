@@ -12,5 +12,6 @@ mod server;
 mod world;
 
 pub use faults::forgetting::Damage;
+pub use faults::stalls::Stall;
 pub use faults::{Fault, run};
 pub use world::{Mutant, World};

@@ -1,8 +1,8 @@
 //! A model of PostgreSQL's data and server. Like the real one, it compares logs by timeline numbers and offsets only.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use database_replication::{History, Position, Quorum, Repair, Role};
+use database_replication::{History, Position, Quorum, Repair, Replay, Role};
 
 /// A log record. Its offset is its index plus one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +26,8 @@ pub(crate) struct Disk {
     pub(crate) unfinished: Option<Repair>,
     /// It was not shut down in an orderly way.
     pub(crate) is_dirty: bool,
+    /// A file is missing that every new session needs.
+    pub(crate) lacks_catalog: bool,
 }
 
 impl Disk {
@@ -100,6 +102,11 @@ pub(crate) struct Process {
     pub(crate) has_checkpoint: bool,
     /// The offsets of commits whose clients wait.
     pub(crate) waiting: Vec<usize>,
+    /// Any other value than `Active` stops a standby's replay.
+    pub(crate) replay: Replay,
+    /// The standbys whose senders keep their connections, but do nothing.
+    pub(crate) stuck_senders: BTreeSet<usize>,
+    pub(crate) is_log_stuck: bool,
 }
 
 impl Process {
@@ -113,6 +120,9 @@ impl Process {
             waits: quorum.copies > 0,
             has_checkpoint: role == Role::Primary,
             waiting: Vec::new(),
+            replay: Replay::Active,
+            stuck_senders: BTreeSet::new(),
+            is_log_stuck: false,
         }
     }
 }

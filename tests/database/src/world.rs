@@ -10,7 +10,7 @@ use std::time::Duration;
 use database_replication::{
     Action, Durability, Job, Policy, Quorum, Record, Rejoin, Repair, Report,
 };
-use database_replication::{Role, Shared, State};
+use database_replication::{Replay, Role, Shared, State};
 use membership_base::Rng;
 
 use self::manager::Promoted;
@@ -84,6 +84,7 @@ impl World {
                 max_lag: 50,
                 rejoin: Rejoin::Rewind,
                 restart_within: Duration::from_secs(10),
+                response_timeout: Duration::from_secs(15),
             },
             names,
             record: None,
@@ -265,7 +266,9 @@ impl World {
     }
 
     pub(crate) fn step(&mut self, at: usize) {
-        let (mut local, mut shared) = (self.hosts[at].observe(&self.names), self.shared(at));
+        let (mut local, mut shared) =
+            (self.hosts[at].observe(self.now, &self.names), self.shared(at));
+        local.symptoms.reaches = self.probe(at);
         let record = shared.as_mut().and_then(|shared| shared.record.as_mut());
         let expected = record.as_deref().cloned();
         if let Some(record) = record.filter(|record| record.primary != self.names[at])
@@ -291,6 +294,7 @@ impl World {
         let Some(instance) = &mut host.instance else { return };
         let decision = instance.member.step(self.now - instance.began, &local, shared.as_ref());
         instance.health = decision.health;
+        instance.probes = decision.probes;
         instance.next_step = self.now + if decision.is_steady { STEADY } else { Duration::ZERO };
         let number = instance.number;
         host.progress = instance.member.progress().clone();
@@ -334,6 +338,19 @@ impl World {
                 host.process = Some(Process::new(role, &host.quorum));
             }
             Action::Stop => host.process.iter_mut().for_each(|p| p.phase = Phase::Stopping),
+            Action::Kill => self.inject(at, crate::Fault::Crash),
+            Action::ReleaseReplay => {
+                if let Some(process) = &mut host.process
+                    && process.replay != Replay::Inactive
+                {
+                    process.replay = Replay::Active;
+                }
+            }
+            Action::Disconnect(node) => {
+                if let Some(process) = &mut host.process {
+                    process.stuck_senders.retain(|standby| self.names[*standby] != node);
+                }
+            }
             Action::Follow(upstream) => host.upstream = upstream,
             Action::Promote(timeline) => {
                 host.process.iter_mut().for_each(|p| p.phase = Phase::Promoting(timeline));

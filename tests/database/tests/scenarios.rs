@@ -7,12 +7,12 @@ use std::time::Duration;
 use database_replication::{Durability, Repair, Request, State};
 use tests_database::{Damage, Fault, World};
 
-const A: usize = 0;
-const B: usize = 1;
-const C: usize = 2;
+pub(crate) const A: usize = 0;
+pub(crate) const B: usize = 1;
+pub(crate) const C: usize = 2;
 
 /// Runs a scenario with several seeds, beginning with `A` as the primary.
-fn with(nodes: usize, scenario: impl Fn(&mut World)) {
+pub(crate) fn with(nodes: usize, scenario: impl Fn(&mut World)) {
     for seed in 0..20 {
         let mut world = World::new(seed, nodes, Durability::default_for(nodes), 1);
         world.settle().unwrap();
@@ -25,13 +25,13 @@ fn with(nodes: usize, scenario: impl Fn(&mut World)) {
 }
 
 /// Returns the number of commits in that time.
-fn wait(world: &mut World, seconds: u64) -> usize {
+pub(crate) fn wait(world: &mut World, seconds: u64) -> usize {
     let before = world.commits();
     world.run_for(Duration::from_secs(seconds)).unwrap();
     world.commits() - before
 }
 
-fn problem(world: &World, node: usize) -> String {
+pub(crate) fn problem(world: &World, node: usize) -> String {
     world.report(node).unwrap().problem.clone().unwrap_or_default()
 }
 
@@ -161,7 +161,7 @@ fn an_accepted_loss_promotes_a_stale_standby() {
     });
 }
 
-fn inject_all(world: &mut World, nodes: &[usize], fault: Fault) {
+pub(crate) fn inject_all(world: &mut World, nodes: &[usize], fault: Fault) {
     for node in nodes {
         world.inject(*node, fault);
     }

@@ -10,7 +10,7 @@ use anyhow::{Context, bail};
 use nix::sys::signal::Signal;
 use resource_agents_agents::process_tree::{Process, ProcessTree};
 
-use crate::processes::{of_server, signal};
+use crate::processes::{is_titled, of_server, signal};
 
 const POLL: Duration = Duration::from_millis(20);
 /// The timeout while a repair waits. A command that is killed may leave a partial file in the archive.
@@ -51,11 +51,10 @@ pub(super) fn run(
 }
 
 /// Kills the command that the server's archiver is running. The file stays pending.
-pub(super) fn interrupt_server(data: &Path) {
+pub(crate) fn interrupt_server(data: &Path) {
     let all = Process::all().unwrap_or_default();
     for pid in of_server(data) {
-        let title = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        if title.contains(": archiver ")
+        if is_titled(pid, "archiver")
             && let Some(archiver) = Process::read(pid)
         {
             let tree = ProcessTree::new(pid, archiver.started).living(&all);

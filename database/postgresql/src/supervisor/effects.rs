@@ -49,6 +49,15 @@ impl Supervisor {
                 self.journal.note("stopping the server");
                 self.postmaster.iter_mut().for_each(Postmaster::stop);
             }
+            Action::Kill => {
+                self.journal.note("killing the server, which cannot commit");
+                if let Some(postmaster) = &mut self.postmaster {
+                    postmaster.kill();
+                    postmaster.stop();
+                }
+            }
+            Action::ReleaseReplay => self.release_replay()?,
+            Action::Disconnect(node) => self.disconnect(&node)?,
             Action::Follow(node) => {
                 self.journal.note(&format!("following {}", node.as_deref().unwrap_or("no node")));
                 let slot = settings::slot(&self.node);
@@ -93,12 +102,19 @@ impl Supervisor {
                 settings::Replication { quorum: Quorum::closed(), ..Default::default() };
         }
         settings::clean_auto_file(&self.config.place.data)?;
+        crate::mounts::remember(&self.config.place).unwrap_or_else(|error| self.failed(&error));
         setup::integrate(&self.config, self.installation.version, &self.journal);
         self.write_settings(false)?;
         let events = self.events.clone();
         let ended = move |reason| _ = events.send(Event::ServerEnded(reason));
-        let postmaster =
-            Postmaster::start(&self.config, &self.installation, &mut self.directory, role, ended)?;
+        let postmaster = Postmaster::start(
+            &self.config,
+            &self.installation,
+            &mut self.directory,
+            role,
+            self.watchdog.clone(),
+            ended,
+        )?;
         self.watchdog.watch(Some(postmaster.pid));
         (self.postmaster, self.observer, self.checked) =
             (Some(postmaster), Observer::default(), Checked::default());

@@ -68,6 +68,10 @@ impl Member {
             return Next::Do(Action::Stop);
         }
 
+        if let Some(node) = self.flow.take_stuck(now, links) {
+            return Next::Do(Action::Disconnect(node));
+        }
+
         // The quorum only changes while the cluster and the local disk have this member's last record.
         let Some(Shared { reports, .. }) = shared else { return Next::Steady };
         if self.writing.is_some() {
@@ -82,6 +86,12 @@ impl Member {
             return Next::Do(Action::Store(written));
         }
 
+        // The standbys may be missing through this node's fault. Going on without them would rule out a failover.
+        if self.is_suspect(local) {
+            return Next::Wait("the primary is impaired".to_owned());
+        }
+
+        let links = &self.flow.links;
         let has_job = local.job.is_some();
         let server = Observed { flushed: log.position.offset, enforced, links, has_job };
         match self.voters.step(now, &self.policy, &written, reports, &server) {
@@ -105,8 +115,8 @@ impl Member {
         if connected < quorum.copies as usize {
             let id = &self.policy.id;
             return Next::Wait(format!(
-                "commits are blocked until a standby is streaming; to continue without one, run 'systole \
-                 resource update {id} durability=degrade'"
+                "commits are blocked until a standby is streaming; check the standbys and their \
+                 connections to this node, or to continue without one, run 'systole resource update {id} durability=degrade'"
             ));
         }
         let is_async = self.policy.durability == Durability::Async;

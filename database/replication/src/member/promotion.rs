@@ -20,6 +20,8 @@ const ABSENCE_TIME: Duration = Duration::from_secs(3);
 const STRAGGLER_TIME: Duration = Duration::from_secs(5);
 /// How long the stream from the most advanced member may stall.
 const STALL_TIME: Duration = Duration::from_secs(10);
+/// The same for a former primary, if the voters have all acknowledged commits.
+const OPTIONAL_STALL_TIME: Duration = Duration::from_secs(3);
 /// How long after its own start a member waits for absent members, if the election rests on unconfirmed ones.
 const BOOT_TIME: Duration = Duration::from_secs(10);
 /// How long such an election waits for members whose servers are recovering.
@@ -99,7 +101,8 @@ impl Member {
 
         // Steps 2 and 3. Catching up may stream the record's timeline, so that has to be stored first, below.
         if record.candidate.is_some() && !self.lacks_timeline(local, record) {
-            return self.elect(view, record, reports, log.position);
+            let ballots = self.ballots(view.now, record, reports, log.position);
+            return self.elect(view, record, &ballots, log.position);
         }
 
         // The local copy keeps the timeline's number in use, even if the cluster's record is lost.
@@ -110,6 +113,41 @@ impl Member {
         // Step 4.
         self.promotion.has_told_server = true;
         Next::Do(Action::Promote(record.timeline))
+    }
+
+    /// The reports, changed so that the election waits for nothing that it does not depend on.
+    fn ballots(&self, now: Duration, record: &Record, reports: &Reports, own: Position) -> Reports {
+        let mut ballots = reports.clone();
+
+        // Another standby can send its log before it has replayed it.
+        for (node, ballot) in &mut ballots {
+            if let Some((serial, end)) = ballot.received_for
+                && *node != self.name
+            {
+                ballot.final_for = Some(serial);
+                ballot.position = Some(end);
+            }
+        }
+        if self.may_lose_commits(record) || record.primary == self.name {
+            return ballots;
+        }
+
+        // If the voters can decide alone, what only the former primary has was never acknowledged.
+        let is_voter = |node: &str, ballot: &Report| {
+            let is_final = ballot.is_final_for(record) || node == self.name;
+            is_final && !ballot.is_unconfirmed && node != record.primary
+        };
+        let is_fetch_stalled = self
+            .promotion
+            .catching_up
+            .is_some_and(|(position, since)| position == own && now >= since + OPTIONAL_STALL_TIME);
+        if election::winner(record, &ballots, is_voter).is_ok()
+            && let Some(former) = ballots.get_mut(&record.primary)
+            && (former.is_blocked || is_fetch_stalled)
+        {
+            former.final_for = None;
+        }
+        ballots
     }
 
     /// Whether this promotion is allowed to lose acknowledged commits.
@@ -193,7 +231,7 @@ impl Member {
             }
 
             let will_report = report.state == State::Starting || report.position.is_some();
-            will_report && now < self.promotion.began + RECOVERY_TIME
+            will_report && !report.is_impaired && now < self.promotion.began + RECOVERY_TIME
         })
     }
 

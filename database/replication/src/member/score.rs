@@ -10,16 +10,21 @@ use crate::{Request, Role, election};
 
 /// High enough to outweigh the stickiness of resources colocated with the primary.
 const REQUESTED: u32 = 900_000;
+/// For a standby that could commit while the primary cannot.
+const RELIEF: u32 = 800_000;
 const PRIMARY: u32 = 1000;
 const VOTER: u32 = 100;
 /// For a member that would first have to fetch commits from another one.
 const BEHIND: u32 = 10;
+/// For a member whose replay lags, or whose server rejects connections.
+const LAST_RESORT: u32 = 5;
 
 /// How long a standby keeps its score while it does not stream from a running primary.
 const GRACE: Duration = Duration::from_secs(5);
 
 impl Member {
-    pub(super) fn score(&self, View { now, local, shared }: View<'_>) -> Option<u32> {
+    pub(super) fn score(&self, view: View<'_>) -> Option<u32> {
+        let View { now, local, shared } = view;
         if self.wanted == Role::Primary {
             return if self.failure.is_none() { Some(PRIMARY) } else { None };
         }
@@ -41,9 +46,15 @@ impl Member {
         if !local.has_room || self.progress.has_lost_log || position < self.progress.reached {
             return None;
         }
+        // All servers may reject the agent's connections, and still serve their clients.
+        if self.is_stalled(local) || self.relief.abstains(now) {
+            return None;
+        }
+
+        // The standbys of a blocked primary miss no acknowledged commit.
         let is_detached = self.waiting_since.is_some_and(|since| now >= since + GRACE);
         if let Some(primary) = primary
-            && (is_detached || !primary.continues(position))
+            && ((is_detached && !primary.is_blocked) || !primary.continues(position))
         {
             return None;
         }
@@ -58,6 +69,13 @@ impl Member {
         let winner = reports.get(node)?;
         if !winner.continues(position) || (position < best && position.offset < winner.oldest) {
             return None;
+        }
+
+        if self.offers_relief(view) {
+            return Some(RELIEF);
+        }
+        if own.is_impaired || self.stalls.is_lagging {
+            return Some(LAST_RESORT);
         }
 
         // Only final positions are compared, or the scores would change with every commit.

@@ -63,6 +63,10 @@ impl Standby {
         self.refused_starts = self.refused_starts.saturating_add(1);
     }
 
+    pub(super) fn may_retry_start(&self) -> bool {
+        self.refused_starts < TRIES_MAX
+    }
+
     pub(super) fn repaired(&mut self, job: &Job) {
         let before = std::mem::take(self);
 
@@ -231,8 +235,16 @@ impl Member {
     }
 
     /// The checkpoint shortens the shutdown, during which clients cannot write.
-    fn demote(&mut self, View { now, local, .. }: View<'_>) -> Next {
+    fn demote(&mut self, view: View<'_>) -> Next {
+        let View { now, local, .. } = view;
         let is_serving = matches!(local.server, Server::Primary { .. });
+
+        // Clients are already waiting, and no standby would receive what a shutdown writes.
+        if is_serving && self.can_be_relieved(view) {
+            self.relief.step_down(now);
+            return Next::Do(Action::Kill);
+        }
+
         if is_serving && let Some(term) = &mut self.term {
             if local.job.is_some() {
                 let since = *term.leaving_since.get_or_insert(now);
@@ -422,13 +434,17 @@ impl Member {
         Next::Do(Action::Begin(Job::Repair(repair, record.primary.clone())))
     }
 
-    fn rebuild_command(&self) -> String {
+    pub(super) fn rebuild_command(&self) -> String {
         format!("systole database rebuild {} --node {}", self.policy.id, self.name)
     }
 
     fn without_data(&self, view: View<'_>, record: &Record) -> Next {
         if view.local.server != Server::Down {
             return Next::Do(Action::Stop);
+        }
+
+        if let Some(error) = &view.local.symptoms.read_error {
+            return Next::Stuck(format!("{error}; check its disk and file system"));
         }
 
         match view.local.data {
@@ -467,12 +483,8 @@ impl Member {
         }
     }
 
-    fn follow(
-        &mut self,
-        View { now, local, .. }: View<'_>,
-        source: Source<'_>,
-        files: &Files,
-    ) -> Next {
+    fn follow(&mut self, view: View<'_>, source: Source<'_>, files: &Files) -> Next {
+        let View { now, local, .. } = view;
         let node = &source.record.primary;
 
         // A server whose log is damaged before its point of consistency never opens by itself.
@@ -501,7 +513,7 @@ impl Member {
             Server::Standby { .. } => {
                 let is_stalled = self.standby.has_stalled_for(now, 2 * STALL_TIME);
                 // A server that was following an abandoned timeline only discovers the new one at startup.
-                if is_stalled && !self.standby.has_restarted {
+                if is_stalled && !self.standby.has_restarted && !self.offers_relief(view) {
                     self.standby.has_restarted = true;
                     return Next::Do(Action::Stop);
                 }

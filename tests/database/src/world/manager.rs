@@ -9,6 +9,8 @@ use crate::host::Instance;
 
 /// The timeout of a promotion.
 const PROMOTE_TIME: Duration = Duration::from_secs(60);
+/// How long the monitor and the stop take to find that the processes of a hung instance cannot be killed.
+const FAILED_STOP_TIME: Duration = Duration::from_secs(6);
 
 /// The operation on the promoted instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +37,14 @@ impl World {
             || self.hosts.iter().any(|host| host.is_member() && host.is_daemon_down)
         {
             return;
+        }
+        for at in 0..self.hosts.len() {
+            if self.hosts[at]
+                .has_hung_for(self.now, self.policy.response_timeout + FAILED_STOP_TIME)
+            {
+                self.hosts[at].hung_since = None;
+                self.inject(at, crate::Fault::PowerOff);
+            }
         }
         if let Some(lost) = self.hosts.iter().position(|host| host.is_unclean) {
             if self.rng.chance(150) {
@@ -81,6 +91,7 @@ impl World {
             health: Health::Is(Role::Standby),
             next_step: self.now,
             job: None,
+            probes: Vec::new(),
             number,
         });
         // The agent's start ends with the first report.

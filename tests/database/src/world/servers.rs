@@ -1,6 +1,8 @@
 //! The progress of servers and jobs in one tick.
 
-use database_replication::{Job, JobError, Repair, Role};
+use std::collections::BTreeSet;
+
+use database_replication::{Job, JobError, Repair, Replay, Role};
 
 use super::{Mutant, World};
 use crate::server::{Disk, Entry, Phase};
@@ -24,13 +26,34 @@ impl World {
         other.disk.as_ref().filter(|_| process.phase != Phase::Starting)
     }
 
+    /// The nodes that accept the trial connections of the member on `from`.
+    pub(super) fn probe(&self, from: usize) -> BTreeSet<String> {
+        let accepts =
+            |node: &&String| self.host_named(node).is_some_and(|to| self.reach(from, to).is_some());
+        let wanted = self.hosts[from].instance.iter().flat_map(|instance| &instance.probes);
+        wanted.filter(accepts).cloned().collect()
+    }
+
+    fn sends(&self, upstream: usize, standby: usize) -> bool {
+        let host = &self.hosts[upstream];
+        !host.is_mute
+            && host.process.as_ref().is_none_or(|process| !process.stuck_senders.contains(&standby))
+    }
+
     pub(super) fn run_server(&mut self, at: usize) -> Result<(), String> {
+        let host = &self.hosts[at];
+        if host.hung_since.is_some() || (host.is_slow && self.rng.chance(700)) {
+            return Ok(());
+        }
+
         let (is_due, id) = (self.rng.chance(300), self.unique());
         let host = &mut self.hosts[at];
         let (Some(process), Some(disk)) = (&mut host.process, &mut host.disk) else {
             return Ok(());
         };
         match process.phase {
+            Phase::Starting if disk.lacks_catalog => {}
+            Phase::Promoting(_) if process.replay != Replay::Active => {}
             Phase::Starting if is_due && (disk.unfinished.is_none() || host.upstream.is_some()) => {
                 process.applied = disk.log.len().saturating_sub(if disk.is_dirty { 20 } else { 0 });
                 (process.phase, disk.is_dirty, disk.unfinished) = (Phase::Running, false, None);
@@ -64,9 +87,11 @@ impl World {
         let (Some(process), Some(disk)) = (&host.process, &host.disk) else { return Ok(()) };
         let stays = self.mutant == Some(Mutant::StandbysStayAttached);
         let named = host.upstream.as_deref().and_then(|name| self.host_named(name));
-        let upstream = process.connected.filter(|_| stays).or(named);
+        let upstream =
+            process.connected.filter(|_| stays).or(named).filter(|to| self.sends(*to, at));
         let (end, has_applied_all) = (disk.end(), process.applied == disk.log.len());
-        let may_connect = has_applied_all && self.rng.chance(400);
+        let may_connect =
+            has_applied_all && process.replay == Replay::Active && self.rng.chance(400);
         let is_connected = process.connected == upstream;
         // Each standby has its own speed, so that their positions differ.
         let (receives, applies) =
@@ -85,7 +110,9 @@ impl World {
         };
         process.connected = upstream.filter(|_| new.is_some());
         new.into_iter().flatten().for_each(|entry| disk.append(entry));
-        process.applied = disk.log.len().min(process.applied + applies);
+        if process.replay == Replay::Active {
+            process.applied = disk.log.len().min(process.applied + applies);
+        }
         Ok(())
     }
 
@@ -108,10 +135,14 @@ impl World {
                 flushed == disk.log.len() || before.get(&other).is_some_and(|l| l.1);
             process.links.insert(other, (flushed, has_caught_up));
         }
+        process
+            .links
+            .extend(before.iter().filter(|(other, _)| process.stuck_senders.contains(other)));
         let copies = host.quorum.copies as usize;
         process.waits = copies > 0 && (process.waits || reloads);
         let skipped = usize::from(self.mutant == Some(Mutant::RecordPromisesMore));
-        if commits && process.waiting.len() < 8 {
+        let can_write = !process.is_log_stuck && !disk.lacks_catalog;
+        if commits && can_write && process.waiting.len() < 8 {
             disk.append(Entry { timeline: disk.end().timeline, id });
             process.waiting.push(disk.log.len());
         }

@@ -1,0 +1,96 @@
+//! Collects the symptoms of a stall, and applies the member's remedies.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use database_replication::{Data, Server, Symptoms};
+use nix::sys::signal::Signal;
+
+use super::{Shown, Supervisor, lock};
+use crate::cluster::Amender;
+use crate::observe::QUERY_TIME;
+use crate::watchdog::Watchdog;
+use crate::{diagnosis, processes, settings};
+
+const AMEND_EVERY: Duration = Duration::from_secs(1);
+
+/// PostgreSQL names the sessions that replay waits for only if the conflict is about a lock. Even then,
+/// `pg_blocking_pids` finds nothing for the startup process.
+const END_CONFLICTS: &str = "
+    select pg_terminate_backend(session.pid) from pg_stat_activity session, pg_stat_activity startup
+    where startup.backend_type = 'startup' and session.backend_type = 'client backend'
+      and session.pid <> pg_backend_pid() and case
+          when startup.wait_event_type = 'Lock' then session.pid in (
+              select other.pid from pg_locks other join pg_locks wanted using (database, relation)
+              where wanted.pid = startup.pid and not wanted.granted)
+          when startup.wait_event ~ '^(RecoveryConflict|BufferPin)' then session.state <> 'idle'
+      end";
+
+/// Reports hung storage in place of the loop, which uses that storage too. Never returns.
+pub(super) fn report_for_hung_loop(
+    shown: &Arc<Mutex<Shown>>,
+    watchdog: &Watchdog,
+    amender: &Amender,
+) {
+    loop {
+        std::thread::sleep(AMEND_EVERY);
+        let is_hung = lock(shown).at.elapsed() >= AMEND_EVERY;
+        if is_hung && let Some(stall) = watchdog.storage_stall() {
+            let keeps_score = lock(shown).is_primary;
+            // A failure is retried in the next round.
+            let _ = amender.report_impairment(stall, keeps_score);
+        }
+    }
+}
+
+impl Supervisor {
+    pub(super) fn symptoms(&self, data: &Data, server: &Server) -> Symptoms {
+        let mut symptoms = Symptoms::default();
+        if let Some(log) = server.log() {
+            let is_primary = matches!(server, Server::Primary { .. });
+            self.watchdog.note_flushed(if is_primary { log.position.offset } else { log.received });
+            symptoms.replay = self.observer.replay;
+            symptoms.has_receiver = self.observer.receiver_pid.is_some();
+            symptoms.awaits_log = is_primary && self.observer.awaits_wal;
+        }
+        if *data == Data::Foreign {
+            symptoms.read_error = diagnosis::read_error(&self.config.place.data);
+        }
+
+        symptoms.storage_stall = self.watchdog.storage_stall();
+        symptoms.rejection = self.watchdog.rejection();
+        symptoms.reaches = self.peers.reached();
+        symptoms
+    }
+
+    pub(super) fn release_replay(&self) -> anyhow::Result<()> {
+        processes::resume_server(&self.config.place.data);
+
+        let Some(sql) = &self.sql else { return Ok(()) };
+        let ended = sql.query(END_CONFLICTS, QUERY_TIME)?.len();
+        if ended > 0 {
+            self.journal.note(&format!("sessions that held up replay were terminated: {ended}"));
+        }
+        if self.observer.is_replay_paused {
+            self.journal.note("resuming the paused replay");
+            sql.query("select pg_wal_replay_resume()", QUERY_TIME)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn disconnect(&self, node: &str) -> anyhow::Result<()> {
+        let Some(sql) = &self.sql else { return Ok(()) };
+        self.journal
+            .note(&format!("terminating the WAL sender for {node}, which acknowledges nothing"));
+
+        let query = format!(
+            "select pid, pg_terminate_backend(pid) from pg_stat_replication where application_name = '{}'",
+            settings::slot(node)
+        );
+        let rows = sql.query(&query, QUERY_TIME)?;
+        for pid in rows.iter().filter_map(|row| row.first()?.parse().ok()) {
+            processes::signal(pid, Signal::SIGCONT);
+        }
+        Ok(())
+    }
+}
