@@ -103,7 +103,7 @@ impl Database {
     }
 }
 
-/// The streaming standby that would take over fastest, except those on `barred` nodes.
+/// The standby that would take over fastest, except those on `barred` nodes.
 pub fn best_standby<'a>(
     primary: &Report,
     reports: &'a Reports,
@@ -111,7 +111,7 @@ pub fn best_standby<'a>(
 ) -> Option<&'a str> {
     let eligible = reports
         .iter()
-        .filter(|(node, report)| report.state == State::Streaming && !barred.contains_key(*node));
+        .filter(|(node, report)| report.can_succeed(primary) && !barred.contains_key(*node));
     let best = eligible.min_by_key(|(node, own)| {
         (!own.is_candidate, own.details.is_replay_paused, primary.lag_of(node).unwrap_or(u64::MAX))
     });

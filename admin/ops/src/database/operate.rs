@@ -38,7 +38,8 @@ pub fn switchover_target(
 
     let target = match to {
         Some(node) => match snapshot.report(node)?.state {
-            State::Primary | State::Streaming => node,
+            State::Primary => node,
+            _ if snapshot.report(node)?.can_succeed(report) => node,
             state => {
                 return Err(unsafe_refusal(format!(
                     "{node} is {}, and must be streaming",

@@ -10,6 +10,7 @@ use utoipa::ToSchema;
 
 use super::{Snapshot, create, find, parameter, primitives};
 use crate::Cluster;
+use crate::status::view_of;
 
 /// A database.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -139,10 +140,25 @@ fn instance(snapshot: &Snapshot, node: String) -> Instance {
         copy_progress: details.progress,
         problem: match report {
             Some(report) => report.problem.clone(),
-            None => snapshot.absence(&node).map(|state| format!("the node is {state}")),
+            None => why_stopped(snapshot, &node),
         },
         node,
     }
+}
+
+fn why_stopped(snapshot: &Snapshot, node: &str) -> Option<String> {
+    if let Some(state) = snapshot.absence(node) {
+        return Some(format!("the node is {state}"));
+    }
+
+    let view = view_of(snapshot.cib.clone());
+    let start = format!("{}_start_0", snapshot.id);
+    let failed = view
+        .failed
+        .iter()
+        .find(|failed| *view.nodes[failed.node].name == *node && failed.op.key() == Some(&start))?;
+    let reason = failed.op.exit_reason().filter(|reason| !reason.is_empty());
+    Some(format!("its start failed: {}", reason.unwrap_or("see 'systole status'")))
 }
 
 fn outlook(snapshot: &Snapshot, durability: Durability) -> (bool, String) {

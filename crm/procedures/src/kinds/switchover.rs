@@ -39,12 +39,12 @@ impl Switchover {
         let database = find_database(seen, id)?;
         let refused = |reason: String| Cause::Refused.because(database.explain(&reason));
 
-        let (primary, _) =
+        let (primary, report) =
             database.primary().ok_or_else(|| refused(format!("{id} has no primary")))?;
         if primary == to {
             return Ok(Step::Done(format!("{to} is already the primary")));
         }
-        if !database.serves_on(to) {
+        if !database.reports.get(to).is_some_and(|standby| standby.can_succeed(report)) {
             return Err(refused(format!("{to} is not streaming")));
         }
         if let Some(reason) = database.barred.get(to) {

@@ -34,6 +34,9 @@ fn codes(report: &Report) -> Vec<Code> {
     if report.details.refuses_connections && report.state == State::Primary {
         codes.push(Code::PrimaryRefusesConnections);
     }
+    if report.details.is_storage_stalled && report.state == State::Primary {
+        codes.push(Code::WritesBlocked);
+    }
     if report.details.is_archive_failing {
         codes.push(Code::ArchiveFailing);
     }
