@@ -427,6 +427,15 @@ impl Lab {
         self.filter(to, &[("input", &format!("iif eth0 ip saddr {address} drop"))])
     }
 
+    /// Drops the TCP packets between a host and `peers`. The ring uses UDP, and keeps working.
+    pub fn lose_tcp(&self, host: &str, peers: &[&str]) -> anyhow::Result<()> {
+        for peer in peers {
+            let rule = format!("ip saddr {} ip protocol tcp drop", self.address(peer)?);
+            self.filter(host, &[("input", &rule)])?;
+        }
+        Ok(())
+    }
+
     /// Removes the packet loss rules of a host.
     pub fn lose_nothing(&self, host: &str) -> anyhow::Result<()> {
         self.sh(host, "nft delete table inet lab").map(drop)

@@ -8,6 +8,7 @@ mod manual;
 mod neighbours;
 mod privileges;
 mod routine;
+mod stalls;
 
 use std::time::Instant;
 

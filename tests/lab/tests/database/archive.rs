@@ -100,7 +100,8 @@ fn a_hanging_command_neither_blocks_a_switchover_nor_leaves_a_gap() {
     let settings = format!("'archive_command=cp %p {ARCHIVE}/%f || sleep 9999'");
     let (db, old, pending) = with_backlog("db-hanging", &settings);
     db.must_sh(&old, "systole database switchover pg");
-    db.must_sh(&old, &format!("grep -r 'archive command was terminated' {}/log", Database::HOME));
+    let search = format!("grep -r 'archive command was terminated' {}/log", Database::HOME);
+    db.until("the command is ended", || db.run(&old, &search).is_ok());
 
     db.wait_redundant();
     repair(&db, &old, &pending);
