@@ -67,11 +67,7 @@ impl World {
         let id = self.unique();
         let host = &mut self.hosts[at];
         match fault {
-            Fault::PowerOff => {
-                host.is_unclean |= host.is_member();
-                host.is_off = true;
-                host.end_instance();
-            }
+            Fault::PowerOff => host.power_off(),
             Fault::Isolate => {
                 (host.is_unclean, host.is_isolated) = (host.is_unclean || host.is_member(), true)
             }
@@ -96,13 +92,7 @@ impl World {
                 (host.is_off, host.is_isolated, host.is_unplugged) = (false, false, false);
                 (host.is_daemon_down, host.is_standby, host.is_full) = (false, false, false);
             }
-            Fault::Crash if host.process.is_some() => {
-                host.kill_server();
-                if let Some(instance) = &mut host.instance {
-                    instance.member.server_ended(self.now - instance.began, "killed".to_owned());
-                    instance.next_step = self.now;
-                }
-            }
+            Fault::Crash if host.process.is_some() => host.crash(self.now),
             Fault::KillAgent => host.end_instance(),
             Fault::Recycle => host.disk.iter_mut().for_each(|disk| disk.oldest = disk.log.len()),
             Fault::Wipe | Fault::Replace if is_spare => {

@@ -79,6 +79,22 @@ impl Host {
         }
     }
 
+    /// Kills the server, and tells its member.
+    pub(crate) fn crash(&mut self, now: Duration) {
+        self.kill_server();
+        if let Some(instance) = &mut self.instance {
+            instance.member.server_ended(now - instance.began, "killed".to_owned());
+            instance.next_step = now;
+        }
+    }
+
+    pub(crate) fn power_off(&mut self) {
+        self.is_unclean |= self.is_member();
+        self.is_off = true;
+        self.hung_since = None;
+        self.end_instance();
+    }
+
     pub(crate) fn end_instance(&mut self) {
         self.kill_server();
         (self.instance, self.report, self.score) = (None, None, None);

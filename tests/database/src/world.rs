@@ -338,7 +338,7 @@ impl World {
                 host.process = Some(Process::new(role, &host.quorum));
             }
             Action::Stop => host.process.iter_mut().for_each(|p| p.phase = Phase::Stopping),
-            Action::Kill => self.inject(at, crate::Fault::Crash),
+            Action::Kill => host.crash(self.now),
             Action::ReleaseReplay => {
                 if let Some(process) = &mut host.process
                     && process.replay != Replay::Inactive

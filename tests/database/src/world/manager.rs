@@ -38,12 +38,9 @@ impl World {
         {
             return;
         }
-        for at in 0..self.hosts.len() {
-            if self.hosts[at]
-                .has_hung_for(self.now, self.policy.response_timeout + FAILED_STOP_TIME)
-            {
-                self.hosts[at].hung_since = None;
-                self.inject(at, crate::Fault::PowerOff);
+        for host in &mut self.hosts {
+            if host.has_hung_for(self.now, self.policy.response_timeout + FAILED_STOP_TIME) {
+                host.power_off();
             }
         }
         if let Some(lost) = self.hosts.iter().position(|host| host.is_unclean) {
