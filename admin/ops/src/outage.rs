@@ -3,6 +3,9 @@
 pub mod schema;
 
 use anyhow::bail;
+use cib_model::RecordedNode;
+use cib_xml::Doc;
+use crm_api::faults::LEFT_FOR_DISK;
 use crm_api::{Info, Request, Response};
 use crm_history::Absence;
 use serde::{Deserialize, Serialize};
@@ -17,6 +20,9 @@ pub struct Outage {
     /// Remaining grace period.
     #[serde(skip_serializing_if = "Option::is_none")]
     left_ms: Option<u64>,
+    /// The fault of its state disk for which a node that is still absent has left.
+    #[serde(skip)]
+    pub disk_fault: Option<String>,
 }
 
 /// Recent outages, oldest first; empty if the user lacks permission.
@@ -52,11 +58,22 @@ pub fn present(cluster: &mut Cluster, info: &Info) -> anyhow::Result<Vec<Outage>
     Ok(all)
 }
 
+/// Adds the causes that the members report for nodes that have left because of their disks.
+pub fn with_disk_faults(mut outages: Vec<Outage>, cib: &Doc) -> Vec<Outage> {
+    for away in outages.iter_mut().filter(|away| away.timeline.back_ms.is_none()) {
+        let attribute = format!("{LEFT_FOR_DISK}{}", away.timeline.node);
+        let mut values = RecordedNode::all(cib.root()).flat_map(RecordedNode::transient_values);
+        away.disk_fault =
+            values.find(|(name, _)| *name == attribute).map(|(_, cause)| cause.to_owned());
+    }
+    outages
+}
+
 impl Outage {
     fn new(timeline: Absence, info: &Info) -> Outage {
         let awaited = info.awaited.iter().find(|(node, _)| *node == timeline.node);
         let left_ms = awaited.filter(|_| timeline.back_ms.is_none()).map(|(_, left_ms)| *left_ms);
-        Outage { timeline, left_ms }
+        Outage { timeline, left_ms, disk_fault: None }
     }
 
     /// The remaining grace period, as a clause.
@@ -68,7 +85,11 @@ impl Outage {
     /// Describes when the outage began and the events since.
     pub fn since(&self) -> String {
         let mut parts = vec![format!("since {}", time(self.timeline.since_ms))];
-        parts.extend(self.timeline.announced.then(|| "it was shut down".to_owned()));
+        if let Some(cause) = &self.disk_fault {
+            parts.push(format!("it left because {cause}"));
+        } else if self.timeline.announced {
+            parts.push("it was shut down".to_owned());
+        }
         parts.extend(self.timeline.events());
         parts.extend(self.grace_period_note());
         parts.join("; ")

@@ -44,6 +44,7 @@
 
 mod agree;
 mod disks;
+mod hung_disk;
 mod losses;
 mod vouching;
 
@@ -92,9 +93,6 @@ const JOURNAL_MAX: usize = 8 << 20;
 const HISTORY_MAX: usize = 64;
 /// Delay before missing member states are logged; the interval then doubles.
 const STATES_WAIT: Duration = Duration::from_secs(5);
-/// A disk write that takes this long is logged. After twice as long the disk counts as failed, provided that
-/// other members' disks work.
-const WRITE_MAX: Duration = Duration::from_secs(60);
 
 /// A replica's initial state and settings.
 #[derive(Clone, Debug)]
@@ -197,6 +195,8 @@ pub enum Effect {
     Failed(String),
     /// A disk write hangs without reporting an error; the text describes it.
     CannotWrite(String),
+    /// A disk write is overdue, as the text describes; `None` once it has completed.
+    DiskStalled(Option<String>),
     /// All members of the view have the same CIB.
     Synced { version: Version },
 }
@@ -439,7 +439,7 @@ impl Store {
 
     /// When [`Store::handle_timeout`] has to be called.
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let write_due = self.persisting.as_ref().map(|writing| writing.due);
+        let write_due = self.persisting.as_ref().map(|writing| writing.watch.due);
         [self.save_due(), write_due, self.states_due.map(|(at, _)| at)].into_iter().flatten().min()
     }
 

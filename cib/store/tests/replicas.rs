@@ -217,6 +217,7 @@ impl Cluster {
                 },
                 Effect::Changed { old, new, .. } => assert!(new > old, "{old} to {new}"),
                 Effect::SetAside { .. } => host.set_aside += 1,
+                Effect::DiskStalled(_) => {}
                 Effect::Warning(text) | Effect::Failed(text) | Effect::CannotWrite(text) => {
                     self.said.push(text);
                 }

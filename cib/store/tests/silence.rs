@@ -96,8 +96,11 @@ fn hung_write_fails_if_other_disks_work() {
         said(store)
     };
     let wait = |store: &mut Store| {
-        let due = store.poll_timeout().expect("it does not wait in silence");
-        store.handle_timeout(due);
+        // A minute has twelve checks.
+        for _ in 0..12 {
+            let due = store.poll_timeout().expect("it does not wait in silence");
+            store.handle_timeout(due);
+        }
         said(store)
     };
     let wrote = |epoch| {
@@ -111,7 +114,9 @@ fn hung_write_fails_if_other_disks_work() {
         hear(&mut store, node, wrote(epoch));
     }
     let effects = wait(&mut store);
-    let [Effect::Warning(text)] = &effects[..] else { panic!("{effects:?}") };
+    let [Effect::Warning(text), Effect::DiskStalled(Some(_))] = &effects[..] else {
+        panic!("{effects:?}")
+    };
     assert!(text.contains("has not completed a write"), "{text}");
     assert!(wait(&mut store).is_empty());
     // One working disk of three is not enough to continue.

@@ -36,7 +36,8 @@ pub(crate) fn text(cluster: &mut Cluster, resource: &str) -> anyhow::Result<Stri
 fn read_state(cluster: &mut Cluster) -> anyhow::Result<(Doc, Vec<Outage>)> {
     let doc = cluster.cib()?;
     let info = cluster.info()?;
-    Ok((doc, outage::present(cluster, &info)?))
+    let outages = outage::with_disk_faults(outage::present(cluster, &info)?, &doc);
+    Ok((doc, outages))
 }
 
 fn missing(away: &[Outage]) -> String {

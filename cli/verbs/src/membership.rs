@@ -22,11 +22,24 @@ pub(crate) fn run(session: &mut Session) -> anyhow::Result<()> {
         return Ok(());
     }
     lines(&ring).iter().for_each(|line| outln!("{line}"));
+    // The membership is shown even if the CIB is unavailable.
+    let absences = match session.cib() {
+        Ok(cib) => outage::with_disk_faults(absences, &cib),
+        Err(_) => absences,
+    };
     let latest = &absences[absences.len().saturating_sub(ABSENCES)..];
     if !latest.is_empty() {
         outln!("Nodes that have left, most recent last:");
     }
     for away in latest {
+        if let Some(cause) = &away.disk_fault {
+            outln!(
+                "  {} {} left because {cause}",
+                time(away.timeline.since_ms),
+                away.timeline.node
+            );
+            continue;
+        }
         let grace_period_note =
             away.grace_period_note().map_or_else(String::new, |text| format!("; {text}"));
         outln!("  {} {}{grace_period_note}", time(away.timeline.since_ms), away.timeline);

@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 pub mod alone;
+pub mod faults;
 pub mod secret;
 
 use std::fmt;

@@ -1,6 +1,7 @@
 //! The daemon's interface to the ring.
 
 mod events;
+mod faults;
 mod send_queue;
 pub(crate) mod startup;
 mod status;

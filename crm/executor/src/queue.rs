@@ -2,6 +2,7 @@
 
 mod emergency_stop;
 mod events;
+mod survivors;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -13,6 +14,7 @@ use crate::started::{Started, StartedWith, finds};
 use crate::{Effect, Input, Operation, Outcome, RecurringTable, Report, RunId, Status, code};
 
 use emergency_stop::EmergencyStop;
+use survivors::Survivors;
 
 pub use events::Suspect;
 
@@ -55,6 +57,8 @@ pub(crate) struct Run {
     timed_out: bool,
     /// The deadline was brought forward by [`Input::AbortStart`].
     is_aborted: bool,
+    /// Why the run is reported before its processes have exited.
+    abandoned: Option<String>,
     /// Tags of cancellations that wait for the run to end.
     cancels: Vec<String>,
 }
@@ -94,9 +98,7 @@ pub struct Executor {
     pub(crate) effects: VecDeque<Effect>,
     pub(crate) calls: u32,
     runs: u64,
-    /// Abandoned runs whose agents could not be killed, each with its resource. They may still start or
-    /// promote the resource.
-    unended: BTreeMap<RunId, String>,
+    survivors: Survivors,
     pub(crate) ending: Option<EmergencyStop>,
     /// See [`Executor::set_stop_timeouts`].
     stop_timeouts: BTreeMap<String, u64>,
@@ -166,7 +168,7 @@ impl Executor {
     pub fn poll_timeout(&self) -> Option<Instant> {
         let resource_queues = self.resource_queues.values().filter_map(|resource_queue| {
             match &resource_queue.current {
-                Some(current) => Some(current.deadline),
+                Some(current) => Some(self.survivors.cutoff(current).unwrap_or(current.deadline)),
                 None => resource_queue.candidates().map(|job| job.not_before).min(),
             }
         });
@@ -353,20 +355,33 @@ impl Executor {
         else {
             return;
         };
-        if current.deadline > now {
+        let cutoff = self.survivors.cutoff(current);
+        if cutoff.unwrap_or(current.deadline) > now {
             return;
         }
+
         if let Some(run) = current.request_kill(now) {
             self.effects.push_back(Effect::Kill { run });
-        } else {
-            let run = current.id;
-            let operation = &current.job.operation;
-            let unended = operation.may_activate().then(|| (run, operation.resource.clone()));
-            let reason = "the agent could not be terminated";
-            let outcome = Outcome::broken(Status::TimedOut, code::ERROR, reason);
-            self.finished(now, run, outcome);
-            self.unended.extend(unended);
+            if cutoff.is_none() {
+                return;
+            }
         }
+
+        let run = current.id;
+        let operation = current.job.operation.clone();
+        let what = match cutoff {
+            Some(_) => "hangs, and processes of an earlier operation",
+            None => "timed out, and its processes",
+        };
+        current.abandoned = Some(format!(
+            "{} of {name} {what} survived SIGKILL; check for hung storage",
+            operation.action
+        ));
+        // Another attempt at a probe would hang too.
+        current.job.tentative = false;
+
+        self.finished(now, run, Outcome::done(code::ERROR));
+        self.survivors.add(run, &operation);
     }
 
     fn launch(&mut self, now: Instant, name: &str) {
@@ -395,6 +410,7 @@ impl Executor {
             started: now,
             timed_out: false,
             is_aborted: false,
+            abandoned: None,
             cancels: Vec::new(),
         });
         match prepared {
@@ -414,7 +430,7 @@ impl Executor {
     }
 
     fn finished(&mut self, now: Instant, run: RunId, outcome: Outcome) {
-        self.unended.remove(&run);
+        self.survivors.exited(run);
         let Some(resource_queue) = self
             .resource_queues
             .values_mut()
@@ -428,7 +444,9 @@ impl Executor {
             return resource_queue.waiting.push_front(current.job);
         }
         let Job { operation, call, queued_at, .. } = current.job;
-        let outcome = if current.is_aborted {
+        let outcome = if let Some(reason) = current.abandoned {
+            Outcome::broken(Status::TimedOut, code::ERROR, reason)
+        } else if current.is_aborted {
             let reason = "the start was cancelled, because its definition was rolled back";
             Outcome { output: outcome.output, ..Outcome::broken(Status::TimedOut, 1, reason) }
         } else if current.timed_out {
@@ -438,7 +456,7 @@ impl Executor {
             );
             Outcome { output: outcome.output, ..Outcome::broken(Status::TimedOut, 1, reason) }
         } else if matches!(operation.action.as_str(), "stop" | "demote")
-            && self.unended.values().any(|resource| *resource == operation.resource)
+            && self.survivors.may_activate(&operation.resource)
         {
             let reason =
                 "an earlier agent could not be terminated and may still activate the resource";
@@ -447,11 +465,11 @@ impl Executor {
             outcome
         };
         let outcome = self.activity.ended(&operation, outcome);
+        self.survivors.note_result(&operation, &outcome);
         if operation.action == "stop" && (outcome.status, outcome.code) == (Status::Done, code::OK)
         {
             // On this result, the resource is started elsewhere.
-            let agent_left =
-                current.timed_out || self.unended.values().any(|r| *r == operation.resource);
+            let agent_left = current.timed_out || self.survivors.may_activate(&operation.resource);
             assert!(
                 !agent_left && !self.activity.may_be_active(&operation.resource),
                 "{} would be reported as stopped although it may be active",
@@ -577,6 +595,49 @@ mod tests {
         assert!(!stops(&mut executor, 6001, 2));
         executor.handle(at(7000), Input::Finished { run: RunId(1), outcome: Outcome::done(0) });
         assert!(stops(&mut executor, 7001, 3));
+    }
+
+    /// A monitor survives SIGKILL, and a stop with a long timeout begins at 6 s.
+    fn stopping_behind_a_survivor() -> Executor {
+        let mut executor = Executor::default();
+        executor.handle(at(0), Input::Execute(op("a", "monitor", 0)));
+        executor.handle_timeout(at(1000));
+        executor.handle_timeout(at(6000));
+        assert!(failure(&mut executor).contains("its processes survived SIGKILL"));
+
+        let stop = Operation { timeout_ms: 120_000, ..op("a", "stop", 0) };
+        executor.handle(at(6000), Input::Execute(stop));
+        executor
+    }
+
+    fn failure(executor: &mut Executor) -> String {
+        let Some(Effect::Report(report)) = drain(executor).pop() else { panic!("no report") };
+        assert_eq!(report.outcome.status, Status::TimedOut);
+        report.outcome.reason
+    }
+
+    #[test]
+    fn a_stop_does_not_wait_out_its_timeout_behind_an_unkillable_agent() {
+        let mut executor = stopping_behind_a_survivor();
+        assert_eq!(executor.poll_timeout(), Some(at(11_000)));
+        executor.handle_timeout(at(11_000));
+        assert!(failure(&mut executor).contains("an earlier operation survived SIGKILL"));
+    }
+
+    #[test]
+    fn a_stop_gets_its_whole_timeout_once_the_survivor_has_exited() {
+        let mut executor = stopping_behind_a_survivor();
+        executor.handle(at(8000), Input::Finished { run: RunId(1), outcome: Outcome::done(1) });
+        assert_eq!(executor.poll_timeout(), Some(at(126_000)));
+    }
+
+    #[test]
+    fn a_surviving_monitor_is_forgotten_once_the_agent_works() {
+        let mut executor = stopping_behind_a_survivor();
+        executor.handle(at(7000), Input::Finished { run: RunId(2), outcome: Outcome::done(0) });
+        let stop = Operation { timeout_ms: 120_000, ..op("a", "stop", 0) };
+        executor.handle(at(8000), Input::Execute(stop));
+        assert_eq!(executor.poll_timeout(), Some(at(128_000)));
     }
 
     #[test]

@@ -3,6 +3,7 @@
 mod alerts;
 mod barrier;
 mod client;
+mod disk_faults;
 mod edits;
 mod effects;
 mod emergency_stop;
@@ -141,6 +142,8 @@ pub struct Node {
     emergency: bool,
     /// The node is leaving because it could not write the CIB.
     disk_failed: bool,
+    /// Other nodes that are leaving or have left because of their disks, with the cause.
+    failed_disks: BTreeMap<String, String>,
     effects: VecDeque<Effect>,
 }
 
@@ -211,6 +214,7 @@ impl Node {
             readiness: None,
             emergency: false,
             disk_failed: false,
+            failed_disks: BTreeMap::new(),
             effects: VecDeque::new(),
             setup,
         }
@@ -586,6 +590,7 @@ impl Node {
             was_quorate: before.quorate && 2 * ours.len() > before.members.len(),
         };
         self.attributes.handle(now, attributes);
+        self.report_failed_disks(&newcomers);
         // Order matters: `View` sends the new members the operations that remain valid after `Newcomers`.
         self.fencer.handle(now, crm_fencer::Input::Newcomers(newcomers));
         self.fencer.handle(now, crm_fencer::Input::View(members));
@@ -627,6 +632,7 @@ impl Node {
                 self.report_synced(now);
             }
             Ok(Message::Attributes(message)) => {
+                self.note_failed_disk(&name, &message);
                 let is_own = self.concerns_own_attributes(&message);
                 self.attributes.handle(now, crm_attributes::Input::Delivered(name, message));
                 if is_own {

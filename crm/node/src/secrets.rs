@@ -25,6 +25,9 @@ use crate::{SecretJob, Setup};
 /// Timeout for listing the secrets on the local disk, and for receiving missing values from other members.
 const FILL_TIME: Duration = Duration::from_secs(10);
 
+/// Timeout for all members to store a change.
+const KEEP_TIME: Duration = Duration::from_secs(20);
+
 /// How long a new secret is sent to joining nodes although the CIB does not name it. Tools store the value
 /// first, and a node may join before they have changed the CIB.
 const MARK_TIME: Duration = Duration::from_secs(60);
@@ -113,6 +116,8 @@ struct PendingChange {
     /// Members that have not replied; empty until the ring has delivered the change.
     waiting: BTreeSet<NodeId>,
     errors: Vec<String>,
+    /// Set once the ring has delivered the change.
+    deadline: Option<Instant>,
 }
 
 impl Secrets {
@@ -145,7 +150,8 @@ impl Secrets {
         // A random base keeps replies to an earlier incarnation from matching these numbers.
         let first = Rng::new(cx.setup.incarnation.0).next_u64();
         let number = first.wrapping_add(self.count);
-        let asked = PendingChange { client, waiting: BTreeSet::new(), errors: Vec::new() };
+        let asked =
+            PendingChange { client, waiting: BTreeSet::new(), errors: Vec::new(), deadline: None };
         self.asked.insert(number, asked);
         let at_ms = cx.wall_ms;
         self.effects.push_back(Effect::Broadcast(SecretMessage::Keep { number, at_ms, change }));
@@ -180,6 +186,7 @@ impl Secrets {
                 if sender == cx.setup.local
                     && let Some(asked) = self.asked.get_mut(&number)
                 {
+                    asked.deadline = Some(cx.now + KEEP_TIME);
                     asked.waiting = cx.view.members.iter().copied().collect();
                 }
                 match check(cx, &change).and_then(|()| self.may_change(cx)) {
@@ -272,12 +279,35 @@ impl Secrets {
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        self.sync_deadline
+        self.asked.values().filter_map(|asked| asked.deadline).chain(self.sync_deadline).min()
+    }
+
+    /// Fails the changes that a member has not stored in time.
+    fn expire_changes(&mut self, cx: &Context<'_>) {
+        let mut expired = Vec::new();
+        for (number, asked) in &mut self.asked {
+            if asked.deadline.is_none_or(|at| at > cx.now) {
+                continue;
+            }
+            for member in std::mem::take(&mut asked.waiting) {
+                let name = cx.setup.nodes.get(&member).cloned().unwrap_or_default();
+                asked.errors.push(format!(
+                    "node {name} has not stored the change within {} s: check its state disk",
+                    KEEP_TIME.as_secs()
+                ));
+            }
+            expired.push(*number);
+        }
+
+        for number in expired {
+            self.reply_if_complete(number);
+        }
     }
 
     /// Continues without the secrets that were not received; agents that need them are not started here. All
     /// members wait for every list, so a node with an unresponsive disk reports an empty one.
     pub(crate) fn handle_timeout(&mut self, cx: &Context<'_>) {
+        self.expire_changes(cx);
         if self.sync_deadline.is_none_or(|at| at > cx.now) {
             return;
         }

@@ -33,6 +33,9 @@ const TEMPORARY: &str = "/run/resource-agents";
 /// Timeout of a metadata call, which delays the result of the agent's first operation.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// How long an operation waits for the disk with its secrets; less than the default operation timeout.
+const SECRETS_TIMEOUT: Duration = Duration::from_secs(15);
+
 /// Delay before a still running operation is first logged. Later reminders follow each time the elapsed time
 /// doubles.
 const FIRST_REMINDER: Duration = Duration::from_secs(5);
@@ -249,17 +252,26 @@ pub async fn fill_in(
 
     // A change that was delivered before this operation may not be on disk yet. Stops and recurring monitors
     // must not wait for a slow disk.
-    let awaits_writes = match operation.action.as_str() {
-        "start" => true,
-        "stop" => false,
-        _ => has_secrets && operation.interval_ms == 0,
+    let is_recurring = operation.interval_ms > 0;
+    let awaits_writes = has_secrets && !is_recurring && operation.action != "stop";
+    let read = async {
+        if awaits_writes {
+            let secrets = secrets.clone();
+            let fill = move || fill_in_secrets(&secrets, &resource, params);
+            worker.answer(fill).await.flatten()
+        } else {
+            secrets.filled_in(resource, params).await
+        }
     };
-    let filled = if awaits_writes {
-        let secrets = secrets.clone();
-        let fill = move || fill_in_secrets(&secrets, &resource, params);
-        worker.answer(fill).await.flatten()
+
+    // Nothing waits for a recurring monitor, so only its own timeout applies.
+    let filled = if is_recurring {
+        read.await
     } else {
-        secrets.filled_in(resource, params).await
+        tokio::time::timeout(SECRETS_TIMEOUT, read).await.unwrap_or_else(|_| {
+            let seconds = SECRETS_TIMEOUT.as_secs();
+            Err(format!("the state disk has not supplied the secrets within {seconds} s"))
+        })
     };
     let (params, missing) = match filled {
         Ok(params) => (params, None),

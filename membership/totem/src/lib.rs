@@ -38,8 +38,8 @@ mod wire;
 pub use membership_base::Guarantee;
 
 pub use machine::{
-    Configuration, Effect, Input, KeyChange, LinkStatus, Liveness, PeerStatus, Reason, RingView,
-    Status, Totem,
+    Configuration, Effect, Fault, Input, KeyChange, LinkStatus, Liveness, PeerStatus, Reason,
+    RingView, Status, Totem,
 };
 pub use neighbours::{NEIGHBOURS, neighbours};
 pub use seal::Reject;

@@ -5,14 +5,19 @@ mod configure;
 mod datagrams;
 mod effects;
 mod exits;
+mod faults;
 mod gather;
 mod heartbeats;
 mod keys;
 mod links;
+mod loss;
 mod merge;
 mod outages;
 mod path;
 mod peers;
+mod pieces;
+mod progress;
+mod quarantine;
 mod token;
 mod versions;
 
@@ -31,11 +36,14 @@ use crate::wire::{ATTACHMENT_MAX, DATA_HEADER, Frame, NODES_MAX, Phase, RingId, 
 use commit::Forming;
 pub use configure::Configuration;
 use effects::Effects;
+pub use faults::Fault;
+use faults::Faults;
 use gather::Gather;
 pub use keys::KeyChange;
 use keys::Spare;
 pub use peers::Liveness;
 use peers::{Peer, SOON};
+use progress::Stall;
 
 /// Ring sequence numbers are persisted this far ahead, so that ring formation never waits for the disk.
 const PERSIST_AHEAD: u64 = 1 << 20;
@@ -134,6 +142,12 @@ pub enum Reason {
     Paused,
     /// The node sends heartbeats but does not receive messages.
     NotReceiving(NodeId),
+    /// The local node's messages do not reach the others, so it leaves their ring.
+    NotSending,
+    /// Most packets to or from the node are lost.
+    Lossy(NodeId),
+    /// No member has supplied a missing message.
+    Stalled,
     /// The node has different messages than we have under the same sequence numbers.
     Diverged(NodeId),
     /// The node list has changed.
@@ -171,6 +185,8 @@ pub enum Effect {
     Link { node: NodeId, link: u8, up: bool },
     /// One of several links to a peer has a sustained failure, or has recovered.
     Outage { node: NodeId, link: u8, failed: bool },
+    /// The peers with partial faults have changed; these are all of them.
+    Faults(BTreeMap<NodeId, Fault>),
     /// The local node was paused for this long, so its view may be stale. The driver should discard datagrams
     /// that arrived meanwhile, which may be stale too.
     Paused(Duration),
@@ -325,8 +341,12 @@ pub struct Totem {
     pub(crate) idle_visits: u32,
     /// A member has requested the token since we last forwarded it.
     pub(crate) wanted: bool,
-    /// Start of the current stall, in which `aru` does not advance although messages are missing.
-    pub(crate) stalled: Option<(u64, Instant)>,
+    pub(crate) stalled: Option<Stall>,
+    /// The successor that has not accepted the tokens of new rings, and the number of such rings.
+    failed_formations: Option<(NodeId, u32)>,
+    /// The number of frames that were sent in pieces.
+    split_frames: u64,
+    faults: Faults,
     /// Token visits still needed to confirm that the ring did not continue without us during a pause. No
     /// messages are sent until then.
     pub(crate) doubt: u8,
@@ -401,6 +421,9 @@ impl Totem {
             idle_visits: 0,
             wanted: false,
             stalled: None,
+            failed_formations: None,
+            split_frames: 0,
+            faults: Faults::default(),
             doubt: 0,
             visited_at: now,
             heartbeats_due: BTreeSet::new(),

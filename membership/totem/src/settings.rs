@@ -46,6 +46,8 @@ pub struct Timing {
     pub probe: Duration,
     /// Token loss timeout, after which a new ring is formed.
     pub token: Duration,
+    /// How long the cluster waits for an evicted node before it fences that node.
+    pub grace: Duration,
     /// Initial token retransmission interval; doubles up to sixteen times this value. With sixteen or more
     /// members, it is multiplied by an eighth of the member count.
     pub token_retransmit: Duration,
@@ -74,6 +76,7 @@ impl Default for Timing {
             tolerated: ms(3000),
             probe: ms(10),
             token: ms(3000),
+            grace: ms(3000),
             token_retransmit: ms(8),
             hold: ms(200),
             join: ms(20),

@@ -177,6 +177,16 @@ pub(crate) struct Data {
     pub(crate) body: Bytes,
 }
 
+/// A part of an encoded frame.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Piece {
+    /// Distinguishes the frames that one incarnation has split.
+    pub(crate) frame: u64,
+    pub(crate) index: u8,
+    pub(crate) count: u8,
+    pub(crate) bytes: Vec<u8>,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Frame {
     Heartbeat(Heartbeat),
@@ -201,6 +211,7 @@ pub(crate) enum Frame {
     Challenge(u64),
     /// Reply to a challenge.
     Answer(u64),
+    Piece(Piece),
 }
 
 struct Reader<'a>(&'a [u8]);
@@ -406,6 +417,13 @@ impl Frame {
                 w.u8(13);
                 w.u64(*number);
             }
+            Frame::Piece(piece) => {
+                w.u8(14);
+                w.u64(piece.frame);
+                w.u8(piece.index);
+                w.u8(piece.count);
+                w.0.extend_from_slice(&piece.bytes);
+            }
             Frame::Suspects(nodes) => {
                 w.u8(11);
                 w.list(nodes, |w, n| w.node(*n));
@@ -442,6 +460,12 @@ impl Frame {
             10 => Frame::Answer(r.u64()?),
             12 => Frame::Ping(r.u64()?, r.rest().to_vec()),
             13 => Frame::Pong(r.u64()?),
+            14 => Frame::Piece(Piece {
+                frame: r.u64()?,
+                index: r.u8()?,
+                count: r.u8()?,
+                bytes: r.rest().to_vec(),
+            }),
             11 => Frame::Suspects(r.list(NODES_MAX, Reader::node)?),
             other => return Err(WireError::Kind(other)),
         };
@@ -711,6 +735,7 @@ mod tests {
             Frame::Suspects(vec![two]),
             Frame::Ping(18, vec![0; 3]),
             Frame::Pong(18),
+            Frame::Piece(Piece { frame: 19, index: 1, count: 2, bytes: vec![1, 2, 3] }),
         ]
     }
 

@@ -181,6 +181,8 @@ pub enum Event {
     Gathering(Reason),
     /// One of several links to a node has a sustained failure, or has recovered.
     Outage { node: NodeId, link: u8, failed: bool },
+    /// The peers with partial faults have changed; these are all of them.
+    Faults(BTreeMap<NodeId, membership_totem::Fault>),
     /// The host of an evicted node reports that its daemon has exited and was not restarted. Resources it
     /// started may still be running.
     Ended(NodeId),

@@ -43,6 +43,7 @@ mod orphans;
 mod package;
 mod pages;
 mod parameters;
+mod partial_faults;
 mod passing_conditions;
 mod patience;
 mod peers;

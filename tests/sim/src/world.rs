@@ -121,6 +121,8 @@ struct Faults {
     dead_links: BTreeSet<u8>,
     /// A host that can send but not receive.
     deaf: Option<NodeId>,
+    /// A host whose larger datagrams are lost in both directions, and the limit.
+    black_hole: Option<(NodeId, usize)>,
     /// The rate at which an attacker replays datagrams, also to other nodes.
     attack_per_mille: u64,
     loss_per_mille: u64,

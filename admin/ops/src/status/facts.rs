@@ -104,7 +104,7 @@ impl Facts {
         let facts = Facts::read_services(cluster)?;
         Ok(Facts {
             fencing: cluster.fencing_history()?,
-            outages: outage::present(cluster, &facts.info)?,
+            outages: outage::with_disk_faults(outage::present(cluster, &facts.info)?, &facts.cib),
             procedures: procedure_list::in_progress(cluster, &facts.cib)?,
             ring: cluster.membership_if_allowed()?,
             cib_problems: cluster.cib_problems()?.unwrap_or_default(),

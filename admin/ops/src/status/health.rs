@@ -7,6 +7,7 @@ mod code;
 mod configuration;
 mod databases;
 mod nodes;
+mod partial;
 mod services;
 #[cfg(test)]
 mod tests;

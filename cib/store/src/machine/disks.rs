@@ -1,6 +1,5 @@
 //! Tracks what is durable on each disk, and when a change can be acknowledged.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cib_model::RecordedNode;
@@ -8,9 +7,10 @@ use cib_xml::{Doc, Edit};
 use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Instant, NodeId};
 
+use super::hung_disk::Watch;
 use super::{
     ACKNOWLEDGED_DELAY, Applying, BEHIND_MAX, Effect, JOURNAL_MAX, Message, REST, STREAM, Store,
-    WRITE_INTERVAL, WRITE_MAX,
+    WRITE_INTERVAL,
 };
 use crate::disk::{self, Change, Save};
 use crate::operation::{Operation, Target};
@@ -49,12 +49,7 @@ pub(super) struct Writing {
     /// Start time, and the number of configuration changes in the write.
     began: Instant,
     changes: u32,
-    /// The write's deadline.
-    pub(super) due: Instant,
-    /// Whether the write has been logged as slow.
-    is_late: bool,
-    /// Other members that have completed a write since the deadline was set.
-    writers: BTreeSet<NodeId>,
+    pub(super) watch: Watch,
 }
 
 /// The journal contents not yet checkpointed to `cib.xml`.
@@ -166,7 +161,7 @@ impl Store {
     }
 
     /// In a quorate view, the votes whose disks must hold a change: a majority, or all members.
-    fn votes_needed(&self) -> u64 {
+    pub(super) fn votes_needed(&self) -> u64 {
         self.majority().min(self.votes_of(self.view.members.iter()).max(1))
     }
 
@@ -278,9 +273,7 @@ impl Store {
             version,
             began: self.now,
             changes: unsaved.count,
-            due: self.now + WRITE_MAX,
-            is_late: false,
-            writers: BTreeSet::new(),
+            watch: Watch::new(self.now),
         });
 
         let save = match unsaved.changes {
@@ -327,6 +320,10 @@ impl Store {
             return;
         };
 
+        if written.watch.is_reported() {
+            self.emit(Effect::DiskStalled(None));
+        }
+
         // The disk has the term in which the write began, which may no longer be the current one.
         self.local_durable = (written.term, written.version);
         self.broadcast_durable();
@@ -340,46 +337,6 @@ impl Store {
         self.persist();
     }
 
-    /// Records that a member has completed a disk write.
-    pub(super) fn written_by(&mut self, member: NodeId) {
-        if member != self.local
-            && let Some(writing) = &mut self.persisting
-        {
-            writing.writers.insert(member);
-        }
-    }
-
-    /// Detects a disk that hangs without reporting an error. Its node no longer persists changes and must not
-    /// continue as if it did. If too many disks hang, as with shared storage, no node leaves, because the
-    /// cluster would lose quorum.
-    pub(super) fn check_write(&mut self) {
-        let Some(writing) = &mut self.persisting else { return };
-        if self.now < writing.due {
-            return;
-        }
-        writing.due = self.now + WRITE_MAX;
-        let writers = std::mem::take(&mut writing.writers);
-        let seconds = WRITE_MAX.as_secs();
-
-        // Extend the deadline once, in case the whole host was paused.
-        if !writing.is_late {
-            writing.is_late = true;
-            return self.emit(Effect::Warning(format!(
-                "the disk has not completed a write of the CIB for {seconds} s: check the disk; if this \
-                 persists while other nodes can write, this node will leave the cluster"
-            )));
-        }
-
-        // The cluster must keep quorum without this node. With two nodes, one is enough.
-        let all_votes = self.votes_of(self.votes.keys());
-        let other_votes = self.votes_of(self.votes.keys().filter(|node| **node != self.local));
-        let needed = (all_votes / 2 + 1).min(other_votes).max(1);
-        if self.votes_of(writers.iter()) >= needed {
-            let reason = format!("the disk: a write did not complete within {} s", 2 * seconds);
-            self.emit(Effect::CannotWrite(reason));
-        }
-    }
-
     pub(super) fn broadcast_durable(&mut self) {
         let (term, version) = self.local_durable;
         self.emit(Effect::Broadcast(Message::Persisted { term, version }));
@@ -387,7 +344,7 @@ impl Store {
 
     /// The votes of the members whose disks have this version of the configuration in the view's term. The
     /// same version in another term may be a different state.
-    fn votes_storing(&self, version: (u64, u64)) -> u64 {
+    pub(super) fn votes_storing(&self, version: (u64, u64)) -> u64 {
         let stores = |node: &&NodeId| {
             let durable = self.durable.get(node);
             durable.is_some_and(|(term, stored)| *term == self.term && stored.config() >= version)

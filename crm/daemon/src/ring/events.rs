@@ -103,6 +103,9 @@ impl Translator {
             Event::Outage { node, link, failed } => {
                 sink(RingEvent::Node(Input::LinkOutage { node, link, failed }));
             }
+            Event::Faults(faults) => {
+                sink(RingEvent::Node(super::faults::report(&faults, &self.names)))
+            }
             // Only logged: acting on this forgeable message could get a paused node fenced.
             Event::Ended(node) => {
                 info!("the host of node {node} reports that its daemon has exited")
@@ -133,6 +136,9 @@ fn describe(reason: Reason, names: &BTreeMap<NodeId, String>) -> String {
             format!("node {} has different messages with the same sequence numbers", name(id))
         }
         Reason::NotReceiving(id) => format!("node {} is not receiving messages", name(id)),
+        Reason::NotSending => "this node's messages do not reach the others".to_owned(),
+        Reason::Lossy(id) => format!("most packets to or from node {} are lost", name(id)),
+        Reason::Stalled => "no member has supplied a missing message".to_owned(),
         Reason::Configured => "the node list has changed".to_owned(),
     }
 }

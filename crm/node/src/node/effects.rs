@@ -152,6 +152,7 @@ impl Node {
             E::QuorumReleased => self.release_quorum(now),
             E::Warning(text) => self.log(Level::Warning, text),
             E::Failed(reason) => self.emergency_stop(now, &reason),
+            E::DiskStalled(cause) => self.report_disk(crm_api::faults::DISK_STALLED, cause),
             E::CannotWrite(reason) => self.cannot_write(now, &reason),
             E::Synced { .. } => {
                 self.rename(now);

@@ -40,6 +40,9 @@ impl Node {
         if std::mem::replace(&mut self.disk_failed, true) {
             return;
         }
+        let cause = format!("the CIB cannot be written to {reason}");
+        self.report_disk(crm_api::faults::DISK_FAILED, Some(cause));
+
         let text = format!(
             "the CIB cannot be written to {reason}; this node stores no further changes and is leaving the \
              cluster: check that the disk works and has free space. The restarted daemon waits for space"

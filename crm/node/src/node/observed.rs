@@ -10,13 +10,20 @@ use crm_attributes::{Change, Message, Update};
 use super::Node;
 use crate::Observed;
 
-#[derive(Default)]
 pub(super) struct Observations {
     observed: Vec<Observed>,
     /// Whether the attributes may differ from the observations.
     pub(super) is_stale: bool,
     /// The number of this node's last message with updates. The table lacks them until it is delivered.
     sent: u64,
+}
+
+impl Default for Observations {
+    /// A new daemon knows of no faults, whatever its predecessor has reported.
+    fn default() -> Observations {
+        let none = |prefix| Observed { prefix, private: false, values: BTreeMap::new() };
+        Observations { observed: crm_api::faults::ALL.map(none).into(), is_stale: false, sent: 0 }
+    }
 }
 
 impl Node {
@@ -30,7 +37,7 @@ impl Node {
 
     pub(super) fn publish_observations(&mut self) {
         let Observations { observed, is_stale, sent } = &self.observations;
-        let is_due = *is_stale && !observed.is_empty() && self.own_delivered >= *sent;
+        let is_due = *is_stale && self.own_delivered >= *sent;
         if !is_due || !self.view.members.contains(&self.setup.local) || !self.is_synced() {
             return;
         }

@@ -249,6 +249,8 @@ impl Totem {
         self.stalled = None;
         self.assembler.clear();
         self.outbox.restart();
+        self.failed_formations = None;
+        self.note_evictions(&old.members);
         self.settle_merges();
         self.merge_after = self.now + self.merge_pause(self.ring.members.len());
         self.watch_members();

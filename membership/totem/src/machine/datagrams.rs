@@ -101,6 +101,13 @@ impl Totem {
     }
 
     fn on_frame(&mut self, from: NodeId, link: u8, frame: Frame) {
+        if let Frame::Piece(piece) = frame {
+            if let Some(whole) = self.reassemble(from, piece) {
+                self.on_frame(from, link, whole);
+            }
+            return;
+        }
+
         if let Some(seq) = frame.ring_seq().filter(|seq| !self.is_plausible(*seq)) {
             self.effects.push_back(Effect::RingNumberRefused { from, ring_seq: seq });
             return;
@@ -111,6 +118,9 @@ impl Totem {
         match &frame {
             Frame::Heartbeat(h) => return self.on_heartbeat(from, link, h),
             Frame::Join(j) => self.on_heard_list(from, &j.heard),
+            Frame::Ping(number, _) => {
+                self.transmit(link, &[from], &[&Frame::Pong(*number).encode()])
+            }
             _ => {}
         }
         // Accept only liveness frames until the peer has echoed our incarnation.
@@ -119,10 +129,7 @@ impl Totem {
             return;
         }
         match frame {
-            Frame::Heartbeat(_) | Frame::Challenge(_) => {}
-            Frame::Ping(number, _) => {
-                self.transmit(link, &[from], &[&Frame::Pong(number).encode()])
-            }
+            Frame::Heartbeat(_) | Frame::Challenge(_) | Frame::Ping(..) | Frame::Piece(_) => {}
             Frame::Pong(number) => self.on_pong(from, link, number),
             Frame::Answer(_) => self.on_redundant_response(from),
             Frame::Join(join) => self.on_join(from, join),
@@ -178,8 +185,13 @@ impl Totem {
     pub(crate) fn transmit(&mut self, link: u8, targets: &[NodeId], frame: &[&[u8]]) {
         let to = if let [only] = targets { *only } else { ALL };
         let bytes = self.sealer.seal(&self.keyring, to, link, frame);
+        let size = frame.iter().map(|part| part.len()).sum();
         for to in targets {
-            self.effects.push_back(Effect::Transmit { to: *to, link, bytes: bytes.clone() });
+            if self.needs_pieces(*to, link, size) {
+                self.transmit_pieces(link, *to, &frame.concat());
+            } else {
+                self.effects.push_back(Effect::Transmit { to: *to, link, bytes: bytes.clone() });
+            }
         }
     }
 }

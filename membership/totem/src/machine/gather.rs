@@ -38,6 +38,8 @@ pub(crate) struct Gather {
     members: BTreeSet<NodeId>,
     /// Failed nodes with their incarnation; zero matches any.
     failed: BTreeMap<NodeId, Incarnation>,
+    /// Failed nodes that this node itself has found silent.
+    unheard: BTreeSet<NodeId>,
     joins: BTreeMap<NodeId, Seen>,
     /// The highest ring number when this gather began.
     ring_seq: u64,
@@ -48,6 +50,8 @@ pub(crate) struct Gather {
     sent: Option<Instant>,
     /// Members known only through other nodes so far, with the deadline for direct contact.
     waiting: BTreeMap<NodeId, Instant>,
+    /// See [`Totem::fellow_in_stall`].
+    fellow: Option<NodeId>,
 }
 
 impl Gather {
@@ -98,6 +102,10 @@ impl Totem {
         if self.phase == Phase::Left {
             return;
         }
+        let reason = self.note_failed_formation(reason).unwrap_or(reason);
+        let fellow = self.fellow_in_stall();
+        self.note_charge(reason);
+
         self.enter(Phase::Gather);
         self.generation += 1;
         self.forming = None;
@@ -116,7 +124,7 @@ impl Totem {
             ..Timers::default()
         };
         self.effects.push_back(Effect::Gathering(reason));
-        let mut gather = Gather { ring_seq: self.ring_seq, ..Gather::default() };
+        let mut gather = Gather { ring_seq: self.ring_seq, fellow, ..Gather::default() };
         let known = self.ring.members.iter().filter(|m| self.is_configured(**m));
         gather.members.extend(known);
         for peer in self.peers.values() {
@@ -124,9 +132,20 @@ impl Totem {
                 gather.members.insert(peer.id);
             }
             let gone = peer.left || peer.liveness == Liveness::Dead;
-            let deaf = reason == Reason::NotReceiving(peer.id);
-            if gather.members.contains(&peer.id) && (gone || deaf) {
+            let is_dropped = match reason {
+                Reason::NotReceiving(node) | Reason::Lossy(node) => node == peer.id,
+                Reason::NotSending => true,
+                _ => false,
+            };
+            if reason == Reason::Lossy(peer.id) {
+                // It may be joining, and other members would propose it again.
+                gather.members.insert(peer.id);
+            }
+            if gather.members.contains(&peer.id) && (gone || is_dropped) {
                 gather.failed.insert(peer.id, peer.incarnation);
+                if gone {
+                    gather.unheard.insert(peer.id);
+                }
             }
         }
         self.gather = gather;
@@ -200,10 +219,18 @@ impl Totem {
         }
         self.gather.asked = self.gather.asked.or(Some(self.now));
         self.gather.sent = Some(self.now);
+
+        // Otherwise the receivers would not check a claim that stems from our own packet loss.
+        let mut heard = self.heard_list();
+        heard.retain(|heard| {
+            !self.gather.unheard.contains(&heard.node)
+                || self.gather.failed.get(&heard.node) != Some(&heard.incarnation)
+        });
+
         let join = Frame::Join(Join {
             generation: self.generation,
             ring_seq: self.ring_seq,
-            heard: self.heard_list(),
+            heard,
             members: self.gather.members.iter().copied().collect(),
             failed: self.gather.failed.iter().map(|(n, i)| (*n, *i)).collect(),
         });
@@ -269,7 +296,9 @@ impl Totem {
                 }
                 // The sender was evicted and has not yet noticed the new ring.
                 let outdated = join.failed.iter().any(|(node, _)| self.ring.contains(*node));
-                if outdated && !self.all_are_neighbours() {
+                if outdated
+                    && (!self.all_are_neighbours() || self.is_majority(self.ring.members.len()))
+                {
                     return;
                 }
                 self.start_gather(Reason::Merge(from));
@@ -315,6 +344,9 @@ impl Totem {
         let agrees = self.gather.agrees(&seen);
         self.gather.joins.insert(from, seen);
         if changed {
+            // No member can have agreed to the new sets yet.
+            let earliest = self.now + self.join_interval() * JOINS_IN_VAIN;
+            self.timers.consensus = self.timers.consensus.map(|at| at.max(earliest));
             self.send_join_soon();
         } else if !agrees && self.all_are_neighbours() {
             // The sender's sets are incomplete, perhaps because a join was lost.
@@ -375,8 +407,9 @@ impl Totem {
     /// true if the claimant is excluded.
     ///
     /// A node that receives nothing declares all others failed one by one, and a node with packet loss may
-    /// declare any of them failed. Trusting it would cost healthy nodes their quorum. The less connected of
-    /// the two is therefore excluded. Ties go against the node with less regular heartbeats, then the node
+    /// declare any of them failed. Trusting it would cost healthy nodes their quorum. So the node with evidence
+    /// of packet loss is excluded, or else the less connected one.
+    /// Ties go against the node with less regular heartbeats, then the node
     /// that can send to the other but not receive from it, then the higher id. All nodes that reach both
     /// decide alike, because the counts come from each node's own reports.
     fn is_claimant_at_fault(&self, claimant: NodeId, third: NodeId) -> bool {
@@ -389,8 +422,18 @@ impl Totem {
         let suspect = self.settings.timing.suspect;
         let recent = if self.all_are_neighbours() { suspect / 2 } else { suspect };
         let heard = b.is_connected() && b.is_heard_within(self.now, recent);
+        if known || !heard || b.is_lossier_than(a, self.now) {
+            return false;
+        }
+
+        let is_outsider = !self.ring.contains(claimant) && self.ring.contains(third);
+        let splits_majority = is_outsider && self.is_majority(self.ring.members.len());
+        if splits_majority || a.is_lossier_than(b, self.now) || self.gather.fellow == Some(third) {
+            return true;
+        }
+
         // A claimant that still receives from the third node has another reason, or is only relaying a claim.
-        if known || !heard || self.hears(claimant, third) {
+        if self.hears(claimant, third) {
             return false;
         }
         let (ours, theirs) = (self.connections_of(claimant), self.connections_of(third));
@@ -481,7 +524,12 @@ impl Totem {
             Phase::Gather if matches!(reason, Reason::Restarted(_)) => {
                 self.gather.joins.remove(&id);
             }
-            Phase::Gather if self.gather.members.contains(&id) => self.fail(&[id]),
+            Phase::Gather if self.gather.members.contains(&id) => {
+                if !self.gather.has_declared_failed(id) {
+                    self.gather.unheard.insert(id);
+                }
+                self.fail(&[id]);
+            }
             _ => {}
         }
     }
@@ -553,7 +601,12 @@ impl Totem {
         }
         let others = self.gather.candidates().into_iter().filter(|n| *n != self.me);
         let silent: Vec<NodeId> = others.filter(|n| !self.gather.agreed_by(*n)).collect();
-        if silent.is_empty() {
+
+        // In a large cluster, members that have received the commit token may never have sent us a join.
+        let representative = self.gather.representative();
+        let is_represented = !self.all_are_neighbours()
+            && representative.is_some_and(|node| self.gather.agreed_by(node));
+        if silent.is_empty() || is_represented {
             self.start_gather(Reason::NoConsensus);
         } else {
             self.timers.consensus = Some(self.now + self.consensus_time());

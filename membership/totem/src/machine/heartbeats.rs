@@ -65,6 +65,8 @@ impl Totem {
         self.watch_members();
         self.check_links();
         self.report_outages();
+        self.review_quarantines();
+        self.report_faults();
         self.follow_rings();
         let mut targets = neighbours(self.watched_ring(), self.me);
         let others: Vec<NodeId> =
@@ -125,6 +127,12 @@ impl Totem {
         } else {
             timing.probe.max(self.probe_timeout() / PROBES)
         };
+        for peer in self.peers.values_mut() {
+            if peer.liveness == Liveness::Suspect && now.since(peer.since) >= interval {
+                peer.missed_probe_at = Some(now);
+            }
+        }
+
         let suspects = self.suspects();
         self.timers.probe = (!suspects.is_empty()).then(|| now + interval);
         self.beat(&suspects, true);
@@ -220,7 +228,8 @@ impl Totem {
     }
 
     pub(crate) fn heard_list(&self) -> Vec<Heard> {
-        let present = self.peers.values().filter(|p| p.is_present());
+        let present =
+            self.peers.values().filter(|p| p.is_present() && p.conduct.quarantined_for().is_none());
         let mask = |p: &Peer| {
             p.links.iter().filter(|l| l.up && l.number < 8).fold(0, |m, l| m | 1u8 << l.number)
         };

@@ -51,6 +51,8 @@ impl Totem {
         if !self.measured.is_multiple_of(MEASURE_EVERY) {
             return;
         }
+        self.measure_loss();
+
         let number = self.measured / MEASURE_EVERY;
         let present = self.peers.values().filter(|p| p.is_present() && p.verified);
         let all: Vec<(NodeId, u8)> = present.flat_map(|p| p.links().map(|l| (p.id, l))).collect();
@@ -98,6 +100,10 @@ impl Totem {
 
     /// Handles a ping reply.
     pub(crate) fn on_pong(&mut self, from: NodeId, link: u8, number: u64) {
+        if let Some(peer) = self.peers.get_mut(&from) {
+            peer.loss.answered(number);
+        }
+
         let now = self.now;
         let Some((quality, path)) = self.measured_link(from, link) else { return };
         path.answered(number);

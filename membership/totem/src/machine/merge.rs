@@ -56,6 +56,10 @@ impl Totem {
     /// other.
     pub(crate) fn is_reachable_for_ring(&self, node: NodeId) -> bool {
         let Some(peer) = self.peers.get(&node).filter(|p| p.is_connected()) else { return false };
+        if peer.conduct.quarantined_for().is_some() {
+            return false;
+        }
+
         let there = peer.ring_members.iter().filter(|m| **m != node);
         there.chain([&node]).all(|b| self.ring.members.iter().all(|a| self.are_connected(*a, *b)))
     }
@@ -73,7 +77,7 @@ impl Totem {
         links.is_some_and(|links| links != 0)
     }
 
-    fn are_connected(&self, a: NodeId, b: NodeId) -> bool {
+    pub(super) fn are_connected(&self, a: NodeId, b: NodeId) -> bool {
         if a == b {
             return true;
         }

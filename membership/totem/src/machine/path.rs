@@ -48,6 +48,11 @@ impl PathSize {
         self.fits.max(DATAGRAM_MIN).min(most)
     }
 
+    /// Whether the path has a limit, and this size is not known to be within it.
+    pub(crate) fn drops(&self, size: usize) -> bool {
+        self.fails.is_some() && size > self.fits
+    }
+
     /// Records that a ping of the usable size was not answered.
     pub(crate) fn doubt(&mut self, now: Instant, most: usize) {
         if self.pending_probe.is_none() {

@@ -13,8 +13,11 @@ use smallvec::{SmallVec, smallvec};
 
 use super::heartbeats::ROUND_ROBIN_PEERS;
 use super::links::Quality;
+use super::loss::LossMeter;
 use super::merge::MERGE_BACKOFF_FIRST;
 use super::path::PathSize;
+use super::pieces::Reassembly;
+use super::quarantine::Conduct;
 use super::{Effect, LinkStatus, PeerStatus, Reason, Totem};
 use crate::neighbours::NEIGHBOURS;
 use crate::seal::Opener;
@@ -28,6 +31,12 @@ const MISSED: u32 = 4;
 /// A link with this loss rate is avoided if others have less than a quarter of it. A single loss on a healthy
 /// link stays below it.
 const LOSES_MUCH_PER_MILLE: u32 = 200;
+
+/// Before this protocol version, a restarted node answers no ping while it is kept out.
+const EARLY_PONG_SINCE: u8 = 13;
+
+/// How long a missed probe counts against a peer in a dispute.
+const PROBE_MEMORY: Duration = Duration::from_secs(2);
 
 /// Link numbers.
 type Links = SmallVec<[u8; 8]>;
@@ -98,6 +107,8 @@ pub(crate) struct Peer {
     /// When a suspect is declared lost, and whether the other members know of the suspicion.
     lost_at: Instant,
     pub(crate) told: bool,
+    /// When the peer last left a probe unanswered.
+    pub(crate) missed_probe_at: Option<Instant>,
     last_heard: Instant,
     /// The expected heartbeat interval, and since when it applies.
     interval: Duration,
@@ -129,6 +140,9 @@ pub(crate) struct Peer {
     pub(crate) closed_since: Option<Instant>,
     /// The peer's daemon has exited, and this was reported to the upper layers.
     pub(crate) ended: bool,
+    pub(crate) pieces: Reassembly,
+    pub(crate) loss: LossMeter,
+    pub(crate) conduct: Conduct,
 }
 
 impl Link {
@@ -176,6 +190,7 @@ impl Peer {
             since: now,
             lost_at: now,
             told: false,
+            missed_probe_at: None,
             last_heard: now,
             interval: Duration::ZERO,
             expected_since: now,
@@ -197,6 +212,9 @@ impl Peer {
             merge_backoff: MERGE_BACKOFF_FIRST,
             closed_since: None,
             ended: false,
+            pieces: Reassembly::default(),
+            loss: LossMeter::default(),
+            conduct: Conduct::default(),
         }
     }
 
@@ -273,6 +291,16 @@ impl Peer {
         }
     }
 
+    /// Whether only this peer has lost pings or, if those do not tell, has recently missed a probe.
+    pub(crate) fn is_lossier_than(&self, other: &Peer, now: Instant) -> bool {
+        if other.loss.is_worse_than(&self.loss) {
+            return false;
+        }
+        let missed =
+            |peer: &Peer| peer.missed_probe_at.is_some_and(|at| now.since(at) < PROBE_MEMORY);
+        self.loss.is_worse_than(&other.loss) || missed(self) && !missed(other)
+    }
+
     pub(crate) fn is_heard_within(&self, now: Instant, time: Duration) -> bool {
         self.is_present() && now.since(self.last_heard) < time
     }
@@ -321,6 +349,7 @@ impl Peer {
         self.since = now;
         self.lost_at = now + time_limit;
         self.told = false;
+        self.loss.is_wanted = true;
     }
 
     /// Ignores silence before `from`, because a new ring puts all members under load.
@@ -449,6 +478,11 @@ impl Totem {
         peer.heard.clear();
         peer.last_beat = None;
         peer.phase = Phase::Idle;
+        peer.pieces = Reassembly::default();
+        if peer.versions.highest < EARLY_PONG_SINCE {
+            peer.loss = LossMeter::default();
+        }
+        peer.conduct.restarted();
         self.schedule_heartbeat(from);
         if known {
             self.on_peer_lost(from, Reason::Restarted(from));

@@ -16,6 +16,7 @@ use membership_base::{Delivered, NodeId};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::progress::TOKEN_TRIES;
 use super::{Effect, Reason, Totem, Unconfirmed};
 use crate::settings::Timing;
 use crate::store::{Inserted, Ring};
@@ -42,7 +43,7 @@ const NO_NODE: NodeId = NodeId(0);
 
 impl Totem {
     /// The ring whose token we currently accept.
-    fn active(&mut self) -> Option<&mut Ring> {
+    pub(super) fn active(&mut self) -> Option<&mut Ring> {
         match self.phase {
             Phase::Operational => Some(&mut self.ring),
             Phase::Recovery => self.forming.as_mut().map(|f| &mut f.ring),
@@ -149,6 +150,10 @@ impl Totem {
         let is_paced = rep == self.me && self.scale() > 1 && !is_busy && self.doubt == 0;
         let least = (rotation * LARGE_REST).min(spare - spare / REST_PART).min(timing.hold);
         self.held_until = if is_paced { self.now + least } else { self.now };
+        if self.is_stalled() {
+            // Otherwise the token would spin between the rounds of retransmissions.
+            self.held_until = self.held_until.max(self.now + REST_MAX / 2);
+        }
         let rest = (spare / REST_PART).min(REST_MAX).min(timing.hold);
         let may_rest = complete && new < share && !self.wanted && !rest.is_zero();
         if rep == self.me && self.idle_visits > self.settings.idle_visits {
@@ -193,12 +198,12 @@ impl Totem {
         if self.phase == Phase::Recovery {
             let done = self.forming.as_ref().is_some_and(|f| f.ring.safe >= token.install_seq);
             if token.pending.is_empty() && done {
-                self.install();
+                return self.install();
             }
         } else {
             self.deliver_ready();
-            self.watch_aru(&token);
         }
+        self.watch_aru(&token);
     }
 
     fn pass_token(&mut self, token: &Token) {
@@ -214,19 +219,29 @@ impl Totem {
 
     fn retransmit_requested(&mut self, token: &mut Token) -> u32 {
         let me = self.me;
+        let is_stalled = self.is_stalled();
+        let is_due = !is_stalled || self.begin_retry();
+
         let mut answers: Vec<(NodeId, Data)> = Vec::new();
         let Some(ring) = self.active() else { return 0 };
         token.requests.retain(|(seq, who)| match ring.get(*seq) {
             _ if *who == me || !ring.contains(*who) => false,
-            Some(data) => {
+            Some(data) if is_due => {
                 answers.push((*who, data.clone()));
-                false
+                // Our path may be the cause of a stall, so the other members answer too.
+                is_stalled
             }
-            None => true,
+            _ => true,
         });
+
         let count = u32::try_from(answers.len()).unwrap_or(u32::MAX);
         self.resent_messages += u64::from(count);
-        answers.into_iter().for_each(|(to, data)| self.send(&[to], &Frame::Data(data)));
+        for (to, data) in answers {
+            if is_stalled {
+                self.repeat_in_pieces(to, &data.wrapped());
+            }
+            self.send(&[to], &Frame::Data(data));
+        }
         count
     }
 
@@ -313,23 +328,6 @@ impl Totem {
             if token.pending.is_empty() {
                 token.install_seq = token.seq;
             }
-        }
-    }
-
-    /// Detects a member that receives no data: its `aru` does not advance despite retransmissions.
-    fn watch_aru(&mut self, token: &Token) {
-        let setter = token.aru_setter;
-        if token.aru == token.seq || setter == NO_NODE || setter == self.me {
-            self.stalled = None;
-            return;
-        }
-        match self.stalled {
-            Some((aru, since)) if aru == token.aru => {
-                if self.now.since(since) > self.settings.timing.token {
-                    self.start_gather(Reason::NotReceiving(setter));
-                }
-            }
-            _ => self.stalled = Some((token.aru, self.now)),
         }
     }
 
@@ -479,6 +477,9 @@ impl Totem {
         if sent.at <= self.now {
             // The preferred link may be at fault, so later attempts use all links.
             self.send_bytes(&[sent.to], &[&sent.bytes], sent.tries > 0);
+            if sent.tries >= TOKEN_TRIES {
+                self.repeat_in_pieces(sent.to, &sent.bytes);
+            }
             sent.tries += 1;
             self.resent_tokens += 1;
             sent.at = self.now + sent.interval * 2u32.pow(sent.tries.min(RETRANSMIT_DOUBLINGS));

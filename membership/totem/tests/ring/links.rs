@@ -1,17 +1,20 @@
 //! Several links between the same nodes, and links that lose large datagrams.
 
-use membership_base::{Instant, NodeId};
+use membership_base::{Instant, NodeId, Versions};
 use membership_totem::{Guarantee, LinkMode};
 
 use crate::ids;
 use crate::world::{Entry, World, ms};
 
-/// A route starts dropping large datagrams: heartbeats pass but messages do not. Frames already sent cannot
-/// shrink, but later ones do.
+/// A route starts dropping large datagrams: heartbeats pass but messages do not. With protocol 12, frames
+/// already sent cannot shrink, but later ones do.
 #[test]
 fn mtu_black_hole_evicts_node_until_datagrams_shrink() {
     let mut world = World::new(15, 3);
-    world.tune = |s| s.timing.token = ms(1000);
+    world.tune = |s| {
+        s.timing.token = ms(1000);
+        s.versions = Versions::new(10, 12);
+    };
     world.start_all();
     assert!(world.run_until(ms(500), |w| w.is_one_ring(&ids(1..=3))));
     // Wait for path MTU discovery.

@@ -12,6 +12,7 @@ mod flow;
 mod forged;
 mod links;
 mod outages;
+mod partial;
 mod tolerance;
 mod versions;
 mod world;

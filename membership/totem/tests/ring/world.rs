@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use membership_base::{Incarnation, Instant, NodeId, Rng};
 use membership_totem::{
-    Effect, Guarantee, Input, NodeLinks, Phase, Reject, RingView, Settings, Totem,
+    Effect, Fault, Guarantee, Input, NodeLinks, Phase, Reject, RingView, Settings, Totem,
 };
 
 pub use host::Host;
@@ -127,6 +127,10 @@ pub struct World {
     pub cut: BTreeSet<(NodeId, NodeId, u8)>,
     /// Datagrams above this size never reach this node.
     pub black_hole: Option<(NodeId, usize)>,
+    /// By sender and receiver: datagrams above this size are lost at this rate.
+    pub filters: BTreeMap<(NodeId, NodeId), (usize, u64)>,
+    /// The latest report of each node.
+    pub faults: BTreeMap<NodeId, BTreeMap<NodeId, Fault>>,
     /// A lossy link and its loss rate.
     pub lossy_link: Option<(u8, u64)>,
     /// Only heartbeats reach this node; requires encryption to be off.
@@ -183,6 +187,8 @@ impl World {
             delay: (Duration::from_micros(50), Duration::from_micros(150)),
             cut: BTreeSet::new(),
             black_hole: None,
+            filters: BTreeMap::new(),
+            faults: BTreeMap::new(),
             lossy_link: None,
             only_heartbeats: None,
             lossy: None,
@@ -308,6 +314,7 @@ impl World {
                 }
                 Effect::Rejected { reject, .. } => panic!("{id} rejects {reject:?}"),
                 Effect::Diverged { .. } => self.diverged += 1,
+                Effect::Faults(faults) => _ = self.faults.insert(id, faults),
                 Effect::Ended(node) => self.ended.push((id, node)),
                 Effect::Outage { node, link, failed } => {
                     self.outages.push((id, node, link, failed));
@@ -334,6 +341,12 @@ impl World {
             bytes.clone_into(&mut last.2);
         }
         if self.black_hole.is_some_and(|(node, size)| node == to && bytes.len() > size) {
+            return;
+        }
+        if let Some((size, per_mille)) = self.filters.get(&(from, to))
+            && bytes.len() > *size
+            && self.rng.chance(*per_mille)
+        {
             return;
         }
         if self.cut.contains(&(from, to, link)) || self.rng.chance(self.loss_per_mille) {

@@ -76,6 +76,7 @@ impl Driver {
                 Effect::Outage { node, link, failed } => {
                     (self.sink)(Event::Outage { node, link, failed });
                 }
+                Effect::Faults(faults) => (self.sink)(Event::Faults(faults)),
                 Effect::Ended(node) => (self.sink)(Event::Ended(node)),
                 Effect::RingNumberRefused { from, ring_seq } => {
                     let text = format!(

@@ -180,6 +180,12 @@ impl World {
         if self.rng.chance(self.faults.denied_per_mille) {
             self.after(0, 5, What::PortClosed(from, to));
         }
+        if let Some((node, size)) = self.faults.black_hole
+            && (node == from || node == to)
+            && bytes.len() > size
+        {
+            return;
+        }
         if self.faults.is_cut(from, to, link)
             || !self.hosts[&to].power
             || self.rng.chance(self.faults.loss_per_mille)

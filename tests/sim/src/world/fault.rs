@@ -33,6 +33,8 @@ pub enum Fault {
     Heal,
     /// `NODE hears nothing`: it can still send.
     Deaf(NodeId),
+    /// `NODE loses datagrams above NUMBER bytes`, in both directions, until `heal`.
+    BlackHole(NodeId, usize),
     /// `NODE hears again`
     Hears(NodeId),
     /// `NODE does not hear NODE`, on any link or `on link NUMBER`.
@@ -180,6 +182,7 @@ impl Fault {
             Fault::Pause(..) | Fault::Hang(..) => Kind::Pause,
             Fault::Partition(_) | Fault::Heal | Fault::Deaf(_) | Fault::Hears(_) => Kind::Cut,
             Fault::Unheard { .. } | Fault::LinkFails(_) | Fault::LinkWorks(_) => Kind::Cut,
+            Fault::BlackHole(..) => Kind::Cut,
             Fault::WitnessStops | Fault::WitnessStarts => Kind::Cut,
             Fault::WitnessCut(_) | Fault::WitnessReached(_) => Kind::Cut,
             Fault::RingFull(_) | Fault::Install(..) => Kind::Daemon,
@@ -250,6 +253,9 @@ impl Fault {
             ["remote", "host", "is", "out", "of", "reach"] => Fault::FarCut,
             ["remote", "host", "is", "in", "reach"] => Fault::FarReached,
             [name, "hears", "nothing"] => Fault::Deaf(node(name)?),
+            [name, "loses", "datagrams", "above", size, "bytes"] => {
+                Fault::BlackHole(node(name)?, size.parse().ok()?)
+            }
             [name, "hears", "again"] => Fault::Hears(node(name)?),
             [name, "is", "not", "ready"] => Fault::NotReady(node(name)?),
             [name, "is", "ready"] => Fault::Ready(node(name)?),
@@ -349,6 +355,7 @@ impl fmt::Display for Fault {
             }
             Fault::Heal => write!(f, "heal"),
             Fault::Deaf(id) => write!(f, "node{id} hears nothing"),
+            Fault::BlackHole(id, size) => write!(f, "node{id} loses datagrams above {size} bytes"),
             Fault::Hears(id) => write!(f, "node{id} hears again"),
             Fault::Unheard { by, from, link: None } => {
                 write!(f, "node{by} does not hear node{from}")

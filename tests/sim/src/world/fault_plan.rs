@@ -21,6 +21,9 @@ const FORGETFUL_FROM: u64 = 1_798_450_000_000;
 /// From this seed on, hosts are not ready for a while in every other run.
 const NOT_READY_FROM: u64 = 1_798_530_000_000;
 
+/// From this seed on, one run in three has an MTU black hole.
+const BLACK_HOLES_FROM: u64 = 1_798_531_000_000;
+
 /// A scheduled fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Planned {
@@ -68,6 +71,12 @@ pub(super) fn draw_with(scenario: &Scenario, forgets: bool) -> Vec<Planned> {
     }
     if scenario.seed >= NOT_READY_FROM && draw.rng.chance(500) {
         draw.make_hosts_unready(end);
+    }
+    if scenario.seed >= BLACK_HOLES_FROM && draw.rng.chance(333) {
+        let node = NodeId(1 + draw.rng.below(scenario.nodes.into()) as u32);
+        let size = 550 + draw.rng.below(850) as usize;
+        let at = draw.rng.between(ms(CALM_MS), end);
+        draw.all.push(Planned { at, fault: Fault::BlackHole(node, size) });
     }
     // One run in five has only one kind of fault, from which the cluster must recover sooner.
     if scenario.seed.is_multiple_of(5) && !draw.all.is_empty() {

@@ -36,8 +36,10 @@ impl Faults {
             Fault::Heal => {
                 self.parts.clear();
                 self.unheard.clear();
+                self.black_hole = None;
             }
             Fault::Deaf(id) => self.deaf = Some(*id),
+            Fault::BlackHole(id, size) => self.black_hole = Some((*id, *size)),
             Fault::Hears(_) => self.deaf = None,
             Fault::Unheard { by, from, link } => _ = self.unheard.insert((*from, *by, *link)),
             Fault::LinkFails(link) => _ = self.dead_links.insert(*link),

@@ -87,6 +87,8 @@ codes! {
         AddressUnreachable = "address-unreachable",
         NodeOffline = "node-offline",
         NodeLost = "node-lost",
+        NodeExcluded = "node-excluded",
+        StateDiskFailing = "state-disk-failing",
         NodeFailed = "node-failed",
         NodeLeftOff = "node-left-off",
         NodeDumping = "node-dumping",
@@ -107,6 +109,7 @@ codes! {
     Notice {
         ProcedureRunning = "procedure-running",
         ChangeUnconfirmed = "change-unconfirmed",
+        MtuReduced = "mtu-reduced",
         SettingIgnored = "setting-ignored",
         ViewRestricted = "view-restricted",
     }

@@ -8,7 +8,7 @@ use crm_history::Absence;
 use crm_scheduler::overview::{NodeSort, NodeView};
 use crm_scheduler::reachability::{self, Unreachable};
 
-use super::{Code, Problem};
+use super::{Code, Problem, partial};
 use crate::fencing::left_off;
 use crate::status::{Facts, FenceState, Fencing, Node, NodeFlag, Status, last_of_each};
 use crate::time;
@@ -31,6 +31,7 @@ pub(super) fn problems(facts: &Facts, status: &Status) -> Vec<Problem> {
         found.push(Problem::new(Code::NodeCannotLeave, cause, remedy).on(name));
     }
     found.extend(after_fencing(facts));
+    found.extend(partial::problems(facts));
 
     let expected = status.nodes.iter().filter(|node| is_expected(facts, status, &node.name));
     found.extend(expected.filter_map(out_of_service));
@@ -51,7 +52,10 @@ fn is_expected(facts: &Facts, status: &Status, name: &str) -> bool {
 }
 
 pub(super) fn out_of_service(node: &Node) -> Option<Problem> {
-    let (code, remedy) = if node.state.has(NodeFlag::Offline) {
+    let left_for_disk = node.absence.as_ref().is_some_and(|away| away.disk_fault.is_some());
+    let (code, remedy) = if left_for_disk {
+        (Code::NodeOffline, partial::DISK_REMEDY)
+    } else if node.state.has(NodeFlag::Offline) {
         (Code::NodeOffline, "Start the node and its daemon")
     } else if node.state.has(NodeFlag::Joining) {
         (Code::NodeOffline, "If this persists, see its log")

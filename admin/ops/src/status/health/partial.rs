@@ -1,0 +1,63 @@
+//! Partial faults of nodes that are still running, as the members report them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crm_api::faults::{DISK_FAILED, DISK_STALLED, EXCLUDED, SMALL_MTU};
+
+use super::{Code, Problem};
+use crate::status::Facts;
+
+pub(super) const DISK_REMEDY: &str =
+    "Check that the disk with its CIB (by default /var/lib/pacemaker) works and has free space";
+
+#[derive(Default)]
+struct Reports<'a> {
+    reporters: Vec<&'a str>,
+    causes: BTreeSet<&'a str>,
+}
+
+impl Reports<'_> {
+    fn cause(&self) -> String {
+        Vec::from_iter(self.causes.iter().copied()).join("; ")
+    }
+}
+
+pub(super) fn problems(facts: &Facts) -> Vec<Problem> {
+    let mut found = Vec::new();
+    for (node, reports) in by_node(facts, &[EXCLUDED]) {
+        let cause = format!("Node {node} is kept out of the cluster: {}", reports.cause());
+        let remedy =
+            "Check its cables, switch ports and firewall. It rejoins by itself once they work";
+        found.push(Problem::new(Code::NodeExcluded, cause, remedy).on(node));
+    }
+
+    for (node, reports) in by_node(facts, &[SMALL_MTU]) {
+        let senders = reports.reporters.join(", ");
+        let cause = format!("Large packets from {senders} to {node} are lost: {}", reports.cause());
+        let remedy =
+            "The cluster uses smaller ones, but services may not; check the MTU along that path";
+        found.push(Problem::new(Code::MtuReduced, cause, remedy).on(node));
+    }
+
+    for (node, reports) in by_node(facts, &[DISK_STALLED, DISK_FAILED]) {
+        let cause = format!("Node {node} stores no changes: {}", reports.cause());
+        found.push(Problem::new(Code::StateDiskFailing, cause, DISK_REMEDY).on(node));
+    }
+    found
+}
+
+/// The reports of online nodes, by faulty node.
+fn by_node<'a>(facts: &'a Facts, prefixes: &[&str]) -> BTreeMap<&'a str, Reports<'a>> {
+    let mut all: BTreeMap<&str, Reports<'_>> = BTreeMap::new();
+    for reporter in facts.view.nodes.iter().filter(|node| node.online) {
+        for (name, cause) in &reporter.attrs {
+            let Some(node) = prefixes.iter().find_map(|prefix| name.strip_prefix(prefix)) else {
+                continue;
+            };
+            let reports = all.entry(node).or_default();
+            reports.reporters.push(&reporter.name);
+            reports.causes.insert(cause);
+        }
+    }
+    all
+}

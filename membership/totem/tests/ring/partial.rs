@@ -1,0 +1,257 @@
+//! Partial faults of one node: the others stay together, and keep delivering.
+
+use std::time::Duration;
+
+use membership_base::{Instant, NodeId, Versions};
+use membership_totem::{Fault, Guarantee};
+
+use crate::world::{Entry, World, ms};
+
+/// The longest time for which one node may delay the messages of the others.
+const DELAY_MAX: Duration = Duration::from_secs(10);
+/// Whether a fault affects the packets to the node, and those from it.
+const DIRECTIONS: [(bool, bool); 3] = [(true, true), (true, false), (false, true)];
+
+struct Trial {
+    world: World,
+    faulty: NodeId,
+    healthy: Vec<NodeId>,
+    began: Instant,
+}
+
+/// Clusters of several sizes, each with its lowest and its highest node as the faulty one.
+fn trials(protocol: u8) -> impl Iterator<Item = Trial> {
+    let cases = [(3, 1), (3, 3), (5, 1), (5, 5), (7, 4)];
+    cases.into_iter().zip(crate::seeds()).map(move |((count, faulty), seed)| {
+        println!("seed {seed}: node {faulty} of {count}, protocol {protocol}");
+        let mut world = World::new(seed, count);
+        if protocol == 12 {
+            world.tune = |settings| settings.versions = Versions::new(10, 12);
+        }
+        world.start_all();
+        world.run_for(ms(2500));
+
+        let faulty = NodeId(faulty);
+        let healthy = world.up().into_iter().filter(|node| *node != faulty).collect();
+        Trial { began: world.now, world, faulty, healthy }
+    })
+}
+
+impl Trial {
+    fn drop_packets(&mut self, (inbound, outbound): (bool, bool), above: usize, per_mille: u64) {
+        println!("{per_mille} per mille above {above} bytes; in {inbound}, out {outbound}");
+        for node in &self.healthy {
+            if inbound {
+                self.world.filters.insert((*node, self.faulty), (above, per_mille));
+            }
+            if outbound {
+                self.world.filters.insert((self.faulty, *node), (above, per_mille));
+            }
+        }
+    }
+
+    /// Sends large messages for this long, and checks their delay.
+    fn work(&mut self, length: Duration) {
+        let end = self.world.now + length;
+        let sender = self.healthy[0];
+        let delivered = |world: &World| {
+            let log = world.log(sender).iter();
+            log.filter(|(_, entry)| matches!(entry, Entry::Message(from, ..) if *from == sender))
+                .count()
+        };
+
+        while self.world.now < end {
+            let before = delivered(&self.world);
+            self.world.submit(self.faulty, Guarantee::Agreed, 4000);
+            self.world.run_for(ms(5));
+            self.world.submit(sender, Guarantee::Safe, 4000);
+            assert!(
+                self.world.run_until(DELAY_MAX, |world| delivered(world) > before),
+                "no progress"
+            );
+            self.world.run_for(ms(250));
+        }
+    }
+
+    fn flap(&mut self, down: Duration, up: Duration) {
+        self.world.partition(&[self.faulty], &self.healthy);
+        self.world.run_for(down);
+        self.world.cut.clear();
+        self.world.run_for(up);
+    }
+
+    /// Counts a healthy node's views since the fault began, and checks that they have all healthy nodes.
+    fn views_of(&self, node: NodeId) -> usize {
+        let mut count = 0;
+        for (at, entry) in self.world.log(node) {
+            if let Entry::View(view) = entry
+                && *at > self.began
+                && !view.transitional
+            {
+                assert!(
+                    self.healthy.iter().all(|node| view.members.contains(node)),
+                    "{at:?}: {view:?}"
+                );
+                count += 1;
+            }
+        }
+        count
+    }
+
+    fn views(&self) -> usize {
+        self.healthy.iter().map(|node| self.views_of(*node)).max().unwrap()
+    }
+
+    fn reported(&self) -> Vec<Fault> {
+        let reports = self.healthy.iter().filter_map(|node| self.world.faults.get(node));
+        reports.filter_map(|faults| faults.get(&self.faulty).copied()).collect()
+    }
+
+    fn heal(mut self) {
+        self.world.filters.clear();
+        self.world.cut.clear();
+        let all = self.world.up();
+        assert!(self.world.run_until(ms(45_000), |world| world.is_one_ring(&all)), "it returns");
+
+        self.world.run_for(ms(2500));
+        self.views();
+        assert!(self.reported().iter().all(|fault| matches!(fault, Fault::SmallMtu { .. })));
+        self.world.check();
+        self.world.check_own_delivered();
+    }
+}
+
+#[test]
+fn an_mtu_black_hole_evicts_nobody() {
+    for limit in [1372, 972, 548] {
+        for direction in DIRECTIONS {
+            for mut trial in trials(13) {
+                trial.drop_packets(direction, limit, 1000);
+                trial.work(ms(4000));
+                assert_eq!(trial.views(), 0);
+                assert!(trial.world.messages_on[0] < 5000, "retransmission is bounded");
+                trial.heal();
+            }
+        }
+    }
+}
+
+#[test]
+fn a_smaller_mtu_is_reported() {
+    let mut trial = trials(13).next().unwrap();
+    trial.drop_packets((true, true), 972, 1000);
+    trial.work(ms(15_000));
+    assert_eq!(trial.reported(), [Fault::SmallMtu { link: 0, datagram: 972 }; 2]);
+}
+
+#[test]
+fn with_protocol_12_a_black_hole_evicts_only_its_node() {
+    for direction in DIRECTIONS {
+        for mut trial in trials(12) {
+            trial.drop_packets(direction, 972, 1000);
+            trial.work(ms(8000));
+            assert!(
+                trial.world.is_one_ring(&trial.world.up()),
+                "it is back with smaller datagrams"
+            );
+            trial.heal();
+        }
+    }
+}
+
+#[test]
+fn recovery_ends_although_old_messages_no_longer_fit() {
+    for protocol in [12, 13] {
+        for mut trial in trials(protocol).skip(2) {
+            trial.drop_packets((true, true), 972, 1000);
+            trial.world.submit(trial.faulty, Guarantee::Agreed, 4000);
+            trial.world.run_for(ms(2));
+            let leaving = trial.healthy.pop().unwrap();
+            trial.world.leave(leaving);
+            trial.work(ms(5000));
+            trial.heal();
+        }
+    }
+}
+
+/// With five nodes or more, the commit token does not pass either.
+#[test]
+fn a_node_that_passes_only_tiny_packets_is_kept_out() {
+    for direction in DIRECTIONS {
+        for mut trial in trials(13) {
+            trial.drop_packets(direction, 300, 1000);
+            trial.work(ms(40_000));
+            assert!(trial.views() <= 16, "{} views", trial.views());
+            trial.heal();
+        }
+    }
+}
+
+#[test]
+fn a_node_with_heavy_loss_is_kept_out() {
+    for (direction, per_mille) in DIRECTIONS.into_iter().zip([750, 900, 900]) {
+        for mut trial in trials(13) {
+            trial.drop_packets(direction, 0, per_mille);
+            trial.work(ms(25_000));
+            let views = trial.views();
+            trial.work(ms(15_000));
+            assert_eq!(trial.views(), views);
+            assert!(trial.world.is_one_ring(&trial.healthy));
+            assert_ne!(trial.reported(), []);
+            trial.heal();
+        }
+    }
+}
+
+#[test]
+fn moderate_loss_is_tolerated() {
+    for mut trial in trials(13) {
+        trial.drop_packets((true, true), 0, 250);
+        trial.work(ms(30_000));
+        assert_eq!(trial.views(), 0);
+    }
+}
+
+#[test]
+fn a_flapping_node_is_kept_out_until_it_is_stable() {
+    for mut trial in trials(13) {
+        for _ in 0..25 {
+            trial.flap(ms(800), ms(700));
+        }
+        assert!(trial.views() <= 10, "{} views", trial.views());
+        assert!(trial.reported().contains(&Fault::Flapping));
+        trial.heal();
+    }
+}
+
+#[test]
+fn a_node_that_returns_and_stays_always_joins_within_the_grace_period() {
+    for mut trial in trials(13) {
+        for down in [600, 1500, 2500].repeat(4) {
+            trial.flap(ms(down), ms(3000 - down));
+            assert!(trial.world.is_one_ring(&trial.world.up()), "after {down} ms");
+            trial.world.run_for(ms(1000));
+        }
+    }
+}
+
+#[test]
+fn a_quarantine_ends_when_the_majority_needs_the_node() {
+    let mut trial = trials(13).next().unwrap();
+    for _ in 0..10 {
+        trial.flap(ms(800), ms(700));
+    }
+    assert!(trial.world.is_one_ring(&trial.healthy));
+
+    trial.world.crash(trial.healthy[0]);
+    assert!(trial.world.run_until(ms(1000), |world| world.is_one_ring(&world.up())));
+}
+
+#[test]
+fn a_broken_pair_is_reported() {
+    let mut world = crate::formed(1, 3);
+    world.run_for(ms(500));
+    world.partition(&[NodeId(1)], &[NodeId(3)]);
+    world.run_for(ms(5000));
+    assert_eq!(world.faults[&NodeId(2)], [(NodeId(3), Fault::CutOffFrom(NodeId(1)))].into());
+}
