@@ -426,7 +426,9 @@ impl Totem {
             return false;
         }
 
-        let is_outsider = !self.ring.contains(claimant) && self.ring.contains(third);
+        let has_seceded = a.ring.seq > self.ring.id.seq && a.ring_members == [claimant];
+        let is_outsider =
+            (has_seceded || !self.ring.contains(claimant)) && self.ring.contains(third);
         let splits_majority = is_outsider && self.is_majority(self.ring.members.len());
         if splits_majority || a.is_lossier_than(b, self.now) || self.gather.fellow == Some(third) {
             return true;
