@@ -9,34 +9,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use tests_lab::{CLIENT, Cluster, Database, Lab, Writers};
 
+use crate::patroni;
 use crate::report::Report;
 
 const PAUSE: Duration = Duration::from_millis(50);
 const PROGRAMS: &str = "/usr/lib/postgresql/15/bin";
-/// Patroni's defaults, except for quorum commit and the shortest lease that it accepts.
-const PATRONI: &str = r#"chown postgres: /var/lib/postgresql; install -d -o postgres /run/postgresql; cd /var/lib/postgresql
-name=$(hostname); ip=10.77.0.${name#node}
-$ETCD --name $name --data-dir etcd --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://$ip:2379 \
-    --listen-peer-urls http://0.0.0.0:2380 --initial-advertise-peer-urls http://$ip:2380 \
-    --initial-cluster node1=http://10.77.0.1:2380,node2=http://10.77.0.2:2380,node3=http://10.77.0.3:2380 &
-cat >patroni.yml <<END
-scope: pg
-name: $name
-restapi: {listen: "0.0.0.0:8008", connect_address: "$ip:8008"}
-etcd3: {hosts: "10.77.0.1:2379,10.77.0.2:2379,10.77.0.3:2379"}
-bootstrap:
-  dcs: {ttl: 20, loop_wait: 2, retry_timeout: 3, synchronous_mode: quorum, postgresql: {use_pg_rewind: true}}
-  initdb: [data-checksums]
-postgresql:
-  listen: 0.0.0.0:5432
-  connect_address: $ip:5432
-  data_dir: /var/lib/postgresql/data
-  bin_dir: /usr/lib/postgresql/15/bin
-  authentication: {superuser: {username: postgres}, replication: {username: replicator}}
-  pg_hba: ["local all all trust", "host all,replication all all trust"]
-watchdog: {mode: "off"}
-END
-exec runuser -u postgres -- $PATRONI patroni.yml"#;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -107,32 +84,9 @@ fn with_systole(args: &Args, report: &mut Report) -> anyhow::Result<()> {
 }
 
 fn with_patroni(args: &Args, patroni: &Path, report: &mut Report) -> anyhow::Result<()> {
-    ensure!(args.etcd.exists(), "{} is missing: install etcd-server", args.etcd.display());
-    let lab = Lab::builder("bench-patroni", 3)
-        .persistent("/var/lib/postgresql")
-        .command(["sh", "-c", PATRONI]);
-    let cluster = Cluster::of(lab.env("PATRONI", patroni).env("ETCD", &args.etcd).build()?);
-    cluster.power_on_nodes()?;
+    let cluster = patroni::start(Lab::builder("bench-patroni", 3), patroni, &args.etcd)?;
     let control = format!("{}ctl -c /var/lib/postgresql/patroni.yml", patroni.display());
-    let primary = || {
-        let quorum = "select count(*) from pg_stat_replication where sync_state = 'quorum' and state = 'streaming'";
-        let ask =
-            format!("PGCONNECT_TIMEOUT=2 psql -U postgres -h /run/postgresql -Atc \"{quorum}\"");
-        cluster
-            .nodes()
-            .iter()
-            .find(|node| cluster.sh(node, &ask).is_ok_and(|count| count == "2\n"))
-            .cloned()
-    };
-    ensure!(
-        Database::holds_soon(|| primary().is_some()),
-        "Patroni does not start\n{}",
-        cluster.consoles()
-    );
-    cluster.sh(
-        &primary().context("a primary")?,
-        &format!("psql -U postgres -h /run/postgresql -c '{}'", Writers::TABLE),
-    )?;
+    let primary = || patroni::primary(&cluster);
     let addresses =
         cluster.nodes().iter().map(|node| cluster.address(node)).collect::<Result<Vec<_>, _>>()?;
     let subject = Subject {
@@ -140,7 +94,7 @@ fn with_patroni(args: &Args, patroni: &Path, report: &mut Report) -> anyhow::Res
         cluster: &cluster,
         writers: &Writers::start(&cluster, &addresses, 1, PAUSE)?,
         hosts: "10.77.0.1,10.77.0.2,10.77.0.3",
-        data: "/var/lib/postgresql/data",
+        data: patroni::DATA,
         switchover: &|from, to| {
             format!("{control} switchover --force --leader {from} --candidate {to}")
         },

@@ -7,6 +7,7 @@
 mod config;
 mod database;
 mod failover;
+mod faults;
 mod fences;
 mod figures;
 mod footprint;
@@ -15,6 +16,7 @@ mod headline;
 mod installed;
 mod nodes;
 mod pacemaker;
+mod patroni;
 mod policy;
 mod previews;
 mod remotes;
@@ -36,6 +38,9 @@ use clap::Parser;
 enum Verb {
     /// PostgreSQL write downtime after four faults, compared with Patroni. Needs root and postgresql-15
     Database(database::Args),
+    /// Outages of an address, a container and a database after faults of one node. Needs root, nftables,
+    /// podman, busybox-static and postgresql-15
+    Faults(faults::Args),
     /// Time from a power cut until the fence is confirmed, for each kind of device. Needs root,
     /// ipmitool and the unpacked packages of the end-to-end tests
     Fences(fences::Args),
@@ -46,6 +51,8 @@ enum Verb {
     Groups(groups::Args),
     /// Start, failover, resource starts and memory of three nodes. Needs root and resource-agents
     Headline(headline::Args),
+    /// Checks that processor and disk load causes no fence and no failover. Needs the same as `faults`
+    Load(faults::load::Args),
     /// Startup and stability of a large cluster on this machine. Needs root
     Nodes(nodes::Args),
     /// Speed and memory of the policy engine
@@ -65,10 +72,12 @@ fn main() -> anyhow::Result<()> {
     build_systole()?;
     match verb {
         Verb::Database(args) => database::run(&args),
+        Verb::Faults(args) => faults::run(&args),
         Verb::Fences(args) => fences::run(&args),
         Verb::Figures(args) => figures::run(&args),
         Verb::Groups(args) => groups::run(&args),
         Verb::Headline(args) => headline::run(&args),
+        Verb::Load(args) => faults::load::run(&args),
         Verb::Nodes(args) => nodes::run(&args),
         Verb::Policy(args) => policy::run(&args),
         Verb::Previews(args) => previews::run(&args),

@@ -65,6 +65,11 @@ impl Writers {
         self.acknowledged().iter().map(|(number, _)| *number).collect()
     }
 
+    /// The times of all acknowledgements.
+    pub fn times(&self) -> Vec<Instant> {
+        self.acknowledged().iter().map(|(_, at)| *at).collect()
+    }
+
     /// How many rows were acknowledged after `since`.
     pub fn count_since(&self, since: Instant) -> usize {
         self.acknowledged().iter().rev().take_while(|(_, at)| *at > since).count()

@@ -1,0 +1,79 @@
+//! Compares `systole health` and `systole incident` with what the clients saw.
+
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+use super::clients::Outage;
+use super::site::Site;
+
+/// A shorter outage may fall between two polls.
+const VISIBLE_S: f64 = 2.0;
+/// Allowance for the clients' pauses and timeouts.
+const TOLERANCE_S: f64 = 1.0;
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(20);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Ok,
+    Warning,
+    Critical,
+    Unknown,
+}
+
+pub(super) struct Sample {
+    at: Instant,
+    state: State,
+}
+
+pub(super) fn health(site: &Site) -> anyhow::Result<Sample> {
+    let output = site.exec(site.observer(), &["systole", "health"], HEALTH_TIMEOUT)?;
+    let state = match output.code() {
+        Some(0) => State::Ok,
+        Some(1) => State::Warning,
+        Some(2) => State::Critical,
+        _ => State::Unknown,
+    };
+    Ok(Sample { at: Instant::now(), state })
+}
+
+/// Health agrees if it reports a problem before an outage ends, and is critical at the end only if a service is down.
+pub(super) fn judge_health(began: Instant, samples: &[Sample], outage: &Outage) -> String {
+    let noticed = samples.iter().find(|sample| sample.state != State::Ok).map(|sample| sample.at);
+    let is_in_time = match outage.gaps.last() {
+        Some(gap) if outage.seconds() >= VISIBLE_S => noticed.is_some_and(|at| at <= gap.end),
+        _ => true,
+    };
+    let ends_critical = samples.last().is_some_and(|sample| sample.state == State::Critical);
+
+    let text = match noticed {
+        Some(at) => format!("after {:.0}", (at - began).as_secs_f64()),
+        None => "none".to_owned(),
+    };
+    marked(text, is_in_time && ends_critical == outage.is_ongoing)
+}
+
+/// The incidents agree if their range of downtime contains the clients' outage.
+pub(super) fn judge_incidents(site: &Site, outage: &Outage) -> anyhow::Result<String> {
+    let incidents: Vec<Value> =
+        serde_json::from_value(site.json(site.observer(), "incident list")?)?;
+    if incidents.iter().any(|incident| incident["state"] == "ongoing") {
+        return Ok(marked("ongoing".to_owned(), outage.is_ongoing));
+    }
+
+    let total_s = |field: &str| {
+        let total_ms = incidents.iter().filter_map(|incident| incident[field].as_u64()).sum();
+        Duration::from_millis(total_ms).as_secs_f64()
+    };
+    let min_s = total_s("downtime_min_ms");
+    let max_s = total_s("downtime_max_ms");
+    let is_within = (min_s - TOLERANCE_S..=max_s + TOLERANCE_S).contains(&outage.seconds());
+
+    let text =
+        if incidents.is_empty() { "none".to_owned() } else { format!("{min_s:.1} to {max_s:.1}") };
+    Ok(marked(text, is_within && !outage.is_ongoing))
+}
+
+fn marked(text: String, agrees: bool) -> String {
+    if agrees { text } else { format!("{text} (disagrees)") }
+}
