@@ -4,6 +4,7 @@ use admin_base::checks::{Agents, new_problems};
 use anyhow::bail;
 use cib_store::Version;
 use cib_xml::Doc;
+use crm_readiness::Verdict;
 use crm_scheduler::{PlanFlags, explain, schedule_model};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -11,7 +12,7 @@ use utoipa::ToSchema;
 use crate::advice;
 use crate::changes::between;
 pub use crate::edit::after;
-use crate::model_of;
+use crate::{Cluster, model_of};
 
 /// The predicted effects of a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -76,4 +77,19 @@ pub fn effects(after: &Doc) -> Vec<String> {
     let (model, now) = model_of(after.clone());
     let plan = schedule_model(model, now, PlanFlags::for_live_cluster(), 0);
     explain::effects(&plan)
+}
+
+/// Warnings about the starts for the CIB `after` on nodes that have failed a readiness check.
+///
+/// # Errors
+/// As [`Cluster::ask`].
+pub fn doubtful_starts(cluster: &mut Cluster, after: &Doc) -> anyhow::Result<Vec<String>> {
+    let results = cluster.failover_checks()?.unwrap_or_default();
+    let mut verdicts = results.values().flat_map(|node| node.verdicts.values());
+    if !verdicts.any(|verdict| matches!(verdict, Verdict::Failed(_))) {
+        return Ok(Vec::new());
+    }
+
+    let (model, _) = model_of(after.clone());
+    Ok(crm_failover::doubtful_starts(model, &results))
 }

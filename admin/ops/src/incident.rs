@@ -6,8 +6,10 @@ mod cases;
 mod cause;
 mod clocks;
 mod losses;
+mod onset;
 mod remaining;
 mod report;
+mod services;
 #[cfg(test)]
 mod tests;
 
@@ -37,8 +39,13 @@ pub struct Incident {
     pub cause: Cause,
     /// The cause and the recovery in one line.
     pub summary: String,
-    /// The time in which any service was down; `null` if none was interrupted, or one is not back.
+    /// The time in which any service was down, from when the cluster noticed; `null` if none was interrupted, or
+    /// one is not back.
     pub downtime_ms: Option<u64>,
+    /// The shortest downtime that clients can have seen.
+    pub downtime_min_ms: Option<u64>,
+    /// The longest downtime that clients can have seen.
+    pub downtime_max_ms: Option<u64>,
     /// The interrupted resources.
     pub resources: Vec<Interruption>,
     /// The parts of the downtime.
@@ -59,6 +66,11 @@ impl Incident {
     /// The summary without the cause.
     pub fn recovery(&self) -> Option<&str> {
         self.summary.strip_prefix(&self.cause.text)?.strip_prefix("; ")
+    }
+
+    /// The downtime that clients saw, in words.
+    pub fn downtime(&self) -> Option<String> {
+        Some(range(self.downtime_min_ms?, self.downtime_max_ms?))
     }
 
     /// The time of a step, relative to the start.
@@ -92,7 +104,7 @@ impl State {
 #[schema(as = IncidentCause)]
 pub struct Cause {
     /// `power-loss`, `network`, `unresponsive`, `host-reset`, `daemon-crash`, `daemon-error`, `fenced`,
-    /// `resource-failed`, `operation-failed` or `operation-timeout`.
+    /// `resource-failed`, `unavailable`, `operation-failed` or `operation-timeout`.
     pub kind: String,
     pub node: String,
     pub resource: Option<String>,
@@ -111,12 +123,18 @@ pub struct Interruption {
     pub from: String,
     /// The node where the resource came back, if it has.
     pub to: Option<String>,
+    /// When the cluster noticed the failure, or began to stop the resource.
     pub since_ms: u64,
+    /// The earliest time at which clients can have lost the resource.
+    pub earliest_ms: u64,
+    /// The latest such time.
+    pub latest_ms: u64,
     /// `null` until the resource is back.
     pub downtime_ms: Option<u64>,
 }
 
-/// The subject of an interruption: a resource (`started`), a clone's promoted role, or one `instance` of a clone.
+/// The subject of an interruption: a resource (`started`), a clone's promoted role, or one `instance` of a clone
+/// or replica of a bundle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 #[schema(as = InterruptedRole)]
@@ -146,7 +164,17 @@ impl Interruption {
     }
 
     pub fn downtime(&self) -> String {
-        self.downtime_ms.map_or("not recovered".to_owned(), |ms| format!("{} down", duration(ms)))
+        match self.end_ms() {
+            Some(end_ms) => {
+                let min_ms = end_ms.saturating_sub(self.latest_ms);
+                format!("{} down", range(min_ms, end_ms - self.earliest_ms))
+            }
+            None => "not recovered".to_owned(),
+        }
+    }
+
+    fn end_ms(&self) -> Option<u64> {
+        Some(self.since_ms + self.downtime_ms?)
     }
 }
 
@@ -217,8 +245,20 @@ pub(crate) fn events(cluster: &mut Cluster) -> anyhow::Result<Vec<Event>> {
 }
 
 pub(crate) fn of(events: &[Event], view: &Overview) -> Vec<Incident> {
-    let events = clocks::ordered(events);
-    let cases = cases::of(&events);
+    let services = services::Services::of(view);
+    let mut events = clocks::ordered(events);
+    for event in &mut events {
+        services.mark_replicas(event);
+    }
+
+    let mut cases = cases::of(&events, &services);
+    for case in &mut cases {
+        // A connection serves no clients. The remote node's resources do.
+        case.interruptions.retain(|one| !services.is_connection(&one.resource));
+        onset::estimate(case, &services);
+    }
+    services.add_total_outages(&mut cases);
+
     let (mut all, mut counts) = (Vec::new(), BTreeMap::new());
     for (ix, case) in cases.iter().enumerate() {
         let mut incident = report::of(case, remaining::of(case, &cases[ix + 1..], view));
@@ -229,6 +269,12 @@ pub(crate) fn of(events: &[Event], view: &Overview) -> Vec<Incident> {
         all.push(incident);
     }
     all
+}
+
+fn range(min_ms: u64, max_ms: u64) -> String {
+    let shortest = duration(min_ms);
+    let longest = duration(max_ms);
+    if shortest == longest { shortest } else { format!("{shortest} to {longest}") }
 }
 
 /// Formats a duration in milliseconds.

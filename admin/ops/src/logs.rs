@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use cib_model::base_name;
 use crm_api::{LogLine, LogSelection, Request, Response};
 use crm_history::incident::{Event, Kind};
-use crm_scheduler::overview::NodeSort;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -77,6 +76,7 @@ pub fn of(cluster: &mut Cluster, id: &str, node: Option<&str>, count: u32) -> an
     let Response::Log(logs) = cluster.ask(Request::ResourceLog(selection))? else {
         anyhow::bail!("unexpected response from the daemon")
     };
+    let answered: BTreeSet<String> = logs.iter().map(|log| log.node.clone()).collect();
     let (mut lines, mut missing) = (Vec::new(), BTreeSet::new());
     for log in logs.into_iter().filter(|log| is_wanted(&log.node)) {
         missing.extend(log.lacks.map(|reason| format!("{}: {reason}", log.node)));
@@ -85,9 +85,9 @@ pub fn of(cluster: &mut Cluster, id: &str, node: Option<&str>, count: u32) -> an
         lines.extend(log.lines.into_iter().map(line));
     }
     let hosts = parts.iter().flat_map(|rsc| &rsc.nodes).map(|ix| &view.nodes[*ix]);
-    let remote = hosts.filter(|host| host.sort != NodeSort::Cluster && is_wanted(&host.name));
+    let remote = hosts.filter(|host| !answered.contains(&*host.name) && is_wanted(&host.name));
     missing.extend(remote.map(|host| {
-        format!("{}: the logs of a remote or guest node can only be read there", host.name)
+        format!("{}: the node sent no logs, which needs this release's remote daemon", host.name)
     }));
     lines.sort_by_key(|line| line.at_ms);
     // Every member logs a failure, in a message that names the failed node.

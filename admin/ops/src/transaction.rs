@@ -211,6 +211,10 @@ impl Transaction {
             let input = Some((version(cib), operation.clone()));
             if predicted_for != input {
                 prediction = self.predict(cib, &operation)?;
+                if prediction.effects.as_ref().is_some_and(|effects| !effects.is_empty()) {
+                    let next = after(cib, &operation).map_err(refused)?;
+                    prediction.warnings.extend(change::doubtful_starts(cluster, &next)?);
+                }
                 predicted_for = input;
             }
 

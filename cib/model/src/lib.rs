@@ -30,6 +30,7 @@ pub mod moves;
 pub mod not_ready;
 mod nvpair;
 mod options;
+pub mod reachability;
 mod reader;
 pub mod redaction;
 mod resource;

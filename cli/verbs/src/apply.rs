@@ -135,7 +135,8 @@ pub(crate) fn preview_and_change(
     }
     let mut preview = match rolling {
         Some(rolling) => rolling.preview(session, before, after)?,
-        None => Preview::of(before, after),
+        None => Preview::of(before, after)
+            .with(&[], &admin_ops::change::doubtful_starts(session, after)?),
     };
     preview = preview.with(&notes.changes, &notes.warnings);
     preview.left_alone = notes.left_alone;

@@ -61,10 +61,10 @@ fn print(incident: &Incident, is_full: bool) {
     outln!("Incident {} ({})", incident.id, incident.state.name());
     outln!("{} {}.\n", time(incident.at_ms), incident.summary);
     outln!("Cause: {}.\n  {}", incident.cause.text, incident.cause.evidence);
-    if let Some(ms) = incident.downtime_ms {
+    if let Some(downtime) = incident.downtime() {
         let phases =
             incident.phases.iter().map(|it| format!("{} {}", it.name, duration(it.duration_ms)));
-        outln!("Downtime: {} ({})", duration(ms), phases.collect::<Vec<_>>().join(", "));
+        outln!("Downtime: {downtime} (once noticed: {})", phases.collect::<Vec<_>>().join(", "));
     }
     let rows: Vec<_> =
         incident.resources.iter().map(|it| [it.name(), it.movement(), it.downtime()]).collect();

@@ -185,6 +185,11 @@ impl Session {
             let after = after.map_err(refused)?;
             return self.preview(&before, &after);
         }
+        if let Ok(after) = &after {
+            for warning in change::doubtful_starts(self, after)? {
+                self.warn(&warning);
+            }
+        }
         // Predicted, because the cluster may have acted by the time the CIB is read again.
         let report =
             after.ok().filter(|_| self.reports).map(|after| self.describe(&before, &after, done));
@@ -285,7 +290,7 @@ impl Session {
         if !wrong.is_empty() {
             return Err(ErrorKind::Invalid.error(wrong.join("; ")));
         }
-        let preview = Preview::of(before, after);
+        let preview = Preview::of(before, after).with(&[], &change::doubtful_starts(self, after)?);
         self.is_outstanding |= preview.outcome == Outcome::Outstanding;
         preview.tell(self.json);
         Ok(())

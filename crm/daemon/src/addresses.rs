@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::thread;
 
+use cib_model::reachability::{self, Unreachable};
 use cib_model::{Attrs, Model, ResourceDef, ResourceKind, RuleInput, Time};
 use cib_xml::Doc;
 use crm_executor::Agent;
 use crm_logging::panics;
 use crm_node::Observed;
-use crm_scheduler::reachability::{self, Unreachable};
 use resource_agents_agents::{Fault, Findings, PROVIDER, Watcher};
 use tracing::warn;
 

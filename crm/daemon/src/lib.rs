@@ -10,6 +10,7 @@ mod daemon;
 mod environment;
 mod event_queue;
 mod heartbeat;
+mod host_query;
 mod ipc;
 mod planner;
 mod remote_nodes;

@@ -6,6 +6,7 @@
 
 mod link;
 mod proxy;
+mod queries;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

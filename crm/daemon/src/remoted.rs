@@ -7,6 +7,7 @@
 mod init;
 mod listener;
 mod proxy;
+mod queries;
 mod resident_memory;
 mod vip_watcher;
 
@@ -61,6 +62,7 @@ pub fn run_remote(options: &Options, port: Option<u16>, log: &Log) -> anyhow::Re
 struct Daemon {
     service: Service,
     tools: Tools,
+    queries: queries::Queries,
     agents: Agents,
     started: StartParams,
     kills: KillHandles<RunId>,
@@ -121,6 +123,7 @@ impl Daemon {
         Ok(Daemon {
             service,
             tools: Tools::new(&session_prefix()?),
+            queries: queries::Queries::new(&agents, log),
             agents,
             started,
             kills: KillHandles::default(),
@@ -248,6 +251,11 @@ impl Daemon {
                     let messages = self.tools.receive(proxied);
                     self.send_all(messages);
                 }
+                Effect::Query { connection, request, text } => {
+                    if let Some(outbox) = self.outboxes.get(&connection) {
+                        self.queries.answer(outbox, request, &text);
+                    }
+                }
                 Effect::Run { run, operation, keep } => self.run(run, operation, keep),
                 Effect::Keep { resource, with } => {
                     if let Err(error) = self.started.force(&resource, with) {
@@ -282,6 +290,7 @@ impl Daemon {
     }
 
     fn run(&mut self, run: RunId, operation: Operation, keep: Option<StartedWith>) {
+        self.queries.cancel_check_of(&operation.resource);
         if addresses::is_vip(&operation.agent) {
             self.watch_links();
         }

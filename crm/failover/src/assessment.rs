@@ -216,7 +216,7 @@ fn add_obstacles(assessment: &mut Assessment, obstacles: &Obstacles, bans: &[Ban
         let own = obstacles.nodes.iter().find(|(name, _)| name == node).map(|(_, text)| text);
         let text = own.or(obstacles.causes.first());
         let reason = Ban::explain(bans, text.map_or("a resource that it needs cannot run", |t| t));
-        *state = if reason.starts_with("not enough capacity") {
+        *state = if obstacles.full.contains(node) {
             let remedy = "add capacity, or lower the resources' utilization".to_owned();
             Candidate::NotReady { reason, remedy }
         } else {

@@ -8,6 +8,7 @@
 
 mod assessment;
 mod prerequisites;
+mod preview;
 pub mod promotion;
 mod requirements;
 pub mod services;
@@ -22,6 +23,7 @@ use crm_readiness::{Check, Results};
 use crm_scheduler::overview::overview;
 
 pub use assessment::{Assessment, Effort, Failover, assess, stranded};
+pub use preview::doubtful_starts;
 pub use survey::{Ban, Candidate, Survey};
 
 /// The distinct checks that a member has to run.

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use cib_model::reachability::{self, Unreachable};
 use cib_model::{INFINITY, ResourceKind, Role, exit_status_text};
 use crm_readiness::{Check, Requirement, Results, Verdict};
 use crm_scheduler::overview::{NodeSort, Overview};
-use crm_scheduler::reachability::{self, Unreachable};
 
 use crate::prerequisites::{PREREQUISITES_MAX, Prerequisites, may_provide};
 use crate::requirements::{self, Mode};
@@ -60,6 +60,8 @@ pub struct Survey<'a> {
     pub(crate) prerequisites: Prerequisites,
     /// Defects that the CIB records, by primitive id and node.
     recorded: BTreeMap<(&'a str, usize), Candidate>,
+    /// The member that is connected to each remote or guest node.
+    connections: BTreeMap<&'a str, usize>,
     is_opt_in: bool,
 }
 
@@ -68,7 +70,18 @@ impl<'a> Survey<'a> {
         let services = services::distinct(view);
         let prerequisites = Prerequisites::new(view, &services);
         let is_opt_in = !view.model().options.flag("symmetric-cluster");
-        Survey { view, results, services, prerequisites, recorded: recorded(view), is_opt_in }
+        let connections = view.resources.iter().filter(|rsc| rsc.def.is_remote_connection());
+        let connections =
+            connections.filter_map(|rsc| Some((&*rsc.id, *rsc.nodes.first()?))).collect();
+        Survey {
+            view,
+            results,
+            services,
+            prerequisites,
+            recorded: recorded(view),
+            connections,
+            is_opt_in,
+        }
     }
 
     /// The services that the cluster would recover, unless they have opted out.
@@ -91,8 +104,24 @@ impl<'a> Survey<'a> {
         })
     }
 
+    /// The member that runs a node's checks: the node itself, or the one with its connection.
+    fn checker_of(&self, node: usize) -> Option<usize> {
+        match self.view.nodes[node].sort {
+            NodeSort::Cluster => Some(node),
+            NodeSort::Remote | NodeSort::Guest => {
+                self.connections.get(&*self.view.nodes[node].name).copied()
+            }
+        }
+    }
+
+    /// The checks that a member runs.
+    pub(crate) fn checks(&self, member: usize) -> Vec<Check> {
+        let nodes = self.nodes().filter(|node| self.checker_of(*node) == Some(member));
+        nodes.flat_map(|node| self.checks_of(node)).collect()
+    }
+
     /// The checks of a node. A node in standby has them too, so that it is known to be ready afterwards.
-    pub(crate) fn checks(&self, node: usize) -> Vec<Check> {
+    fn checks_of(&self, node: usize) -> Vec<Check> {
         let is_wanted = |at: &usize| {
             !self.services[*at].nodes.contains(&node) && self.exclusion(*at, node).is_none()
         };
@@ -197,6 +226,13 @@ impl<'a> Survey<'a> {
             let is_cut_off =
                 before.len() >= PREREQUISITES_MAX && !matches!(requirement, Requirement::Agent(_));
             let provider = provider.map(|first| first.name).or(is_cut_off.then_some("a resource"));
+            let requirement = match view.nodes[node].sort {
+                NodeSort::Cluster => requirement,
+                NodeSort::Remote | NodeSort::Guest => Requirement::Remote {
+                    node: view.nodes[node].name.to_string(),
+                    requirement: Box::new(requirement),
+                },
+            };
             (Check { requirement, is_conclusive: provider.is_none() }, provider)
         };
         (needs.into_iter().map(step).collect(), is_complete)
@@ -204,10 +240,13 @@ impl<'a> Survey<'a> {
 
     fn checked(&self, at: usize, node: usize) -> Candidate {
         let host = &self.view.nodes[node];
-        let Some(results) = self.results.get(&*host.name) else {
+        let checker = self.checker_of(node).map(|member| &*self.view.nodes[member].name);
+        let Some(results) = checker.and_then(|name| self.results.get(name)) else {
             return Candidate::Unknown(String::from(match host.sort {
                 NodeSort::Cluster => "the node does not run readiness checks",
-                NodeSort::Remote | NodeSort::Guest => "remote and guest nodes are not checked",
+                NodeSort::Remote | NodeSort::Guest => {
+                    "no member that runs readiness checks is connected to it"
+                }
             }));
         };
         let (steps, is_complete) = self.steps(at, node);
@@ -234,6 +273,7 @@ impl<'a> Survey<'a> {
 
 fn remedy(requirement: &Requirement, service: &str) -> String {
     match requirement {
+        Requirement::Remote { requirement, .. } => remedy(requirement, service),
         Requirement::Agent(agent) => format!("install or repair {agent} there"),
         Requirement::Program(path) => format!("install {path} there"),
         Requirement::Path(path) => format!("make {path} available there"),
@@ -271,6 +311,11 @@ pub(crate) fn recorded(view: &Overview) -> BTreeMap<(&str, usize), Candidate> {
     }
     for (node, host) in view.nodes.iter().enumerate() {
         for (name, value) in &host.attrs {
+            if let Some(id) = name.strip_prefix(cib_model::not_ready::ATTRIBUTE) {
+                let reason = format!("the host lacks its {value}");
+                let remedy = "provide that; no cleanup is needed".to_owned();
+                found.insert((id, node), Candidate::NotReady { reason, remedy });
+            }
             if let Some(id) = name.strip_prefix(reachability::PREFIX)
                 && let Unreachable { is_confirmed: true, reason } = Unreachable::parse(value)
             {

@@ -6,6 +6,7 @@
 mod active;
 mod filter;
 mod replica;
+mod serving;
 #[cfg(test)]
 mod tests;
 
@@ -14,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::Reason;
 pub use active::{active_on, monitored};
 pub use replica::{EVENTS_MAX, Effect, Input, Message, Replica, View};
+pub use serving::{Finding, SERVE};
 
 /// Maximum number of log lines of each source in an event.
 pub const LINES_MAX: usize = 30;

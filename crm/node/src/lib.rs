@@ -258,7 +258,7 @@ pub enum Input {
         span: (u64, u64),
         log: NodeLog,
     },
-    /// The result of [`Effect::ReadResourceLog`].
+    /// A result of [`Effect::ReadResourceLog`]: first those of remote nodes, with their names, then this host's.
     ResourceLogRead { asker: NodeId, selection: crm_api::LogSelection, log: NodeLog },
     /// A message from this node's replica of the incident log to all members.
     Incident(crm_history::incident::Message),

@@ -313,7 +313,7 @@ impl Node {
                 self.log_read(asker, log::Topic::Span(span), log)
             }
             Input::ResourceLogRead { asker, selection, log } => {
-                self.log_read(asker, log::Topic::Resources(selection), log);
+                self.resource_log_read(asker, selection, log);
             }
             Input::Incident(message) => {
                 if self.view.version >= incident::Message::SINCE {

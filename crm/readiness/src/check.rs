@@ -10,8 +10,10 @@ const REASON_MAX: usize = 300;
 const NO_PERMISSION: i32 = 4;
 
 /// Something that a resource needs on a node.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Requirement {
+    /// A remote node meets this requirement. The member that is connected to the node asks it.
+    Remote { node: String, requirement: Box<Requirement> },
     /// The agent, init script or systemd unit is installed.
     Agent(Agent),
     /// An executable file exists at this absolute path.
@@ -50,6 +52,10 @@ impl Check {
         let flag = |is_set: bool| if is_set { "1" } else { "0" };
         add(&[flag(self.is_conclusive)]);
         match &self.requirement {
+            Requirement::Remote { node, requirement } => {
+                let there = Check { requirement: Requirement::clone(requirement), ..*self };
+                add(&["remote", node, &there.id().0.to_string()]);
+            }
             Requirement::Agent(agent) => add(&["agent", &agent.to_string()]),
             Requirement::Program(path) => add(&["program", path]),
             Requirement::Path(path) => add(&["path", path]),
@@ -64,11 +70,14 @@ impl Check {
         }
         CheckId(hash)
     }
+}
 
-    /// The resource whose agent this check calls.
-    pub(crate) fn resource(&self) -> Option<&str> {
-        match &self.requirement {
+impl Requirement {
+    /// The resource whose agent a check calls.
+    pub fn resource(&self) -> Option<&str> {
+        match self {
             Requirement::Valid { resource, .. } => Some(resource),
+            Requirement::Remote { requirement, .. } => requirement.resource(),
             _ => None,
         }
     }

@@ -121,7 +121,7 @@ impl Checker {
             Input::OperationBegan(resource) => {
                 let entry = self.running.and_then(|(id, _)| self.entries.get(&id));
                 // Agents do not expect concurrent calls for a resource, and an operation must not wait.
-                if entry.and_then(|entry| entry.check.resource()) == Some(&resource) {
+                if entry.and_then(|entry| entry.check.requirement.resource()) == Some(&resource) {
                     self.cancel();
                 }
             }
@@ -252,7 +252,7 @@ impl Checker {
         self.run_after = now + PAUSE_MIN;
         // If the check is postponed or cancelled, the next listing may show that it is obsolete.
         entry.due = now + 2 * SETTLE;
-        if entry.check.resource().is_some_and(is_busy) {
+        if entry.check.requirement.resource().is_some_and(is_busy) {
             self.queue.insert((entry.due, id));
         } else {
             self.running = Some((id, now));

@@ -97,6 +97,8 @@ pub enum Command {
     Alert(Alert),
     /// A message for a tool on the remote node.
     Proxied(Proxied),
+    /// A question that only Systole's remote daemon answers, with [`Body::Text`].
+    Query { text: String },
     /// An unrecognized command.
     Unknown { operation: String },
 }
@@ -128,6 +130,8 @@ pub enum Body {
     },
     /// The answer to [`Command::ResourceInfo`].
     Resource(Resource),
+    /// The answer to [`Command::Query`].
+    Text(String),
 }
 
 /// The answer to a request.
@@ -244,6 +248,7 @@ impl Command {
             Command::CheckWatchdog { .. } => "lrmd_check",
             Command::Alert(_) => "lrmd_alert_exec",
             Command::Proxied(_) => "ipc_fwd",
+            Command::Query { .. } => "systole_query",
             Command::Unknown { operation } => operation,
         }
     }
@@ -260,6 +265,7 @@ impl Command {
                 return;
             }
             Command::Proxied(_) | Command::Unknown { .. } => return,
+            Command::Query { text } => set(doc, root, QUERY_TEXT, text),
             Command::RegisterResource(resource) => {
                 let data = data(doc, root, "lrmd_rsc");
                 resource.write(doc, data);
@@ -336,11 +342,13 @@ impl Command {
                 params: read_params(data),
             }),
             "ipc_fwd" => Command::Proxied(Proxied::read(root)?),
+            "systole_query" => Command::Query { text: text_of(root, QUERY_TEXT) },
             other => Command::Unknown { operation: other.to_owned() },
         })
     }
 }
 
+const QUERY_TEXT: &str = "systole_text";
 const NOTIFY_ORIGIN_ONLY: u32 = 2;
 const NOTIFY_CHANGES_ONLY: u32 = 4;
 
@@ -456,6 +464,7 @@ impl Reply {
                 set_text(&mut doc, root, "node_start_state", state);
             }
             Body::Resource(resource) => resource.write(&mut doc, root),
+            Body::Text(text) => set(&mut doc, root, QUERY_TEXT, text),
         }
         doc
     }
@@ -471,6 +480,8 @@ impl Reply {
             }
         } else if root.attr("lrmd_class").is_some() {
             Body::Resource(Resource::read(root)?)
+        } else if let Some(text) = root.attr(QUERY_TEXT) {
+            Body::Text(text.to_owned())
         } else {
             Body::Empty
         };

@@ -70,6 +70,8 @@ pub enum Effect {
     Close(Connection),
     /// A message from the cluster for a local tool.
     Proxied(Proxied),
+    /// Answer a [`Command::Query`], in a reply to this request.
+    Query { connection: Connection, request: u32, text: String },
     /// Call an agent, as [`crm_executor::Effect::Run`].
     Run {
         run: RunId,
@@ -260,7 +262,12 @@ impl Service {
                 (result, Body::Empty)
             }
             // Reject stale requests from a cluster node that has been replaced.
-            Command::Execute(_) if is_replaced => (-errno::BUSY, Body::Empty),
+            Command::Execute(_) | Command::Query { .. } if is_replaced => {
+                (-errno::BUSY, Body::Empty)
+            }
+            Command::Query { text } => {
+                return self.effects.push_back(Effect::Query { connection, request: to, text });
+            }
             Command::Execute(execution) => {
                 // The reply must precede the result, which may be available immediately.
                 let (result, operation) = self.call(connection, execution);
@@ -296,7 +303,7 @@ impl Service {
         protocol: &str,
         serves_tools: bool,
     ) -> (i32, Body) {
-        let token = format!("connection-{}", connection.0);
+        let token = format!("{}{}", proxied::own::TOKEN_PREFIX, connection.0);
         let body = Body::Registered {
             token,
             protocol: PROTOCOL.to_owned(),

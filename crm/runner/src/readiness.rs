@@ -40,6 +40,9 @@ impl HostChecks {
     /// Blocks on file system access, so it needs a thread of its own.
     pub async fn check(&self, requirement: Requirement, kill: oneshot::Receiver<()>) -> Verdict {
         match requirement {
+            Requirement::Remote { node, .. } => {
+                Verdict::Unknown(format!("this host is not connected to {node}"))
+            }
             Requirement::Agent(agent) => tokio::select! {
                 verdict = installed(&agent) => verdict,
                 _ = kill => cancelled(),

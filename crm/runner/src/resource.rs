@@ -273,7 +273,7 @@ pub async fn fill_in(
             Err(format!("the state disk has not supplied the secrets within {seconds} s"))
         })
     };
-    let (params, missing) = match filled {
+    let (mut params, missing) = match filled {
         Ok(params) => (params, None),
         // A failed stop causes fencing, and the agent may not need the secret.
         Err(reason) if operation.action == "stop" => {
@@ -290,6 +290,7 @@ pub async fn fill_in(
     };
 
     let mut hidden = stderr::secrets(&operation.params, &params);
+    hidden.extend(stderr::take_named_secrets(&mut params));
     if let Some(used) = &secrets.used {
         hidden = used.record(&operation.resource, &operation.action, &hidden);
     }

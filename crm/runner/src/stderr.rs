@@ -81,6 +81,28 @@ fn lines(stderr: &str) -> Vec<String> {
     found
 }
 
+/// The parameter that tells a remote daemon which others are secret, because it only gets their values.
+const SECRET_NAMES: &str = "CRM_meta_secret_parameters";
+
+/// Marks the parameters that have a `hidden` value, for Systole's remote daemon.
+pub fn name_secrets(params: &mut Vec<(String, String)>, hidden: &[String]) {
+    let secret = params.iter().filter(|(_, value)| hidden.contains(value));
+    let names: Vec<&str> = secret.map(|(name, _)| name.as_str()).collect();
+    if !names.is_empty() {
+        params.push((SECRET_NAMES.to_owned(), names.join(" ")));
+    }
+}
+
+/// Removes the mark of [`name_secrets`], and returns the secret values.
+pub(crate) fn take_named_secrets(params: &mut Vec<(String, String)>) -> Vec<String> {
+    let Some(at) = params.iter().position(|(name, _)| name == SECRET_NAMES) else {
+        return Vec::new();
+    };
+    let (_, names) = params.remove(at);
+    let secret = params.iter().filter(|(name, _)| names.split(' ').any(|secret| secret == name));
+    secret.map(|(_, value)| value.clone()).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -166,6 +166,8 @@ pub struct Obstacles {
     pub causes: Vec<String>,
     /// Nodes, each with the strongest reason against it.
     pub nodes: Vec<(String, String)>,
+    /// The nodes that lack the capacity for the resource.
+    pub full: Vec<String>,
 }
 
 /// Finds the obstacles of each of these resources. Unlike [`explain`], this computes only one plan and tries
@@ -185,7 +187,9 @@ pub fn obstacles<'a>(
         let promotion = causes::of_promotion(&plan, rsc).into_iter().skip(1);
         let causes = causes::of(&plan, rsc).into_iter().chain(promotion).map(|fact| fact.text);
         let nodes = plan.node_order.iter().filter_map(|node| against(rsc, *node));
-        Some((id, Obstacles { causes: causes.collect(), nodes: nodes.collect() }))
+        let full = plan.node_order.iter().filter(|node| facts::lacks_capacity(&plan, rsc, **node));
+        let full = full.map(|node| plan[*node].name.to_string()).collect();
+        Some((id, Obstacles { causes: causes.collect(), nodes: nodes.collect(), full }))
     };
     resources.into_iter().filter_map(of).collect()
 }

@@ -30,7 +30,6 @@ mod notes;
 mod ordering;
 pub mod overview;
 mod plan;
-pub mod reachability;
 mod reasons;
 mod status;
 pub mod update;

@@ -400,3 +400,50 @@ fn a_remote_node_with_debians_daemon_is_treated_like_a_cluster_node() {
     site.is_disconnected_by_hand();
     site.keeps_its_resource_while_it_is_disconnected();
 }
+
+/// An agent that needs a file, and logs a parameter.
+const PICKY: &str = r#"install -m 755 /dev/stdin /usr/lib/ocf/resource.d/systole/picky <<'END'
+#!/bin/sh
+case $1 in
+start) echo "started with $OCF_RESKEY_word" >&2; touch /run/picky ;;
+stop) rm -f /run/picky ;;
+monitor) test -e /run/picky || exit 7 ;;
+validate-all) [ ! -e /run/broken ] || { echo "ocf-exit-reason:rejects $OCF_RESKEY_word" >&2; exit 5; } ;;
+meta-data) echo '<resource-agent name="picky"><parameters><parameter name="word"><content type="string"/>
+    </parameter></parameters><actions/></resource-agent>' ;;
+esac
+END"#;
+
+#[test]
+fn readiness_previews_and_logs_cover_a_remote_node_without_its_secrets() {
+    let site = Site::start("remote-checks", "exec systole remote");
+    let cluster = &site.cluster;
+    site.wait_far("the remote node works");
+    for host in ["node1", "node2", FAR] {
+        cluster.sh(host, PICKY).unwrap();
+    }
+    cluster.sh(FAR, "touch /run/broken").unwrap();
+    cluster.follow(
+        "node1",
+        "systole resource create web ocf:systole:picky --disabled
+         echo sesame42 | systole secret set web word
+         systole constraint location web prefers node1=100 far=50
+         systole resource enable web --wait",
+    );
+
+    let warning = "web will probably fail to start on far, which is not ready: rejects ***";
+    let preview =
+        |words: &str| cluster.sh("node2", &format!("systole {words} --dry-run 2>&1 || :")).unwrap();
+    cluster.wait("the preview warns", || preview("node standby node1").contains(warning));
+    assert!(preview("resource move web far").contains(warning));
+    assert!(!preview("resource move web node2").contains("not ready"));
+
+    cluster.sh(FAR, "rm /run/broken").unwrap();
+    let readiness = cluster.sh("node2", "systole readiness --check || :").unwrap();
+    assert!(readiness.contains("can fail over to far"), "{readiness}");
+
+    cluster.must("node1", "resource move web far --wait");
+    for node in cluster.nodes() {
+        cluster.wait_says(node, "resource logs web --node far", "started with ***");
+    }
+}

@@ -111,7 +111,7 @@ fn lost_services(
 
 /// A one-line reason why a service is unavailable.
 fn reason(fault: &Fault, obstacles: &Obstacles, bans: &[Ban]) -> Option<String> {
-    let Obstacles { causes, nodes } = obstacles;
+    let Obstacles { causes, nodes, .. } = obstacles;
     if !causes.is_empty() {
         return Some(causes[..causes.len().min(REASONS_MAX)].join("; "));
     }

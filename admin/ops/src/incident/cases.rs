@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use crm_history::Reason;
-use crm_history::incident::{Active, Event, Kind, Operation, UncleanExit};
+use crm_history::incident::{Active, Event, Kind, Operation, SERVE, UncleanExit};
 
 use super::losses::{self, Loss};
+use super::services::Services;
 use super::{Interruption, LogExcerpt, Role};
 
 /// An unfinished recovery without events for this long no longer takes in further failures.
@@ -28,6 +29,8 @@ pub(super) struct Case<'a> {
     pub(super) interruptions: Vec<Interruption>,
     pub(super) logs: Vec<LogExcerpt>,
     pub(super) transitions: Vec<String>,
+    /// When the node of the first failure left the cluster, if it was shutting down.
+    pub(super) shutdown_ms: Option<u64>,
     /// When the surviving nodes first completed a transition without quorum.
     pub(super) no_quorum_ms: Option<u64>,
     /// Whether no transition that was planned after the last failure has completed yet.
@@ -105,6 +108,8 @@ impl Case<'_> {
                 from,
                 to: None,
                 since_ms,
+                earliest_ms: since_ms,
+                latest_ms: since_ms,
                 downtime_ms: None,
             });
         }
@@ -149,20 +154,21 @@ fn roles(op: &Operation) -> Vec<Role> {
     match &*op.action {
         _ if op.device => Vec::new(),
         "promote" | "demote" => vec![Role::Promoted],
+        SERVE if op.promoted => vec![Role::Promoted],
         _ if op.promoted => vec![Role::Promoted, started(op.instance)],
         _ => vec![started(op.instance)],
     }
 }
 
 /// The incidents of these events, oldest first.
-pub(super) fn of(events: &[Event]) -> Vec<Case<'_>> {
+pub(super) fn of<'a>(events: &'a [Event], services: &Services<'_>) -> Vec<Case<'a>> {
     let mut cases = Cases::default();
     let mut losses = losses::of(events).into_iter().peekable();
     for (ix, event) in events.iter().enumerate() {
         while let Some(loss) = losses.next_if(|loss| loss.event == ix) {
             cases.lost(loss);
         }
-        cases.add(event);
+        cases.add(event, services);
     }
     events.iter().for_each(|event| cases.add_output(event));
     cases.all
@@ -226,11 +232,14 @@ impl<'a> Cases<'a> {
         }
     }
 
-    fn add(&mut self, event: &'a Event) {
+    fn add(&mut self, event: &'a Event, services: &Services<'_>) {
         let (at_ms, author) = (event.at_ms, &event.author);
         match &event.kind {
             Kind::Members { members, quorate, .. } => self.members(at_ms, members, *quorate),
-            Kind::Outage { node, lost, .. } => {
+            Kind::Outage { node, lost, announced } => {
+                if *announced {
+                    self.shut_down(at_ms, node);
+                }
                 if let (Some((case, ix)), Some(reason)) = (self.fault_of(at_ms, node), lost) {
                     self.all[case].nodes[ix].declared.get_or_insert((at_ms, *reason));
                 }
@@ -263,12 +272,26 @@ impl<'a> Cases<'a> {
             Kind::Operation(op) if matches!(&*op.action, "stop" | "demote") => {
                 self.stopped(at_ms, op)
             }
-            Kind::Operation(op) => self.started(at_ms, op),
+            Kind::Operation(op) => self.started(at_ms, op, services),
             Kind::TransitionBegun { .. } => {
                 self.all.iter_mut().for_each(|case| case.is_planned = true)
             }
             Kind::TransitionEnded { id, complete } => self.transition(event, id, *complete),
             Kind::Output { .. } => {}
+        }
+    }
+
+    /// A host that shuts down may end its services before the cluster can stop them.
+    fn shut_down(&mut self, at_ms: u64, node: &str) {
+        for case in self.all.iter_mut().filter(|case| case.is_of_resource) {
+            let (failed_ms, op) = case.failures[0];
+            let has_recovered_there = case
+                .interruptions
+                .iter()
+                .any(|it| it.resource == op.resource && it.to.as_deref() == Some(node));
+            if op.node == node && at_ms < failed_ms + RELAPSE_MS && !has_recovered_there {
+                case.shutdown_ms.get_or_insert(at_ms);
+            }
         }
     }
 
@@ -335,12 +358,12 @@ impl<'a> Cases<'a> {
         case.begin_recovery(at_ms);
         // A failed probe does not show that the resource was running.
         if (&*op.action, op.interval_ms) != ("monitor", 0) {
-            // If a planned move fails, the resource comes from the node where it was stopped.
+            // If a planned move fails, the resource has been down since it was stopped.
             let stop = self
                 .planned_stops
                 .remove(&*op.resource)
                 .filter(|(ms, _)| since_ms < ms + RELAPSE_MS);
-            let from = stop.map_or(&*op.node, |(_, node)| node);
+            let (since_ms, from) = stop.unwrap_or((since_ms, &op.node));
             roles.into_iter().for_each(|role| case.interrupt(since_ms, &op.resource, role, from));
         }
     }
@@ -363,7 +386,7 @@ impl<'a> Cases<'a> {
         case.touch(at_ms);
     }
 
-    fn started(&mut self, at_ms: u64, op: &'a Operation) {
+    fn started(&mut self, at_ms: u64, op: &'a Operation, services: &Services<'_>) {
         self.planned_stops.remove(&*op.resource);
         if let Some((case, ix)) = self.fault_of(at_ms, &op.resource)
             && self.all[case].nodes[ix].loss.is_none()
@@ -375,7 +398,8 @@ impl<'a> Cases<'a> {
         for case in &mut self.all {
             for role in &roles {
                 // With fewer instances than nodes, an instance can move.
-                let moves = op.action == "start" && case.recovers_at(at_ms);
+                let moves = op.action == "start" && case.recovers_at(at_ms)
+                    || services.is_replica(&op.resource);
                 let is_moved = |it: &Interruption| {
                     moves && it.to.is_none() && it.role == *role && it.resource == op.resource
                 };
@@ -389,6 +413,14 @@ impl<'a> Cases<'a> {
                     (Some(op.node.clone()), Some(at_ms.saturating_sub(it.since_ms)));
                 case.operations.push((at_ms, op));
                 case.touch(at_ms);
+
+                // No transition follows a service that has come back by itself.
+                if op.action == SERVE
+                    && case.nodes.is_empty()
+                    && case.failures.iter().all(|(_, op)| op.action == SERVE)
+                {
+                    case.is_recovering = false;
+                }
             }
         }
     }

@@ -2,10 +2,43 @@
 
 use common_text::single_line;
 use crm_history::Reason;
-use crm_history::incident::{Operation, UncleanExit};
+use crm_history::incident::{Operation, SERVE, UncleanExit};
 
-use super::cases::NodeFault;
+use super::cases::{Case, NodeFault};
 use super::{Cause, duration};
+
+/// A case begins with a node fault or a failed operation.
+pub(super) fn of(case: &Case<'_>) -> Cause {
+    if case.is_of_resource {
+        let (failed_ms, op) = case.failures[0];
+        let mut cause = of_operation(op);
+        if let Some(at_ms) = case.shutdown_ms {
+            cause.text += &format!(" just before {} shut down", op.node);
+            cause.evidence += &format!(
+                " The node left the cluster {} later, so the host's shutdown may have ended the service.",
+                duration(at_ms.saturating_sub(failed_ms))
+            );
+        }
+        return cause;
+    }
+
+    let mut cause = of_node(&case.nodes[0]);
+    let reset = reset_together(case);
+    if let [others @ .., last] = &reset[..]
+        && !others.is_empty()
+    {
+        cause.text = format!("{} and {last} were reset or lost power", others.join(", "));
+    }
+    cause
+}
+
+/// The first nodes of a case, if they booted without anyone having seen them fail.
+pub(super) fn reset_together<'a>(case: &Case<'a>) -> Vec<&'a str> {
+    let is_unseen = |fault: &&NodeFault<'_>| {
+        fault.loss.is_none() && fault.restart == Some((fault.at_ms, UncleanExit::HostReset))
+    };
+    case.nodes.iter().take_while(is_unseen).map(|fault| fault.node).collect()
+}
 
 pub(super) fn of_node(fault: &NodeFault<'_>) -> Cause {
     let node = fault.node;
@@ -97,14 +130,18 @@ pub(crate) fn of_operation(op: &Operation) -> Cause {
             "operation-timeout",
             format!("{action} of {name} timed out on {node} after {}", duration(op.ran_ms)),
         ),
+        SERVE => ("unavailable", format!("{name} became unavailable on {node} ({reason})")),
         "monitor" | "asyncmon" => {
             ("resource-failed", format!("{name} failed on {node} ({reason})"))
         }
         _ => ("operation-failed", format!("{action} of {name} failed on {node} ({reason})")),
     };
-    let mut evidence = match failure.timed_out {
-        true => "The agent did not finish within the operation's timeout.".to_owned(),
-        false => format!("The result of the {action} operation was {} ({meaning}).", failure.code),
+    let mut evidence = if failure.timed_out {
+        "The agent did not finish within the operation's timeout.".to_owned()
+    } else if action == SERVE {
+        "The node reported this, although no operation had failed.".to_owned()
+    } else {
+        format!("The result of the {action} operation was {} ({meaning}).", failure.code)
     };
     if op.interval_ms > 0 {
         evidence += &format!(

@@ -1,6 +1,7 @@
 //! The effects of an incident that the current state of the cluster still shows.
 
 use cib_model::base_name;
+use crm_history::incident::SERVE;
 use crm_scheduler::overview::{Overview, RscView, reported_problems};
 
 use super::cases::Case;
@@ -10,8 +11,18 @@ use super::{Interruption, Role, State};
 /// belongs to that case.
 pub(super) fn of(case: &Case<'_>, later: &[Case<'_>], view: &Overview) -> (State, Vec<String>) {
     let (mut texts, mut is_ongoing) = (Vec::new(), false);
-    for it in case.interruptions.iter().filter(|it| it.to.is_none() && is_down(it, view)) {
+    for it in case.interruptions.iter().filter(|it| it.to.is_none()) {
         let id = base_name(&it.resource);
+        if !is_down(it, view) {
+            if is_unavailable(it, case, view) {
+                is_ongoing = true;
+                texts.push(format!(
+                    "{id} is running, but does not serve clients: see 'systole health'."
+                ));
+            }
+            continue;
+        }
+
         is_ongoing |= it.role != Role::Instance;
         texts.push(match it.role {
             Role::Started => format!("{id} is not running: see 'systole explain {id}'."),
@@ -58,6 +69,17 @@ pub(super) fn of(case: &Case<'_>, later: &[Case<'_>], view: &Overview) -> (State
     }
 }
 
+/// Whether a resource is still active on the node that reported it as unavailable.
+fn is_unavailable(it: &Interruption, case: &Case<'_>, view: &Overview) -> bool {
+    let mut failures = case.failures.iter().map(|(_, op)| op);
+    let was_reported = failures.any(|op| op.action == SERVE && op.resource == it.resource);
+    let is_there = |rsc: &RscView| {
+        base_name(&rsc.id) == it.resource
+            && rsc.nodes.iter().any(|ix| *view.nodes[*ix].name == *it.from)
+    };
+    was_reported && it.role != Role::Instance && view.resources.iter().any(is_there)
+}
+
 /// Whether the resource should run, but does not. It may have been disabled or deleted since.
 fn is_down(it: &Interruption, view: &Overview) -> bool {
     let is_wanted = |rsc: &&RscView| {
@@ -70,6 +92,7 @@ fn is_down(it: &Interruption, view: &Overview) -> bool {
             all.peek().is_some()
                 && !all.any(|rsc| runs(rsc) && rsc.role == cib_model::Role::Promoted)
         }
-        Role::Started | Role::Instance => !all.all(runs),
+        Role::Started => all.peek().is_some() && !all.any(runs),
+        Role::Instance => !all.all(runs),
     }
 }

@@ -2,9 +2,10 @@
 
 use admin_base::dates::Date;
 use common_text::single_line;
+use crm_history::incident::SERVE;
 
 use super::cases::{Case, NodeFault};
-use super::{Incident, Interruption, Phase, Role, State, Step, cause, duration};
+use super::{Incident, Interruption, Phase, Role, State, Step, cause, duration, range};
 
 /// Number of resources that the summary names.
 const NAMED_MAX: usize = 3;
@@ -12,15 +13,15 @@ const NAMED_MAX: usize = 3;
 const WAITING_MIN_MS: u64 = 1000;
 
 pub(super) fn of(case: &Case<'_>, (state, remaining): (State, Vec<String>)) -> Incident {
-    // A case begins with a node fault or a failed operation.
-    let cause = match case.is_of_resource {
-        true => cause::of_operation(case.failures[0].1),
-        false => cause::of_node(&case.nodes[0]),
-    };
+    let cause = cause::of(case);
     let mut resources = case.interruptions.clone();
     resources.sort_by_key(|it| it.role);
-    let periods = periods(&resources);
-    let downtime_ms = periods.iter().map(|(from, to)| to - from).reduce(|a, b| a + b);
+
+    let noticed = periods(&resources, |it| it.since_ms);
+    let downtime_min_ms = total_ms(&periods(&resources, |it| it.latest_ms));
+    let downtime_max_ms = total_ms(&periods(&resources, |it| it.earliest_ms));
+    let downtime = downtime_min_ms.zip(downtime_max_ms).map(|(min, max)| range(min, max));
+
     let mut logs = case.logs.clone();
     logs.sort_by_key(|log| (log.resource != cause.resource, log.node != cause.node));
     let date = Date::from_epoch(i64::try_from(case.at_ms / 1000).unwrap_or(0)).text(false);
@@ -29,11 +30,13 @@ pub(super) fn of(case: &Case<'_>, (state, remaining): (State, Vec<String>)) -> I
         at_ms: case.at_ms,
         last_ms: case.last_ms,
         state,
-        summary: summary(case, &cause.text, &resources, downtime_ms),
+        summary: summary(case, &cause.text, &resources, downtime),
         cause,
-        downtime_ms,
+        downtime_ms: total_ms(&noticed),
+        downtime_min_ms,
+        downtime_max_ms,
         resources,
-        phases: phases(case, &periods),
+        phases: phases(case, &noticed),
         timeline: timeline(case),
         remaining,
         logs,
@@ -42,11 +45,14 @@ pub(super) fn of(case: &Case<'_>, (state, remaining): (State, Vec<String>)) -> I
     }
 }
 
+fn total_ms(periods: &[(u64, u64)]) -> Option<u64> {
+    periods.iter().map(|(from, to)| to.saturating_sub(*from)).reduce(|a, b| a + b)
+}
+
 /// The disjoint periods in which any service was down; none until all are back.
-fn periods(resources: &[Interruption]) -> Vec<(u64, u64)> {
+fn periods(resources: &[Interruption], begin_ms: fn(&Interruption) -> u64) -> Vec<(u64, u64)> {
     let services = resources.iter().filter(|it| it.role != Role::Instance);
-    let all: Option<Vec<_>> =
-        services.map(|it| Some((it.since_ms, it.since_ms + it.downtime_ms?))).collect();
+    let all: Option<Vec<_>> = services.map(|it| Some((begin_ms(it), it.end_ms()?))).collect();
     let mut all = all.unwrap_or_default();
     all.sort_unstable();
     all.dedup_by(|next, last| {
@@ -80,6 +86,8 @@ fn phases(case: &Case<'_>, periods: &[(u64, u64)]) -> Vec<Phase> {
         let name = match &*op.action {
             _ if op.device || is_moot(&op.node, *end) => continue,
             "monitor" | "asyncmon" => "detection",
+            SERVE if op.failure.is_some() => "detection",
+            SERVE => "waiting",
             "stop" | "demote" => "stop",
             _ => "start",
         };
@@ -113,18 +121,22 @@ fn summary(
     case: &Case<'_>,
     cause: &str,
     resources: &[Interruption],
-    downtime_ms: Option<u64>,
+    downtime: Option<String>,
 ) -> String {
     let mut parts = vec![cause.to_owned()];
-    let further =
-        case.failures.iter().skip(usize::from(case.is_of_resource)).filter(|(_, op)| !op.device);
+    let further = case
+        .failures
+        .iter()
+        .skip(usize::from(case.is_of_resource))
+        .filter(|(_, op)| !op.device && op.action != SERVE);
     match &further.collect::<Vec<_>>()[..] {
         [] => {}
         [(_, op)] => parts.push(format!("{} of {} failed on {}", op.action, op.resource, op.node)),
         all => parts.push(format!("{} more operations failed", all.len())),
     }
+    let causes = cause::reset_together(case).len().max(1);
     for (ix, fault) in case.nodes.iter().enumerate() {
-        let is_cause = ix == 0 && !case.is_of_resource;
+        let is_cause = ix < causes && !case.is_of_resource;
         if !is_cause && !fault.is_deliberate {
             parts.push(cause::of_node(fault).text);
         }
@@ -158,7 +170,7 @@ fn summary(
     if latest.len() > NAMED_MAX {
         parts.push(format!("{} more affected", latest.len() - NAMED_MAX));
     }
-    parts.extend(downtime_ms.map(|ms| format!("{} down", duration(ms))));
+    parts.extend(downtime.map(|time| format!("{time} down")));
     for fault in &case.nodes {
         let after = fault.back_ms.map(|ms| duration(ms.saturating_sub(fault.at_ms)));
         parts.extend(after.map(|after| format!("{} rejoined after {after}", fault.node)));
@@ -193,7 +205,10 @@ fn timeline(case: &Case<'_>) -> Vec<Step> {
         case.no_quorum_ms.map(|at_ms| (at_ms, "the remaining nodes had no quorum".to_owned())),
     );
     steps.extend(case.operations.iter().map(|(at_ms, op)| {
-        let verb = past_tense(&op.action).unwrap_or("was found running");
+        let verb = match &*op.action {
+            SERVE => "was available again",
+            action => past_tense(action).unwrap_or("was found running"),
+        };
         (*at_ms, format!("{} {verb} on {}", op.resource, op.node))
     }));
     steps.sort_by_key(|(at_ms, _)| *at_ms);

@@ -5,17 +5,27 @@ use crm_history::incident::{Active, Failure, Kind, Operation, UncleanExit};
 use super::*;
 
 const CIB: &str = "<cib validate-with='pacemaker-3.9'><configuration><crm_config/><nodes/><resources>\
-    <primitive id='vip' class='ocf' provider='x' type='y'/></resources><constraints/></configuration>\
+    <primitive id='vip' class='ocf' provider='x' type='y'/>\
+    <primitive id='r' class='ocf' provider='pacemaker' type='remote'/>\
+    <primitive id='app' class='ocf' provider='systole' type='container'><instance_attributes id='i'>\
+    <nvpair id='n' name='health_retries' value='3'/></instance_attributes></primitive>\
+    <bundle id='web'><podman image='web' replicas='2'/></bundle></resources><constraints/></configuration>\
     <status/></cib>";
 
 /// Parses events of the form `TIME AUTHOR WORDS`, separated by semicolons. Nodes have one-letter names, `vip`
-/// and the promoted instance of `db` begin on `a`, and an operation takes 100 ms.
+/// and the promoted instance of `db` begin on `a`, a replica of `web` on `d`, and `app` on the remote node `r`.
+/// An operation takes 100 ms.
 fn incidents(script: &str) -> Vec<Incident> {
     let names = |text: &str| text.chars().map(String::from).collect::<Vec<_>>();
     let active = |node: &str| {
         let one =
             |id: &str| Active { resource: id.into(), instance: id == "db", promoted: id == "db" };
-        if node == "a" { vec![one("vip"), one("db")] } else { Vec::new() }
+        match node {
+            "a" => vec![one("vip"), one("db")],
+            "d" => vec![one("web-podman-0")],
+            "r" => vec![one("app")],
+            _ => Vec::new(),
+        }
     };
     let event = |line: &str| {
         let words: Vec<&str> = line.split_whitespace().collect();
@@ -50,6 +60,7 @@ fn incidents(script: &str) -> Vec<Incident> {
                 interval_ms: if action == "monitor" { 1000 } else { 0 },
                 ran_ms: 100,
                 instance: resource == "db",
+                promoted: resource == "db" && action == "serve",
                 failure: fails.first().map(|_| Failure { code: 7, ..Failure::default() }),
                 ..Operation::default()
             }),
@@ -80,7 +91,7 @@ fn a_power_cut_is_one_incident_without_later_planned_work() {
     );
     assert_eq!(
         incident.summary,
-        "a lost power; fenced in 0.6 s; db promoted on b; vip moved to b; 1.8 s down; a rejoined after 60.0 s"
+        "a lost power; fenced in 0.6 s; db promoted on b; vip moved to b; 1.8 s to 2.8 s down; a rejoined after 60.0 s"
     );
     let phases: Vec<_> = incident.phases.iter().map(|p| (&*p.name, p.duration_ms)).collect();
     assert_eq!(phases, [("detection", 200), ("fencing", 600), ("start", 1000)]);
@@ -135,6 +146,7 @@ fn a_power_failure_of_all_nodes_is_one_incident() {
         "1000 a boot; 2000 b boot; 2100 a quorate ab; 2200 a plan; 2300 a done; 9000 c boot; 9100 a quorate abc",
     );
     assert_eq!((&*incident.cause.kind, &*incident.nodes.concat()), ("host-reset", "abc"));
+    assert_eq!(incident.cause.text, "a, b and c were reset or lost power");
 }
 
 #[test]
@@ -159,4 +171,55 @@ fn a_failed_move_names_the_node_where_the_resource_ran() {
         one("1000 a stop vip a; 1200 a start vip b fails; 1400 a stop vip b; 1600 a start vip c");
     let text = serde_json::to_string(&incident).unwrap();
     assert!(text.contains(r#""from":"a","to":"c""#), "{text}");
+}
+
+#[test]
+fn a_bundle_is_down_only_while_all_replicas_are() {
+    let lost = "1000 b quorate bc d; 1001 b off d; 1200 b fence d; 1300 b plan; 1800 b fenced d; 1900 b done";
+    let incident = one(lost);
+    assert_eq!((incident.state, incident.downtime_ms), (State::Degraded, None));
+    let back = "90000 b start web-podman-0 c";
+    assert_eq!(one(&format!("{lost}; {back}")).downtime_ms, None);
+
+    let second = "80100 b monitor web-podman-1 b !";
+    assert_eq!(incidents(&format!("{lost}; {second}"))[1].state, State::Ongoing);
+    let both = incidents(&format!("{lost}; {second}; {back}; 95000 b start web-podman-1 b"));
+    assert_eq!([both[0].downtime_ms, both[1].downtime_ms], [None, Some(10_000)]);
+}
+
+#[test]
+fn the_downtime_includes_the_checks_that_were_tolerated() {
+    let incident = one("50100 a monitor app a !; 50200 a stop app a; 51000 a start app a");
+    assert_eq!(incident.downtime().unwrap(), "1.0 s to 14.0 s");
+}
+
+#[test]
+fn a_silent_node_may_have_served_until_it_was_fenced() {
+    let incident = one(
+        "5000 b quorate bc a; 5001 b missing a; 8000 b fence a; 8500 b fenced a; 8900 b promote db b; \
+         9000 b start vip b",
+    );
+    assert_eq!(incident.downtime().unwrap(), "0.5 s to 5.0 s");
+}
+
+#[test]
+fn the_services_of_a_remote_node_are_down_from_the_failure_of_its_connection() {
+    let incident =
+        one("5100 a monitor r a !; 9000 a fence r; 9500 a fenced r; 10000 a start app a");
+    assert_eq!(incident.downtime_ms, Some(5000));
+    assert_eq!(incident.downtime().unwrap(), "0.5 s to 6.0 s");
+}
+
+#[test]
+fn an_outage_without_a_failed_operation_ends_by_itself() {
+    let incident = one("5100 a serve db a !; 7000 a serve db a; 9000 a stop vip a");
+    assert_eq!((&*incident.cause.kind, incident.downtime_ms), ("unavailable", Some(2000)));
+    assert_eq!(incident.resources.len(), 1);
+}
+
+#[test]
+fn a_failure_during_a_shutdown_says_so() {
+    let incident =
+        one("1000 b monitor app c !; 2000 b start app b; 3000 b quorate ab c; 3001 b shutdown c");
+    assert!(incident.cause.text.ends_with("just before c shut down"), "{incident:?}");
 }

@@ -167,3 +167,16 @@ fn agents_are_called_only_where_that_is_harmless() {
         assert!(!calls(&format!("ocf:site:x meta {meta}"), "n2"), "{meta}");
     }
 }
+
+#[test]
+fn a_preview_warns_only_about_the_node_that_the_plan_chooses() {
+    let cib = cluster(3, APP);
+    let results = checked(&cib, &["n2:/opt/app"]);
+    let moved_to = |node: &str| {
+        let (model, _) =
+            model_of(with(&cib, &format!("location go app node={node} score=INFINITY")));
+        crm_failover::doubtful_starts(model, &results).concat()
+    };
+    assert!(moved_to("n2").starts_with("app will probably fail to start on n2"));
+    assert_eq!(moved_to("n3"), "");
+}

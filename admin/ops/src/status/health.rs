@@ -140,6 +140,7 @@ impl Health {
                 problems.extend(databases::problems(facts, status));
             }
             problems.extend(services::failures(status));
+            services::note_waits(facts, status, &mut problems);
             problems.extend(databases::reported_by_agents(facts));
         }
 

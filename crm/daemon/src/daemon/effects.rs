@@ -171,7 +171,7 @@ impl Driver for Daemon {
     }
 
     fn check_readiness(&mut self, job: crm_node::ReadinessJob) {
-        self.readiness.execute(job);
+        self.readiness.execute(job, &self.remote_nodes);
     }
 
     fn save_input(&mut self) {

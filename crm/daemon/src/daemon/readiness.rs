@@ -2,10 +2,13 @@
 
 use crm_logging::panics;
 use crm_node::{Input, ReadinessJob};
+use crm_readiness::{Requirement, Verdict};
 use crm_runner::readiness::HostChecks;
-use crm_runner::{Inputs, KillHandles};
+use crm_runner::{Inputs, KillHandles, tasks};
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
+
+use crate::remote_nodes::RemoteNodes;
 
 pub(super) struct ReadinessJobs {
     host: HostChecks,
@@ -18,7 +21,7 @@ impl ReadinessJobs {
         ReadinessJobs { host: HostChecks::new(agents), inputs, kills: KillHandles::default() }
     }
 
-    pub(super) fn execute(&mut self, job: ReadinessJob) {
+    pub(super) fn execute(&mut self, job: ReadinessJob, remote_nodes: &RemoteNodes) {
         let inputs = self.inputs.clone();
         match job {
             ReadinessJob::List { cib, now, node } => {
@@ -26,6 +29,17 @@ impl ReadinessJobs {
                     // A panic is logged, and leaves the node's readiness unknown.
                     let checks = panics::contain(|| crm_failover::checks(&cib, now, &node));
                     inputs.send_from_thread(Input::ChecksListed(checks.unwrap_or_default()));
+                });
+            }
+            ReadinessJob::Run(id, Requirement::Remote { node, requirement }) => {
+                let remote_nodes = remote_nodes.clone();
+                let kill = self.kills.register(id);
+                tasks::spawn(async move {
+                    let verdict = tokio::select! {
+                        verdict = remote_nodes.test(&node, *requirement) => verdict,
+                        _ = kill => Verdict::Unknown("the check was cancelled".to_owned()),
+                    };
+                    inputs.send(Input::Checked(id, verdict)).await;
                 });
             }
             ReadinessJob::Run(id, requirement) => {

@@ -50,6 +50,8 @@ pub(super) enum Order {
     Run { run: RunId, operation: Box<Operation>, hidden: Vec<String> },
     /// Reply once the remote node has answered a liveness check.
     Check(oneshot::Sender<()>),
+    /// Reply with the answer to a query, if the remote node has one.
+    Query { text: String, answer: oneshot::Sender<String> },
     /// Another cluster node is about to take over the connection.
     ExpectTakeover,
     /// Close the connection, then reply.
@@ -60,6 +62,7 @@ pub(super) enum Order {
 enum Awaited {
     Nothing,
     Check(oneshot::Sender<()>),
+    Query(oneshot::Sender<String>),
     Run(RunId),
     Metadata(Agent),
 }
@@ -226,10 +229,21 @@ impl Link {
         Ok(())
     }
 
+    fn is_systole(&self) -> bool {
+        self.token.starts_with(own::TOKEN_PREFIX)
+    }
+
     fn execute_order(&mut self, order: Order) -> Result<(), Failure> {
         match order {
             Order::Run { run, operation, hidden } => self.run(run, *operation, hidden),
             Order::Check(answer) => self.request(Command::Poke, Awaited::Check(answer)),
+            // Pacemaker's remote daemon would log an error.
+            Order::Query { .. } if !self.is_systole() => Ok(()),
+            Order::Query { text, answer } => {
+                self.awaited
+                    .retain(|_, old| !matches!(old, Awaited::Query(answer) if answer.is_closed()));
+                self.request(Command::Query { text }, Awaited::Query(answer))
+            }
             Order::ExpectTakeover => {
                 self.takeover.0 = true;
                 Ok(())
@@ -241,9 +255,13 @@ impl Link {
     fn run(
         &mut self,
         run: RunId,
-        operation: Operation,
+        mut operation: Operation,
         hidden: Vec<String>,
     ) -> Result<(), Failure> {
+        if self.is_systole() {
+            stderr::name_secrets(&mut operation.params, &hidden);
+        }
+
         let agent = operation.agent.clone();
         if agent.class == "ocf" && self.described.insert(agent.clone()) {
             self.describing.insert(agent.clone());
@@ -329,6 +347,11 @@ impl Link {
             Some(Awaited::Check(answer)) => {
                 // The receiver may be gone.
                 let _ = answer.send(());
+            }
+            Some(Awaited::Query(answer)) => {
+                if let Body::Text(text) = &reply.body {
+                    let _ = answer.send(text.clone());
+                }
             }
             Some(Awaited::Run(run)) if refused => {
                 let error = io::Error::from_raw_os_error(reply.result.saturating_neg());

@@ -10,6 +10,7 @@ use std::mem;
 use serde::{Deserialize, Serialize};
 
 use super::filter::Filter;
+use super::serving::{Finding, Watch};
 use super::{Event, Kind};
 
 /// Maximum number of events; the oldest are dropped.
@@ -54,6 +55,12 @@ pub enum Input {
     View(View),
     /// Something that all members see.
     Shared(Kind),
+    /// All members have learned whether a service is available on a node.
+    Found {
+        resource: String,
+        node: String,
+        finding: Finding,
+    },
     /// Something that only this node knows.
     Local(Kind),
     Delivered {
@@ -94,6 +101,7 @@ pub struct Replica {
     filter: Option<Filter>,
     /// Events added since the filter was built.
     filter_age: usize,
+    watch: Watch,
     unsent: Vec<Event>,
     /// The inventories of the immediate and the delayed exchange, by sender.
     inventories: [BTreeMap<String, BTreeSet<u64>>; 2],
@@ -115,6 +123,7 @@ impl Replica {
             sequence: 0,
             filter: None,
             filter_age: 0,
+            watch: Watch::default(),
             unsent: Vec::new(),
             inventories: Default::default(),
             entries: Vec::new(),
@@ -136,6 +145,9 @@ impl Replica {
     pub fn handle(&mut self, at_ms: u64, input: Input) {
         match input {
             Input::View(view) => {
+                for node in self.view.members.iter().filter(|node| !view.members.contains(node)) {
+                    self.watch.forget(node);
+                }
                 if (view.id, &view.members) != (self.view.id, &self.view.members) {
                     self.inventories = Default::default();
                     self.view_ms = (view.members.len() > 1).then_some(at_ms);
@@ -146,6 +158,11 @@ impl Replica {
                 self.view = view;
             }
             Input::Shared(kind) => self.observe(at_ms, kind),
+            Input::Found { resource, node, finding } => {
+                if let Some(operation) = self.watch.note(at_ms, (resource, node), finding) {
+                    self.observe(at_ms, Kind::Operation(operation));
+                }
+            }
             Input::Local(kind) => self.record(at_ms, kind),
             Input::History { delayed, entries } => {
                 let events = self.events().map(hash_of_event);
@@ -162,6 +179,9 @@ impl Replica {
     /// Broadcasts the new events in batches, and begins the delayed exchange if it is due. Call this whenever
     /// no input is waiting, and periodically while [`Replica::has_timer`].
     pub fn flush(&mut self, at_ms: u64) {
+        for outage in self.watch.overdue(at_ms) {
+            self.observe(at_ms, Kind::Operation(outage));
+        }
         for batch in mem::take(&mut self.unsent).chunks(BATCH_MAX) {
             self.effects.push_back(Effect::Broadcast(Message::Events(batch.to_vec())));
         }
@@ -171,7 +191,7 @@ impl Replica {
     }
 
     pub fn has_timer(&self) -> bool {
-        self.view_ms.is_some()
+        self.view_ms.is_some() || self.watch.has_timer()
     }
 
     pub fn poll_effect(&mut self) -> Option<Effect> {

@@ -1,9 +1,15 @@
 //! Reports what this node sees to its replica of the incident log.
 
+use cib_model::reachability::{self, Unreachable};
+use crm_attributes::{Change, Update};
 use crm_controller::WireReport;
 use crm_executor::{Status, code};
-use crm_history::incident::{Failure, Input, Kind, Operation, View, active_on, monitored};
+use crm_history::incident::{
+    Active, Failure, Finding, Input, Kind, Operation, View, active_on, monitored,
+};
 use crm_history::{Absence, Fact, Note, Outcome, TransitionId, finding};
+use crm_procedures::database::Database;
+use database_replication::{Report, Request, State, names};
 use membership_base::Instant;
 
 use super::Node;
@@ -31,6 +37,22 @@ impl Node {
                 let Some(operation) = operation(report) else { return };
                 Kind::Operation(operation)
             }
+            Message::Controller(crm_controller::Message::Execute {
+                to, operation, remote, ..
+            }) if matches!(&*operation.action, "stop" | "demote") => {
+                if let Some(node) = remote.clone().or_else(|| self.name_of(*to)) {
+                    self.witness_finding(now, &operation.resource, &node, Finding::Withdrawn);
+                }
+                return;
+            }
+            Message::Attributes(crm_attributes::Message::Update(updates)) => {
+                for update in updates {
+                    if let Some((resource, finding)) = self.finding_in(update) {
+                        self.witness_finding(now, resource, &update.node, finding);
+                    }
+                }
+                return;
+            }
             Message::Fencer(crm_fencer::Message::Begin { target, action, client, .. })
                 if action != "on" =>
             {
@@ -50,6 +72,57 @@ impl Node {
             _ => return,
         };
         self.witness(now, kind);
+    }
+
+    fn witness_finding(&mut self, now: Instant, resource: &str, node: &str, finding: Finding) {
+        let found = Input::Found { resource: resource.to_owned(), node: node.to_owned(), finding };
+        self.record(now, Fact::Incident(found));
+    }
+
+    /// What a node attribute says about the availability of a resource.
+    fn finding_in<'a>(&self, update: &'a Update) -> Option<(&'a str, Finding)> {
+        let value = match &update.change {
+            Change::Set(value) => value.as_str(),
+            Change::Delete => "",
+            Change::Add(_) | Change::Keep => return None,
+        };
+
+        if let Some(id) = update.name.strip_prefix(reachability::PREFIX) {
+            if value.is_empty() {
+                return Some((id, Finding::Reachable));
+            }
+            let Unreachable { is_confirmed, reason } = Unreachable::parse(value);
+            let is_it = |active: &Active| active.resource == id && !active.instance;
+            if is_confirmed && active_on(self.cib().root(), &update.node).iter().any(is_it) {
+                return Some((id, Finding::Unreachable(reason.to_owned())));
+            }
+        } else if let Some(id) = update.name.strip_prefix(&names::report("")) {
+            let report = Report::decode(value).unwrap_or_default();
+            return Some((id, self.database_finding(id, &update.node, report)));
+        } else if let Some(id) = update.name.strip_prefix(&names::request(""))
+            && value.parse() == Ok(Request::Restart)
+        {
+            return Some((id, Finding::Withdrawn));
+        }
+        None
+    }
+
+    fn database_finding(&self, id: &str, node: &str, report: Report) -> Finding {
+        if report.state != State::Primary {
+            return Finding::NotPrimary("its server stopped accepting writes".to_owned());
+        }
+        if report.details.refuses_connections {
+            return Finding::Waits("its server refuses connections".to_owned());
+        }
+
+        let instances = report.instances.unwrap_or(1);
+        let database =
+            Database::read(self.cib(), id, instances, [(node.to_owned(), report)].into());
+        if database.commits_on(node) {
+            Finding::Commits
+        } else {
+            Finding::Waits("its commits are waiting".to_owned())
+        }
     }
 
     pub(super) fn witness_fence(

@@ -21,6 +21,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 const RESOURCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first protocol version that has queries for the logs of resources.
 const RESOURCES_SINCE: u8 = 12;
+/// The first protocol version that has the logs of remote nodes.
+const REMOTE_SINCE: u8 = 13;
 /// Rate limit: maximum number of queries per `RESPONSE_TIMEOUT`. Replies are large and must not delay the
 /// cluster's own ring traffic.
 const QUERIES_MAX: usize = 8;
@@ -38,6 +40,8 @@ pub(crate) enum LogMessage {
     /// Requests the logs of resources from every member.
     AskResources(LogSelection),
     TellResources(LogSelection, NodeLog),
+    /// The logs of one of the sender's remote nodes, ahead of the sender's own.
+    TellRemote(LogSelection, NodeLog),
 }
 
 impl LogMessage {
@@ -45,6 +49,7 @@ impl LogMessage {
         match self {
             LogMessage::Ask(_) | LogMessage::Tell(..) => 10,
             LogMessage::AskResources(_) | LogMessage::TellResources(..) => RESOURCES_SINCE,
+            LogMessage::TellRemote(..) => REMOTE_SINCE,
         }
     }
 }
@@ -62,6 +67,8 @@ pub(super) struct LogQuery {
     clients: Vec<u64>,
     until: Instant,
     told: BTreeMap<NodeId, NodeLog>,
+    /// The logs of remote nodes, by name.
+    remote: BTreeMap<String, NodeLog>,
 }
 
 impl Node {
@@ -84,7 +91,12 @@ impl Node {
                 (RESOURCE_TIMEOUT, Effect::ReadResourceLog { asker, selection }, ask)
             }
         };
-        let query = LogQuery { clients: vec![client], until: now + timeout, told: BTreeMap::new() };
+        let query = LogQuery {
+            clients: vec![client],
+            until: now + timeout,
+            told: BTreeMap::new(),
+            remote: BTreeMap::new(),
+        };
         self.log_queries.insert(topic, query);
         // The local log is available even without a ring.
         self.effects.push_back(read);
@@ -121,6 +133,7 @@ impl Node {
             LogMessage::AskResources(selection) => {
                 self.effects.push_back(Effect::ReadResourceLog { asker: sender, selection });
             }
+            LogMessage::TellRemote(selection, log) => self.remote_log_received(selection, log),
             LogMessage::Tell(span, log) => self.log_received(sender, &Topic::Span(span), log),
             LogMessage::TellResources(selection, log) => {
                 self.log_received(sender, &Topic::Resources(selection), log);
@@ -137,6 +150,27 @@ impl Node {
             Topic::Resources(selection) => {
                 self.send(Message::Log(LogMessage::TellResources(selection, log)))
             }
+        }
+    }
+
+    pub(super) fn resource_log_read(
+        &mut self,
+        asker: NodeId,
+        selection: LogSelection,
+        log: NodeLog,
+    ) {
+        if log.node.is_empty() {
+            self.log_read(asker, Topic::Resources(selection), log);
+        } else if asker == self.setup.local {
+            self.remote_log_received(selection, log);
+        } else if self.view.version >= REMOTE_SINCE {
+            self.send(Message::Log(LogMessage::TellRemote(selection, log)));
+        }
+    }
+
+    fn remote_log_received(&mut self, selection: LogSelection, log: NodeLog) {
+        if let Some(asked) = self.log_queries.get_mut(&Topic::Resources(selection)) {
+            asked.remote.insert(log.node.clone(), log);
         }
     }
 
@@ -187,7 +221,8 @@ impl Node {
                 lacks: Some("the node did not respond".to_owned()),
             })
         };
-        let logs: Vec<NodeLog> = self.setup.nodes.iter().map(log_of).collect();
+        let logs: Vec<NodeLog> =
+            self.setup.nodes.iter().map(log_of).chain(asked.remote.values().cloned()).collect();
         clients.into_iter().for_each(|client| self.reply(client, Response::Log(logs.clone())));
     }
 }

@@ -35,7 +35,9 @@ impl Node {
 
     pub(super) fn readiness_timeout(&mut self, now: Instant) {
         if let Some(checker) = &mut self.readiness {
-            checker.handle_timeout(now, |id| self.executor.pending().any(|op| op.resource == id));
+            checker.handle_timeout(now, |id| {
+                self.executor.pending().any(|op| op.resource == id) || self.remotes.is_busy_with(id)
+            });
         }
         self.readiness_effects(now);
     }

@@ -46,6 +46,11 @@ impl Remotes {
         self.0.get(node).is_some_and(|remote| remote.connected)
     }
 
+    /// Whether any remote node has an operation for a resource.
+    pub(super) fn is_busy_with(&self, resource: &str) -> bool {
+        self.0.values().any(|remote| remote.executor.pending().any(|op| op.resource == resource))
+    }
+
     pub(super) fn handle(&mut self, now: Instant, node: &str, input: crm_executor::Input) {
         if let Some(remote) = self.0.get_mut(node).filter(|remote| remote.connected) {
             remote.executor.handle(now, input);
@@ -91,6 +96,8 @@ impl Node {
         match effect {
             // All members already know the start parameters from the request.
             E::Run { run, operation, .. } => {
+                let began = crm_readiness::Input::OperationBegan(operation.resource.clone());
+                self.readiness_input(now, began);
                 self.effects.push_back(Effect::RunRemotely { node, run, operation });
             }
             E::Kill { run } => self.effects.push_back(Effect::KillRemotely { node, run }),

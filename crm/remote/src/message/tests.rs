@@ -102,6 +102,7 @@ fn answers_round_trip() {
     let (session, client, user) = ("s".to_owned(), "cibadmin".to_owned(), "root".to_owned());
     let answers = [
         reply(Body::Empty),
+        reply(Body::Text(r#"{"Failed":"<a>\n"}"#.to_owned())),
         reply(Body::Resource(resource())),
         reply(Body::Registered {
             token: "t".into(),

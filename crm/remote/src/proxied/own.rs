@@ -7,6 +7,8 @@ use membership_base::NodeId;
 pub const SERVICE: &str = "systole";
 /// The client name of a Systole cluster, from which a remote node learns that this service is available.
 pub const CLIENT: &str = "systole";
+/// The start of the tokens of Systole's remote daemon. Pacemaker's are UUIDs.
+pub const TOKEN_PREFIX: &str = "connection-";
 
 const ELEMENT: &str = "systole_frame";
 

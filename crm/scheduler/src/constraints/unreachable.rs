@@ -6,8 +6,8 @@ use cib_model::{INFINITY, Role, Str, parse_score};
 
 use super::{Coloc, Constrained};
 use crate::base::{NodeIx, RscFlags, RscIx};
-use crate::reachability::{PREFIX, Unreachable};
 use crate::reasons::Reason;
+use cib_model::reachability::{PREFIX, Unreachable};
 
 /// Node reports about a resource: the node, whether the report is confirmed, and the reason.
 type Reports = Vec<(NodeIx, bool, Str)>;

@@ -99,6 +99,12 @@ pub(super) fn strongest(plan: &Ordered, rsc: RscIx, node: NodeIx) -> Option<Stri
     against.min_by_key(|f| f.score).map(|f| f.text)
 }
 
+/// Whether a lack of capacity is the first reason that rules out a node.
+pub(super) fn lacks_capacity(plan: &Ordered, rsc: RscIx, node: NodeIx) -> bool {
+    let ban = plan.reasons.of(leaf(plan, rsc, node), node).find(|part| part.score <= -INFINITY);
+    ban.is_some_and(|ban| ban.why == Reason::Utilization)
+}
+
 /// The reason why an unassigned primitive does not stay on its current node.
 pub(super) fn without_node(plan: &Ordered, rsc: RscIx, active: NodeIx) -> String {
     if plan[rsc].meta.get("target-role").and_then(Role::parse) == Some(Role::Stopped) {

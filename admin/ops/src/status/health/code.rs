@@ -79,6 +79,7 @@ codes! {
     Warning {
         InstancesMissing = "instances-missing",
         OperationFailed = "operation-failed",
+        HostNotReady = "host-not-ready",
         AgentProblem = "agent-problem",
         StandbyLagging = "standby-lagging",
         NoFailover = "no-failover",

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use cib_model::reachability::{self, Unreachable};
 use crm_api::Membership;
 use crm_fencer::{Ready, Record, State, Verdict, listens_for_dumps};
 use crm_history::Absence;
 use crm_scheduler::overview::{NodeSort, NodeView};
-use crm_scheduler::reachability::{self, Unreachable};
 
 use super::{Code, Problem, partial};
 use crate::fencing::left_off;
@@ -30,7 +30,7 @@ pub(super) fn problems(facts: &Facts, status: &Status) -> Vec<Problem> {
         let remedy = "After shutdown-escalation it leaves anyway";
         found.push(Problem::new(Code::NodeCannotLeave, cause, remedy).on(name));
     }
-    found.extend(after_fencing(facts));
+    found.extend(after_fencing(facts, status));
     found.extend(partial::problems(facts));
 
     let expected = status.nodes.iter().filter(|node| is_expected(facts, status, &node.name));
@@ -135,7 +135,7 @@ fn not_unfenced(fence: &Fencing) -> Option<Problem> {
 }
 
 /// Fenced nodes that stay away for a known reason.
-fn after_fencing(facts: &Facts) -> Vec<Problem> {
+fn after_fencing(facts: &Facts, status: &Status) -> Vec<Problem> {
     let is_listener = |device: &str| {
         let agents = facts.view.resources.iter().filter(|rsc| *rsc.def.id == *device);
         agents.filter_map(|rsc| rsc.def.agent.as_deref()).any(listens_for_dumps)
@@ -143,6 +143,12 @@ fn after_fencing(facts: &Facts) -> Vec<Problem> {
 
     let mut found = Vec::new();
     for last in last_of_each(&facts.fencing) {
+        // The fencing history outlasts a node that has been removed.
+        let is_known = status.nodes.iter().any(|node| node.name == last.target);
+        if !is_known || !is_expected(facts, status, &last.target) {
+            continue;
+        }
+
         if let Some(cause) = left_off(last, &facts.view, &facts.outages) {
             let remedy = "Then check its fence device";
             found.push(Problem::new(Code::NodeLeftOff, cause, remedy).on(&last.target));

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cib_model::{base_name, exit_status_text, parse_op_key};
+use cib_model::reachability::{self, Unreachable};
+use cib_model::{base_name, exit_status_text, not_ready, parse_op_key};
 use crm_failover::{Effort, stranded};
 use crm_scheduler::explain::{Obstacles, obstacles};
-use crm_scheduler::reachability::{self, Unreachable};
 
 use super::{Code, HEADLINES_MAX, Problem};
 use crate::status::{Facts, Failure, Instances, Note, Resource, ResourceState, Status};
@@ -40,7 +40,7 @@ fn scheduler_reasons<'a>(facts: &Facts, status: &'a Status) -> BTreeMap<&'a str,
         return reasons;
     }
 
-    for (id, Obstacles { causes, nodes }) in obstacles(&facts.model, facts.model.now, ids) {
+    for (id, Obstacles { causes, nodes, .. }) in obstacles(&facts.model, facts.model.now, ids) {
         if let Some(cause) = causes.first() {
             reasons.insert(id, cause.clone());
         } else if nodes.len() == facts.view.nodes.len()
@@ -208,4 +208,31 @@ pub(super) fn failures(status: &Status) -> Vec<Problem> {
         }
     }
     found
+}
+
+/// Corrects the problems that need no cleanup, because the cluster is waiting for a host to be ready.
+pub(super) fn note_waits(facts: &Facts, status: &Status, problems: &mut [Problem]) {
+    for node in facts.view.nodes.iter().filter(|node| node.online) {
+        for (name, lack) in &node.attrs {
+            let Some(id) = name.strip_prefix(not_ready::ATTRIBUTE).map(base_name) else { continue };
+            let contains =
+                |top: &&Resource| top.leaves().iter().any(|leaf| base_name(&leaf.id) == id);
+            let top = status.resources.iter().find(contains).map_or(id, |top| &top.id);
+            let remedy = format!(
+                "Provide the missing {lack} on {}; the cluster keeps checking, and needs no cleanup.",
+                node.name
+            );
+
+            for problem in problems.iter_mut() {
+                match problem.code {
+                    Code::OperationFailed if problem.is_about(id) && problem.is_on(&node.name) => {
+                        problem.code = Code::HostNotReady;
+                    }
+                    Code::ServiceDown if problem.is_about(id) || problem.is_about(top) => {}
+                    _ => continue,
+                }
+                problem.remedy.clone_from(&remedy);
+            }
+        }
+    }
 }

@@ -324,3 +324,30 @@ fn the_manual_lists_every_code_with_its_severity() {
         assert!(manual.contains(&row), "{row}");
     }
 }
+
+#[test]
+fn a_host_that_is_not_ready_needs_no_cleanup() {
+    let mut facts = facts(failed_everywhere());
+    facts.view.nodes[1].attrs.push(("#not-ready-web".into(), "image".into()));
+    assert!(found(&facts).contains(&"host-not-ready web n2".to_owned()));
+    assert!(found(&facts).contains(&"operation-failed web n1".to_owned()));
+
+    let outage = &Status::of(&facts).health.problems[0];
+    assert!(outage.remedy.starts_with("Provide the missing image on n2"), "{outage}");
+}
+
+#[test]
+fn a_removed_node_that_was_left_off_is_forgotten() {
+    let left_off = |target: &str| {
+        let mut facts = facts(settled(cluster(3, WEB), &[Event::NodeFail("n3")], &[]));
+        let record = serde_json::json!({
+            "id": {"owner": "n1", "incarnation": 1, "asked_by": "n1", "number": 1},
+            "target": target, "action": "on", "incarnation": null, "client": "power-on-after-reboot",
+            "state": {"Failed": "no reply"}, "cause": null, "device": "bmc", "executor": null, "at_s": 1
+        });
+        facts.fencing.push((serde_json::from_value(record).unwrap(), 1));
+        found(&facts).contains(&format!("node-left-off {target}"))
+    };
+    assert!(left_off("n3"));
+    assert!(!left_off("removed"));
+}

@@ -1,0 +1,166 @@
+//! How resources add up to services, and how long their failures can go unnoticed.
+//!
+//! The events do not say, so this comes from the current configuration.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cib_model::{Attrs, ResourceKind, RuleInput, base_name, parse_ms};
+use crm_history::incident::{Event, Kind, Operation, SERVE};
+use crm_scheduler::overview::{Overview, RscView};
+
+use super::cases::Case;
+use super::{Interruption, Role};
+
+/// The defaults of the built-in agents' parameters `health_timeout` and `response_timeout`.
+const HEALTH_TIMEOUT_MS: u64 = 5_000;
+const RESPONSE_TIMEOUT_MS: u64 = 15_000;
+/// The longest time until a lost carrier or gateway is confirmed.
+const UNREACHABLE_MS: u64 = 1_500;
+
+/// A clone or bundle that is available while any of its instances is.
+struct Replicated<'a> {
+    id: &'a str,
+    instances: usize,
+}
+
+pub(super) struct Services<'a> {
+    primitives: BTreeMap<&'a str, &'a RscView>,
+    /// The containers, addresses and connections of bundles with several replicas.
+    replica_parts: BTreeSet<&'a str>,
+    /// By the id of a cloned primitive, or of a replica's container.
+    replicated: BTreeMap<&'a str, Replicated<'a>>,
+}
+
+impl<'a> Services<'a> {
+    pub(super) fn of(view: &'a Overview) -> Services<'a> {
+        let id_of = |ix: usize| base_name(&view.resources[ix].id);
+        let mut primitives = BTreeMap::new();
+        let mut replica_parts = BTreeSet::new();
+        let mut replicated = BTreeMap::new();
+
+        for bundle in view.resources.iter().filter(|rsc| rsc.replicas.len() > 1) {
+            for replica in &bundle.replicas {
+                let parts = [Some(replica.container), replica.ip, replica.remote];
+                replica_parts.extend(parts.into_iter().flatten().map(id_of));
+                let service = Replicated { id: &bundle.id, instances: bundle.replicas.len() };
+                replicated.insert(id_of(replica.container), service);
+            }
+        }
+
+        for rsc in view.resources.iter().filter(|rsc| rsc.def.kind == ResourceKind::Primitive) {
+            let id = base_name(&rsc.id);
+            primitives.insert(id, rsc);
+
+            let ancestors = std::iter::successors(rsc.parent, |ix| view.resources[*ix].parent);
+            let clone = ancestors
+                .map(|ix| &view.resources[ix])
+                .find(|above| above.def.kind == ResourceKind::Clone);
+            // A promotable clone serves through its promoted instance.
+            if let Some(clone) = clone
+                && !clone.promotable
+            {
+                let instances = usize::try_from(clone.clone_max).unwrap_or(0);
+                replicated.insert(id, Replicated { id, instances });
+            }
+        }
+        Services { primitives, replica_parts, replicated }
+    }
+
+    pub(super) fn is_replica(&self, resource: &str) -> bool {
+        self.replica_parts.contains(resource)
+    }
+
+    pub(super) fn is_connection(&self, resource: &str) -> bool {
+        self.primitives.get(resource).is_some_and(|rsc| rsc.def.is_remote_connection())
+    }
+
+    /// Marks the parts of replicas as instances. To the nodes, they are ordinary primitives.
+    pub(super) fn mark_replicas(&self, event: &mut Event) {
+        let lists = match &mut event.kind {
+            Kind::Operation(op) => {
+                op.instance |= self.is_replica(&op.resource);
+                return;
+            }
+            Kind::Members { left, .. } => left.iter_mut().map(|(_, active)| active).collect(),
+            Kind::FenceBegun { active, .. } => vec![active],
+            _ => return,
+        };
+        for active in lists.into_iter().flatten() {
+            active.instance |= self.is_replica(&active.resource);
+        }
+    }
+
+    /// How long a service may have been down before this failed operation began.
+    pub(super) fn unnoticed_ms(&self, op: &Operation) -> u64 {
+        if op.interval_ms == 0 && op.action != SERVE {
+            return 0;
+        }
+        let Some(rsc) = self.primitives.get(base_name(&op.resource)) else {
+            return op.interval_ms;
+        };
+
+        let mut params = Attrs::new();
+        rsc.def.params.unpack(&RuleInput::default(), &mut params, &mut None);
+        let duration_ms = |name: &str| u64::try_from(parse_ms(params.get(name)?)?).ok();
+
+        let tolerated_ms = match (rsc.def.provider.as_deref(), rsc.def.agent.as_deref()) {
+            (Some("systole"), Some("postgresql")) => {
+                duration_ms("response_timeout").unwrap_or(RESPONSE_TIMEOUT_MS)
+            }
+            (Some("systole"), Some("container")) => {
+                let checks = params.get("health_retries").and_then(|text| text.parse::<u64>().ok());
+                let timeout_ms = duration_ms("health_timeout").unwrap_or(HEALTH_TIMEOUT_MS);
+                let tolerated = checks.unwrap_or(1).saturating_sub(1);
+                tolerated.saturating_mul(op.interval_ms.saturating_add(timeout_ms))
+            }
+            _ if op.action == SERVE => UNREACHABLE_MS,
+            _ => 0,
+        };
+        op.interval_ms.saturating_add(tolerated_ms)
+    }
+
+    /// Adds an interruption of a clone or bundle to each case in which its last instance went down.
+    pub(super) fn add_total_outages(&self, cases: &mut [Case<'_>]) {
+        let mut by_service: BTreeMap<(&str, usize), Vec<(usize, Interruption)>> = BTreeMap::new();
+        for (ix, case) in cases.iter().enumerate() {
+            for one in case.interruptions.iter().filter(|one| one.role == Role::Instance) {
+                if let Some(service) = self.replicated.get(base_name(&one.resource)) {
+                    by_service
+                        .entry((service.id, service.instances))
+                        .or_default()
+                        .push((ix, one.clone()));
+                }
+            }
+        }
+
+        for ((id, instances), mut all) in by_service {
+            all.sort_by_key(|(_, one)| one.since_ms);
+            let mut down: BTreeMap<(&str, Option<&str>), &Interruption> = BTreeMap::new();
+            for (ix, last) in &all {
+                down.retain(|_, one| one.end_ms().is_none_or(|end_ms| end_ms > last.since_ms));
+                let is_new = down.insert(self.instance_of(last), last).is_none();
+                if is_new && down.len() == instances {
+                    let first_back =
+                        down.values().min_by_key(|one| one.end_ms().unwrap_or(u64::MAX));
+                    let first_back = first_back.copied().unwrap_or(last);
+                    cases[*ix].interruptions.push(Interruption {
+                        resource: id.to_owned(),
+                        role: Role::Started,
+                        to: first_back.to.clone(),
+                        downtime_ms: first_back.end_ms().map(|end_ms| end_ms - last.since_ms),
+                        ..last.clone()
+                    });
+                }
+            }
+        }
+    }
+
+    /// Only their nodes tell the instances of an anonymous clone apart.
+    fn instance_of<'b>(&self, one: &'b Interruption) -> (&'b str, Option<&'b str>) {
+        if self.is_replica(&one.resource) || one.resource != base_name(&one.resource) {
+            (&one.resource, None)
+        } else {
+            (&one.resource, Some(&one.from))
+        }
+    }
+}
