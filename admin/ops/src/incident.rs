@@ -103,8 +103,8 @@ impl State {
 #[derive(Clone, Debug, Serialize, ToSchema)]
 #[schema(as = IncidentCause)]
 pub struct Cause {
-    /// `power-loss`, `network`, `unresponsive`, `host-reset`, `daemon-crash`, `daemon-error`, `fenced`,
-    /// `resource-failed`, `unavailable`, `operation-failed` or `operation-timeout`.
+    /// `power-loss`, `network`, `partial-fault`, `unresponsive`, `host-reset`, `daemon-crash`, `daemon-error`,
+    /// `fenced`, `resource-failed`, `unavailable`, `operation-failed` or `operation-timeout`.
     pub kind: String,
     pub node: String,
     pub resource: Option<String>,

@@ -17,6 +17,9 @@ pub use active::{active_on, monitored};
 pub use replica::{EVENTS_MAX, Effect, Input, Message, Replica, View};
 pub use serving::{Finding, SERVE};
 
+/// The action of a failed [`Operation`] without a resource: a running node has to leave, for the failure's reason.
+pub const HOST: &str = "host";
+
 /// Maximum number of log lines of each source in an event.
 pub const LINES_MAX: usize = 30;
 /// Maximum length of such a line, in bytes.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crm_history::Reason;
-use crm_history::incident::{Active, Event, Kind, Operation, SERVE, UncleanExit};
+use crm_history::incident::{Active, Event, HOST, Kind, Operation, SERVE, UncleanExit};
 
 use super::losses::{self, Loss};
 use super::services::Services;
@@ -46,6 +46,8 @@ pub(super) struct NodeFault<'a> {
     pub(super) node: &'a str,
     pub(super) at_ms: u64,
     pub(super) loss: Option<Loss<'a>>,
+    /// The partial fault that the members have reported, as a clause.
+    pub(super) diagnosis: Option<&'a str>,
     pub(super) declared: Option<(u64, Reason)>,
     /// The first fencing request, and its client.
     pub(super) fence_begun: Option<(u64, Option<&'a str>)>,
@@ -63,6 +65,11 @@ pub(super) struct NodeFault<'a> {
 }
 
 impl NodeFault<'_> {
+    /// Whether the node is stopping its resources because of a partial fault.
+    fn is_leaving(&self, at_ms: u64) -> bool {
+        self.diagnosis.is_some() && self.back_ms.is_none() && at_ms < self.at_ms + STALLED_MS
+    }
+
     pub(super) fn is_absent(&self) -> bool {
         self.back_ms.is_none()
             && (self.loss.is_some() || self.fenced.is_some() || self.restart.is_some())
@@ -268,6 +275,12 @@ impl<'a> Cases<'a> {
                     case.logs.extend(LogExcerpt::of(event, None, lines));
                 }
             }
+            Kind::Operation(op) if op.action == HOST => {
+                // A node that is cut off blames its peers.
+                if !self.is_cut_off(at_ms, author) && !self.inquorate.contains(&author) {
+                    self.diagnosed(at_ms, op);
+                }
+            }
             Kind::Operation(op) if op.failure.is_some() => self.failed(at_ms, op),
             Kind::Operation(op) if matches!(&*op.action, "stop" | "demote") => {
                 self.stopped(at_ms, op)
@@ -279,6 +292,13 @@ impl<'a> Cases<'a> {
             Kind::TransitionEnded { id, complete } => self.transition(event, id, *complete),
             Kind::Output { .. } => {}
         }
+    }
+
+    fn diagnosed(&mut self, at_ms: u64, op: &'a Operation) {
+        let Some(failure) = &op.failure else { return };
+        let known = self.fault_of(at_ms, &op.node);
+        let (case, ix) = known.unwrap_or_else(|| self.new_fault(at_ms, &op.node, false));
+        self.all[case].nodes[ix].diagnosis.get_or_insert(&failure.reason);
     }
 
     /// A host that shuts down may end its services before the cluster can stop them.
@@ -372,7 +392,9 @@ impl<'a> Cases<'a> {
         let since_ms = at_ms.saturating_sub(op.ran_ms);
         let is_cause = |case: &&mut Case<'_>| {
             case.recovers_at(since_ms)
-                || case.nodes.iter().any(|fault| fault.node == op.node && fault.is_absent())
+                || case.nodes.iter().any(|fault| {
+                    fault.node == op.node && (fault.is_absent() || fault.is_leaving(since_ms))
+                })
         };
         let Some(case) = self.all.iter_mut().rfind(is_cause) else {
             self.planned_stops

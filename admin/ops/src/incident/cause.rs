@@ -59,6 +59,14 @@ pub(super) fn of_node(fault: &NodeFault<'_>) -> Cause {
                 }
             },
         ),
+        _ if fault.diagnosis.is_some() => (
+            "partial-fault",
+            format!(
+                "{node} had to leave the cluster ({})",
+                single_line(fault.diagnosis.unwrap_or_default())
+            ),
+            "The members reported this while the node was still running.",
+        ),
         _ if fault.loss.as_ref().is_some_and(|loss| loss.is_cut_off) => (
             "network",
             format!("{node} lost its network connection to the cluster"),

@@ -223,3 +223,11 @@ fn a_failure_during_a_shutdown_says_so() {
         one("1000 b monitor app c !; 2000 b start app b; 3000 b quorate ab c; 3001 b shutdown c");
     assert!(incident.cause.text.ends_with("just before c shut down"), "{incident:?}");
 }
+
+#[test]
+fn a_node_that_leaves_because_of_its_disk_is_an_incident() {
+    let incident =
+        one("1000 b host - c !; 1001 b plan; 1002 b done; 1200 b stop app c; 2000 b start app b; \
+         3000 b quorate ab c; 3001 b shutdown c");
+    assert_eq!((&*incident.cause.kind, incident.downtime_ms), ("partial-fault", Some(900)));
+}

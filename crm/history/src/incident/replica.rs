@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::filter::Filter;
 use super::serving::{Finding, Watch};
-use super::{Event, Kind};
+use super::{Event, HOST, Kind};
 
 /// Maximum number of events; the oldest are dropped.
 pub const EVENTS_MAX: usize = 5000;
@@ -202,6 +202,7 @@ impl Replica {
         if let Kind::Operation(op) = &kind
             && op.failure.is_some()
             && op.node == self.local
+            && op.action != HOST
         {
             let (resource, since_ms) = (op.resource.clone(), at_ms.saturating_sub(op.ran_ms));
             self.effects.push_back(Effect::ReadOutput { resource, since_ms });

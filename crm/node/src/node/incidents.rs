@@ -1,11 +1,12 @@
 //! Reports what this node sees to its replica of the incident log.
 
 use cib_model::reachability::{self, Unreachable};
+use crm_api::faults::{DISK_FAILED, EXCLUDED};
 use crm_attributes::{Change, Update};
 use crm_controller::WireReport;
 use crm_executor::{Status, code};
 use crm_history::incident::{
-    Active, Failure, Finding, Input, Kind, Operation, View, active_on, monitored,
+    Active, Failure, Finding, HOST, Input, Kind, Operation, View, active_on, monitored,
 };
 use crm_history::{Absence, Fact, Note, Outcome, TransitionId, finding};
 use crm_procedures::database::Database;
@@ -49,6 +50,8 @@ impl Node {
                 for update in updates {
                     if let Some((resource, finding)) = self.finding_in(update) {
                         self.witness_finding(now, resource, &update.node, finding);
+                    } else if let Some(fault) = host_fault(update) {
+                        self.witness(now, Kind::Operation(fault));
                     }
                 }
                 return;
@@ -111,6 +114,9 @@ impl Node {
         if report.state != State::Primary {
             return Finding::NotPrimary("its server stopped accepting writes".to_owned());
         }
+        if report.details.is_storage_stalled {
+            return Finding::Waits("its storage is stalled".to_owned());
+        }
         if report.details.refuses_connections {
             return Finding::Waits("its server refuses connections".to_owned());
         }
@@ -144,6 +150,19 @@ impl Node {
             self.witness(now, Kind::Outage { node, announced, lost });
         }
     }
+}
+
+/// The partial fault of a node that an attribute reports.
+fn host_fault(update: &Update) -> Option<Operation> {
+    let Change::Set(reason) = &update.change else { return None };
+    let node =
+        [DISK_FAILED, EXCLUDED].iter().find_map(|prefix| update.name.strip_prefix(prefix))?;
+    Some(Operation {
+        node: node.to_owned(),
+        action: HOST.to_owned(),
+        failure: Some(Failure { code: code::ERROR, timed_out: false, reason: reason.clone() }),
+        ..Operation::default()
+    })
 }
 
 /// `None` for results that say nothing about a resource's availability.

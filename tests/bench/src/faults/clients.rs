@@ -167,6 +167,8 @@ impl fmt::Display for Outage {
             write!(f, "> {:.0}", self.seconds().floor())
         } else if self.gaps.is_empty() {
             f.write_str("0")
+        } else if self.gaps.len() > 1 {
+            write!(f, "{:.1} in {} gaps", self.seconds(), self.gaps.len())
         } else {
             write!(f, "{:.1}", self.seconds())
         }
