@@ -52,6 +52,7 @@ const STAY_DOWN: i32 = 100;
 /// If it cannot start, for instance because this host is a cluster node.
 pub fn run_remote(options: &Options, port: Option<u16>, log: &Log) -> anyhow::Result<i32> {
     panics::abort_unless_contained(log.clone());
+    log.keep_recent();
     runtime::protect_memory();
     // Agents run as separate processes, so one thread is enough, and a host may run many such daemons.
     runtime::block_on(tokio::runtime::Builder::new_current_thread(), async |signals| {

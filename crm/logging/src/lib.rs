@@ -4,7 +4,7 @@
 //! else according to the environment file (`PCMK_logfile` and others). Logging never blocks, least of all the
 //! ring: each destination has its own bounded queue and thread. Lines that do not fit are dropped, and their
 //! number is logged to that destination. If the system log is systemd's journal, entries have structured
-//! fields for their subject. A cluster node also keeps recent messages in memory for cluster-wide log
+//! fields for their subject. A daemon also keeps recent messages in memory for cluster-wide log
 //! queries.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
