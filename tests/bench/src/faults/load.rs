@@ -9,8 +9,8 @@ use super::clients::Clients;
 use super::site::Site;
 
 const SPIN: &str = "while :; do :; done";
-/// Keeps the disk of the database and the cluster's state busy with large flushes.
-const WRITE: &str = "while :; do dd if=/dev/zero of=/var/lib/postgresql/load bs=1M count=256 conv=fsync,notrunc; done";
+/// Keeps the disk of the database and the cluster's state busy with large writes.
+const WRITE: &str = "while :; do dd if=/dev/zero of=/var/lib/postgresql/load bs=4M count=64 oflag=direct conv=fsync,notrunc; done";
 const CHANGE: &str =
     "while sleep 10; do crm_attribute -t rsc_defaults -n description -v $(date +%s); done";
 
