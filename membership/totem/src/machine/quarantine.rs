@@ -4,14 +4,14 @@
 //! not hear, so the members need not agree. Two rules limit the harm:
 //!
 //! * Only a majority of the nodes keeps others out.
-//! * A node that returns within the grace period and stays reachable is admitted before it would be fenced.
+//! * A flapping node is kept out only once its absences have used up the grace period, so that never causes a fence.
 
 use std::time::Duration;
 
 use membership_base::{Instant, NodeId};
 
 use super::faults::Fault;
-use super::peers::Liveness;
+use super::peers::{Liveness, Peer};
 use super::{Reason, Totem};
 
 /// Evictions that have no consequence.
@@ -26,7 +26,13 @@ const BACKOFF_MAX: Duration = Duration::from_secs(32);
 #[derive(Default)]
 pub(crate) struct Conduct {
     evictions: u32,
+    /// Those of them for [`Fault::Stalling`].
+    stalls: u32,
     joined_at: Instant,
+    evicted_at: Option<Instant>,
+    out_of_contact_at: Instant,
+    /// The part of the grace period that earlier absences have used. The controller counts in the same way.
+    grace_used: Duration,
     /// Why this node wants the peer out of the ring that is being formed.
     charge: Option<Fault>,
     quarantine: Option<Quarantine>,
@@ -37,63 +43,78 @@ struct Quarantine {
     backoff: Duration,
     /// The start of the current uninterrupted contact.
     reachable_since: Option<Instant>,
-    /// The eviction, unless the peer cannot be admitted early.
-    grace_from: Option<Instant>,
+    /// Until then, the peer may still join.
+    deferred_until: Option<Instant>,
 }
 
 impl Conduct {
     /// Why the peer is kept out, if it is.
     pub(super) fn quarantined_for(&self) -> Option<Fault> {
-        self.quarantine.as_ref().map(|quarantine| quarantine.fault)
+        let in_force = self.quarantine.as_ref().filter(|own| own.deferred_until.is_none());
+        in_force.map(|quarantine| quarantine.fault)
     }
 
     /// Crashes and reboots are not flapping, unless the peer was already kept out while it was running.
     pub(super) fn restarted(&mut self) {
-        if self.quarantine.as_ref().is_none_or(|quarantine| quarantine.grace_from.is_some()) {
+        if self.quarantined_for().is_none() {
             *self = Conduct::default();
         }
     }
 
-    fn evicted(&mut self, now: Instant, fault: Fault) {
+    fn joined(&mut self, now: Instant, grace: Duration) {
+        self.joined_at = now;
+        if let Some(evicted_at) = self.evicted_at.take() {
+            self.grace_used += now.since(evicted_at);
+        }
+        if self.grace_used >= grace {
+            self.grace_used = Duration::ZERO;
+        }
+    }
+
+    fn evicted(&mut self, now: Instant, fault: Fault, grace: Duration) {
+        if now.since(self.joined_at) >= grace {
+            self.grace_used = Duration::ZERO;
+        }
+        let grace_ends =
+            *self.evicted_at.get_or_insert(now) + grace.saturating_sub(self.grace_used);
+
         if now.since(self.joined_at) > FORGIVE_AFTER {
             self.evictions = 0;
+            self.stalls = 0;
         }
         self.evictions = self.evictions.saturating_add(1);
+        if fault == Fault::Stalling {
+            self.stalls = self.stalls.saturating_add(1);
+        }
 
-        let free = match fault {
-            Fault::Lossy => 0,
+        let doublings = match fault {
+            Fault::Lossy => self.evictions.checked_sub(1),
             // The first eviction discards the frames that were too large.
-            Fault::Stalling => 1,
-            _ => EVICTIONS_FREE,
+            Fault::Stalling => self.stalls.checked_sub(2),
+            _ => self.evictions.checked_sub(EVICTIONS_FREE + 1),
         };
-        let Some(doublings) = self.evictions.checked_sub(free + 1) else { return };
+        let Some(doublings) = doublings else { return };
         self.quarantine = Some(Quarantine {
             fault,
             backoff: BACKOFF_FIRST.saturating_mul(2u32.saturating_pow(doublings)).min(BACKOFF_MAX),
             reachable_since: None,
             // With other faults, heartbeats do not show that the node works again.
-            grace_from: if fault == Fault::Flapping { Some(now) } else { None },
+            deferred_until: if fault == Fault::Flapping { Some(grace_ends) } else { None },
         });
     }
 }
 
 impl Quarantine {
     /// Returns whether the quarantine is over.
-    fn update(&mut self, now: Instant, is_reachable: bool, grace: Duration) -> bool {
+    fn update(&mut self, now: Instant, is_reachable: bool) -> bool {
+        self.deferred_until.take_if(|until| *until <= now);
         if !is_reachable {
-            let had_returned = self.reachable_since.take().is_some();
-            if had_returned {
-                self.grace_from = None;
-            }
+            self.reachable_since = None;
             return false;
         }
 
         let since = *self.reachable_since.get_or_insert(now);
-        // The DC's grace period may begin later than ours, and joining takes time.
-        let last_chance = grace * 3 / 5..grace * 5 / 4;
-        let is_last_chance =
-            self.grace_from.is_some_and(|from| last_chance.contains(&now.since(from)));
-        is_last_chance || now.since(since) >= self.backoff
+        now.since(since) >= self.backoff
     }
 }
 
@@ -116,7 +137,17 @@ impl Totem {
 
     /// Call after a ring is installed, with the members of the previous one.
     pub(super) fn note_evictions(&mut self, before: &[NodeId]) {
+        let grace = self.settings.timing.grace;
         let is_majority = self.is_majority(self.ring.members.len());
+
+        // A node that cannot send its messages withdraws, although it is in contact with all members.
+        let has_withdrawn = |peer: &&Peer| {
+            self.now.since(peer.conduct.out_of_contact_at) > self.settings.timing.token / 2
+                && self.ring.members.iter().all(|member| self.are_connected(*member, peer.id))
+        };
+        let outside = self.peers.values().filter(|peer| !self.ring.contains(peer.id));
+        let withdrawn: Vec<NodeId> = outside.filter(has_withdrawn).map(|peer| peer.id).collect();
+
         for peer in self.peers.values_mut() {
             let conduct = &mut peer.conduct;
             let charge = conduct.charge.take();
@@ -125,7 +156,7 @@ impl Totem {
             if self.ring.contains(peer.id) {
                 conduct.quarantine = None;
                 if !was_member {
-                    conduct.joined_at = self.now;
+                    conduct.joined(self.now, grace);
                 }
             } else if !is_majority || peer.left {
                 *conduct = Conduct::default();
@@ -134,22 +165,31 @@ impl Totem {
                 if !was_member {
                     conduct.joined_at = self.now;
                 }
-                let observed =
-                    if peer.loss.is_tolerable() { Fault::Flapping } else { Fault::Lossy };
+                let observed = if !peer.loss.is_tolerable() {
+                    Fault::Lossy
+                } else if withdrawn.contains(&peer.id) && conduct.evictions >= EVICTIONS_FREE - 1 {
+                    Fault::Stalling
+                } else {
+                    Fault::Flapping
+                };
                 peer.loss.is_wanted = true;
-                conduct.evicted(self.now, charge.unwrap_or(observed));
+                conduct.evicted(self.now, charge.unwrap_or(observed), grace);
             }
         }
     }
 
     pub(super) fn review_quarantines(&mut self) {
         for peer in self.peers.values_mut() {
+            if peer.liveness != Liveness::Alive || !peer.is_connected() {
+                peer.conduct.out_of_contact_at = self.now;
+            }
+
             let is_reachable = peer.is_connected() && peer.loss.is_tolerable();
             let Some(quarantine) = &mut peer.conduct.quarantine else { continue };
             if peer.liveness == Liveness::Suspect {
                 continue;
             }
-            if quarantine.update(self.now, is_reachable, self.settings.timing.grace) {
+            if quarantine.update(self.now, is_reachable) {
                 peer.conduct.quarantine = None;
             }
         }

@@ -216,7 +216,7 @@ fn moderate_loss_is_tolerated() {
 fn a_flapping_node_is_kept_out_until_it_is_stable() {
     for mut trial in trials(13) {
         for _ in 0..25 {
-            trial.flap(ms(800), ms(700));
+            trial.flap(ms(1000), ms(700));
         }
         assert!(trial.views() <= 10, "{} views", trial.views());
         assert!(trial.reported().contains(&Fault::Flapping));
@@ -225,12 +225,14 @@ fn a_flapping_node_is_kept_out_until_it_is_stable() {
 }
 
 #[test]
-fn a_node_that_returns_and_stays_always_joins_within_the_grace_period() {
+fn a_node_is_not_kept_out_while_it_has_grace_left() {
     for mut trial in trials(13) {
-        for down in [600, 1500, 2500].repeat(4) {
-            trial.flap(ms(down), ms(3000 - down));
-            assert!(trial.world.is_one_ring(&trial.world.up()), "after {down} ms");
-            trial.world.run_for(ms(1000));
+        for (down, count) in [(2500, 1), (500, 5), (1500, 1), (1200, 2)].repeat(2) {
+            for _ in 0..count {
+                trial.flap(ms(down), ms(500));
+                assert!(trial.world.is_one_ring(&trial.world.up()), "after {down} ms");
+            }
+            trial.world.run_for(ms(3500));
         }
     }
 }
@@ -239,7 +241,7 @@ fn a_node_that_returns_and_stays_always_joins_within_the_grace_period() {
 fn a_quarantine_ends_when_the_majority_needs_the_node() {
     let mut trial = trials(13).next().unwrap();
     for _ in 0..10 {
-        trial.flap(ms(800), ms(700));
+        trial.flap(ms(1000), ms(700));
     }
     assert!(trial.world.is_one_ring(&trial.healthy));
 
