@@ -598,16 +598,26 @@ mod tests {
     }
 
     /// A monitor survives SIGKILL, and a stop with a long timeout begins at 6 s.
-    fn stopping_behind_a_survivor() -> Executor {
+    fn stopping_behind_a_survivor(provider: &str) -> Executor {
         let mut executor = Executor::default();
         executor.handle(at(0), Input::Execute(op("a", "monitor", 0)));
         executor.handle_timeout(at(1000));
         executor.handle_timeout(at(6000));
         assert!(failure(&mut executor).contains("its processes survived SIGKILL"));
 
-        let stop = Operation { timeout_ms: 120_000, ..op("a", "stop", 0) };
-        executor.handle(at(6000), Input::Execute(stop));
+        executor.handle(at(6000), long_stop(provider));
         executor
+    }
+
+    fn long_stop(provider: &str) -> Input {
+        let mut stop = Operation { timeout_ms: 120_000, ..op("a", "stop", 0) };
+        stop.agent.provider = Some(provider.to_owned());
+        Input::Execute(stop)
+    }
+
+    #[test]
+    fn another_agent_keeps_its_stop_timeout_behind_a_survivor() {
+        assert_eq!(stopping_behind_a_survivor("heartbeat").poll_timeout(), Some(at(126_000)));
     }
 
     fn failure(executor: &mut Executor) -> String {
@@ -618,7 +628,7 @@ mod tests {
 
     #[test]
     fn a_stop_does_not_wait_out_its_timeout_behind_an_unkillable_agent() {
-        let mut executor = stopping_behind_a_survivor();
+        let mut executor = stopping_behind_a_survivor("systole");
         assert_eq!(executor.poll_timeout(), Some(at(11_000)));
         executor.handle_timeout(at(11_000));
         assert!(failure(&mut executor).contains("an earlier operation survived SIGKILL"));
@@ -626,17 +636,16 @@ mod tests {
 
     #[test]
     fn a_stop_gets_its_whole_timeout_once_the_survivor_has_exited() {
-        let mut executor = stopping_behind_a_survivor();
+        let mut executor = stopping_behind_a_survivor("systole");
         executor.handle(at(8000), Input::Finished { run: RunId(1), outcome: Outcome::done(1) });
         assert_eq!(executor.poll_timeout(), Some(at(126_000)));
     }
 
     #[test]
     fn a_surviving_monitor_is_forgotten_once_the_agent_works() {
-        let mut executor = stopping_behind_a_survivor();
+        let mut executor = stopping_behind_a_survivor("systole");
         executor.handle(at(7000), Input::Finished { run: RunId(2), outcome: Outcome::done(0) });
-        let stop = Operation { timeout_ms: 120_000, ..op("a", "stop", 0) };
-        executor.handle(at(8000), Input::Execute(stop));
+        executor.handle(at(8000), long_stop("systole"));
         assert_eq!(executor.poll_timeout(), Some(at(128_000)));
     }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 use membership_base::Instant;
 
 use super::Run;
+use crate::environment::NATIVE_PROVIDER;
 use crate::{Operation, Outcome, RunId, Status, code};
 
 /// How long a step of the recovery may run while a survivor exists.
@@ -52,6 +53,11 @@ impl Survivors {
     /// When a run is abandoned because of a survivor, if that is before its deadline.
     pub(super) fn cutoff(&self, run: &Run) -> Option<Instant> {
         let operation = &run.job.operation;
+        // Another agent's stop may be making progress, as a forced unmount does. Its timeout decides.
+        if operation.agent.provider.as_deref() != Some(NATIVE_PROVIDER) {
+            return None;
+        }
+
         let is_behind = self.0.values().any(|survivor| survivor.resource == operation.resource);
         if !is_behind || !matches!(operation.action.as_str(), "stop" | "demote" | "notify") {
             return None;
