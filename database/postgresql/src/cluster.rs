@@ -10,7 +10,7 @@ use cib_xml::{Doc, Style};
 use crm_api::{EventKind, Request, Response, exit};
 use crm_attributes::{Change, Update};
 use crm_ipc::Client;
-use database_replication::{Record, Report, Shared, State, names};
+use database_replication::{Record, Report, Reports, Shared, State, names};
 
 use super::processes::as_root;
 
@@ -99,6 +99,17 @@ pub(super) struct Amender {
 impl Amender {
     fn published(&self) -> MutexGuard<'_, Option<Published>> {
         self.published.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn reports(&self) -> anyhow::Result<Reports> {
+        let request = Request::QueryAttributes { name: Some(names::report(&self.id)), node: None };
+        let Response::Attributes(all) = connect()?.ask(&request)? else {
+            bail!("unexpected response to the query for reports");
+        };
+        Ok(all
+            .into_iter()
+            .filter_map(|(_, node, text)| Some((node, Report::decode(&text)?)))
+            .collect())
     }
 
     pub(super) fn report_impairment(

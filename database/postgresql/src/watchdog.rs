@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{Builder, sleep};
 use std::time::{Duration, Instant};
 
-use database_replication::Rejection;
+use database_replication::{Rejection, Reports, SharedStall};
 use nix::sys::signal::Signal;
 
 use super::activity::Sample;
@@ -23,7 +23,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const STORAGE_INTERVAL: Duration = Duration::from_secs(1);
 /// A write that is pending for this long is reported.
 const STALL_TIME: Duration = Duration::from_secs(4);
-/// Timeout multiplier for a postmaster that is still being scheduled, and for storage that still flushes WAL.
+/// Timeout multiplier for a postmaster that is still being scheduled, and for storage that still completes writes.
 /// They are overloaded, which a failover would not fix.
 const OVERLOAD_FACTOR: u32 = 6;
 /// PostgreSQL's tools ignore files with this prefix.
@@ -41,6 +41,11 @@ struct PendingWrite {
     since: Instant,
     /// It waits for a flush of the file system that has the WAL.
     competes_with_wal: bool,
+    device: Option<u64>,
+    /// The number of writes that the device has completed, and when it last changed.
+    device_writes: (Option<u64>, Instant),
+    stall: SharedStall,
+    is_excused: bool,
 }
 
 struct State {
@@ -123,8 +128,23 @@ impl Watchdog {
         Some(format!("the storage of {} completes no write: check its disk", directory.display()))
     }
 
+    /// Call while the storage is stalled.
+    pub(super) fn note_reports(&self, reports: &Reports) {
+        if let Some(write) = &mut self.state().write {
+            write.is_excused = write.stall.is_excused(write.since.elapsed(), reports);
+        }
+    }
+
+    fn is_excused(&self) -> bool {
+        self.state().write.as_ref().is_some_and(|write| write.is_excused)
+    }
+
     /// Why the instance counts as hung.
     pub(super) fn hang(&self) -> Option<String> {
+        if self.is_excused() {
+            return None;
+        }
+
         let limit = self.state().config.response_timeout;
         let Some(directory) = self.stalled_directory(limit) else {
             return self.state().unkillable.clone();
@@ -141,9 +161,15 @@ impl Watchdog {
     }
 
     fn stalled_directory(&self, limit: Duration) -> Option<PathBuf> {
-        let state = self.state();
-        let write = state.write.as_ref()?;
-        let is_only_slow = write.competes_with_wal && state.flushed.1.elapsed() < limit;
+        let state = &mut *self.state();
+        let write = state.write.as_mut()?;
+        let completed = write.device.and_then(completed_writes);
+        if completed != write.device_writes.0 {
+            write.device_writes = (completed, Instant::now());
+        }
+
+        let flushes_wal = write.competes_with_wal && state.flushed.1.elapsed() < limit;
+        let is_only_slow = flushes_wal || write.device_writes.1.elapsed() < limit;
         let limit = if is_only_slow { limit * OVERLOAD_FACTOR } else { limit };
         if write.since.elapsed() >= limit { Some(write.directory.clone()) } else { None }
     }
@@ -169,6 +195,7 @@ impl Watchdog {
             let was_ready = is_ready(&config.place.data);
             let answer = try_connection(&config);
             timeouts = match answer {
+                Err(Error::TimedOut) if self.is_excused() => 0,
                 Err(Error::TimedOut) if watched == pid => timeouts + 1,
                 Err(Error::TimedOut) => 1,
                 _ => 0,
@@ -216,19 +243,20 @@ impl Watchdog {
     fn write_everywhere(&self, config: &Config) -> Result<(), String> {
         let wal = config.place.data.join("pg_wal");
         let device_of = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();
-        self.begin_write(&wal, false);
+        self.begin_write(&wal, None, false);
         let wal_device = device_of(&wal);
 
         let mut flushed = Vec::new();
         for directory in mounts::directories(&config.place) {
-            self.begin_write(&directory, false);
+            self.begin_write(&directory, None, false);
             let device = device_of(&directory);
             let is_new = !flushed.contains(&device);
             flushed.push(device);
 
+            self.begin_write(&directory, device, false);
             let written = match write_probe(&directory) {
                 Ok(file) if is_new => {
-                    self.begin_write(&directory, device == wal_device);
+                    self.begin_write(&directory, device, device == wal_device);
                     file.sync_data()
                 }
                 other => other.map(drop),
@@ -242,11 +270,25 @@ impl Watchdog {
         Ok(())
     }
 
-    fn begin_write(&self, directory: &Path, competes_with_wal: bool) {
-        let directory = directory.to_owned();
-        self.state().write =
-            Some(PendingWrite { directory, since: Instant::now(), competes_with_wal });
+    fn begin_write(&self, directory: &Path, device: Option<u64>, competes_with_wal: bool) {
+        let since = Instant::now();
+        self.state().write = Some(PendingWrite {
+            directory: directory.to_owned(),
+            since,
+            competes_with_wal,
+            device,
+            device_writes: (device.and_then(completed_writes), since),
+            stall: SharedStall::default(),
+            is_excused: false,
+        });
     }
+}
+
+/// `None` for a file system without a block device of its own, such as NFS, Btrfs or ZFS.
+fn completed_writes(device: u64) -> Option<u64> {
+    let path = format!("/sys/dev/block/{}:{}/stat", libc::major(device), libc::minor(device));
+    let statistics = common_fs::bounded::read_to_string(path, common_fs::SETTINGS_MAX).ok()?;
+    statistics.split_whitespace().nth(4)?.parse().ok()
 }
 
 fn write_probe(directory: &Path) -> std::io::Result<fs::File> {

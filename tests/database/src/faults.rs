@@ -83,6 +83,7 @@ impl World {
                 host.hung_since = None;
                 host.is_slow = false;
                 host.is_mute = false;
+                host.rejects_logins = false;
                 host.is_busy = false;
                 // A node that outlived its fence stops its resources when it learns of that.
                 if host.is_isolated && !host.is_unclean {

@@ -59,6 +59,7 @@ pub(crate) struct Host {
     pub(crate) is_slow: bool,
     /// Its server accepts replication connections, but sends no log.
     pub(crate) is_mute: bool,
+    pub(crate) rejects_logins: bool,
     pub(crate) process: Option<Process>,
     pub(crate) upstream: Option<String>,
     pub(crate) quorum: Quorum,
@@ -145,6 +146,9 @@ impl Host {
         if self.disk.as_ref().is_some_and(|disk| disk.lacks_catalog) {
             symptoms.rejection =
                 Some(Rejection { reason: "a file is missing".to_owned(), is_damage: true });
+        } else if self.rejects_logins {
+            symptoms.rejection =
+                Some(Rejection { reason: "a library is missing".to_owned(), is_damage: false });
         }
         symptoms
     }

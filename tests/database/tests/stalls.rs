@@ -135,3 +135,16 @@ fn a_standby_that_rejects_all_sessions_is_copied() {
         assert_eq!(world.repairs[0], (B, Repair::Copy));
     });
 }
+
+#[test]
+fn a_primary_stays_if_the_standbys_are_first_to_accept_logins_again() {
+    with(3, |world| {
+        inject_all(world, &[A, B, C], Fault::Stall(Stall::Logins));
+        wait(world, 10);
+        inject_all(world, &[B, C], Fault::Heal);
+        wait(world, 2);
+        world.inject(A, Fault::Heal);
+        wait(world, 10);
+        assert_eq!((world.primary(), world.promotions), (Some(A), 1));
+    });
+}

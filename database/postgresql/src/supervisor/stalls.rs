@@ -34,8 +34,11 @@ pub(super) fn report_for_hung_loop(
 ) {
     loop {
         std::thread::sleep(AMEND_EVERY);
+        let Some(stall) = watchdog.storage_stall() else { continue };
+        watchdog.note_reports(&amender.reports().unwrap_or_default());
+
         let is_hung = lock(shown).at.elapsed() >= AMEND_EVERY;
-        if is_hung && let Some(stall) = watchdog.storage_stall() {
+        if is_hung {
             let keeps_score = lock(shown).is_primary;
             // A failure is retried in the next round.
             let _ = amender.report_impairment(stall, keeps_score);

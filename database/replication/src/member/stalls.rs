@@ -26,6 +26,8 @@ pub(super) struct Stalls {
     log_writes: Stopwatch,
     rejection: Stopwatch,
     missing_data: Stopwatch,
+    /// Standbys without symptoms could elect a primary.
+    successor: Stopwatch,
     /// Others wait for this standby's replay.
     awaited: Stopwatch,
 }
@@ -63,6 +65,7 @@ impl Member {
             return;
         }
         stalls.rejection.observe(now, symptoms.rejection.is_some());
+        stalls.successor.observe(now, has_sound_successor(view, &self.name));
         stalls.missing_data.observe(now, local.files().is_none());
 
         let Some(log) = local.server.log() else { return };
@@ -182,9 +185,11 @@ impl Member {
     }
 
     /// A primary that serves no new client still serves the connected ones, so it only resigns for a better one.
-    fn reason_to_resign(&self, View { local, shared, .. }: View<'_>) -> Option<String> {
-        let Shared { record, reports } = shared?;
-        let record = record.as_ref()?;
+    fn reason_to_resign(&self, View { local, .. }: View<'_>) -> Option<String> {
+        // When a fault of all servers is repaired, a standby may notice that first.
+        if self.stalls.successor.elapsed < STALL_TIME {
+            return None;
+        }
 
         let reason = if self.stalls.missing_data.elapsed >= STALL_TIME {
             local
@@ -197,11 +202,14 @@ impl Member {
         } else {
             return None;
         };
-
-        let is_sound = |node: &str, report: &Report| node != self.name && !report.is_impaired;
-        election::winner(record, reports, is_sound).ok()?;
         Some(reason)
     }
+}
+
+fn has_sound_successor(view: View<'_>, own_name: &str) -> bool {
+    let Some(Shared { record: Some(record), reports }) = view.shared else { return false };
+    let is_sound = |node: &str, report: &Report| node != own_name && !report.is_impaired;
+    election::winner(record, reports, is_sound).is_ok()
 }
 
 /// Whether an election or commits wait for this standby. It only connects once it has replayed what it has.

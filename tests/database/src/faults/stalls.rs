@@ -27,6 +27,8 @@ pub enum Stall {
     LogWrites,
     /// New sessions, until the data is replaced.
     Sessions,
+    /// A wrong setting makes new sessions fail.
+    Logins,
     /// Nothing, but the server is slow until the node is healed.
     Overload,
 }
@@ -57,6 +59,7 @@ impl World {
             Stall::Replay(replay) => process.replay = replay,
             Stall::LogWrites => process.is_log_stuck = process.role == Role::Primary,
             Stall::Sessions => disk.lacks_catalog = true,
+            Stall::Logins => host.rejects_logins = true,
             Stall::Overload => host.is_slow = true,
         }
     }

@@ -59,6 +59,23 @@ fn hung_storage_is_named_and_bypassed() {
 }
 
 #[test]
+fn a_pause_of_all_storage_fences_nobody() {
+    let db = start_on_disks("db-pause");
+    let primary = db.wait_redundant();
+    let since = Instant::now();
+    for node in db.nodes() {
+        db.set_disk_fault(node, DISK, DiskFault::Hung).unwrap();
+    }
+    db.stays(Duration::from_secs(35), "no node is fenced", || db.fenced(since).is_empty());
+
+    for node in db.nodes() {
+        db.set_disk_fault(node, DISK, DiskFault::None).unwrap();
+    }
+    assert_eq!(db.wait_redundant(), primary);
+    assert_no_failures(&db, &primary);
+}
+
+#[test]
 fn io_errors_are_named_and_a_missing_mount_is_awaited() {
     let db = start_on_disks("db-disk");
     let old = db.wait_redundant();
