@@ -1,7 +1,7 @@
 //! When clients lost a service. The cluster only knows when it noticed, so this gives a range.
 
 use crm_history::Reason;
-use crm_history::incident::{Operation, UncleanExit};
+use crm_history::incident::{Operation, PARTLY_SERVED, SERVE, UncleanExit};
 
 use super::Interruption;
 use super::cases::{Case, NodeFault};
@@ -35,9 +35,13 @@ fn widen_for_failures(one: &mut Interruption, case: &Case<'_>, services: &Servic
         let earliest_ms = began_ms(failure).saturating_sub(services.unnoticed_ms(op));
         one.earliest_ms = one.earliest_ms.min(earliest_ms);
 
-        // An agent can hang while its service works.
-        let has_timed_out = op.failure.as_ref().is_some_and(|failure| failure.timed_out);
-        if has_timed_out && op.action == "monitor" && began_ms(failure) == one.since_ms {
+        // An agent can hang, or be refused, while its service works.
+        let is_in_doubt = op.failure.as_ref().is_some_and(|failure| match &*op.action {
+            "monitor" => failure.timed_out,
+            SERVE => failure.code == PARTLY_SERVED,
+            _ => false,
+        });
+        if is_in_doubt && began_ms(failure) == one.since_ms {
             one.latest_ms = ended_ms(one, case);
         }
     }
@@ -78,7 +82,7 @@ fn widen_for_node(one: &mut Interruption, case: &Case<'_>, services: &Services<'
     }
 }
 
-/// When a stop, a demotion or a fence had certainly ended a service.
+/// When a stop, a demotion or a fence had certainly ended a service. Without one, it may never have been down.
 fn ended_ms(one: &Interruption, case: &Case<'_>) -> u64 {
     let is_its_stop = |(_, op): &&(u64, &Operation)| {
         op.resource == one.resource
@@ -88,5 +92,10 @@ fn ended_ms(one: &Interruption, case: &Case<'_>) -> u64 {
     let stops = case.operations.iter().filter(is_its_stop).map(|(at_ms, _)| *at_ms);
     let faults = case.nodes.iter().filter(|fault| fault.node == one.from);
     let fences = faults.filter_map(|fault| Some(fault.fenced?.0));
-    stops.chain(fences).filter(|at_ms| *at_ms >= one.since_ms).min().unwrap_or(one.since_ms)
+    stops
+        .chain(fences)
+        .filter(|at_ms| *at_ms >= one.since_ms)
+        .min()
+        .or(one.end_ms())
+        .unwrap_or(one.since_ms)
 }

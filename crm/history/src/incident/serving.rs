@@ -8,6 +8,8 @@ use super::{Failure, Operation};
 
 /// The action of an [`Operation`] that fails when clients lose a running service, and succeeds when it is back.
 pub const SERVE: &str = "serve";
+/// The code of such a failure if some clients may still be served: `OCF_DEGRADED`.
+pub const PARTLY_SERVED: i32 = 190;
 /// Commits pause for less than this when a standby is stopped on purpose.
 const PAUSE_MAX_MS: u64 = 1000;
 /// Maximum number of services that are watched.
@@ -22,6 +24,8 @@ pub enum Finding {
     NotPrimary(String),
     /// A primary's commits wait, for this reason.
     Waits(String),
+    /// A primary refuses the agent's new connections, for this reason. It may still serve others.
+    Refuses(String),
     /// Clients cannot reach an active address, for this reason.
     Unreachable(String),
     Reachable,
@@ -68,6 +72,11 @@ impl Watch {
             }
             (Some(State::Committing | State::Waiting { .. }), Finding::NotPrimary(reason)) => {
                 event = Some(outage(&place, true, reason));
+                Some(State::Down { is_primary: true })
+            }
+            (Some(State::Committing | State::Waiting { .. }), Finding::Refuses(reason)) => {
+                let failure = Some(Failure { code: PARTLY_SERVED, timed_out: false, reason });
+                event = Some(Operation { failure, ..result(&place, true) });
                 Some(State::Down { is_primary: true })
             }
             (None, Finding::Unreachable(reason)) => {

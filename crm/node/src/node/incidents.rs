@@ -118,7 +118,7 @@ impl Node {
             return Finding::Waits("its storage is stalled".to_owned());
         }
         if report.details.refuses_connections {
-            return Finding::Waits("its server refuses connections".to_owned());
+            return Finding::Refuses("its server refuses connections".to_owned());
         }
 
         let instances = report.instances.unwrap_or(1);
