@@ -143,10 +143,16 @@ impl Case<'_> {
                 .iter()
                 .chain(&self.failures)
                 .filter(|(_, op)| op.node == fault.node);
-            self.interruptions.retain(|it| {
-                it.to.is_some()
-                    || it.from != fault.node
-                    || ops.clone().any(|(_, op)| op.resource == it.resource)
+            self.interruptions.retain_mut(|it| {
+                let has_stopped = ops.clone().any(|(_, op)| op.resource == it.resource);
+                if it.to.is_some() || it.from != fault.node || has_stopped {
+                    return true;
+                }
+
+                // A pause or a network fault may have kept clients out. A crash of the daemon has not.
+                it.to = Some(it.from.clone());
+                it.downtime_ms = Some(at_ms.saturating_sub(it.since_ms));
+                fault.restart.is_none()
             });
         }
     }

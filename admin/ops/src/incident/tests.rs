@@ -109,11 +109,14 @@ fn the_loser_of_a_fence_race_is_the_failed_node() {
 }
 
 #[test]
-fn a_pause_interrupts_nothing_and_is_not_a_network_failure() {
+fn a_pause_may_have_interrupted_services_and_is_not_a_network_failure() {
     let incident = one(
         "1000 b quorate bc a; 1001 b missing a; 2000 a minority a b c; 2001 a missing b; 2050 a quorate abc",
     );
-    assert_eq!(incident.summary, "a stopped responding; a rejoined after 1.1 s");
+    assert_eq!(
+        incident.summary,
+        "a stopped responding; db recovered on a; vip recovered on a; 0 ms to 2.1 s down; a rejoined after 1.1 s"
+    );
 }
 
 #[test]
