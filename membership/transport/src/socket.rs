@@ -23,6 +23,8 @@ const PACKET_MAX: usize = 65_535;
 /// Maximum datagrams and bytes per train.
 const SEGMENT_BATCH_MAX: usize = 60;
 const TRAIN_BYTES: usize = 64_000;
+/// Smaller datagrams are sent singly. Their path may drop large packets, and a virtual network sees a train as one.
+const TRAIN_DATAGRAM_MIN: usize = 1400;
 /// Flush once this many datagrams are queued for one node; at the usual size they fill a train.
 const FULL: usize = 44;
 const BUFFER_BYTES: usize = 8 << 20;
@@ -363,7 +365,8 @@ fn segment_batch_lengths(queue: &[Outgoing], trains: bool) -> Vec<usize> {
         && lengths.len() < BATCH
     {
         let size = head.bytes.len();
-        let most = if trains { (TRAIN_BYTES / size.max(1)).clamp(1, SEGMENT_BATCH_MAX) } else { 1 };
+        let begins_train = trains && size >= TRAIN_DATAGRAM_MIN;
+        let most = if begins_train { (TRAIN_BYTES / size).clamp(1, SEGMENT_BATCH_MAX) } else { 1 };
         let mut length = 1;
         while length < most
             && rest[length - 1].bytes.len() == size
@@ -462,6 +465,8 @@ mod tests {
         assert_eq!(segment_batch_lengths(&queue, false), [1; 8]);
         let many: Vec<Outgoing> = (0..100).map(|_| outgoing(1, 1400, 0, to)).collect();
         assert_eq!(segment_batch_lengths(&many, true), [45, 45, 10]);
+        let pieces: Vec<Outgoing> = (0..3).map(|_| outgoing(1, 500, 0, to)).collect();
+        assert_eq!(segment_batch_lengths(&pieces, true), [1; 3]);
     }
 
     #[test]
