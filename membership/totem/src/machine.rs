@@ -342,6 +342,8 @@ pub struct Totem {
     /// A member has requested the token since we last forwarded it.
     pub(crate) wanted: bool,
     pub(crate) stalled: Option<Stall>,
+    /// When repeated retransmissions, or a commit token, last failed.
+    pub(crate) stalled_at: Option<Instant>,
     /// The successor that has not accepted the tokens of new rings, and the number of such rings.
     failed_formations: Option<(NodeId, u32)>,
     /// The number of frames that were sent in pieces.
@@ -421,6 +423,7 @@ impl Totem {
             idle_visits: 0,
             wanted: false,
             stalled: None,
+            stalled_at: None,
             failed_formations: None,
             split_frames: 0,
             faults: Faults::default(),

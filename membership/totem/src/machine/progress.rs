@@ -84,6 +84,8 @@ impl Totem {
             return;
         }
 
+        self.stalled_at = Some(now);
+
         // Members with protocol 12 blame the receiver after a whole token timeout, so decide before them.
         let waited = now.since(stall.since);
         let timeout = self.settings.timing.token;
@@ -100,6 +102,9 @@ impl Totem {
             return None;
         }
         let forming = self.forming.as_ref()?;
+        if reason == Reason::CommitLoss {
+            self.stalled_at = Some(self.now);
+        }
         if reason == Reason::CommitLoss
             && let Some(peer) = self.only_lossy_neighbour(&forming.ring.members)
         {

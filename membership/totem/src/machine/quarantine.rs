@@ -18,6 +18,8 @@ use super::{Reason, Totem};
 const EVICTIONS_FREE: u32 = 3;
 /// Evictions are forgotten after this long as a member.
 const FORGIVE_AFTER: Duration = Duration::from_secs(30);
+/// On a busy host, one disturbance can form several rings in a row. Those within this time count once.
+const EPISODE: Duration = Duration::from_secs(1);
 /// The backoff doubles with each further eviction.
 const BACKOFF_FIRST: Duration = Duration::from_secs(4);
 const BACKOFF_MAX: Duration = Duration::from_secs(32);
@@ -30,6 +32,7 @@ pub(crate) struct Conduct {
     stalls: u32,
     joined_at: Instant,
     evicted_at: Option<Instant>,
+    counted_at: Option<Instant>,
     out_of_contact_at: Instant,
     /// The part of the grace period that earlier absences have used. The controller counts in the same way.
     grace_used: Duration,
@@ -77,6 +80,11 @@ impl Conduct {
         }
         let grace_ends =
             *self.evicted_at.get_or_insert(now) + grace.saturating_sub(self.grace_used);
+
+        if fault != Fault::Lossy && self.counted_at.is_some_and(|at| now.since(at) < EPISODE) {
+            return;
+        }
+        self.counted_at = Some(now);
 
         if now.since(self.joined_at) > FORGIVE_AFTER {
             self.evictions = 0;
@@ -141,8 +149,10 @@ impl Totem {
         let is_majority = self.is_majority(self.ring.members.len());
 
         // A node that cannot send its messages withdraws, although it is in contact with all members.
+        let was_stalled = self.stalled_at.is_some_and(|at| self.now.since(at) < 2 * EPISODE);
         let has_withdrawn = |peer: &&Peer| {
-            self.now.since(peer.conduct.out_of_contact_at) > self.settings.timing.token / 2
+            was_stalled
+                && self.now.since(peer.conduct.out_of_contact_at) > self.settings.timing.token / 2
                 && self.ring.members.iter().all(|member| self.are_connected(*member, peer.id))
         };
         let outside = self.peers.values().filter(|peer| !self.ring.contains(peer.id));
@@ -193,5 +203,22 @@ impl Totem {
                 peer.conduct.quarantine = None;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rings_that_form_in_quick_succession_are_one_eviction() {
+        let mut conduct = Conduct::default();
+        let mut evicted_at = |ms: u64| {
+            let now = Instant::default() + Duration::from_millis(ms);
+            conduct.evicted(now, Fault::Stalling, Duration::from_secs(3));
+            conduct.quarantined_for()
+        };
+        assert_eq!([0, 2, 4, 6].map(&mut evicted_at), [None; 4]);
+        assert_eq!(evicted_at(2000), Some(Fault::Stalling));
     }
 }
