@@ -161,6 +161,7 @@ impl Daemon {
                 Request::Info => Response::Info(Box::new(info())),
                 Request::CheckLogin { login, .. } => Response::User(login.user),
                 Request::ActFor { .. } => Response::Done,
+                Request::FailoverChecks => Response::FailoverChecks([].into()),
                 other => panic!("unexpected request: {other:?}"),
             };
             stream.write_all(&crm_ipc::encode(&response).unwrap()).unwrap();
