@@ -70,13 +70,12 @@ fn phases(case: &Case<'_>, periods: &[(u64, u64)]) -> Vec<Phase> {
     let mut activities: Vec<(u64, u64, &str)> = Vec::new();
     for fault in &case.nodes {
         let begun = fault.fence_begun.map(|(at_ms, _)| at_ms);
-        let declared = fault
-            .declared
-            .map(|(at_ms, _)| at_ms)
-            .or(begun)
-            .or(fault.back_ms)
-            .filter(|_| !fault.is_deliberate);
-        activities.extend(declared.map(|end| (end, fault.at_ms, "detection")));
+        let declared = fault.declared.map(|(at_ms, _)| at_ms);
+        if !fault.is_deliberate
+            && let Some(end) = declared.or(begun).or(fault.back_ms)
+        {
+            activities.push((end, fault.at_ms, "detection"));
+        }
         activities.extend(fault.fenced.map(|(end, _)| (end, begun.unwrap_or(end), "fencing")));
     }
     // The operations of a node that is cut off do not contribute to the recovery.

@@ -87,8 +87,8 @@ impl World {
         let (Some(process), Some(disk)) = (&host.process, &host.disk) else { return Ok(()) };
         let stays = self.mutant == Some(Mutant::StandbysStayAttached);
         let named = host.upstream.as_deref().and_then(|name| self.host_named(name));
-        let upstream =
-            process.connected.filter(|_| stays).or(named).filter(|to| self.sends(*to, at));
+        let kept = if stays { process.connected } else { None };
+        let upstream = kept.or(named).filter(|to| self.sends(*to, at));
         let (end, has_applied_all) = (disk.end(), process.applied == disk.log.len());
         let may_connect =
             has_applied_all && process.replay == Replay::Active && self.rng.chance(400);
