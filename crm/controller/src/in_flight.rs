@@ -47,7 +47,7 @@ impl InFlightOperation {
             instance,
             action: operation.action.clone(),
             interval_ms: operation.interval_ms,
-            timeout_ms: operation.timeout_ms.saturating_add(operation.start_delay_ms),
+            timeout_ms: operation.limit_ms(),
             digest: format!(
                 "{} {class}:{}:{name} {}>{}",
                 operation_digest(&operation.params, operation.interval_ms),

@@ -8,7 +8,8 @@
 //! - at most one agent runs for a resource at any time;
 //! - every [`Input::Execute`] is answered by exactly one [`Effect::Report`] (a recurring operation reports
 //!   its first run and every later change of its result; any other run is an [`Effect::Unchanged`]);
-//! - a run that exceeds its timeout is killed once, and reported as timed out however its process exits;
+//! - a run that exceeds its timeout is killed once, and reported as timed out however its process exits. For a
+//!   built-in agent, time in which the host holds it up does not count, within [`Operation::allowance`];
 //! - a resource's start parameters are persisted before its agent is called, and are used for its stop;
 //! - an agent with an invalid name is never called;
 //! - a stop that the agent refuses fails only if the resource may be active (`activity.rs`).
@@ -39,6 +40,9 @@ pub mod code {
         UNIMPLEMENTED,
     };
 }
+
+/// See [`Operation::allowance`].
+const ALLOWANCE: Duration = Duration::from_secs(120);
 
 /// Identifies an agent.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -74,6 +78,19 @@ impl Operation {
     /// Whether this operation can make the resource active or promoted.
     pub fn may_activate(&self) -> bool {
         matches!(self.action.as_str(), "start" | "promote" | "migrate_from")
+    }
+
+    /// How much later than its timeout a run may end, if an overloaded host holds it up. Other agents than the
+    /// built-in ones keep Pacemaker's timeouts.
+    pub fn allowance(&self) -> Duration {
+        let is_built_in = self.agent.provider.as_deref() == Some(environment::NATIVE_PROVIDER);
+        if is_built_in { ALLOWANCE } else { Duration::ZERO }
+    }
+
+    /// The longest time from the request until the end of a run that waits for no other, in milliseconds.
+    pub fn limit_ms(&self) -> u64 {
+        let allowance_ms = self.allowance().as_secs() * 1000;
+        self.timeout_ms.saturating_add(self.start_delay_ms).saturating_add(allowance_ms)
     }
 
     /// Whether `on-fail` asks for something other than a restart.
@@ -188,6 +205,8 @@ pub enum Input {
     Refresh { resource: String },
     /// A run has ended.
     Finished { run: RunId, outcome: Outcome },
+    /// The resource's agent has spent this time waiting for a processor, or for a disk that is only slow.
+    HeldUp { resource: String, time: Duration },
     /// Announces an inbound migration: the resource may arrive with this operation's parameters.
     Expect(Operation),
     /// A node was lost, possibly temporarily. Queued migrations to it end without calling their agents.

@@ -54,6 +54,8 @@ pub(crate) struct Run {
     job: Job,
     started: Instant,
     deadline: Instant,
+    /// How far overload has moved the deadline.
+    extension: Duration,
     timed_out: bool,
     /// The deadline was brought forward by [`Input::AbortStart`].
     is_aborted: bool,
@@ -123,6 +125,7 @@ impl Executor {
     pub fn handle(&mut self, now: Instant, input: Input) {
         match input {
             Input::Finished { run, outcome } => self.finished(now, run, outcome),
+            Input::HeldUp { resource, time } => self.extend_deadline(&resource, time),
             _ if self.ending.is_some() => {}
             Input::Execute(operation) => self.execute(now, operation),
             Input::Cancel { resource, action, interval_ms, tag } => {
@@ -275,6 +278,24 @@ impl Executor {
         self.effects.push_back(Effect::Cancelled { operation: known, tag });
     }
 
+    fn extend_deadline(&mut self, resource: &str, time: Duration) {
+        let queue = self.resource_queues.get_mut(resource);
+        let Some(run) = queue.and_then(|queue| queue.current.as_mut()) else { return };
+        let operation = &run.job.operation;
+
+        // Nobody waits for the result of a cancelled monitor, and a stop may be queued behind it.
+        let is_cancelled =
+            operation.interval_ms > 0 && !self.recurring.contains_key(&recurring_key(operation));
+        // After an emergency stop the peers fence this node, however busy it is.
+        if run.timed_out || run.is_aborted || is_cancelled || self.ending.is_some() {
+            return;
+        }
+
+        let granted = time.min(operation.allowance() - run.extension);
+        run.extension += granted;
+        run.deadline = run.deadline + granted;
+    }
+
     fn abort_start(&mut self, now: Instant, resource: &str) {
         let queue = self.resource_queues.get_mut(resource);
         let Some(run) = queue.and_then(|queue| queue.current.as_mut()) else { return };
@@ -408,6 +429,7 @@ impl Executor {
             deadline: now + Duration::from_millis(operation.timeout_ms.max(1)),
             job,
             started: now,
+            extension: Duration::ZERO,
             timed_out: false,
             is_aborted: false,
             abandoned: None,
@@ -450,10 +472,13 @@ impl Executor {
             let reason = "the start was cancelled, because its definition was rolled back";
             Outcome { output: outcome.output, ..Outcome::broken(Status::TimedOut, 1, reason) }
         } else if current.timed_out {
-            let reason = format!(
+            let mut reason = format!(
                 "{} of {} did not complete within {} ms",
                 operation.action, operation.resource, operation.timeout_ms
             );
+            if let seconds @ 1.. = current.extension.as_secs() {
+                reason += &format!(", and {seconds} s more for the overloaded host");
+            }
             Outcome { output: outcome.output, ..Outcome::broken(Status::TimedOut, 1, reason) }
         } else if matches!(operation.action.as_str(), "stop" | "demote")
             && self.survivors.may_activate(&operation.resource)
@@ -647,6 +672,47 @@ mod tests {
         executor.handle(at(7000), Input::Finished { run: RunId(2), outcome: Outcome::done(0) });
         executor.handle(at(8000), long_stop("systole"));
         assert_eq!(executor.poll_timeout(), Some(at(128_000)));
+    }
+
+    fn held_up(seconds: u64) -> Input {
+        Input::HeldUp { resource: "a".into(), time: Duration::from_secs(seconds) }
+    }
+
+    #[test]
+    fn overload_extends_the_timeout_of_a_built_in_agent_up_to_its_allowance() {
+        let mut executor = Executor::default();
+        executor.handle(at(0), long_stop("systole"));
+        executor.handle(at(7000), held_up(7));
+        assert_eq!(executor.poll_timeout(), Some(at(127_000)));
+
+        executor.handle(at(126_000), held_up(119));
+        assert_eq!(executor.poll_timeout(), Some(at(240_000)));
+
+        executor.handle_timeout(at(240_000));
+        executor.handle(at(240_001), Input::Finished { run: RunId(1), outcome: Outcome::done(0) });
+        assert!(failure(&mut executor).ends_with("and 120 s more for the overloaded host"));
+    }
+
+    #[test]
+    fn overload_does_not_extend_the_timeout_of_another_agent() {
+        let mut executor = Executor::default();
+        executor.handle(at(0), long_stop("heartbeat"));
+        executor.handle(at(7000), held_up(7));
+        assert_eq!(executor.poll_timeout(), Some(at(120_000)));
+    }
+
+    #[test]
+    fn overload_does_not_keep_a_cancelled_monitor_ahead_of_a_stop() {
+        let mut executor = Executor::default();
+        let mut monitor = op("a", "monitor", 5000);
+        monitor.agent.provider = Some("systole".to_owned());
+        executor.handle(at(0), Input::Execute(monitor));
+        executor.handle(at(900), held_up(1));
+        assert_eq!(executor.poll_timeout(), Some(at(2000)));
+
+        executor.handle(at(1000), long_stop("systole"));
+        executor.handle(at(1900), held_up(1));
+        assert_eq!(executor.poll_timeout(), Some(at(2000)));
     }
 
     #[test]

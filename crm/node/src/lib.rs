@@ -177,6 +177,8 @@ pub enum Input {
     },
     /// A resource agent has exited.
     AgentFinished { run: crm_executor::RunId, outcome: Outcome },
+    /// See [`crm_executor::Input::HeldUp`].
+    AgentHeldUp { resource: String, time: std::time::Duration },
     /// The output of a resource agent's `meta-data`; sent before the end of its first run.
     Metadata { agent: Agent, text: String },
     /// The agent of an [`Effect::RunRemotely`] has exited or was killed.

@@ -264,6 +264,9 @@ impl Node {
             Input::AgentFinished { run, outcome } => {
                 self.executor.handle(now, crm_executor::Input::Finished { run, outcome });
             }
+            Input::AgentHeldUp { resource, time } => {
+                self.executor.handle(now, crm_executor::Input::HeldUp { resource, time });
+            }
             Input::Metadata { agent, text } | Input::RemoteMetadata { agent, text, .. } => {
                 self.controller.handle(now, crm_controller::Input::Metadata { agent, text });
             }

@@ -71,7 +71,16 @@ pub(crate) async fn run(
     input: Vec<u8>,
     kill: oneshot::Receiver<()>,
 ) -> io::Result<Ended> {
-    run_recorded(orphans::of_daemon(), command, input, kill).await
+    run_recorded(orphans::of_daemon(), command, input, kill, None).await
+}
+
+/// Like `run`, and sends the process's id to `spawned`.
+pub(crate) async fn run_announced(
+    command: Command,
+    kill: oneshot::Receiver<()>,
+    spawned: oneshot::Sender<Pid>,
+) -> io::Result<Ended> {
+    run_recorded(orphans::of_daemon(), command, Vec::new(), kill, Some(spawned)).await
 }
 
 /// Runs `work`, and kills it through its channel when `trigger` completes. Also returns the trigger's output
@@ -107,6 +116,7 @@ async fn run_recorded(
     mut command: Command,
     input: Vec<u8>,
     mut kill: oneshot::Receiver<()>,
+    spawned: Option<oneshot::Sender<Pid>>,
 ) -> io::Result<Ended> {
     if let Some(actions) = actions {
         tokio::select! {
@@ -128,6 +138,10 @@ async fn run_recorded(
     let group = child.id().and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw);
     if let (Some(record), Some(group)) = (&mut record, group) {
         record.spawned(group.as_raw());
+    }
+    if let (Some(spawned), Some(leader)) = (spawned, group) {
+        // The receiver need not be interested.
+        let _ = spawned.send(leader);
     }
     if let Some(mut stdin) = child.stdin.take() {
         tasks::spawn(async move {
@@ -319,7 +333,9 @@ mod tests {
         std::fs::write(dir.path().join("child"), "echo $$ >$1; exec sleep 600").unwrap();
         let first = Actions::open(dir.path().join("actions")).unwrap();
         let (_kill, killed) = oneshot::channel();
-        run_recorded(Some(&first), agent("sh child service &"), Vec::new(), killed).await.unwrap();
+        run_recorded(Some(&first), agent("sh child service &"), Vec::new(), killed, None)
+            .await
+            .unwrap();
         let service = process_in(&dir.path().join("service")).await;
 
         let script = "echo $$ >agent
@@ -338,7 +354,7 @@ mod tests {
         };
         // The daemon dies: its task ends, and the kernel kills the agent only.
         let processes = tokio::select! {
-            _ = run_recorded(Some(&first), agent(script), Vec::new(), killed) => panic!("it ended"),
+            _ = run_recorded(Some(&first), agent(script), Vec::new(), killed, None) => panic!("it ended"),
             processes = spawned => processes,
         };
         nix::sys::signal::kill(processes[0].pid(), Signal::SIGKILL).unwrap();
@@ -359,7 +375,7 @@ mod tests {
         let actions = Actions::open(dir.path().into()).unwrap();
         let (_kill, killed) = oneshot::channel();
         let ended =
-            run_recorded(Some(&actions), Command::new("/nowhere"), Vec::new(), killed).await;
+            run_recorded(Some(&actions), Command::new("/nowhere"), Vec::new(), killed, None).await;
         assert_eq!(ended.err().map(|error| error.kind()), Some(io::ErrorKind::NotFound));
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
     }

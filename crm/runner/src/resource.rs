@@ -15,6 +15,8 @@ use crm_executor::environment::{self, INHERITED, NATIVE_PROVIDER};
 use crm_executor::{Agent, Operation, Outcome, RunId, Status, code};
 use crm_logging::Log;
 use crm_node::{Input, fill_in_secrets};
+use nix::unistd::Pid;
+use resource_agents_agents::overload::{Meter, SAMPLE_EVERY};
 use tokio::process::Command;
 use tokio::sync::oneshot;
 use tracing::{info, warn};
@@ -119,7 +121,7 @@ impl Agents {
         let exits = &self.exits;
         self.logs.before(&operation, &hidden);
         let outcome = match operation.agent.class.as_str() {
-            "ocf" => exits.during(&operation, ocf(&operation, &hidden, &self.log, kill)).await,
+            "ocf" => exits.during(&operation, self.metered_ocf(&operation, &hidden, kill)).await,
             "stonith" => self.device(&operation, &hidden, kill).await,
             "lsb" => lsb(&operation, &hidden, kill).await,
             "service" if Path::new("/etc/init.d").join(&operation.agent.name).exists() => {
@@ -137,6 +139,28 @@ impl Agents {
             Some(reason) if is_probe(&operation) => probed_without_secrets(outcome, reason),
             _ => outcome,
         }
+    }
+
+    /// Calls an OCF agent, and tells the executor about overload that may extend its timeout.
+    async fn metered_ocf(
+        &self,
+        operation: &Operation,
+        secrets: &[String],
+        kill: oneshot::Receiver<()>,
+    ) -> Outcome {
+        if operation.allowance().is_zero() {
+            return ocf(operation, secrets, &self.log, kill).await;
+        }
+
+        let mut command = ocf_command(operation);
+        command.envs(self.log.for_agents());
+        let (spawned, agent) = oneshot::channel();
+        let reporter =
+            tasks::spawn(report_overload(agent, operation.resource.clone(), self.inputs.clone()));
+
+        let ended = process::run_announced(command, kill, spawned).await;
+        reporter.abort();
+        outcome(operation, secrets, ended)
     }
 
     /// Calls an OCF agent outside the executor, leaving the watch of the resource's process in place.
@@ -230,6 +254,20 @@ async fn with_reminders<T>(work: impl Future<Output = T>, mut remind: impl FnMut
             Err(_) => remind(waited),
         }
         waited *= 2;
+    }
+}
+
+/// Samples an agent's processes until the task is aborted.
+async fn report_overload(agent: oneshot::Receiver<Pid>, resource: String, inputs: Inputs) {
+    let Ok(agent) = agent.await else { return };
+    let mut meter = Meter::new(vec![agent.as_raw()]);
+
+    loop {
+        tokio::time::sleep(SAMPLE_EVERY).await;
+        let time = meter.sample();
+        if !time.is_zero() {
+            inputs.send(Input::AgentHeldUp { resource: resource.clone(), time }).await;
+        }
     }
 }
 

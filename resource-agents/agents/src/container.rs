@@ -15,6 +15,7 @@ use cib_model::not_ready::{CHECK, Lack};
 use self::health::{Health, Verdict};
 use crate::metadata::{Action, Kind, Metadata, Parameter};
 use crate::ocf::{self, Context, ExitCode, Failure};
+use crate::overload::Deadline;
 
 pub(crate) const METADATA: Metadata = Metadata {
     name: "container",
@@ -422,7 +423,7 @@ impl Config {
 
 fn start(context: &Context, mut config: Config) -> Result<(), Failure> {
     // Leave time to report a hanging pull or an unhealthy container, instead of a bare timeout.
-    let deadline = Instant::now() + context.timeout() - REPORT_TIME.min(context.timeout() / 4);
+    let mut deadline = Deadline::after(context.timeout() - REPORT_TIME.min(context.timeout() / 4));
     let (runtime, state) = host::ask_engine(&config, Duration::ZERO)?;
     if !state.may_have_processes() {
         config.run_opts.extend(secrets::provide(context, &config.name)?);
@@ -439,9 +440,9 @@ fn start(context: &Context, mut config: Config) -> Result<(), Failure> {
         State::Ended { .. } if config.reuse => runtime.resume(&config.name)?,
         State::Ended { .. } => {
             runtime.remove(&config.name)?;
-            config.command()?.run(config, deadline)?;
+            config.command()?.run(config, &mut deadline)?;
         }
-        State::Absent => config.command()?.run(config, deadline)?,
+        State::Absent => config.command()?.run(config, &mut deadline)?,
         State::Unsettled { status } => return Err(unsettled(config, &status)),
     }
     if config.drop_in_dependency {
@@ -454,7 +455,7 @@ fn start(context: &Context, mut config: Config) -> Result<(), Failure> {
 fn wait_until_healthy(
     config: &Config,
     runtime: &dyn Runtime,
-    deadline: Instant,
+    mut deadline: Deadline,
 ) -> Result<(), Failure> {
     loop {
         let pid = match runtime.state(&config.name)? {
@@ -474,12 +475,12 @@ fn wait_until_healthy(
         };
         let mut verdict = check_inside(config)?;
         if let Some(health) = config.health.as_ref().filter(|_| verdict.is_ok()) {
-            let left = deadline.saturating_duration_since(Instant::now()) + REPORT_TIME / 3;
+            let left = deadline.left() + REPORT_TIME / 3;
             verdict = health
                 .check(config, pid, health.timeout.min(left))?
                 .and_then(|()| health.count(Ok(())));
         }
-        if verdict.is_ok() || Instant::now() >= deadline {
+        if verdict.is_ok() || deadline.left().is_zero() {
             return verdict.map_err(Failure::generic);
         }
         std::thread::sleep(Duration::from_millis(250));
@@ -528,8 +529,8 @@ fn stop(context: &Context, config: &Config) -> Result<(), Failure> {
     if state != State::Absent && !config.reuse {
         state = attempt(runtime.remove(&config.name))?;
     }
-    let deadline = Instant::now() + KILL_TIMEOUT.min(context.timeout() / 5);
-    while state.may_have_processes() && Instant::now() < deadline {
+    let mut deadline = Deadline::after(KILL_TIMEOUT.min(context.timeout() / 5));
+    while state.may_have_processes() && !deadline.left().is_zero() {
         std::thread::sleep(Duration::from_millis(100));
         state = runtime.state(&config.name)?;
     }
@@ -570,7 +571,7 @@ fn monitor(context: &Context, config: &Config) -> Result<(), Failure> {
 fn check_inside(config: &Config) -> Result<Verdict, Failure> {
     let Some(check) = &config.monitor_cmd else { return Ok(Ok(())) };
     let words = ["sh", "-c", check].map(str::to_owned);
-    let verdict = config.command()?.execute(&config.name, &words, Duration::MAX)?;
+    let verdict = config.command()?.execute(&config.name, &words, Duration::MAX, None)?;
     Ok(verdict.map_err(|reason| format!("monitor_cmd {reason}")))
 }
 

@@ -22,6 +22,7 @@ mod container;
 mod dummy;
 pub mod metadata;
 pub mod ocf;
+pub mod overload;
 mod process;
 pub mod process_tree;
 pub mod statefile;

@@ -87,3 +87,40 @@ fn of_two_nodes_the_one_with_a_hung_disk_leaves_and_the_other_says_why() {
     );
     assert!(cluster.fenced(began).is_empty());
 }
+
+/// A container runtime that reports a running container, once the script in `/run/delay` has ended.
+const SLOW_RUNTIME: &str = "cat >/run/runtime <<'END'
+#!/bin/sh
+if [ -e /run/delay ]; then mv /run/delay /run/delaying; sh /run/delaying; touch /run/delayed; fi
+echo true running 0 0
+END
+chmod +x /run/runtime";
+
+/// Each of four loops gets a quarter of a processor at most.
+const STARVED: &str =
+    "for _ in 1 2 3 4; do timeout 6 taskset -c 0 sh -c \"while :; do :; done\" & done; wait";
+
+#[test]
+fn a_built_in_agent_may_exceed_its_timeout_only_while_the_host_holds_it_up() {
+    let cluster = Cluster::start("overload", 1);
+    cluster.sh("node1", SLOW_RUNTIME).unwrap();
+    cluster.must("node1", "property set stonith-enabled=false");
+    cluster.must(
+        "node1",
+        "resource create web ocf:systole:container image=web runtime=/run/runtime \
+         op monitor interval=1s timeout=3s on-fail=ignore --wait=60",
+    );
+    let delay = |script: &str| {
+        cluster.sh("node1", &format!("echo '{script}' >/run/new; mv /run/new /run/delay")).unwrap();
+    };
+    let has_timed_out = || cluster.must("node1", "cib show").contains("did not complete within");
+
+    delay(STARVED);
+    cluster.wait("the monitor ends", || {
+        has_timed_out() || cluster.sh("node1", "test -e /run/delayed").is_ok()
+    });
+    assert!(!has_timed_out());
+
+    delay("sleep 600");
+    cluster.wait("a hung monitor times out", has_timed_out);
+}

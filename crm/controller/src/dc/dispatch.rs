@@ -280,9 +280,8 @@ impl Dc {
         }
 
         // The executor enforces the timeout. This deadline only covers a result that never arrives.
-        let run_ms = operation.timeout_ms.saturating_add(operation.start_delay_ms);
         let delay = Duration::from_millis(cluster.options.cluster_delay_ms);
-        let deadline = now + Duration::from_millis(run_ms) + delay;
+        let deadline = now + Duration::from_millis(operation.limit_ms()) + delay;
         self.await_reply(now, to, action, &operation.tag, deadline);
 
         let node = action.on_node.as_deref().unwrap_or_default();

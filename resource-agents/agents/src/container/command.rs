@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command as Process, Output, Stdio};
 use std::sync::mpsc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use cib_model::not_ready::Lack;
 use nix::sys::signal::{Signal, kill};
@@ -13,6 +13,7 @@ use super::health::Verdict;
 use super::host::missing_sources;
 use super::{Config, Runtime, State, could_be_id, is_ambiguous, is_another, is_not_found};
 use crate::ocf::{ExitCode, Failure};
+use crate::overload::{self, Deadline};
 
 /// The runtime's command, known to exist.
 pub(super) struct Command {
@@ -78,7 +79,7 @@ impl Command {
     }
 
     /// Pulls the image if it is missing, and if that is allowed.
-    pub(super) fn ensure_image(&self, config: &Config, deadline: Instant) -> Result<(), Failure> {
+    pub(super) fn ensure_image(&self, config: &Config, timeout: Duration) -> Result<(), Failure> {
         let image = &config.image;
         if self.call(&["image", "inspect", image])?.status.success() {
             return Ok(());
@@ -89,14 +90,14 @@ impl Command {
             return Err(Failure::new(ExitCode::NotInstalled, reason));
         }
 
-        let left = deadline.saturating_duration_since(Instant::now());
-        let verdict = self.call_within(left, &["pull", image])?;
+        let verdict = self.call_within(timeout, &["pull", image], None)?;
         verdict.map_err(|reason| Failure::generic(format!("{} pull {reason}", self.name())))
     }
 
     /// Creates and starts the container.
-    pub(super) fn run(&self, config: &Config, deadline: Instant) -> Result<(), Failure> {
-        self.ensure_image(config, deadline).map_err(|failure| failure.for_lack_of(Lack::Image))?;
+    pub(super) fn run(&self, config: &Config, deadline: &mut Deadline) -> Result<(), Failure> {
+        self.ensure_image(config, deadline.left())
+            .map_err(|failure| failure.for_lack_of(Lack::Image))?;
 
         let mut arguments = vec!["run", "--detach", "--name", &config.name];
         if let Some(network) = &config.network {
@@ -133,19 +134,25 @@ impl Command {
         Ok(id.trim().to_owned())
     }
 
-    /// Runs a check in the container.
+    /// Runs a check in the container, whose init process is `pid`.
     pub(super) fn execute(
         &self,
         name: &str,
         words: &[String],
         timeout: Duration,
+        pid: Option<i32>,
     ) -> Result<Verdict, Failure> {
         let mut arguments = vec!["exec", name];
         arguments.extend(words.iter().map(String::as_str));
-        self.call_within(timeout, &arguments)
+        self.call_within(timeout, &arguments, pid)
     }
 
-    fn call_within(&self, timeout: Duration, arguments: &[&str]) -> Result<Verdict, Failure> {
+    fn call_within(
+        &self,
+        timeout: Duration,
+        arguments: &[&str],
+        server: Option<i32>,
+    ) -> Result<Verdict, Failure> {
         let broken = |error| Failure::generic(format!("Cannot run {}: {error}", self.name()));
         let mut process = Process::new(&self.path);
         process.args(arguments).stdin(Stdio::null()).stdout(Stdio::null());
@@ -154,7 +161,7 @@ impl Command {
         std::thread::spawn(move || {
             sender.send(common_fs::bounded::wait_with_output(child)).is_ok()
         });
-        let Ok(output) = receiver.recv_timeout(timeout) else {
+        let Some(output) = overload::receive(&receiver, timeout, server) else {
             // It may have just exited.
             let _ = kill(pid, Signal::SIGKILL);
             return Ok(Err(format!("did not finish within {timeout:.1?}")));

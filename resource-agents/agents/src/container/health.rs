@@ -13,6 +13,7 @@ use nix::sched::{CloneFlags, setns};
 
 use super::{Config, command, configured};
 use crate::ocf::{Context, Failure};
+use crate::overload;
 
 /// The result of a check that could be run: the error says why the container is unhealthy.
 pub(super) type Verdict = Result<(), String>;
@@ -70,7 +71,8 @@ impl Health {
         timeout: Duration,
     ) -> Result<Verdict, Failure> {
         if !self.command.is_empty()
-            && let Err(reason) = config.command()?.execute(&config.name, &self.command, timeout)?
+            && let Err(reason) =
+                config.command()?.execute(&config.name, &self.command, timeout, pid)?
         {
             return Ok(Err(format!("health_cmd {reason}")));
         }
@@ -86,10 +88,10 @@ impl Health {
                 .and_then(|namespace| Ok(setns(namespace, CloneFlags::CLONE_NEWNET)?));
             sender.send(entered.and_then(|()| request(port.get(), path.as_deref())))
         });
-        let reason = match receiver.recv_timeout(timeout) {
-            Ok(Ok(())) => return Ok(Ok(())),
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("no response within {timeout:.1?}"),
+        let reason = match overload::receive(&receiver, timeout, Some(pid)) {
+            Some(Ok(())) => return Ok(Ok(())),
+            Some(Err(error)) => error.to_string(),
+            None => format!("no response within {timeout:.1?}"),
         };
         let what = self.path.as_ref().map_or("connection".to_owned(), |path| format!("GET {path}"));
         Ok(Err(format!("Health check failed: {what} on port {port}: {reason}")))

@@ -15,7 +15,7 @@ const ASK_EVERY: Duration = Duration::from_millis(250);
 /// Succeeds if the host is ready for a start. Pulls a missing image if the start would.
 pub(super) fn check(context: &Context, config: &Config) -> Result<(), Failure> {
     ask_engine(config, Duration::ZERO)?;
-    config.command()?.ensure_image(config, Instant::now() + context.timeout())?;
+    config.command()?.ensure_image(config, context.timeout())?;
 
     // Otherwise a missing source is no obstacle: Docker or an earlier resource may provide it.
     let needs_sources = context.earlier_lack() == Some(Lack::Path);
