@@ -50,12 +50,13 @@ pub fn join(settings: &[(String, String)]) -> String {
 }
 
 /// Server settings that the agent manages and users cannot set.
-pub const MANAGED: [&str; 20] = [
+pub const MANAGED: [&str; 27] = [
     "config_file",
     "data_directory",
     "external_pid_file",
     "hba_file",
     "hot_standby",
+    "ident_file",
     "include",
     "include_dir",
     "include_if_exists",
@@ -64,7 +65,13 @@ pub const MANAGED: [&str; 20] = [
     "primary_slot_name",
     "recovery_min_apply_delay",
     "recovery_target",
+    "recovery_target_action",
+    "recovery_target_inclusive",
+    "recovery_target_lsn",
+    "recovery_target_name",
+    "recovery_target_time",
     "recovery_target_timeline",
+    "recovery_target_xid",
     "restart_after_crash",
     "ssl",
     "synchronized_standby_slots",

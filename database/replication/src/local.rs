@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{History, Position, Quorum, Record};
+use crate::{History, Position, Profile, Quorum, Record};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -32,6 +32,28 @@ pub enum Job {
     Checkpoint,
     /// Check that crash recovery would reach this position. The server is down, and nothing is changed.
     Verify(Position),
+    /// Move the data aside, and restore the backup of the order `id` in its place: see [`Staged`].
+    Restore { id: u64, serial: u64 },
+    /// Delete what a restore has made, and put the former data back.
+    UndoRestore,
+    /// Undo the changes of an adoption, and start the server that ran before, if there was one.
+    HandBack,
+}
+
+impl Job {
+    /// Whether the data directory has no usable database while the job runs.
+    pub fn replaces_data(&self) -> bool {
+        !matches!(self, Job::Checkpoint | Job::Verify(_))
+    }
+}
+
+/// A restore that has begun, and is neither finished nor undone. It is durable.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Staged {
+    /// The serial of the record at its beginning.
+    pub serial: u64,
+    /// The identifier of the restored database, once that is complete. No other database has it.
+    pub system: Option<String>,
 }
 
 /// Why a job failed.
@@ -161,6 +183,8 @@ pub enum Replay {
     Inactive,
     /// It is paused, or waits for a conflicting query.
     Held,
+    /// It waits for the configured delay of a commit.
+    Delayed,
     /// Its process was stopped by a signal or a debugger.
     Suspended,
 }
@@ -188,6 +212,8 @@ pub struct Symptoms {
     pub awaits_log: bool,
     /// Those of [`Decision::probes`](crate::Decision::probes) that have just accepted a replication connection.
     pub reaches: BTreeSet<String>,
+    /// `None` until the running server has been examined.
+    pub profile: Option<Profile>,
 }
 
 /// The observed state of a member's own instance.
@@ -203,6 +229,7 @@ pub struct Local {
     pub job: Option<Job>,
     /// The record of the last [`Action::Store`](crate::Action::Store).
     pub stored: Option<Record>,
+    pub staged: Option<Staged>,
     /// The disk has enough free space for a primary.
     pub has_room: bool,
     pub symptoms: Symptoms,

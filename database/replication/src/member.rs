@@ -4,17 +4,26 @@
 //! action. The driver steps it again after that action, after any event, and periodically.
 
 mod flow;
+mod hand_back;
+mod hands_off;
 mod loss;
+mod outside;
+mod poolers;
 mod primary;
 mod promotion;
+mod readiness;
 mod recovery;
 mod relief;
+mod restore;
 mod score;
 mod stalls;
 mod standby;
 
 use std::time::Duration;
 
+use self::hand_back::HandBack;
+pub use self::outside::OUTSIDE;
+pub use self::poolers::DRAIN_TIME;
 use self::recovery::Recovery;
 use crate::voters::Voters;
 use crate::{Data, Files, Job, Local, Policy, Quorum, Record, Repair, Report, Reports, Request};
@@ -66,6 +75,19 @@ pub enum Action {
     Enforce(Quorum),
     /// Begin a job, and call [`Member::job_ended`] when it ends. A copy discards the stored record with the data.
     Begin(Job),
+    /// Make the running [`Job::Restore`] fail. This is repeated until it has ended.
+    CancelJob,
+    /// Forget the [`Staged`](crate::Staged) restore. The former data stays where it was moved.
+    FinishRestore,
+    /// Delete the data that has been moved aside.
+    Discard,
+    /// Pause the poolers, and call [`Member::poolers_paused`].
+    PausePoolers,
+    /// Resume the poolers, and retry until that succeeds.
+    ResumePoolers {
+        /// Wait for the primary's floating address first. Until then it may lead to the former primary.
+        awaits_address: bool,
+    },
 }
 
 /// The state reported to the cluster manager.
@@ -165,6 +187,13 @@ pub struct Member {
     flow: flow::Flow,
     relief: relief::Relief,
     stalls: stalls::Stalls,
+    poolers: poolers::Poolers,
+    readiness: readiness::Readiness,
+    restore: Option<restore::Restore>,
+    hand_back: HandBack,
+    is_hands_off: bool,
+    has_followed_outside: bool,
+    wants_discard: bool,
     starts: Attempts,
     jobs: Attempts,
     /// The server was started and no stop was requested.
@@ -201,6 +230,13 @@ impl Member {
             flow: flow::Flow::default(),
             relief: relief::Relief::default(),
             stalls: stalls::Stalls::default(),
+            poolers: poolers::Poolers::default(),
+            readiness: readiness::Readiness::default(),
+            restore: None,
+            hand_back: HandBack::default(),
+            is_hands_off: false,
+            has_followed_outside: false,
+            wants_discard: false,
             starts: Attempts::default(),
             jobs: Attempts::default(),
             should_run: false,
@@ -243,13 +279,19 @@ impl Member {
         // A demotion keeps the term until the server has stopped.
         if role == Role::Primary {
             self.term = None;
+            self.fail_restore("the instance was promoted");
         }
     }
 
-    /// Accepts an operator's request.
+    /// Accepts an operator's request. [`Request::Restore`] needs [`Member::order_restore`] too.
     pub fn request(&mut self, now: Duration, request: Request) {
         match request {
             Request::Restart => self.wants_restart = true,
+            Request::Restore => {}
+            Request::CancelRestore => self.fail_restore("it was cancelled"),
+            Request::Discard => self.wants_discard = true,
+            Request::HandBack if self.hand_back.is_final() => {}
+            Request::HandBack => self.hand_back = HandBack::Asked,
             _ if self.wanted == Role::Primary => {}
             Request::Rebuild => self.standby.rebuild(),
             Request::Switchover | Request::AcceptDataLoss => {
@@ -283,6 +325,12 @@ impl Member {
         match (job, result) {
             (Job::Checkpoint, result) => self.voters.checkpoint_ended(result.is_ok()),
             (Job::Verify(_), result) => self.verification_ended(result),
+            (Job::Restore { .. }, result) => self.restore_job_ended(result),
+            // The remembered positions describe the data that is back.
+            (Job::UndoRestore, Ok(())) => self.reset_backoff(),
+            (Job::HandBack, result) => {
+                self.hand_back = HandBack::Ended(result.map_err(|error| error.reason().to_owned()));
+            }
             (_, Ok(())) => {
                 // The data was created, copied or rewound, so the remembered positions describe another log.
                 self.progress = Progress::default();
@@ -332,9 +380,13 @@ impl Member {
         if let Server::Primary { log, links, .. } = &local.server
             && let Some(written) = &self.written
         {
-            self.flow.observe(now, log.position.offset, links, &written.quorum);
+            let counts = |node: &String| {
+                self.policy.members.may_vote(node) || written.quorum.voters.contains(node)
+            };
+            self.flow.observe(now, log.position.offset, links, written.quorum.copies, counts);
         }
         self.track_relief(View { now, local, shared });
+        self.track_readiness(View { now, local, shared });
 
         // The cluster's copy of this member's own report may be stale.
         let mut shared = shared.cloned();
@@ -344,12 +396,8 @@ impl Member {
         }
 
         let view = View { now, local, shared: shared.as_ref() };
-        let next = self.escalate(view).unwrap_or_else(|| match self.wanted {
-            Role::Standby => self.be_standby(view),
-            Role::Primary if self.failure.is_some() => self.stop_if_primary(local),
-            Role::Primary if self.term.is_some() => self.be_primary(view),
-            Role::Primary => self.promote(view),
-        });
+        let next = self.decide(view);
+        self.track_poolers(view);
 
         let is_idle = matches!(next, Next::Steady | Next::Stuck(_));
         let mut action = None;
@@ -359,14 +407,14 @@ impl Member {
             Next::Steady => self.waiting_since = None,
             Next::Wait(reason) | Next::Stuck(reason) => problem = self.note_wait(now, reason),
         }
-        if action.is_none() && self.take_release() {
-            action = Some(Action::ReleaseReplay);
+        if action.is_none() {
+            action = self.side_action(local);
         }
 
         self.score = self.score(view);
         let is_steady = is_idle || problem.is_some();
         if !self.progress.is_kept {
-            problem = self.stall_problem(local).or(problem);
+            problem = self.stall_problem(local).or(problem).or_else(|| self.readiness_problem());
         }
         let report = Report { problem, ..self.report(local, view.shared) };
         Decision {
@@ -377,6 +425,39 @@ impl Member {
             is_steady,
             probes: self.probes(view),
         }
+    }
+
+    fn decide(&mut self, view: View<'_>) -> Next {
+        if self.keeps_hands_off(view.local) {
+            return self.stand_by(view);
+        }
+        if let Some(next) = self.escalate(view) {
+            return next;
+        }
+
+        match self.wanted {
+            Role::Standby => self.be_standby(view),
+            Role::Primary if self.failure.is_some() => self.stop_if_primary(view.local),
+            Role::Primary if self.term.is_some() => self.be_primary(view),
+            Role::Primary => self.promote(view),
+        }
+    }
+
+    /// Work that waits for a step without another action.
+    fn side_action(&mut self, local: &Local) -> Option<Action> {
+        if let Some(resume) = self.take_resume() {
+            return Some(resume);
+        }
+        if self.take_release() && !self.is_hands_off {
+            return Some(Action::ReleaseReplay);
+        }
+
+        // The data of a restore that is under way may still have to return.
+        let is_wanted = std::mem::take(&mut self.wants_discard);
+        if is_wanted && local.staged.is_none() && self.restore_is_idle(local) {
+            return Some(Action::Discard);
+        }
+        None
     }
 
     /// Returns the reason for a wait once it has lasted long enough to be a problem.
@@ -436,6 +517,8 @@ impl Member {
                 self.standby.started_at = now;
             }
             Action::Adopt => self.progress = Progress::default(),
+            Action::CancelJob if now < self.jobs.next => return None,
+            Action::CancelJob => self.jobs.next = now + BACKOFF.0,
             Action::Stop | Action::Kill => self.should_run = false,
             Action::Promote(_) | Action::Follow(Some(_)) => self.waiting_since = None,
             _ => {}
@@ -484,6 +567,8 @@ impl Member {
             (Some(Job::Initialize), _) => State::Initializing,
             (Some(Job::Repair(Repair::Copy, _)), _) => State::Copying,
             (Some(Job::Repair(Repair::Rewind, _)), _) => State::Rewinding,
+            (Some(Job::Restore { .. }), _) => State::Restoring,
+            _ if local.staged.is_some() => State::Restoring,
             (_, Server::Primary { .. }) if is_leading => State::Primary,
             (_, Server::Standby { is_streaming: true, .. }) => State::Streaming,
             (_, Server::Standby { .. }) => State::Detached,
@@ -510,10 +595,17 @@ impl Member {
             is_blocked: self.is_blocked() || self.relief.relieved_at.is_some(),
             wants_relief: self.wants_relief(),
             reaches: local.symptoms.reaches.clone(),
+            profile: local.symptoms.profile.clone(),
+            unready: self.readiness.shortfall.clone(),
+            restore: self.restore_outcome(local.staged.is_some() || !self.restore_is_idle(local)),
+            hand_back: self.hand_back.outcome(),
             ..Report::default()
         };
 
         // Without a position, a member can neither win an election nor vouch for the winner.
+        if self.hand_back.is_final() || local.staged.is_some() {
+            return report;
+        }
         let is_trusted = self.is_trusted(local, record) || self.promotion.is_forced;
         if is_trusted
             && report.state != State::Starting

@@ -21,6 +21,21 @@ pub fn request(id: &str) -> String {
     format!("#database-request-{id}")
 }
 
+/// The private node attribute with the [`RestoreOrder`](crate::RestoreOrder) of a request to restore.
+pub fn restore_order(id: &str) -> String {
+    format!("#database-restore-{id}")
+}
+
+/// The node attribute with [`Report::unready`](crate::Report::unready).
+pub fn unready(id: &str) -> String {
+    format!("#database-unready-{id}")
+}
+
+/// The id of the block of meta-attributes that puts a paused database into maintenance.
+pub fn hands_off(id: &str) -> String {
+    format!("{id}-hands-off")
+}
+
 /// The node attribute with the promotion score.
 pub fn score(id: &str) -> String {
     format!("master-{id}")

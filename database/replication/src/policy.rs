@@ -3,6 +3,8 @@
 use std::str::FromStr;
 use std::time::Duration;
 
+use crate::Members;
+
 /// The behaviour of a primary with too few standbys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
@@ -84,6 +86,11 @@ pub struct Policy {
     pub restart_within: Duration,
     /// How long a part of the server may make no progress before the server is restarted.
     pub response_timeout: Duration,
+    pub members: Members,
+    /// Until it is promoted, the database streams from a primary outside the cluster.
+    pub follows_outside: bool,
+    /// Connection poolers are paused for planned changes of the primary.
+    pub has_poolers: bool,
 }
 
 impl Policy {

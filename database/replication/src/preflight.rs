@@ -30,6 +30,14 @@ pub struct Survey {
     pub data_bytes: u64,
     /// The free space for the data directory.
     pub free_bytes: u64,
+    /// What an adoption would change about the server.
+    pub changes: Vec<String>,
+    /// Why an adoption cannot work, each with the remedy.
+    pub obstacles: Vec<String>,
+    /// The files of some unlogged tables with content, which a start as a standby empties.
+    pub unlogged: Vec<String>,
+    /// Settings from the running server's command line, which an adoption has to keep.
+    pub options: Vec<(String, String)>,
 }
 
 /// The request number, the resource id, and the agent's parameters.

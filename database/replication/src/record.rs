@@ -60,6 +60,8 @@ pub struct Record {
     /// An arbitrary number for each recent timeline. It tells two timelines apart that have the same number,
     /// because all nodes that knew of the first one were absent or reverted.
     pub stamps: BTreeMap<u32, u32>,
+    /// The databases that restores have replaced with this one, the latest first.
+    pub replaces: Vec<String>,
 }
 
 impl Record {
@@ -70,6 +72,9 @@ impl Record {
 
     /// Whether this is a later record of the same history as `other`.
     pub(crate) fn supersedes(&self, other: &Record) -> bool {
+        if self.replaces.contains(&other.system) {
+            return true;
+        }
         self.system == other.system
             && (self.timeline, self.serial) > (other.timeline, other.serial)
             && !self.contradicts(other)
@@ -129,6 +134,9 @@ impl fmt::Display for Record {
                 self.stamps.iter().map(|(timeline, stamp)| format!("{timeline}:{stamp:x}"));
             write!(f, " stamps={}", Vec::from_iter(stamps).join(","))?;
         }
+        if !self.replaces.is_empty() {
+            write!(f, " replaces={}", self.replaces.join(","))?;
+        }
 
         let flags =
             [("async", self.is_async), ("restored", self.is_restored), ("sealed", self.is_sealed)];
@@ -156,7 +164,9 @@ impl FromStr for Record {
         }
         let voters: String = field(all, "voters")?;
         let voters = voters.split(',').filter(|name| !name.is_empty()).map(str::to_owned).collect();
+        let replaces = all.get("replaces").unwrap_or(&"").split_terminator(',');
         Ok(Record {
+            replaces: replaces.map(str::to_owned).collect(),
             serial: field(all, "serial")?,
             system: field(all, "system")?,
             timeline: field(all, "timeline")?,
@@ -199,7 +209,8 @@ mod tests {
 
     #[test]
     fn optional_fields_round_trip() {
-        let text = TEXT.replace("restored=true", "waived=2 stamps=2:ab,3:cd sealed=true");
+        let text =
+            TEXT.replace("restored=true", "waived=2 stamps=2:ab,3:cd replaces=7+1,7 sealed=true");
         assert_eq!(text.parse::<Record>().unwrap().to_string(), text);
     }
 

@@ -1,13 +1,12 @@
-//! The state that each member publishes, and requests to a member.
+//! The state that each member publishes.
 //!
 //! Members of two releases read each other's reports during an upgrade, so all fields have defaults.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{History, Position, Record};
+use crate::{History, Position, Profile, Record};
 
 /// Several times the interval at which a member repeats an unchanged report.
 const STALE_AFTER_S: i64 = 30;
@@ -33,6 +32,8 @@ pub enum State {
     Copying,
     /// The data is being rewound.
     Rewinding,
+    /// The data is being restored from a backup, or the former data is being put back.
+    Restoring,
     /// The server is not running.
     #[default]
     #[serde(other)]
@@ -50,6 +51,7 @@ impl State {
             State::Initializing => "initializing",
             State::Copying => "copying",
             State::Rewinding => "rewinding",
+            State::Restoring => "restoring",
             State::Waiting => "waiting",
         }
     }
@@ -115,8 +117,38 @@ pub struct Report {
     pub problem: Option<String>,
     /// What the member knows about the log archive.
     pub archive: crate::archive::Progress,
+    /// The member's permanent and failover slots. One with a connected replica has the offset that it needs.
+    pub slots: BTreeMap<String, Option<u64>>,
+    pub profile: Option<Profile>,
+    /// Why a standby could not serve the primary's clients as the primary does.
+    pub unready: Option<String>,
+    /// The id and the state of the latest order to restore.
+    pub restore: Option<(u64, Outcome)>,
+    /// The state of the request to undo the adoption.
+    pub hand_back: Option<Outcome>,
     /// Information used only by drivers and tools.
     pub details: Details,
+}
+
+/// The state of a request that takes a while.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Outcome {
+    Running,
+    Succeeded,
+    Failed(String),
+}
+
+/// The state of a server's own archiver.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Archiving {
+    /// The latest archived file since the statistics were reset.
+    pub last_file: Option<String>,
+    /// When it was archived, in seconds since the epoch.
+    pub last_s: Option<i64>,
+    /// The number of files that await archiving.
+    pub pending: usize,
 }
 
 /// How much a standby has received from a primary that has crashed.
@@ -159,6 +191,20 @@ pub struct Details {
     pub is_archive_failing: bool,
     /// See [`Progress::is_kept`](crate::Progress::is_kept).
     pub has_kept_commits: bool,
+    /// The major version of the server. Release 0.1 reports 0, and takes no request that is newer than it.
+    pub version: u32,
+    /// A digest of the parameter `hba` that the member last tried to apply.
+    pub hba_digest: Option<String>,
+    /// The settings that `ALTER SYSTEM` overrides on this node.
+    pub overridden: Vec<String>,
+    /// The server that a standby is set to stream from.
+    pub upstream: Option<String>,
+    /// `None` unless the server archives.
+    pub archiving: Option<Archiving>,
+    /// The directories with data that restores and rebuilds have moved aside.
+    pub kept_data: Vec<String>,
+    /// The supervisor leaves the server to the operator.
+    pub is_hands_off: bool,
 }
 
 impl Report {
@@ -209,41 +255,6 @@ impl Report {
     /// Formats the attribute value.
     pub fn encode(&self) -> String {
         serde_json::to_string(self).unwrap_or_default()
-    }
-}
-
-/// An operator's request to one member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Request {
-    /// Become the primary in place of the running one.
-    Switchover,
-    /// Replace the data with a new copy.
-    Rebuild,
-    /// Restart the server in its current role.
-    Restart,
-    /// Become the primary even if acknowledged commits are lost.
-    AcceptDataLoss,
-}
-
-impl Request {
-    /// The attribute value.
-    pub fn name(self) -> &'static str {
-        match self {
-            Request::Switchover => "switchover",
-            Request::Rebuild => "rebuild",
-            Request::Restart => "restart",
-            Request::AcceptDataLoss => "accept-data-loss",
-        }
-    }
-}
-
-impl FromStr for Request {
-    type Err = ();
-
-    fn from_str(text: &str) -> Result<Request, ()> {
-        let all =
-            [Request::Switchover, Request::Rebuild, Request::Restart, Request::AcceptDataLoss];
-        all.into_iter().find(|known| known.name() == text).ok_or(())
     }
 }
 

@@ -142,7 +142,8 @@ impl Voters {
 
         // A lost host's connection stays open for a while, but its report disappears immediately.
         let mut voters = BTreeSet::new();
-        for node in reports.keys().filter(|node| **node != record.primary) {
+        let may_vote = |node: &&String| **node != record.primary && policy.members.may_vote(node);
+        for node in reports.keys().filter(may_vote) {
             if is_healthy(node) {
                 voters.insert(node.clone());
             } else if recorded.contains(node) {

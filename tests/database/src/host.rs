@@ -123,6 +123,7 @@ impl Host {
             upstream: self.upstream.clone(),
             job: self.instance.as_ref().and_then(|instance| instance.job.clone()),
             stored: self.stored.clone(),
+            staged: None,
             has_room: !self.is_full,
             symptoms: self.symptoms(now),
         }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use database_replication::{
     Action, Durability, Job, Policy, Quorum, Record, Rejoin, Repair, Report,
 };
-use database_replication::{Replay, Role, Shared, State};
+use database_replication::{Members, Replay, Role, Shared, State};
 use membership_base::Rng;
 
 use self::manager::Promoted;
@@ -85,6 +85,9 @@ impl World {
                 rejoin: Rejoin::Rewind,
                 restart_within: Duration::from_secs(10),
                 response_timeout: Duration::from_secs(15),
+                members: Members::default(),
+                follows_outside: false,
+                has_poolers: false,
             },
             names,
             record: None,
@@ -357,6 +360,11 @@ impl World {
                 host.disk.iter_mut().for_each(|disk| disk.is_tainted = false);
             }
             Action::Enforce(quorum) => host.quorum = quorum,
+            Action::CancelJob
+            | Action::FinishRestore
+            | Action::Discard
+            | Action::PausePoolers
+            | Action::ResumePoolers { .. } => unreachable!("no run asks for {action:?}"),
             Action::Begin(job) => {
                 assert!(local.job.is_none() && (job == Job::Checkpoint || host.process.is_none()));
                 if let Job::Repair(repair, _) = job {

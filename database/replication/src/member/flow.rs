@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::Link;
 use crate::stopwatch::Stopwatch;
-use crate::{Link, Quorum};
 
 /// A standby that is behind and acknowledges nothing for this long counts as disconnected.
 const SILENCE_TIME: Duration = Duration::from_secs(5);
@@ -32,12 +32,14 @@ pub(super) struct Flow {
 }
 
 impl Flow {
+    /// Commits need `copies` of the standbys that satisfy `counts`.
     pub(super) fn observe(
         &mut self,
         now: Duration,
         end: u64,
         links: &BTreeMap<String, Link>,
-        quorum: &Quorum,
+        copies: u32,
+        counts: impl Fn(&String) -> bool,
     ) {
         for (node, link) in links {
             let new = Stream { flushed: 0, is_behind: false, alive_at: now, disconnected_at: now };
@@ -56,8 +58,8 @@ impl Flow {
         self.links.retain(|node, _| is_alive(node));
 
         // A standby that is still catching up counts too: it is about to become a voter.
-        let alive = self.streams.keys().filter(|node| is_alive(node)).count();
-        let has_quorum = alive >= quorum.copies as usize;
+        let alive = self.streams.keys().filter(|node| is_alive(node) && counts(node)).count();
+        let has_quorum = alive >= copies as usize;
         self.running.observe(now, true);
         self.committing.observe(now, has_quorum);
         self.is_blocked = !has_quorum && self.running.elapsed >= SILENCE_TIME;

@@ -33,8 +33,11 @@ impl Member {
                 if *is_settled && local.upstream.is_none() {
                     self.check_own_log(log.position, record, reports);
                 }
+                let is_fed = local.upstream.as_deref().is_some_and(|node| {
+                    node == record.primary || self.policy.members.upstream(&self.name) == Some(node)
+                });
                 if *is_streaming
-                    && local.upstream.as_ref() == Some(&record.primary)
+                    && is_fed
                     && let Some(primary) = election::running_primary(record, reports)
                 {
                     self.track_standby(log.position, record, primary);

@@ -29,6 +29,11 @@ impl Term {
         self.crashes.push_back(now);
         self.down_since.get_or_insert(now);
     }
+
+    pub(super) fn forget_crashes(&mut self) {
+        self.crashes.clear();
+        self.down_since = None;
+    }
 }
 
 impl Member {
@@ -65,7 +70,7 @@ impl Member {
                 .fail(format!("its WAL ends at {}, but had reached {reached}", log.position));
         }
         if self.wants_restart {
-            return Next::Do(Action::Stop);
+            return self.stop_serving(view);
         }
 
         if let Some(node) = self.flow.take_stuck(now, links) {
@@ -139,7 +144,8 @@ fn successor<'a>(own: &Record, record: &'a Record) -> Option<&'a str> {
     {
         return Some(candidate);
     }
-    if record.system == own.system && record.timeline > own.timeline {
+    let has_later_timeline = record.system == own.system && record.timeline > own.timeline;
+    if has_later_timeline || record.replaces.contains(&own.system) {
         return Some(&record.primary);
     }
     None

@@ -76,6 +76,9 @@ impl Member {
             return self.fail("the database has no replication record yet".to_owned());
         };
 
+        if local.staged.is_some() {
+            return self.fail("a restore of this node's data has not ended".to_owned());
+        }
         if self.progress.has_lost_log && !self.promotion.is_forced {
             return self.fail("this node has lost WAL that it once had".to_owned());
         }
@@ -168,7 +171,8 @@ impl Member {
         let awaits_all =
             self.may_lose_commits(record) && now < self.promotion.began + STRAGGLER_TIME;
         let stragglers = election::positions(record, reports, |node, report| {
-            !counts(node, report) && (awaits_all || node == self.name)
+            let is_prompt = self.policy.members.delay(node).is_none();
+            !counts(node, report) && ((awaits_all && is_prompt) || node == self.name)
         });
         if let Some((_, straggler)) = stragglers.first() {
             if local.upstream.is_some() {
@@ -296,7 +300,8 @@ impl Member {
         let own = reports.get(&self.name);
         let mut quorum = Quorum::default();
         for (position, node) in election::positions(record, reports, |node, _| node != self.name) {
-            if position <= floor && own.is_some_and(|own| own.continues(position)) {
+            let can_follow = position <= floor && own.is_some_and(|own| own.continues(position));
+            if can_follow && self.policy.members.may_vote(node) {
                 quorum.voters.insert(node.to_owned());
             }
         }
@@ -321,6 +326,7 @@ impl Member {
             is_sealed: has_whole_log && !may_lose_commits,
             waived: if may_lose_commits { timeline } else { record.waived },
             stamps: record.stamps_with(timeline, self.stamp(now)),
+            replaces: record.replaces.clone(),
         }
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::{Member, Shared, View};
 use crate::stopwatch::Stopwatch;
-use crate::{Durability, Record, Report, Reports, Role, Server, State, election};
+use crate::{Durability, Members, Record, Report, Reports, Role, Server, State, election};
 
 /// How long a standby must have failed to reconnect.
 const DETACHED_TIME: Duration = Duration::from_secs(2);
@@ -94,24 +94,30 @@ impl Member {
         primary.wants_relief
             && self.relief.detached.elapsed >= DETACHED_TIME
             && !self.stalls.is_lagging
-            && could_commit(record, reports, &self.name)
+            && could_commit(&self.policy.members, record, reports, &self.name)
     }
 
     /// Whether this primary is blocked, and another member would not be.
     pub(super) fn can_be_relieved(&self, view: View<'_>) -> bool {
         let Some(Shared { record: Some(record), reports }) = view.shared else { return false };
-        self.is_blocked() && reports.keys().any(|node| could_commit(record, reports, node))
+        let members = &self.policy.members;
+        self.is_blocked() && reports.keys().any(|node| could_commit(members, record, reports, node))
     }
 }
 
 /// Whether `node` could be elected without the primary, and would then have enough standbys.
-fn could_commit(record: &Record, reports: &Reports, node: &str) -> bool {
+fn could_commit(members: &Members, record: &Record, reports: &Reports, node: &str) -> bool {
+    if !members.may_lead(node) {
+        return false;
+    }
+
     let is_sound = |report: &Report| {
         report.state == State::Detached && report.position.is_some() && !report.is_impaired
     };
     let Some(own) = reports.get(node).filter(|own| is_sound(own)) else { return false };
     let is_partner = |peer: &str, report: &Report| {
-        is_sound(report) && report.reaches.contains(node) && own.reaches.contains(peer)
+        let is_connected = report.reaches.contains(node) && own.reaches.contains(peer);
+        is_sound(report) && is_connected && members.may_vote(peer)
     };
 
     let partners = reports.iter().filter(|(peer, report)| is_partner(peer, report)).count();

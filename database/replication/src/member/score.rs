@@ -16,7 +16,7 @@ const PRIMARY: u32 = 1000;
 const VOTER: u32 = 100;
 /// For a member that would first have to fetch commits from another one.
 const BEHIND: u32 = 10;
-/// For a member whose replay lags, or whose server rejects connections.
+/// For a member whose replay lags, whose server rejects connections, or that is not ready for the primary's clients.
 const LAST_RESORT: u32 = 5;
 
 /// How long a standby keeps its score while it does not stream from a running primary.
@@ -29,6 +29,9 @@ impl Member {
             return if self.failure.is_none() { Some(PRIMARY) } else { None };
         }
 
+        if self.hand_back.is_final() || local.staged.is_some() {
+            return None;
+        }
         let Some(Shared { record, reports }) = shared else { return self.score };
         let record = record.as_ref()?;
         let own = reports.get(&self.name)?;
@@ -43,6 +46,9 @@ impl Member {
         }
 
         let position = own.position?;
+        if !self.policy.members.may_lead(&self.name) {
+            return None;
+        }
         if !local.has_room || self.progress.has_lost_log || position < self.progress.reached {
             return None;
         }
@@ -74,7 +80,7 @@ impl Member {
         if self.offers_relief(view) {
             return Some(RELIEF);
         }
-        if own.is_impaired || self.stalls.is_lagging {
+        if own.is_impaired || self.stalls.is_lagging || own.unready.is_some() {
             return Some(LAST_RESORT);
         }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{Action, Member, Next, Shared, View};
 use crate::stopwatch::Stopwatch;
-use crate::{Local, Log, Position, Replay, Report, Role, Server, election};
+use crate::{Local, Log, Members, Position, Replay, Report, Role, Server, election};
 
 /// How long a symptom lasts before it counts.
 const STALL_TIME: Duration = Duration::from_secs(4);
@@ -65,7 +65,7 @@ impl Member {
             return;
         }
         stalls.rejection.observe(now, symptoms.rejection.is_some());
-        stalls.successor.observe(now, has_sound_successor(view, &self.name));
+        stalls.successor.observe(now, has_sound_successor(view, &self.policy.members, &self.name));
         stalls.missing_data.observe(now, local.files().is_none());
 
         let Some(log) = local.server.log() else { return };
@@ -81,18 +81,22 @@ impl Member {
                 Replay::Suspended => true,
                 // Without an upstream, a server polls for more log.
                 Replay::Inactive => stalls.backlog.is_some() || local.upstream.is_none(),
-                Replay::Active | Replay::Held => false,
+                Replay::Active | Replay::Held | Replay::Delayed => false,
             };
 
-            let is_missed =
-                view.primary().is_some_and(|(_, primary)| !primary.lag.contains_key(&self.name));
+            let is_missed = view.primary().is_some_and(|(record, primary)| {
+                let is_direct = local.upstream.as_ref() == Some(&record.primary);
+                is_direct && !primary.lag.contains_key(&self.name)
+            });
             is_receiver_stuck = is_streaming && is_missed && log.received == stalls.received;
         }
 
         stalls.replay.observe(now, stands_still && is_replay_stuck);
         stalls.receiver.observe(now, has_storage && is_receiver_stuck);
         stalls.log_writes.observe(now, stands_still && symptoms.awaits_log);
-        stalls.awaited.observe(now, is_awaited(view));
+        let members = &self.policy.members;
+        let may_be_needed = members.may_lead(&self.name) || members.may_vote(&self.name);
+        stalls.awaited.observe(now, may_be_needed && is_awaited(view));
         stalls.position = log.position;
         stalls.received = log.received;
     }
@@ -206,10 +210,11 @@ impl Member {
     }
 }
 
-fn has_sound_successor(view: View<'_>, own_name: &str) -> bool {
+fn has_sound_successor(view: View<'_>, members: &Members, own_name: &str) -> bool {
     let Some(Shared { record: Some(record), reports }) = view.shared else { return false };
     let is_sound = |node: &str, report: &Report| node != own_name && !report.is_impaired;
-    election::winner(record, reports, is_sound).is_ok()
+    let may_lead = reports.iter().any(|(node, one)| is_sound(node, one) && members.may_lead(node));
+    may_lead && election::winner(record, reports, is_sound).is_ok()
 }
 
 /// Whether an election or commits wait for this standby. It only connects once it has replayed what it has.

@@ -10,7 +10,7 @@ use crate::election::{self, Obstacle};
 use crate::{
     Data, Files, Job, Position, Progress, Record, Rejoin, Repair, Report, Reports, Request,
 };
-use crate::{Role, Server};
+use crate::{Replay, Role, Server, State};
 
 /// How long a demotion waits for its checkpoint, during which clients are still served.
 const CHECKPOINT_TIME: Duration = Duration::from_secs(20);
@@ -22,13 +22,15 @@ const STALL_TIME: Duration = Duration::from_secs(5);
 const OWN_LOG_TIME: Duration = Duration::from_secs(10);
 /// The same for a former primary, whose own log is more likely to have diverged.
 const OWN_LOG_TIME_AFTER_LEADING: Duration = Duration::from_secs(60);
+/// How long a standby streams from the primary after its preferred upstream has failed it.
+const DETOUR_TIME: Duration = Duration::from_secs(60);
 /// Data is copied after this many rewinds or starts that did not succeed because of the data.
 const TRIES_MAX: u32 = 3;
 
 #[derive(Default)]
 pub(super) struct Standby {
     /// An operator requested a rebuild.
-    is_condemned: bool,
+    pub(super) is_condemned: bool,
     /// The repair for which the server was stopped, and the timeline of the primary at that time.
     needs: Option<(Repair, u32)>,
     /// Rewinds since the standby last streamed, including those that the data did not allow.
@@ -38,6 +40,8 @@ pub(super) struct Standby {
     pub(super) started_at: Duration,
     stall: Option<Stall>,
     has_restarted: bool,
+    /// Until then, the preferred upstream is not used.
+    detour_until: Duration,
 }
 
 /// A server that has an upstream, but does not stream.
@@ -79,7 +83,9 @@ impl Standby {
 
     fn track_stall(&mut self, view: View<'_>, position: Position, upstream_timeline: u32) {
         let is_detached = matches!(view.local.server, Server::Standby { is_streaming: false, .. });
-        if !is_detached || view.local.upstream.is_none() {
+        // A server only connects once it has replayed what it has.
+        let is_delayed = view.local.symptoms.replay == Replay::Delayed;
+        if !is_detached || is_delayed || view.local.upstream.is_none() {
             self.stall = None;
             return;
         }
@@ -112,6 +118,9 @@ impl Member {
         }
         self.term = None;
 
+        if let Some(next) = self.hand_back(view).or_else(|| self.restore(view)) {
+            return next;
+        }
         match &local.job {
             Some(Job::Initialize) => return Next::Wait("the database is being created".to_owned()),
             Some(Job::Repair(repair, node)) => {
@@ -121,7 +130,7 @@ impl Member {
                 ));
             }
             Some(Job::Verify(_)) => return Next::Wait("its WAL is being verified".to_owned()),
-            Some(Job::Checkpoint) | None => {}
+            _ => {}
         }
         if matches!(local.server, Server::Stopping(_)) {
             return Next::Wait("the server is stopping".to_owned());
@@ -132,7 +141,7 @@ impl Member {
 
         // The stored record does not describe files that an operator has put there, so it is not restored.
         let is_initial = self.policy.initial_primary.as_ref() == Some(&self.name);
-        if record.is_none() && is_initial && local.is_replaced {
+        if record.is_none() && is_initial && local.is_replaced && !self.policy.follows_outside {
             return self.create(view, reports);
         }
 
@@ -149,6 +158,7 @@ impl Member {
 
         match record {
             Some(record) => self.join(view, record, reports),
+            None if self.policy.follows_outside => self.follow_outside(view),
             None => self.create(view, reports),
         }
     }
@@ -212,6 +222,10 @@ impl Member {
         }
         match source {
             Some(source) => self.follow(view, source, files),
+            // A crashed primary waits for the answer of every standby that can still receive log.
+            None if local.upstream.as_ref().is_some_and(|node| *node != record.primary) => {
+                Next::Do(Action::Follow(None))
+            }
             None => self.without_primary(record, reports, files),
         }
     }
@@ -255,6 +269,7 @@ impl Member {
                 term.leaving_since = Some(now);
                 return Next::Do(Action::Begin(Job::Checkpoint));
             }
+            return self.stop_serving(view);
         }
         self.stop_if_primary(local)
     }
@@ -295,13 +310,16 @@ impl Member {
 
         // Data is only recorded once a server has started with it.
         match local.server {
-            Server::Standby { .. } => {
+            Server::Standby { .. } if local.upstream.is_some() => Next::Do(Action::Follow(None)),
+            Server::Standby { .. } if !local.symptoms.has_receiver => {
                 self.progress = Progress::default();
                 Next::Do(Action::Write(Record {
                     serial: 1,
                     system: files.system.clone(),
                     timeline: files.newest_timeline,
                     primary: self.name.clone(),
+                    // Any member may have received the most, so the first election waits for all.
+                    is_async: self.has_followed_outside,
                     ..Record::default()
                 }))
             }
@@ -343,6 +361,9 @@ impl Member {
         let files = match &local.data {
             Data::Missing | Data::Unusable => return Some(Repair::Copy),
             Data::Present(files) if files.system == record.system => files,
+            Data::Present(files) if record.replaces.contains(&files.system) => {
+                return Some(Repair::Copy);
+            }
             // Other files are only replaced on an operator's order.
             Data::Present(_) | Data::Foreign => return None,
         };
@@ -454,6 +475,9 @@ impl Member {
             Data::Missing | Data::Unusable => {
                 Next::Wait("it waits for a primary to copy from".to_owned())
             }
+            Data::Present(ref files) if record.replaces.contains(&files.system) => {
+                Next::Wait(format!("it waits to copy the restored data from {}", record.primary))
+            }
             _ => Next::Stuck(format!(
                 "its data directory does not belong to this database; '{}' moves it aside and makes a copy",
                 self.rebuild_command()
@@ -483,9 +507,38 @@ impl Member {
         }
     }
 
+    /// The preferred upstream if it can feed this standby, otherwise the primary.
+    fn choose_upstream(&mut self, view: View<'_>, record: &Record) -> String {
+        let primary = record.primary.clone();
+        let Some(preferred) = self.policy.members.upstream(&self.name) else { return primary };
+
+        let is_following = view.local.upstream.as_deref() == Some(preferred);
+        if is_following
+            && preferred != primary
+            && self.standby.has_stalled_for(view.now, STALL_TIME / 2)
+        {
+            self.standby.detour_until = view.now + DETOUR_TIME;
+            self.standby.stall = None;
+        }
+
+        let own_offset = view.local.server.log().map_or(0, |log| log.position.offset);
+        let can_feed = |report: &Report| {
+            report.state == State::Streaming
+                && report.has_data_of(record)
+                && report.position.is_some_and(|position| position.timeline == record.timeline)
+                && report.oldest <= own_offset
+                && !report.is_impaired
+        };
+        let report = view.shared.and_then(|shared| shared.reports.get(preferred));
+        // A commit may still wait for a former voter.
+        let is_free =
+            view.now >= self.standby.detour_until && !record.quorum.voters.contains(&self.name);
+        if is_free && report.is_some_and(can_feed) { preferred.to_owned() } else { primary }
+    }
+
     fn follow(&mut self, view: View<'_>, source: Source<'_>, files: &Files) -> Next {
         let View { now, local, .. } = view;
-        let node = &source.record.primary;
+        let node = &self.choose_upstream(view, source.record);
 
         // A server whose log is damaged before its point of consistency never opens by itself.
         let own_log_time =
@@ -506,10 +559,12 @@ impl Member {
 
         match local.server {
             Server::Standby { is_streaming: true, .. } => {
-                self.standby = Standby::default();
+                let detour_until = self.standby.detour_until;
+                self.standby = Standby { detour_until, ..Standby::default() };
                 self.reset_backoff();
                 Next::Steady
             }
+            Server::Standby { .. } if local.symptoms.replay == Replay::Delayed => Next::Steady,
             Server::Standby { .. } => {
                 let is_stalled = self.standby.has_stalled_for(now, 2 * STALL_TIME);
                 // A server that was following an abandoned timeline only discovers the new one at startup.

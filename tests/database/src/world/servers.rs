@@ -185,6 +185,9 @@ impl World {
                     Err(JobError::Data("the log ends early".to_owned()))
                 }
             }
+            Job::Restore { .. } | Job::UndoRestore | Job::HandBack => {
+                unreachable!("no run asks for {job:?}")
+            }
             Job::Checkpoint => {
                 let host = &mut self.hosts[at];
                 let process =

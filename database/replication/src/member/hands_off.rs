@@ -1,0 +1,49 @@
+//! Leaves the server to the operator, who may stop and start it by hand. The cluster is in maintenance meanwhile.
+
+use std::time::Duration;
+
+use super::recovery::Recovery;
+use super::{Health, Member, Next, View};
+use crate::{Local, Role, Server};
+
+impl Member {
+    pub fn set_hands_off(&mut self, now: Duration, is_hands_off: bool) {
+        let has_ended = self.is_hands_off && !is_hands_off;
+        self.is_hands_off = is_hands_off;
+        if !has_ended {
+            return;
+        }
+
+        // The time in which the operator kept the server down is no failure to recover.
+        self.reset_backoff();
+        if let Some(term) = &mut self.term {
+            term.forget_crashes();
+        }
+        if let Recovery::Asking { since } = &mut self.recovery {
+            *since = now;
+        }
+    }
+
+    /// A role change that is under way is completed first.
+    pub(super) fn keeps_hands_off(&self, local: &Local) -> bool {
+        let is_demoting = self.wanted == Role::Standby && self.term.is_some();
+        let is_promoting = self.wanted == Role::Primary && self.health(local) == Health::Changing;
+        self.is_hands_off && !is_demoting && !is_promoting
+    }
+
+    pub(super) fn stand_by(&mut self, view: View<'_>) -> Next {
+        self.wants_restart = false;
+
+        match view.local.server {
+            // The record must stay true, and commits must not wait for a standby that was stopped.
+            Server::Primary { .. } if self.term.is_some() && self.failure.is_none() => {
+                self.be_primary(view)
+            }
+            Server::Standby { is_streaming: true, .. } => Next::Steady,
+            _ => Next::Stuck(format!(
+                "it is left alone until 'systole database resume {}'",
+                self.policy.id
+            )),
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! Whether a standby could serve the primary's clients: see [`Profile`](crate::Profile).
+
+use std::time::Duration;
+
+use super::{Member, View};
+use crate::Role;
+use crate::stopwatch::Stopwatch;
+
+/// The members check their profiles at different times, so a change of all of them shows as a difference for a while.
+const DIFFERENCE_TIME: Duration = Duration::from_secs(12);
+
+#[derive(Default)]
+pub(super) struct Readiness {
+    differing: Stopwatch,
+    /// See [`Report::unready`](crate::Report::unready).
+    pub(super) shortfall: Option<String>,
+}
+
+impl Member {
+    /// The verdict stays while there is nothing to compare with, because that is when a successor is chosen.
+    pub(super) fn track_readiness(&mut self, view: View<'_>) {
+        let is_primary = self.wanted == Role::Primary && self.term.is_some();
+        if is_primary || !self.policy.members.may_lead(&self.name) {
+            self.readiness = Readiness::default();
+            return;
+        }
+        let theirs = view.primary().and_then(|(_, primary)| primary.profile.as_ref());
+        let (Some(own), Some(theirs)) = (&view.local.symptoms.profile, theirs) else { return };
+
+        let shortfalls = own.shortfalls(theirs);
+        let readiness = &mut self.readiness;
+        readiness.differing.observe(view.now, !shortfalls.is_empty());
+        let has_lasted = readiness.differing.elapsed >= DIFFERENCE_TIME;
+        readiness.shortfall = has_lasted.then(|| shortfalls.join(", and "));
+    }
+
+    pub(super) fn readiness_problem(&self) -> Option<String> {
+        let shortfall = self.readiness.shortfall.as_ref()?;
+        Some(format!("it is not ready to take over: {shortfall}; make it match the primary"))
+    }
+}

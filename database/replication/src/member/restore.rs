@@ -1,0 +1,198 @@
+//! Replaces the database with a backup, which one member restores in place of its data.
+//!
+//! The restored data counts as another database. It takes effect with one compare-and-swap of the record, against
+//! the record at the beginning of the restore. So a promotion in the meantime makes the restore fail.
+//!
+//! Invariants:
+//! - The former data returns unless that write has succeeded, and only once it can no longer succeed.
+//! - The restored data is neither promoted nor copied while the former data may still return.
+
+use super::{Action, Member, Next, View};
+use crate::{Job, JobError, Local, Outcome, Record, Reports, Role, Server, Staged, State};
+
+/// How many earlier databases a record names.
+const REPLACES_MAX: usize = 4;
+
+/// The latest order to restore.
+pub(super) struct Restore {
+    pub(super) id: u64,
+    phase: Phase,
+}
+
+enum Phase {
+    Ordered,
+    /// With the record that the restored database is to replace.
+    Running(Box<Record>),
+    Failed(String),
+    Done,
+}
+
+impl Member {
+    /// Accepts an order to restore. A repeated one is ignored.
+    pub fn order_restore(&mut self, id: u64) {
+        if self.restore.as_ref().is_some_and(|restore| restore.id == id) {
+            return;
+        }
+
+        self.restore = Some(Restore { id, phase: Phase::Ordered });
+        self.reset_backoff();
+        if self.wanted == Role::Primary || self.is_hands_off {
+            self.fail_restore("the instance is promoted or paused");
+        }
+    }
+
+    pub(super) fn fail_restore(&mut self, reason: &str) {
+        if let Some(restore) = &mut self.restore
+            && matches!(restore.phase, Phase::Ordered | Phase::Running(_))
+        {
+            restore.phase = Phase::Failed(reason.to_owned());
+        }
+    }
+
+    pub(super) fn restore_job_ended(&mut self, result: Result<(), JobError>) {
+        if let Err(error) = result {
+            self.fail_restore(error.reason());
+        }
+        self.reset_backoff();
+    }
+
+    pub(super) fn restore_is_idle(&self, local: &Local) -> bool {
+        !matches!(local.job, Some(Job::Restore { .. } | Job::UndoRestore))
+    }
+
+    /// A failure is only reported once the former data is back.
+    pub(super) fn restore_outcome(&self, is_staged: bool) -> Option<(u64, Outcome)> {
+        let restore = self.restore.as_ref()?;
+        let outcome = match &restore.phase {
+            Phase::Failed(reason) if !is_staged => Outcome::Failed(reason.clone()),
+            Phase::Done if !is_staged => Outcome::Succeeded,
+            _ => Outcome::Running,
+        };
+        Some((restore.id, outcome))
+    }
+
+    /// The next step of a restore or of its rollback, which take precedence over the work of a standby.
+    pub(super) fn restore(&mut self, view: View<'_>) -> Option<Next> {
+        let View { local, shared, .. } = view;
+        let phase = self.restore.as_ref().map(|restore| &restore.phase);
+        let is_wanted = matches!(phase, Some(Phase::Ordered | Phase::Running(_)));
+
+        match &local.job {
+            Some(Job::Restore { .. }) if matches!(phase, Some(Phase::Running(_))) => {
+                return Some(Next::Stuck("its data is being restored".to_owned()));
+            }
+            Some(Job::Restore { .. }) => return Some(Next::Do(Action::CancelJob)),
+            Some(Job::UndoRestore) => return Some(wait("its former data is being put back")),
+            _ if !is_wanted && local.staged.is_none() => return None,
+            Some(_) => return Some(wait("a restore waits for other work on its data")),
+            None => {}
+        }
+        if matches!(local.server, Server::Stopping(_)) {
+            return Some(wait("the server is stopping"));
+        }
+
+        let Some(shared) = shared else { return Some(wait("a restore waits for the cluster")) };
+        let record = shared.record.as_ref();
+        if shared.reports.values().any(|report| report.state == State::Primary) {
+            self.fail_restore("the database has a primary");
+        }
+
+        match &local.staged {
+            Some(staged) => Some(self.conclude_restore(view, staged, record, &shared.reports)),
+            None => self.begin_restore(view, record),
+        }
+    }
+
+    fn begin_restore(&mut self, view: View<'_>, record: Option<&Record>) -> Option<Next> {
+        let restore = self.restore.as_mut()?;
+        let (Phase::Ordered, Some(record)) = (&restore.phase, record) else {
+            self.fail_restore("the database has not been created");
+            return None;
+        };
+        if view.local.server != Server::Down {
+            return Some(Next::Do(Action::Stop));
+        }
+
+        restore.phase = Phase::Running(Box::new(record.clone()));
+        Some(Next::Do(Action::Begin(Job::Restore { id: restore.id, serial: record.serial })))
+    }
+
+    fn conclude_restore(
+        &mut self,
+        view: View<'_>,
+        staged: &Staged,
+        record: Option<&Record>,
+        reports: &Reports,
+    ) -> Next {
+        if let (Some(record), Some(system)) = (record, &staged.system)
+            && (record.system == *system || record.replaces.contains(system))
+        {
+            if let Some(restore) = &mut self.restore
+                && !matches!(restore.phase, Phase::Ordered)
+            {
+                restore.phase = Phase::Done;
+            }
+            return Next::Do(Action::FinishRestore);
+        }
+
+        if let Some(Restore { phase: Phase::Running(base), .. }) = &self.restore {
+            if record != Some(base) {
+                self.fail_restore("the replication record has changed meanwhile");
+            } else if self.starts.failures > 0 {
+                let reason = format!("the restored server does not start: {}", self.starts.reason);
+                self.fail_restore(&reason);
+            } else {
+                return self.commit_restore(view, base, reports);
+            }
+        }
+        self.roll_back(view, staged, record)
+    }
+
+    /// Data is only recorded once a server has started with it.
+    fn commit_restore(&self, view: View<'_>, base: &Record, reports: &Reports) -> Next {
+        let files = match (&view.local.server, view.local.files()) {
+            (Server::Standby { .. }, Some(files)) => files,
+            (Server::Down, _) => return Next::Do(Action::Start(Role::Standby)),
+            _ => return wait("the restored server is starting"),
+        };
+
+        // Both databases use one archive, so the next timeline must be new to both.
+        let mut timeline = base.timeline.max(files.newest_timeline);
+        for report in reports.values().filter(|report| report.has_data_of(base)) {
+            timeline = timeline.max(report.newest_timeline).max(report.reserved_timeline);
+        }
+
+        let mut replaces = vec![base.system.clone()];
+        replaces.extend(base.replaces.iter().take(REPLACES_MAX - 1).cloned());
+        Next::Do(Action::Write(Record {
+            serial: base.serial + 1,
+            system: files.system.clone(),
+            timeline,
+            primary: self.name.clone(),
+            replaces,
+            ..Record::default()
+        }))
+    }
+
+    fn roll_back(&self, view: View<'_>, staged: &Staged, record: Option<&Record>) -> Next {
+        // A write of the new record may still be in flight. A later serial makes it fail.
+        if let Some(record) = record
+            && staged.system.is_some()
+            && record.serial <= staged.serial
+        {
+            return Next::Do(Action::Write(Record { serial: staged.serial + 1, ..record.clone() }));
+        }
+
+        if view.local.server != Server::Down {
+            return Next::Do(Action::Stop);
+        }
+        if view.now < self.jobs.next {
+            return Next::Wait(format!("its former data cannot be put back: {}", self.jobs.reason));
+        }
+        Next::Do(Action::Begin(Job::UndoRestore))
+    }
+}
+
+fn wait(reason: &str) -> Next {
+    Next::Wait(reason.to_owned())
+}

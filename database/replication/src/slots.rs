@@ -1,0 +1,298 @@
+//! Decides which replication slots a server keeps.
+//!
+//! Every server, standbys too, keeps a slot for each other member and each permanent physical slot, so that it has
+//! the log that they need after its promotion.
+//!
+//! Invariants:
+//! - A slot is advanced only to a position that its consumer has confirmed.
+//! - A logical slot that has been lost is never created again: its consumer would skip changes unnoticed.
+//! - Slots that the operator has created are not touched, apart from a former primary's failover slots.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::{Reports, State};
+
+/// Name prefix of the members' slots.
+pub const PREFIX: &str = "systole_node_";
+const PERMANENT_MAX: usize = 16;
+
+/// A slot for a consumer outside the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Permanent {
+    pub name: String,
+    pub decoding: Option<Decoding>,
+}
+
+/// What a logical slot decodes, and how.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Decoding {
+    pub plugin: String,
+    pub database: String,
+}
+
+/// Parses the parameter `slots`.
+///
+/// # Errors
+/// If it is malformed.
+pub fn parse(text: &str) -> Result<Vec<Permanent>, String> {
+    let is_name = |name: &str| {
+        let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
+        (1..64).contains(&name.len()) && name.chars().all(is_allowed)
+    };
+
+    let mut slots: Vec<Permanent> = Vec::new();
+    for item in text.split(',').map(str::trim).filter(|item| !item.is_empty()) {
+        let (name, decoding) = match Vec::from_iter(item.splitn(3, ':'))[..] {
+            [name] => (name, None),
+            [name, plugin, database] if is_name(plugin) && !database.is_empty() => {
+                (name, Some(Decoding { plugin: plugin.to_owned(), database: database.to_owned() }))
+            }
+            _ => return Err(format!("slots={item} is neither NAME nor NAME:PLUGIN:DATABASE")),
+        };
+        if !is_name(name) || name.starts_with(PREFIX) {
+            return Err(format!(
+                "slots={item} has an invalid name: use a-z, 0-9 and _, and not the prefix {PREFIX}"
+            ));
+        }
+        if slots.iter().any(|slot| slot.name == name) {
+            return Err(format!("slots names {name} twice"));
+        }
+        slots.push(Permanent { name: name.to_owned(), decoding });
+    }
+
+    if slots.len() > PERMANENT_MAX {
+        return Err(format!("slots has more than {PERMANENT_MAX} items"));
+    }
+    Ok(slots)
+}
+
+/// A slot that exists on a server.
+#[derive(Clone, Debug, Default)]
+pub struct Slot {
+    pub is_physical: bool,
+    pub is_active: bool,
+    /// The offset from which it retains the log.
+    pub restart: Option<u64>,
+    /// The log that it needs is gone.
+    pub is_lost: bool,
+    /// The server copies it to the standbys.
+    pub fails_over: bool,
+    /// It is such a copy, which only the server may change.
+    pub is_copy: bool,
+}
+
+/// The inputs of a decision.
+pub struct View<'a> {
+    pub state: State,
+    pub existing: &'a BTreeMap<String, Slot>,
+    /// The slot of each other node, with [`Report::needs`](crate::Report::needs) if its instance runs.
+    pub members: &'a BTreeMap<String, Option<u64>>,
+    pub permanent: &'a [Permanent],
+    pub reports: &'a Reports,
+    pub has_room: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    Create(String),
+    CreateLogical(String, Decoding),
+    Advance(String, u64),
+    Drop(String),
+}
+
+#[derive(Debug, Default)]
+pub struct Plan {
+    pub changes: Vec<Change>,
+    /// The value of [`Report::slots`](crate::Report::slots).
+    pub report: BTreeMap<String, Option<u64>>,
+    /// The logical slots that the primary has lost.
+    pub lost: Vec<String>,
+}
+
+/// `known` has the permanent slots that have existed on any member. The driver persists it.
+pub fn plan(view: &View<'_>, known: &mut BTreeSet<String>) -> Plan {
+    let mut plan = Plan::default();
+
+    for (name, slot) in view.existing {
+        let is_permanent = view.permanent.iter().any(|permanent| permanent.name == *name);
+        if is_permanent || slot.fails_over {
+            let confirmed = if slot.is_active && slot.is_physical { slot.restart } else { None };
+            plan.report.insert(name.clone(), confirmed);
+        }
+        if slot.is_active || slot.is_copy {
+            continue;
+        }
+
+        if view.is_obsolete(name, slot, is_permanent, known) {
+            plan.changes.push(Change::Drop(name.clone()));
+        } else if let Some(needs) = view.confirmed(name, is_permanent)
+            && slot.is_physical
+            && slot.restart.is_some_and(|restart| restart < needs)
+        {
+            plan.changes.push(Change::Advance(name.clone(), needs));
+        }
+    }
+
+    for (name, needs) in view.members {
+        if needs.is_some() && view.has_room && !view.existing.contains_key(name) {
+            plan.changes.push(Change::Create(name.clone()));
+        }
+    }
+
+    known.retain(|name| {
+        view.existing.contains_key(name) || view.permanent.iter().any(|slot| slot.name == *name)
+    });
+    for Permanent { name, decoding } in view.permanent {
+        let existing = view.existing.get(name);
+        if existing.is_some() || view.reports.values().any(|one| one.slots.contains_key(name)) {
+            known.insert(name.clone());
+        }
+
+        match decoding {
+            None if existing.is_none() && view.has_room => {
+                plan.changes.push(Change::Create(name.clone()));
+            }
+            Some(decoding) if view.state == State::Primary => {
+                if !known.contains(name) {
+                    plan.changes.push(Change::CreateLogical(name.clone(), decoding.clone()));
+                } else if existing.is_none_or(|slot| slot.is_lost) {
+                    plan.lost.push(name.clone());
+                }
+            }
+            _ => {}
+        }
+    }
+    plan
+}
+
+impl View<'_> {
+    fn is_obsolete(
+        &self,
+        name: &str,
+        slot: &Slot,
+        is_permanent: bool,
+        known: &BTreeSet<String>,
+    ) -> bool {
+        let is_of_member = slot.is_physical && name.starts_with(PREFIX);
+        if is_of_member && !self.members.contains_key(name) {
+            return true;
+        }
+        if known.contains(name) && !is_permanent {
+            return true;
+        }
+        if slot.is_physical {
+            return (is_of_member || is_permanent) && (slot.is_lost || !self.has_room);
+        }
+
+        // A former primary's slot would retain log for ever, and keep the server from copying its successor.
+        let primary = self.reports.values().find(|report| report.state == State::Primary);
+        let has_successor = primary.is_some_and(|report| report.slots.contains_key(name));
+        self.state == State::Streaming && (is_permanent || (slot.fails_over && has_successor))
+    }
+
+    /// The offset from which the consumer of a slot needs the log, if that is known.
+    fn confirmed(&self, name: &str, is_permanent: bool) -> Option<u64> {
+        if !is_permanent {
+            return *self.members.get(name)?;
+        }
+        self.reports.values().filter_map(|report| *report.slots.get(name)?).min()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Report;
+
+    const PHYSICAL: Slot = Slot {
+        is_physical: true,
+        is_active: false,
+        restart: Some(10),
+        is_lost: false,
+        fails_over: false,
+        is_copy: false,
+    };
+    const LOGICAL: Slot = Slot { is_physical: false, ..PHYSICAL };
+
+    /// The plan of a member whose peer `b` needs offset 20, and whose peer `c` is down.
+    fn decide(
+        state: State,
+        existing: &[(&str, Slot)],
+        parameter: &str,
+        on_primary: &[(&str, Option<u64>)],
+        known: &mut BTreeSet<String>,
+    ) -> Plan {
+        let slots = on_primary.iter().map(|(name, at)| (name.to_string(), *at)).collect();
+        let primary = Report { state: State::Primary, slots, ..Report::default() };
+        let view = View {
+            state,
+            existing: &existing
+                .iter()
+                .map(|(name, slot)| (name.to_string(), slot.clone()))
+                .collect(),
+            members: &[(format!("{PREFIX}b"), Some(20)), (format!("{PREFIX}c"), None)].into(),
+            permanent: &parse(parameter).unwrap(),
+            reports: &[("b".to_owned(), primary)].into(),
+            has_room: true,
+        };
+        let mut plan = plan(&view, known);
+        plan.changes.retain(|change| *change != Change::Create(format!("{PREFIX}b")));
+        plan
+    }
+
+    #[test]
+    fn the_slots_of_members_follow_their_needs() {
+        let existing = ["systole_node_b", "systole_node_c", "systole_node_gone", "theirs"];
+        let existing = existing.map(|name| (name, PHYSICAL));
+        assert_eq!(
+            decide(State::Streaming, &existing, "", &[], &mut BTreeSet::new()).changes,
+            [
+                Change::Advance("systole_node_b".into(), 20),
+                Change::Drop("systole_node_gone".into())
+            ]
+        );
+    }
+
+    #[test]
+    fn a_permanent_slot_advances_only_while_its_consumer_is_connected() {
+        let known = &mut BTreeSet::new();
+        let mut changes = |existing: &[(&str, Slot)], parameter, confirmed| {
+            decide(State::Streaming, existing, parameter, &[("dr", confirmed)], known).changes
+        };
+        let existing = [("dr", PHYSICAL)];
+
+        assert_eq!(changes(&[], "dr", None), [Change::Create("dr".into())]);
+        assert_eq!(changes(&existing, "dr", None), []);
+        assert_eq!(changes(&existing, "dr", Some(30)), [Change::Advance("dr".into(), 30)]);
+        assert_eq!(changes(&existing, "", None), [Change::Drop("dr".into())]);
+    }
+
+    #[test]
+    fn a_lost_logical_slot_is_reported_instead_of_created_again() {
+        const SLOTS: &str = "cdc:pgoutput:app";
+        let new = decide(State::Primary, &[], SLOTS, &[], &mut BTreeSet::new());
+        assert!(matches!(new.changes[..], [Change::CreateLogical(..)]));
+
+        let known = &mut BTreeSet::new();
+        decide(State::Streaming, &[], SLOTS, &[("cdc", None)], known);
+        let promoted = decide(State::Primary, &[], SLOTS, &[], known);
+        assert_eq!((promoted.changes, promoted.lost), (vec![], vec!["cdc".to_owned()]));
+    }
+
+    #[test]
+    fn a_former_primary_drops_a_failover_slot_only_if_its_successor_has_it() {
+        let existing = [("sub", Slot { fails_over: true, ..LOGICAL }), ("plain", LOGICAL)];
+        let changes = |on_primary: &[(&str, Option<u64>)]| {
+            decide(State::Streaming, &existing, "", on_primary, &mut BTreeSet::new()).changes
+        };
+        assert_eq!(changes(&[]), []);
+        assert_eq!(changes(&[("sub", None)]), [Change::Drop("sub".into())]);
+    }
+
+    #[test]
+    fn malformed_lists_are_refused() {
+        for text in ["Upper", "a:b", "a:b';:c", "a,a", "systole_node_x"] {
+            assert!(parse(text).is_err(), "{text}");
+        }
+    }
+}
