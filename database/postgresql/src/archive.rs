@@ -13,7 +13,7 @@ use common_fs::durable;
 use database_replication::archive::{
     Archiver, Decision, Memory, Mode, Problem, Settings, Task, View,
 };
-use database_replication::{Data, Local, Report, Role, Shared, State};
+use database_replication::{Archiving, Data, Local, Report, Role, Shared, State};
 use nix::sys::signal::Signal;
 
 use crate::config::Place;
@@ -25,7 +25,7 @@ use crate::sql::Connection;
 use crate::{processes, untrusted};
 pub(crate) use command::interrupt_server;
 use spool::Spool;
-pub(crate) use spool::{forget_copied_marks, save_pending};
+pub(crate) use spool::{forget_copied_marks, keep_out_of_archive, save_pending};
 
 /// The time between listings while nothing happens.
 const INTERVAL: Duration = Duration::from_millis(400);
@@ -52,6 +52,7 @@ pub(super) struct Archive {
     spool: Option<Spool>,
     stored: Memory,
     decision: Decision,
+    archiving: Option<Archiving>,
     /// When the last step was, and the server's role then.
     stepped: Option<(Duration, Option<Role>)>,
     worker: Option<JoinHandle<Result<(), String>>>,
@@ -79,6 +80,7 @@ impl Archive {
 
         report.problem = (!problems.is_empty()).then(|| problems.join("; "));
         report.details.is_archive_failing = !self.decision.problems.is_empty();
+        report.details.archiving.clone_from(&self.archiving);
         report.needs = report.needs.min(self.decision.needs.unwrap_or(u64::MAX));
         report.archive = self.archiver.progress();
     }
@@ -106,7 +108,8 @@ impl Archive {
 
         let spool = self.open(instance.place, &files.system);
         let accept_file = spool.directory.join(ACCEPT_FILE);
-        let (settings, template) = read_settings(instance).unzip();
+        let answer = ask_archiver(instance);
+        let settings = answer.as_ref().map(|answer| answer.settings);
         let accepts_gap = own.state == State::Primary && settings.is_some() && accept_file.exists();
         if accepts_gap {
             durable::remove(&accept_file)?;
@@ -115,6 +118,13 @@ impl Archive {
         }
 
         let files = &spool.list()?;
+        self.archiving = match &answer {
+            Some(answer) if answer.settings.mode != Mode::Off => {
+                Some(Archiving { pending: files.ready.len(), ..answer.archiving.clone() })
+            }
+            _ => None,
+        };
+
         let server = &local.server;
         let view =
             View { now, node, own, server, shared, settings, files, segment_bytes, accepts_gap };
@@ -125,7 +135,12 @@ impl Archive {
             interrupt_server(&instance.place.data);
         }
         if let Some(task) = self.decision.task.take() {
-            self.begin(instance, spool, task, template.unwrap_or_default());
+            self.begin(
+                instance,
+                spool,
+                task,
+                answer.map(|answer| answer.command).unwrap_or_default(),
+            );
         }
         Ok(())
     }
@@ -198,16 +213,25 @@ impl Archive {
     }
 }
 
-/// The settings in effect, and the command.
-fn read_settings(instance: &Instance<'_>) -> Option<(Settings, String)> {
+/// What the server says about its archiver.
+struct Answer {
+    settings: Settings,
+    command: String,
+    archiving: Archiving,
+}
+
+fn ask_archiver(instance: &Instance<'_>) -> Option<Answer> {
     const QUERY: &str = "
         select current_setting('archive_mode'), current_setting('archive_command'),
-               current_setting('archive_library'), last_failed_time > coalesce(last_archived_time, '-infinity')
+               current_setting('archive_library'), last_failed_time > coalesce(last_archived_time, '-infinity'),
+               last_archived_wal, extract(epoch from last_archived_time)::bigint
         from pg_stat_archiver";
 
     instance.local.server.log()?;
     let rows = instance.sql?.query(QUERY, QUERY_TIME).ok()?;
-    let [mode, command, library, is_failing] = &rows.first()?[..] else { return None };
+    let [mode, command, library, is_failing, last_file, last_s] = &rows.first()?[..] else {
+        return None;
+    };
 
     let mode = match mode.as_str() {
         "off" => Mode::Off,
@@ -215,7 +239,15 @@ fn read_settings(instance: &Instance<'_>) -> Option<(Settings, String)> {
         _ => Mode::AsPrimary,
     };
     let has_command = library.is_empty() && !command.trim().is_empty();
-    Some((Settings { mode, has_command, is_failing: is_failing == "t" }, command.clone()))
+    Some(Answer {
+        settings: Settings { mode, has_command, is_failing: is_failing == "t" },
+        command: command.clone(),
+        archiving: Archiving {
+            last_file: (!last_file.is_empty()).then(|| last_file.clone()),
+            last_s: last_s.parse().ok(),
+            pending: 0,
+        },
+    })
 }
 
 fn describe(problem: &Problem, spool: &Spool) -> String {

@@ -1,5 +1,6 @@
 //! The supervisor's connection to the cluster: the record, the members' reports, and this node's attributes.
 
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, UNIX_EPOCH};
@@ -10,7 +11,7 @@ use cib_xml::{Doc, Style};
 use crm_api::{EventKind, Request, Response, exit};
 use crm_attributes::{Change, Update};
 use crm_ipc::Client;
-use database_replication::{Record, Report, Reports, Shared, State, names};
+use database_replication::{Record, Report, Reports, RestoreOrder, Shared, State, names};
 
 use super::processes::as_root;
 
@@ -35,10 +36,47 @@ fn problem_name(id: &str) -> String {
 
 /// Removes this node's attributes for a stopped instance.
 pub(super) fn withdraw(id: &str) -> Result<(), crm_ipc::Error> {
-    let public = [names::score(id), names::request(id), problem_name(id)];
+    let public = [names::score(id), names::request(id), names::unready(id), problem_name(id)];
     let public = public.into_iter().map(|name| update(name, None, false));
-    let updates = public.chain([update(names::report(id), None, true)]).collect();
-    connect()?.ask(&Request::UpdateAttributes(updates)).map(drop)
+    let private =
+        [names::report(id), names::restore_order(id)].map(|name| update(name, None, true));
+    connect()?.ask(&Request::UpdateAttributes(public.chain(private).collect())).map(drop)
+}
+
+/// The name of this node.
+pub(super) fn own_node() -> Option<String> {
+    match connect().ok()?.ask(&Request::Info).ok()? {
+        Response::Info(info) => Some(info.name),
+        _ => None,
+    }
+}
+
+/// The addresses of the resources that are colocated with the primary.
+pub(super) fn floating_addresses(id: &str) -> Option<Vec<IpAddr>> {
+    let target = Target::XPath("/cib/configuration".to_owned());
+    let operation = Operation::Query { target, no_children: false, paths: false };
+    let answer = connect().ok()?.ask(&Request::Cib { operation, force: false }).ok()?;
+    let Response::Cib(Some(xml)) = answer else { return None };
+    addresses_in(&Doc::parse(&xml).ok()?, id)
+}
+
+fn addresses_in(configuration: &Doc, id: &str) -> Option<Vec<IpAddr>> {
+    let resources = configuration.root().child("resources")?;
+    let clone = resources.find_id(id)?.parent()?.attr("id");
+
+    let mut addresses = Vec::new();
+    for colocation in configuration.root().child("constraints")?.children_named("rsc_colocation") {
+        let is_with_primary = colocation.attr("with-rsc") == clone
+            && matches!(colocation.attr("with-rsc-role"), Some("Promoted" | "Master"))
+            && colocation.attr("score").is_some_and(|score| !score.starts_with('-'));
+        let dependent = colocation.attr("rsc").and_then(|id| resources.find_id(id));
+
+        if is_with_primary && let Some(dependent) = dependent {
+            let pairs = dependent.descendants().filter(|pair| pair.attr("name") == Some("ip"));
+            addresses.extend(pairs.filter_map(|pair| pair.attr("value")?.parse::<IpAddr>().ok()));
+        }
+    }
+    Some(addresses)
 }
 
 /// Compare-and-swap of the record against the text `old`. Returns once the write is durable.
@@ -84,6 +122,7 @@ impl Published {
         Request::UpdateAttributes(vec![
             update(names::report(id), Some(stamped.encode()), true),
             update(names::score(id), self.score.map(|score| score.to_string()), false),
+            update(names::unready(id), stamped.unready, false),
             update(problem_name(id), stamped.problem, false),
         ])
     }
@@ -140,6 +179,8 @@ pub(super) struct Cluster {
     read_at: Option<Instant>,
     /// The record with its text.
     pub(super) record: Option<(Record, String)>,
+    /// `systole database pause` is in effect.
+    pub(super) is_hands_off: bool,
     /// All configured nodes.
     pub(super) nodes: Vec<String>,
     /// This node's first address.
@@ -167,6 +208,7 @@ impl Cluster {
             is_outdated,
             read_at: None,
             record: None,
+            is_hands_off: false,
             nodes,
             address,
             amender: Amender { id: id.to_owned(), published: Arc::default() },
@@ -209,6 +251,7 @@ impl Cluster {
         if self.is_outdated.swap(false, Ordering::SeqCst) || is_old {
             self.read_at = None;
             self.record = self.read_record()?;
+            self.is_hands_off = self.read_hands_off()?;
             self.read_nodes()?;
             self.read_at = Some(Instant::now());
         }
@@ -223,14 +266,28 @@ impl Cluster {
         self.read_at = None;
     }
 
+    fn query(&mut self, xpath: String) -> anyhow::Result<Option<Doc>> {
+        let target = Target::XPath(xpath);
+        let operation = Operation::Query { target, no_children: false, paths: false };
+        match self.ask(&Request::Cib { operation, force: false }) {
+            Err(crm_ipc::Error::Failed { code: exit::NOSUCH, .. }) => Ok(None),
+            Ok(Response::Cib(Some(xml))) => Ok(Some(Doc::parse(&xml)?)),
+            other => bail!("unexpected response: {:?}", other?),
+        }
+    }
+
+    fn read_hands_off(&mut self) -> anyhow::Result<bool> {
+        let block = names::hands_off(&self.id);
+        let xpath = format!(
+            "/cib/configuration/resources/*/meta_attributes[@id='{block}']/nvpair[@name='maintenance'][@value='true']"
+        );
+        Ok(self.query(xpath)?.is_some())
+    }
+
     fn read_record(&mut self) -> anyhow::Result<Option<(Record, String)>> {
         let name = names::record(&self.id);
-        let target = Target::XPath(format!("{PROPERTIES}/nvpair[@id='{name}']"));
-        let operation = Operation::Query { target, no_children: false, paths: false };
-        let xml = match self.ask(&Request::Cib { operation, force: false }) {
-            Err(crm_ipc::Error::Failed { code: exit::NOSUCH, .. }) => return Ok(None),
-            Ok(Response::Cib(Some(xml))) => Doc::parse(&xml)?,
-            other => bail!("unexpected response: {:?}", other?),
+        let Some(xml) = self.query(format!("{PROPERTIES}/nvpair[@id='{name}']"))? else {
+            return Ok(None);
         };
         let text = xml.root().attr("value").unwrap_or_default();
         let record = text.parse().map_err(|error: String| anyhow!(error));
@@ -254,13 +311,22 @@ impl Cluster {
 
     /// Takes an operator's request, deleting it so that it is processed only once.
     pub(super) fn take_request(&mut self) -> anyhow::Result<Option<database_replication::Request>> {
-        let name = names::request(&self.id);
+        Ok(self.take(names::request(&self.id), false)?.and_then(|text| text.parse().ok()))
+    }
+
+    /// Takes the order that precedes a request to restore.
+    pub(super) fn take_restore_order(&mut self) -> anyhow::Result<Option<RestoreOrder>> {
+        let text = self.take(names::restore_order(&self.id), true)?;
+        Ok(text.and_then(|text| RestoreOrder::decode(&text)))
+    }
+
+    fn take(&mut self, name: String, is_private: bool) -> anyhow::Result<Option<String>> {
         let found = self.attributes(name.clone(), Some(String::new()))?;
         let Some((_, text)) = found.into_iter().find(|(_, text)| !text.is_empty()) else {
             return Ok(None);
         };
-        self.ask(&Request::UpdateAttributes(vec![update(name, None, false)]))?;
-        Ok(text.parse().ok())
+        self.ask(&Request::UpdateAttributes(vec![update(name, None, is_private)]))?;
+        Ok(Some(text))
     }
 
     /// Publishes changed values. `is_missing` means that the cluster has no report from this node.
@@ -300,7 +366,9 @@ fn essence(report: &Report) -> Report {
     essence.position.iter_mut().for_each(|position| position.offset = 0);
     essence.seen.values_mut().for_each(|position| position.offset = 0);
     essence.lag.values_mut().for_each(|lag| *lag = 0);
+    essence.slots.values_mut().for_each(|confirmed| *confirmed = None);
     essence.details.replay_lag.clear();
+    essence.details.archiving = None;
     essence.details.progress = essence.details.progress.filter(|_| report.state != State::Copying);
     essence
 }

@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use database_replication::{Durability, Policy, Record, Rejoin, list};
+use database_replication::slots::{self, Permanent};
+use database_replication::{Durability, Members, Policy, Record, Rejoin};
 use nix::unistd::User;
 
 use resource_agents_agents::ocf::{Context, ExitCode, Failure};
@@ -59,6 +60,58 @@ impl Place {
     }
 }
 
+/// The PgBouncers that are paused for a planned change of the primary.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(super) struct Pooling {
+    /// Each is `HOST:PORT`.
+    pub(super) addresses: Vec<String>,
+    pub(super) user: String,
+    pub(super) password: Option<String>,
+}
+
+impl Pooling {
+    fn of(context: &Context) -> Result<Pooling, Failure> {
+        const POOLERS_MAX: usize = 32;
+        let Some(text) = context.parameter("poolers") else { return Ok(Pooling::default()) };
+
+        let mut addresses = Vec::new();
+        for item in text.split(',').map(str::trim).filter(|item| !item.is_empty()) {
+            let (host, port) = item.rsplit_once(':').unwrap_or_default();
+            if host.is_empty() || port.parse::<std::num::NonZeroU16>().is_err() {
+                return Err(invalid(format!("poolers={item} is not HOST:PORT")));
+            }
+            addresses.push(item.to_owned());
+        }
+        if addresses.len() > POOLERS_MAX {
+            return Err(invalid(format!("poolers has more than {POOLERS_MAX} items")));
+        }
+
+        Ok(Pooling {
+            addresses,
+            user: context.required("pooler_user")?.to_owned(),
+            password: context.parameter("pooler_password").map(str::to_owned),
+        })
+    }
+}
+
+/// The primary outside the cluster that the database follows.
+#[derive(Clone)]
+pub(super) struct Outside {
+    pub(super) conninfo: String,
+    pub(super) password: Option<String>,
+    pub(super) slot_prefix: Option<String>,
+}
+
+impl Outside {
+    fn of(context: &Context) -> Option<Outside> {
+        Some(Outside {
+            conninfo: context.parameter("follow")?.replace(char::is_control, " "),
+            password: context.parameter("follow_password").map(str::to_owned),
+            slot_prefix: context.parameter("follow_slot").map(str::to_owned),
+        })
+    }
+}
+
 /// All parameters. Does not implement `Debug`, because of the password.
 #[derive(Clone)]
 pub(super) struct Config {
@@ -72,12 +125,16 @@ pub(super) struct Config {
     pub(super) config_file: Option<PathBuf>,
     /// Unparsed, because an error in it is only reported and must not stop a running database.
     pub(super) settings: String,
-    pub(super) hba: Vec<String>,
+    pub(super) hba: String,
     pub(super) keep_diverged: Duration,
     pub(super) response_timeout: Duration,
     pub(super) address: Option<String>,
     pub(super) copy_command: Option<String>,
+    pub(super) initial_command: Option<String>,
     pub(super) initdb_options: Vec<String>,
+    pub(super) slots: Vec<Permanent>,
+    pub(super) pooling: Pooling,
+    pub(super) outside: Option<Outside>,
 }
 
 impl Config {
@@ -91,7 +148,12 @@ impl Config {
         let instances = instances.and_then(|text| text.parse().ok()).unwrap_or(1);
         let durability = context.parsed("durability", "strict, degrade or async")?;
         let response_timeout = Duration::from_secs(positive("response_timeout")?.into());
+        let pooling = Pooling::of(context)?;
+        let outside = Outside::of(context);
         let policy = Policy {
+            members: Members::parse(|name| context.parameter(name)).map_err(invalid)?,
+            follows_outside: outside.is_some(),
+            has_poolers: !pooling.addresses.is_empty(),
             id: id(context).to_owned(),
             initial_primary: text("initial_primary"),
             adopts: context.flag("adopt")?,
@@ -113,7 +175,6 @@ impl Config {
         }
         let days: u32 = context.parsed("keep_diverged", "a number of days")?.unwrap_or_default();
         let port = context.parsed("port", "a port number")?.filter(|port| *port != 0);
-        let hba = list::split(context.parameter("hba").unwrap_or_default());
         let options = context.parameter("initdb_options").unwrap_or_default();
         Ok(Config {
             policy,
@@ -124,11 +185,15 @@ impl Config {
             socket_dir: path(context, "socket_dir")?.unwrap_or_default(),
             config_file: path(context, "config_file")?,
             settings: text("settings").unwrap_or_default(),
-            hba: hba.into_iter().map(str::to_owned).collect(),
+            hba: text("hba").unwrap_or_default(),
             keep_diverged: Duration::from_secs(u64::from(days) * 86_400),
             response_timeout,
             address: text("replication_address"),
             copy_command: text("copy_command"),
+            initial_command: text("initial_command"),
+            slots: slots::parse(context.parameter("slots").unwrap_or_default()).map_err(invalid)?,
+            pooling,
+            outside,
             initdb_options: options.split_whitespace().map(str::to_owned).collect(),
             place: Place::of(context)?,
         })

@@ -9,19 +9,22 @@ use std::time::UNIX_EPOCH;
 
 use anyhow::{Context, bail};
 use common_fs::durable::{self, Access};
-use database_replication::{Data, Files, Position, Record, Repair};
+use database_replication::{Data, Files, Position, Record, Repair, Staged};
 use nix::sys::statvfs::statvfs;
 use serde::{Deserialize, Serialize};
 
 use super::checksummed;
 use super::config::Place;
 use super::installation::{Installation, output};
+use super::staging::Staging;
 use super::wal::Wal;
 
 /// The version of the marker's format.
 const FORMAT: u32 = 1;
 pub(super) const STANDBY_SIGNAL: &str = "standby.signal";
 pub(super) const CONTROL_FILE: &str = "global/pg_control";
+/// Has the id of the restore that made this database. Copies and rewinds take it along.
+const GENERATION_FILE: &str = "systole.generation";
 
 /// Replaces a file atomically and durably. Only its owner can read it.
 pub(super) fn write_file(path: &Path, content: &str) -> anyhow::Result<()> {
@@ -29,8 +32,40 @@ pub(super) fn write_file(path: &Path, content: &str) -> anyhow::Result<()> {
         .with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// The system identifier, from the start of the control file.
+/// As [`write_file`], for content that seldom changes.
+pub(super) fn write_if_changed(path: &Path, content: &str) -> anyhow::Result<()> {
+    if crate::untrusted::read_text(path).is_ok_and(|known| known == content) {
+        return Ok(());
+    }
+    write_file(path, content)
+}
+
+/// Identifies the database: `IDENTIFIER`, or `IDENTIFIER+GENERATION` after a restore. PostgreSQL's own identifier
+/// does not tell restored data from the data that it has replaced.
 pub(super) fn system(data: &Path) -> Option<String> {
+    let identifier = identifier(data)?;
+    let generation = crate::untrusted::read_text(&data.join(GENERATION_FILE)).unwrap_or_default();
+    Some(match generation.trim().parse::<u64>() {
+        Ok(generation) => format!("{identifier}+{generation}"),
+        Err(_) => identifier,
+    })
+}
+
+/// The identifier and the generation in the result of [`system`].
+pub(super) fn split_system(system: &str) -> (&str, Option<&str>) {
+    system.split_once('+').map_or((system, None), |(first, second)| (first, Some(second)))
+}
+
+pub(super) fn set_generation(data: &Path, generation: Option<&str>) -> anyhow::Result<()> {
+    let file = data.join(GENERATION_FILE);
+    match generation {
+        Some(generation) => write_if_changed(&file, generation),
+        None => Ok(durable::remove(&file)?),
+    }
+}
+
+/// The system identifier, from the start of the control file.
+pub(super) fn identifier(data: &Path) -> Option<String> {
     let mut bytes = [0; 8];
     crate::untrusted::open(&data.join("global/pg_control")).ok()?.read_exact(&mut bytes).ok()?;
     Some(u64::from_ne_bytes(bytes).to_string())
@@ -88,7 +123,7 @@ pub(super) struct Marker {
 }
 
 impl Marker {
-    fn file(place: &Place) -> PathBuf {
+    pub(super) fn file(place: &Place) -> PathBuf {
         place.home.join("state.json")
     }
 
@@ -203,13 +238,19 @@ impl Control {
 pub(super) struct Directory {
     place: Place,
     pub(super) marker: Marker,
+    pub(super) staged: Option<Staged>,
     /// The control data and system identifier from when the server was last down.
     control: Option<(String, Control)>,
 }
 
 impl Directory {
     pub(super) fn open(place: &Place) -> anyhow::Result<Directory> {
-        Ok(Directory { marker: Marker::read(place)?, place: place.clone(), control: None })
+        Ok(Directory {
+            marker: Marker::read(place)?,
+            staged: Staging::read(place)?.map(|staging| staging.staged()),
+            place: place.clone(),
+            control: None,
+        })
     }
 
     /// Rereads the directory after the server or a job has exited.
@@ -265,6 +306,11 @@ impl Directory {
     }
 
     pub(super) fn observe(&mut self, installation: &Installation) -> anyhow::Result<Data> {
+        // A restore may have left anything there.
+        if self.staged.as_ref().is_some_and(|staged| staged.system.is_none()) {
+            return Ok(Data::Unusable);
+        }
+
         let data = &self.place.data.clone();
         let system = system(data);
         let is_known = system.is_none() || system == self.marker.system;

@@ -6,16 +6,15 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
 use anyhow::{Context, bail};
-use nix::unistd::geteuid;
+use nix::unistd::{User, geteuid};
 
 use super::config::Config;
+use super::staging::Staging;
 use super::untrusted;
 
 const VERSION_MIN: u32 = 15;
 const PROGRAMS: [&str; 7] =
     ["postgres", "initdb", "pg_basebackup", "pg_controldata", "pg_rewind", "pg_waldump", "psql"];
-/// The user and group used to query a program's version when running as root.
-const NOBODY: u32 = 65534;
 
 /// One version of PostgreSQL.
 #[derive(Clone, Debug)]
@@ -26,13 +25,24 @@ pub(super) struct Installation {
 
 impl Installation {
     pub(super) fn find(config: &Config) -> anyhow::Result<Installation> {
-        let version_file = config.place.data.join("PG_VERSION");
-        let of_data =
-            untrusted::as_user(&config.place.user, || untrusted::read_text(&version_file))?.ok();
-        let wanted = of_data.and_then(|text| text.trim().parse().ok()).or(config.version);
+        let place = &config.place;
+        let read_version = || {
+            // The remains of an interrupted restore may be of a version that is not installed.
+            let staging = Staging::read(place).ok().flatten().filter(|one| one.system.is_none());
+            let aside = staging.and_then(|staging| staging.aside).filter(|aside| aside.exists());
+            version_of(aside.as_ref().unwrap_or(&place.data))
+        };
+        let wanted = untrusted::as_user(&place.user, read_version)?.or(config.version);
+        Installation::of_version(config, wanted)
+    }
+
+    /// Without a `wanted` version, the newest.
+    pub(super) fn of_version(config: &Config, wanted: Option<u32>) -> anyhow::Result<Installation> {
         let candidates = config.bin_dir.clone().map_or_else(usual_directories, |own| vec![own]);
-        let found: Vec<Installation> =
-            candidates.into_iter().filter_map(Installation::at).collect();
+        let found: Vec<Installation> = candidates
+            .into_iter()
+            .filter_map(|at| Installation::at(at, &config.place.user))
+            .collect();
         let fits = |found: &&Installation| wanted.is_none_or(|wanted| wanted == found.version);
         let Some(best) = found.iter().filter(fits).max_by_key(|found| found.version) else {
             let version = wanted.map(|wanted| format!(" {wanted}")).unwrap_or_default();
@@ -51,11 +61,11 @@ impl Installation {
         }
     }
 
-    fn at(directory: PathBuf) -> Option<Installation> {
+    fn at(directory: PathBuf, user: &User) -> Option<Installation> {
         let mut found = Installation { directory, version: 0 };
         let mut command = found.command("postgres");
         if geteuid().is_root() {
-            command.uid(NOBODY).gid(NOBODY);
+            command.uid(user.uid.as_raw()).gid(user.gid.as_raw());
         }
         let text = output(command.arg("--version")).ok()?;
         let number = text.split_whitespace().nth(2)?.split(|c: char| !c.is_ascii_digit()).next()?;
@@ -68,6 +78,15 @@ impl Installation {
         let mut command = Command::new(self.directory.join(program));
         self.prepare(&mut command);
         command
+    }
+
+    /// The value of a setting for the data directory and main file. The server may be running.
+    pub(super) fn setting(&self, data: &Path, file: &Path, name: &str) -> anyhow::Result<String> {
+        let mut show = self.command("postgres");
+        show.args(["-C", name, "-D"]).arg(file.parent().unwrap_or(data));
+        show.arg(format!("--config-file={}", file.display()));
+        show.arg(format!("--data-directory={}", data.display()));
+        Ok(output(&mut show)?.trim_end_matches('\n').to_owned())
     }
 
     /// A user's shell command.
@@ -87,6 +106,11 @@ impl Installation {
             .stdin(Stdio::null());
         command.envs(std::env::var_os("HOME").map(|home| ("HOME", home)));
     }
+}
+
+/// The major version of a data directory.
+pub(super) fn version_of(data: &Path) -> Option<u32> {
+    untrusted::read_text(&data.join("PG_VERSION")).ok()?.trim().parse().ok()
 }
 
 /// The binary directories used by Debian, the PostgreSQL project's RPMs, SUSE and other distributions.
@@ -127,6 +151,10 @@ pub(super) fn reason(messages: &str) -> Option<String> {
     let mut lines =
         messages.lines().rev().filter(|line| !line.trim().is_empty() && !is_noise(line));
     let severe = lines.clone().find_map(|line| after(&["PANIC:", "error:", "FATAL:"], line));
+    // pgBackRest ends with a line about its duration.
+    let severe = severe.or_else(|| {
+        lines.clone().find_map(|line| after(&["ERROR:"], line).filter(|text| text.starts_with('[')))
+    });
     severe.or_else(|| {
         lines.next().map(|line| after(&["LOG:"], line).unwrap_or(line.trim().to_owned()))
     })

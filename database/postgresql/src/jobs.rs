@@ -1,35 +1,46 @@
-//! Long-running jobs on the data directory: create, copy, rewind and verify.
+//! Long-running jobs on the data directory.
 //!
 //! The marker is set to "unusable" while the data is incomplete, so an interruption at any point leads to a
 //! new copy. Data that the agent did not create is moved aside, never deleted.
 
+mod copy;
+mod recovery;
+mod restore;
+
 use std::fs;
-use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
 use common_fs::durable::{self, Access, Staged};
-use database_replication::{Job, JobError, Position, Repair, Report};
+use database_replication::{Job, JobError, OUTSIDE, Position, Repair, Report};
 
+use super::aside::{self, time_stamp};
 use super::config::Config;
-use super::diagnosis;
 use super::directory::{
     CONTROL_FILE, Control, Marker, STANDBY_SIGNAL, is_empty, system, write_file,
 };
 use super::installation::{Installation, output, reason};
 use super::journal::Journal;
+use super::layout::Layout;
 use super::processes::of_server;
-use super::settings::{ROLE, conninfo, password_file, slot};
+use super::settings::conninfo;
 use super::sql::Connection;
 use super::wal::Wal;
+use super::{diagnosis, former};
 
 const CHECKPOINT_TIME: Duration = Duration::from_secs(3600);
-/// Number of trailing output lines kept to explain a failure.
-const LINES_MAX: usize = 16;
+
+/// What the supervisor and a running job tell each other.
+#[derive(Default)]
+pub(super) struct Signals {
+    /// In percent.
+    pub(super) progress: AtomicU8,
+    pub(super) is_cancelled: AtomicBool,
+}
 
 /// Everything that a job needs on its thread.
 pub(super) struct Work {
@@ -41,15 +52,20 @@ pub(super) struct Work {
     pub(super) source: Report,
     /// The end of the local WAL when the server last ran.
     pub(super) end: Option<Position>,
-    /// In percent.
-    pub(super) progress: Arc<AtomicU8>,
+    /// The shell command of the latest order to restore.
+    pub(super) restore_command: String,
+    pub(super) signals: Arc<Signals>,
 }
 
 impl Work {
     pub(super) fn run(&self, job: &Job) -> anyhow::Result<()> {
         match job {
             Job::Initialize => self.initialize(),
-            Job::Repair(Repair::Copy, _) => self.copy(),
+            Job::Repair(Repair::Copy, node) if node == OUTSIDE => self.copy_outside(),
+            Job::Repair(Repair::Copy, _) => self.copy_member(),
+            Job::Restore { id, serial } => self.restore(*id, *serial),
+            Job::UndoRestore => self.undo_restore(),
+            Job::HandBack => former::hand_back(&self.config, &self.installation),
             Job::Repair(Repair::Rewind, _) => self.rewind(),
             Job::Verify(end) => self.verify(*end),
             Job::Checkpoint => {
@@ -93,6 +109,9 @@ impl Work {
     }
 
     fn initialize(&self) -> anyhow::Result<()> {
+        if let Some(command) = &self.config.initial_command {
+            return self.create_from_backup(command);
+        }
         if self.data().join(CONTROL_FILE).try_exists()? {
             bail!("{} has an incomplete database: restore or empty it", self.data().display());
         }
@@ -110,28 +129,20 @@ impl Work {
     /// Empties the data directory for the database `next` and returns the new marker.
     fn clear(&self, next: Option<String>) -> anyhow::Result<Marker> {
         let (place, data) = (&self.config.place, self.data());
-        if !of_server(data).is_empty() {
-            bail!("another server runs in {}: stop it", data.display());
-        }
+        self.ensure_no_server()?;
         let mut marker = Marker::read(place)?;
-        // Only a copy has a source that makes the present files redundant.
-        if next.is_some() && marker.may_delete() {
+
+        // Only a copy of the same database has a source that makes the present files redundant.
+        let is_redundant = next.is_some() && (next == marker.system || marker.is_unusable);
+        if is_redundant && marker.may_delete() {
             marker.is_unusable = true;
             marker.write(place)?;
             delete_contents(data).with_context(|| format!("cannot empty {}", data.display()))?;
         } else if !is_empty(data) {
-            let aside = format!("{}.replaced-{}", data.display(), time_stamp());
-            durable::rename(data, Path::new(&aside)).with_context(|| {
-                format!(
-                    "{} was not created by Systole, and cannot be moved aside: empty it",
-                    data.display()
-                )
-            })?;
-            self.journal.note(&format!("the former data is now in {aside}"));
+            self.move_aside(&aside::name_for(data))?;
         }
-        durable::create_directories(data, 0o700).with_context(|| {
-            format!("cannot create {}: create it for the user {}", data.display(), place.user.name)
-        })?;
+        self.create_directory()?;
+
         marker = marker.about(next);
         marker.record = None;
         (marker.is_own, marker.is_unusable) = (marker.system.is_some(), true);
@@ -139,87 +150,24 @@ impl Work {
         Ok(marker)
     }
 
-    /// Asks the source itself before data is given up for a copy. Its report may be stale, and it may refuse
-    /// the connection.
-    fn check_source(&self) -> anyhow::Result<()> {
-        let source = conninfo(&self.config, &self.source.details, "systole_copy");
-        let mut psql = self.installation.command("psql");
-        psql.args(["--no-psqlrc", "--no-password", "--no-align", "--tuples-only"]);
-        psql.arg(format!("--dbname={source} replication=true")).arg("--command=IDENTIFY_SYSTEM");
-        let row = output(&mut psql).context("the primary cannot be asked")?;
-
-        let system = self.source.system.as_deref().unwrap_or_default();
-        let timeline = self.source.position.unwrap_or_default().timeline;
-        if !row.starts_with(&format!("{system}|{timeline}|")) {
-            bail!("the server at {} is no longer the primary", self.source.details.host);
+    fn ensure_no_server(&self) -> anyhow::Result<()> {
+        if !of_server(self.data()).is_empty() {
+            bail!("another server runs in {}: stop it", self.data().display());
         }
         Ok(())
     }
 
-    fn copy(&self) -> anyhow::Result<()> {
-        let Work { config, source, .. } = self;
-        crate::archive::save_pending(&config.place)?;
-        let marker = Marker::read(&config.place)?;
-        if system(self.data()) == source.system && !marker.is_unusable {
-            self.check_source()?;
-            self.save_diverged().unwrap_or_else(|error| self.journal.note(&format!("{error:#}")));
-        }
-        let mut marker = self.clear(source.system.clone())?;
-        let mut command = match &config.copy_command {
-            Some(script) => self.installation.shell(script),
-            None => {
-                let mut backup = self.installation.command("pg_basebackup");
-                // Under its slot's name, the copy's WAL stream would count as a synchronous standby.
-                backup.arg("--dbname").arg(conninfo(config, &source.details, "systole_copy"));
-                backup.args(["--checkpoint=fast", "--progress", "--no-password", "--no-manifest"]);
-                backup.arg("--slot").arg(slot(&self.node)).arg("--pgdata").arg(self.data());
-                backup
-            }
-        };
-        command
-            .env("PGDATA", self.data())
-            .env("PGPASSFILE", password_file(config))
-            .env("PGUSER", ROLE);
-        command.env("PGHOST", &source.details.host).env("PGPORT", source.details.port.to_string());
-        let copied = self.run_with_progress(&mut command);
-
-        // What a failed attempt leaves behind is the agent's own too.
-        marker.identify_files();
-        marker.write(&config.place)?;
-        copied?;
-        if system(self.data()) != source.system {
-            bail!("the copy is not of this database: check copy_command");
-        }
-        if config.copy_command.is_some() {
-            // The marker must not reach the disk before the files. pg_basebackup syncs them itself.
-            output(self.installation.command("initdb").arg("--sync-only").arg(self.data()))?;
-        }
-        // An existing directory keeps its mode, and the server requires this one.
-        fs::set_permissions(self.data(), std::os::unix::fs::PermissionsExt::from_mode(0o700))?;
-        write_file(&self.data().join(STANDBY_SIGNAL), "")?;
-        (marker.is_unusable, marker.is_copied) = (false, true);
-        marker.write(&config.place)
+    fn move_aside(&self, to: &Path) -> anyhow::Result<()> {
+        aside::move_aside(self.data(), to)?;
+        self.journal.note(&format!("the former data is now in {}", to.display()));
+        Ok(())
     }
 
-    fn run_with_progress(&self, command: &mut Command) -> anyhow::Result<()> {
-        let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
-        let mut lines = Vec::new();
-        let messages = BufReader::new(child.stderr.take().context("its messages are piped")?);
-        for line in messages.split(b'\n').map_while(Result::ok) {
-            let line = String::from_utf8_lossy(&line).into_owned();
-            match line
-                .split_once("%)")
-                .and_then(|(start, _)| start.rsplit('(').next()?.parse().ok())
-            {
-                Some(percent) => self.progress.store(percent, Ordering::Relaxed),
-                None => lines.push(line),
-            }
-            lines.drain(..lines.len().saturating_sub(LINES_MAX));
-        }
-        match child.wait()? {
-            status if status.success() => Ok(()),
-            status => bail!("{}", reason(&lines.join("\n")).unwrap_or(status.to_string())),
-        }
+    fn create_directory(&self) -> anyhow::Result<()> {
+        let user = &self.config.place.user.name;
+        durable::create_directories(self.data(), 0o700).with_context(|| {
+            format!("cannot create {}: create it for the user {user}", self.data().display())
+        })
     }
 
     fn rewind(&self) -> anyhow::Result<()> {
@@ -238,6 +186,7 @@ impl Work {
         output(rewind().arg("--dry-run"))?;
         crate::archive::save_pending(place)?;
         self.save_diverged()?;
+        let layout = Layout::save(config, &self.installation)?;
         let mut marker = Marker::read(place)?;
         marker.is_unusable = true;
         marker.write(place)?;
@@ -248,6 +197,7 @@ impl Work {
             bail!("{}", failure.reason);
         }
         crate::archive::forget_copied_marks(place)?;
+        layout.apply(place)?;
         if let Some(Position { timeline, .. }) = self.source.position {
             let control = Control::read(&self.installation, self.data())?;
             Wal::list(self.data(), control.segment_bytes())?.remove_segments_after(timeline)?;
@@ -318,29 +268,22 @@ fn run_rewind(command: &mut Command) -> Result<(), RewindFailure> {
     })
 }
 
-fn time_stamp() -> String {
-    jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.3fZ").to_string()
-}
-
-/// Also deletes this database's tablespace directories, which must be empty for a copy.
+/// Also deletes this database's WAL and tablespaces outside the directory.
 fn delete_contents(data: &Path) -> std::io::Result<()> {
     // The rest must not look like a database, even if the marker is lost.
     durable::remove(&data.join(CONTROL_FILE))?;
 
-    let version = fs::read_to_string(data.join("PG_VERSION")).unwrap_or_default();
-    let prefix = format!("PG_{}_", version.trim());
-    for tablespace in fs::read_dir(data.join("pg_tblspc")).into_iter().flatten().flatten() {
-        for entry in fs::read_dir(tablespace.path()).into_iter().flatten().flatten() {
-            if entry.file_name().to_string_lossy().starts_with(&prefix) {
-                fs::remove_dir_all(entry.path())?;
-            }
-        }
+    let mut doomed = Vec::new();
+    for (link, target) in aside::links(data).into_iter().filter(|(_, to)| !to.starts_with(data)) {
+        doomed.extend(aside::entries(&target, &aside::own_prefix(data, &link))?);
     }
-    for entry in fs::read_dir(data).into_iter().flatten() {
-        let entry = entry?;
-        match entry.file_type()?.is_dir() {
-            true => fs::remove_dir_all(entry.path())?,
-            false => fs::remove_file(entry.path())?,
+    doomed.extend(aside::entries(data, "")?);
+
+    for path in doomed {
+        if path.symlink_metadata()?.is_dir() {
+            fs::remove_dir_all(path)?;
+        } else {
+            fs::remove_file(path)?;
         }
     }
     Ok(())

@@ -1,14 +1,25 @@
-//! Periodic maintenance of a running server: the replication role, the slots and settings checks.
+//! Periodic maintenance of a running server: the replication role, and the check of its settings.
 
-use std::fmt::Write;
-
-use database_replication::{Durability, Position, Reports};
+use database_replication::{Durability, Profile};
 use postgres_protocol::password::scram_sha_256;
 
 use super::config::Config;
 use super::observe::QUERY_TIME;
-use super::settings::{ROLE, SLOT_PREFIX, slot};
-use super::sql::{Connection, Error};
+use super::settings::{AUTO_FILE, ROLE, own_file};
+use super::sql::{Connection, Error, literal};
+
+/// The configured values, so that a pending restart is no difference; and the rules for clients on the network.
+const PROFILE: &str = "
+    with configured (name, value) as (
+        select name, coalesce((select lower(setting) from pg_file_settings file
+                               where lower(file.name) = known.name order by seqno desc limit 1), boot_val)
+        from pg_settings known
+        where name in ('archive_command', 'archive_library', 'archive_mode', 'session_preload_libraries',
+                       'shared_preload_libraries', 'wal_level')
+        union all
+        (select '', row(type, database, user_name, address, netmask, auth_method, options)::text
+         from pg_hba_file_rules where type <> 'local' and database <> '{replication}' limit 100))
+    select name, hashtext(value) from configured";
 
 /// Creates or updates the role, with the functions that `pg_rewind` calls. The server only gets a hash of the password,
 /// which is returned.
@@ -34,49 +45,14 @@ pub(super) fn role_hash(sql: &Connection) -> Result<Option<String>, Error> {
     Ok(rows.into_iter().flatten().next())
 }
 
-/// Keeps a slot for every other member, on standbys too, so that any node has the WAL that the others need after its
-/// promotion. Slots with other names are never touched.
-pub(super) fn maintain_slots(
-    sql: &Connection,
-    own: &str,
-    nodes: &[String],
-    reports: &Reports,
-    has_room: bool,
-) -> Result<(), Error> {
-    let slots = format!(
-        "select slot_name, active, restart_lsn, wal_status from pg_replication_slots
-         where starts_with(slot_name, '{SLOT_PREFIX}') and slot_type = 'physical'"
-    );
-    let slots = sql.query(&slots, QUERY_TIME)?;
-    let mut changes = String::new();
-    let mut call =
-        |function: &str, arguments: String| _ = write!(changes, "select {function}({arguments});");
-    for row in &slots {
-        let [name, is_active, restart, status] = &row[..] else { continue };
-        let node = nodes.iter().find(|node| *node != own && slot(node) == *name);
-        let needs = node.and_then(|node| reports.get(node)).map_or(0, |report| report.needs);
-        if is_active == "t" {
-            continue;
-        } else if node.is_none() || status == "lost" || !has_room {
-            call("pg_drop_replication_slot", format!("'{name}'"));
-        } else if Position::parse_offset(restart).is_some_and(|restart| restart < needs) {
-            call(
-                "pg_replication_slot_advance",
-                format!("'{name}', '{:X}/{:X}'", needs >> 32, needs & 0xffff_ffff),
-            );
-        }
-    }
-    let wanted = reports.keys().filter(|node| *node != own && has_room).map(|node| slot(node));
-    for name in wanted.filter(|name| !slots.iter().any(|row| row.first() == Some(name))) {
-        call("pg_create_physical_replication_slot", format!("'{name}', true"));
-    }
-    if changes.is_empty() { Ok(()) } else { sql.query(&changes, QUERY_TIME).map(drop) }
-}
-
 /// The findings about a server's settings.
 #[derive(Default)]
 pub(super) struct Checked {
     pub(super) pending_restart: Vec<String>,
+    /// Those of the parameter `settings` that `ALTER SYSTEM` sets to another value.
+    pub(super) overridden: Vec<String>,
+    /// Without its defects.
+    pub(super) profile: Option<Profile>,
     pub(super) is_logical: bool,
     pub(super) problem: Option<String>,
 }
@@ -111,5 +87,32 @@ pub(super) fn check_settings(sql: &Connection, config: &Config) -> Result<Checke
             _ => {}
         }
     }
+
+    checked.overridden = overridden(sql, config)?;
+    checked.profile = Some(profile(sql)?);
     Ok(checked)
+}
+
+fn overridden(sql: &Connection, config: &Config) -> Result<Vec<String>, Error> {
+    let query = format!(
+        "select distinct lower(own.name) from pg_file_settings own, pg_file_settings other
+         where own.sourcefile = {} and other.sourcefile like '%/{AUTO_FILE}'
+           and lower(other.name) = lower(own.name) and other.setting <> own.setting",
+        literal(&own_file(config).to_string_lossy())
+    );
+    Ok(sql.query(&query, QUERY_TIME)?.into_iter().flatten().collect())
+}
+
+fn profile(sql: &Connection) -> Result<Profile, Error> {
+    let mut profile = Profile::default();
+    for row in sql.query(PROFILE, QUERY_TIME)? {
+        let [name, digest] = &row[..] else { continue };
+        let digest = digest.parse::<i32>().unwrap_or_default().cast_unsigned();
+        if name.is_empty() {
+            profile.logins.insert(digest);
+        } else {
+            profile.settings.insert(name.clone(), digest);
+        }
+    }
+    Ok(profile)
 }

@@ -169,6 +169,92 @@ pub(crate) const METADATA: Metadata = Metadata {
         )
         .reloadable(),
         text(
+            "initial_command",
+            None,
+            "Command that creates the database from a backup",
+            "Shell command that runs as the server's user in place of initdb. PGDATA is the empty directory \
+             to fill. The data is recovered to the target that the command configures.",
+        )
+        .reloadable(),
+        text(
+            "never_promote",
+            None,
+            "Standbys that never take over",
+            "Node names, separated by commas.",
+        )
+        .reloadable(),
+        text(
+            "never_synchronous",
+            None,
+            "Standbys that commits never wait for",
+            "Node names, separated by commas.",
+        )
+        .reloadable(),
+        text(
+            "delay",
+            None,
+            "Standbys with delayed replay",
+            "NODE:TIME items, such as gamma:1h, separated by commas. Such a standby is never promoted or \
+             synchronous.",
+        )
+        .reloadable(),
+        text(
+            "upstream",
+            None,
+            "Standbys that stream from another standby",
+            "NODE:UPSTREAM items, separated by commas. Such a standby is never synchronous, and streams \
+             from the primary while its upstream cannot feed it.",
+        )
+        .reloadable(),
+        text(
+            "slots",
+            None,
+            "Permanent replication slots",
+            "NAME for a physical slot, or NAME:PLUGIN:DATABASE for a logical one, separated by commas. \
+             Logical slots survive a failover from PostgreSQL 17.",
+        )
+        .reloadable(),
+        text(
+            "poolers",
+            None,
+            "PgBouncers to pause",
+            "HOST:PORT items, separated by commas. They are paused during every planned change of the \
+             primary.",
+        )
+        .reloadable(),
+        text("pooler_user", None, "User for the poolers", "One of PgBouncer's admin_users.")
+            .reloadable(),
+        text(
+            "pooler_password",
+            None,
+            "Password for the poolers",
+            "Set it with 'systole secret set'.",
+        )
+        .reloadable(),
+        text(
+            "follow",
+            None,
+            "Outside primary",
+            "Keywords of libpq, such as 'host=10.1.0.100 user=replicator'. Until 'systole database \
+             promote', all instances are standbys of that server.",
+        )
+        .reloadable(),
+        text(
+            "follow_password",
+            None,
+            "Password for the outside primary",
+            "Set it with 'systole secret set'.",
+        )
+        .reloadable(),
+        text(
+            "follow_slot",
+            None,
+            "Prefix of the slots on the outside primary",
+            "Each instance streams through the slot PREFIX_NODE, which must exist there. In NODE, \
+             characters other than a-z and 0-9 are replaced with underscores.",
+        )
+        .reloadable(),
+        text(
             "initdb_options",
             Some("--encoding=UTF8 --locale=C.UTF-8"),
             "Options for initdb",

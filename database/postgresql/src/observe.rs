@@ -154,6 +154,8 @@ impl Observer {
             Replay::Suspended
         } else if self.is_replay_paused || has_conflict {
             Replay::Held
+        } else if waits_for == "RecoveryApplyDelay" {
+            Replay::Delayed
         } else if self.startup.has_run_since(&earlier) {
             Replay::Active
         } else {

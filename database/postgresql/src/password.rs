@@ -8,16 +8,18 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use common_fs::durable::{self, Access};
+use crm_api::secret::MARK;
 use database_replication::State;
 use database_replication::passwords::Passwords;
 use resource_agents_agents::ocf::Context;
 
 use crate::config::Config;
-use crate::directory::write_file;
-use crate::settings::{ROLE, password_file};
+use crate::directory::write_if_changed;
+use crate::settings::{ROLE, outside_password_file, password_file};
 use crate::{control, untrusted};
 
-const VARIABLE: &str = "OCF_RESKEY_password";
+const VARIABLES: [&str; 3] =
+    ["OCF_RESKEY_password", "OCF_RESKEY_pooler_password", "OCF_RESKEY_follow_password"];
 
 type Environment = BTreeMap<String, String>;
 
@@ -44,16 +46,26 @@ impl Delivered {
 
     /// The environment to send, if the action has another password. Its other parameters may need a restart.
     pub(super) fn with_new_password(&self, context: &Context) -> Option<Environment> {
-        let password =
-            context.variable(VARIABLE).filter(|value| *value != crm_api::secret::MARK)?;
+        // An action that runs without its secrets has placeholders.
+        let secrets = VARIABLES.map(|name| (name, context.variable(name)));
+        if secrets[0].1.is_none() || secrets.iter().any(|(_, value)| *value == Some(MARK)) {
+            return None;
+        }
+
         let bytes = std::fs::read(&self.0).unwrap_or_default();
         let Ok(mut environment) = serde_json::from_slice::<Environment>(&bytes) else {
             // An earlier release has started the supervisor.
             return (!context.is_probe()).then(|| context.environment().clone());
         };
 
-        let former = environment.insert(VARIABLE.to_owned(), password.to_owned());
-        (former.as_deref() != Some(password)).then_some(environment)
+        let mut has_changed = false;
+        for (name, value) in secrets {
+            if let Some(value) = value {
+                let former = environment.insert(name.to_owned(), value.to_owned());
+                has_changed |= former.as_deref() != Some(value);
+            }
+        }
+        has_changed.then_some(environment)
     }
 }
 
@@ -73,14 +85,18 @@ impl PasswordFile {
         state: State,
         upstream: Option<&str>,
     ) -> anyhow::Result<()> {
-        let escaped = config.password.replace('\\', "\\\\").replace(':', "\\:");
-        let lines = self.0.step(now, &format!("*:*:*:{ROLE}:{escaped}"), state, upstream);
-        let text = lines.join("\n") + "\n";
+        let line = format!("*:*:*:{ROLE}:{}", escaped(&config.password));
+        let lines = self.0.step(now, &line, state, upstream);
+        write_if_changed(&password_file(config), &(lines.join("\n") + "\n"))?;
 
-        let file = password_file(config);
-        if untrusted::read_text(&file).is_ok_and(|old| old == text) {
-            return Ok(());
+        let file = outside_password_file(config);
+        match config.outside.as_ref().and_then(|outside| outside.password.as_ref()) {
+            Some(password) => write_if_changed(&file, &format!("*:*:*:*:{}\n", escaped(password))),
+            None => Ok(durable::remove(&file)?),
         }
-        write_file(&file, &text)
     }
+}
+
+fn escaped(password: &str) -> String {
+    password.replace('\\', "\\\\").replace(':', "\\:")
 }

@@ -77,6 +77,8 @@ impl Postmaster {
             server
         };
         let (mut command, mut raised) = (server(), Vec::new());
+        // The generated file has the lines of the one that `ALTER SYSTEM` may name.
+        command.arg(format!("--ident-file={}", config.place.home.join("pg_ident.conf").display()));
         if role == Role::Standby {
             directory.wal()?.forget_skips()?;
             if !data.join(STANDBY_SIGNAL).exists() {
@@ -111,7 +113,7 @@ impl Postmaster {
             }
             ended(match status {
                 Ok(status) if status.code().is_some() => {
-                    last_error(&logs).unwrap_or(status.to_string())
+                    last_error(&logs, &data).unwrap_or(status.to_string())
                 }
                 Ok(status) => format!("the postmaster was terminated by {status}"),
                 Err(error) => error.to_string(),
@@ -126,6 +128,12 @@ impl Postmaster {
             data: config.place.data.clone(),
             stopping: None,
         })
+    }
+
+    /// Whether the program has been replaced since the start, as by a minor upgrade.
+    pub(super) fn is_outdated(&self) -> bool {
+        let program = fs::read_link(format!("/proc/{}/exe", self.pid)).unwrap_or_default();
+        program.to_string_lossy().ends_with(" (deleted)")
     }
 
     pub(super) fn reload(&self) {
@@ -199,13 +207,22 @@ impl Stopping {
 }
 
 /// The reason at the end of the server's latest log file.
-fn last_error(logs: &Path) -> Option<String> {
-    let entries = fs::read_dir(logs).ok()?.flatten();
-    let of_server =
-        entries.filter(|entry| !entry.file_name().to_string_lossy().starts_with("agent"));
-    let latest =
-        of_server.max_by_key(|entry| entry.metadata().and_then(|file| file.modified()).ok())?;
-    let (mut file, mut tail) = (File::open(latest.path()).ok()?, Vec::new());
+fn last_error(logs: &Path, data: &Path) -> Option<String> {
+    let mut files = crate::aside::entries(logs, "").ok()?;
+    files.retain(|file| {
+        !file.file_name().unwrap_or_default().to_string_lossy().starts_with("agent")
+    });
+
+    // The user's settings may send the log elsewhere.
+    let current = crate::untrusted::read_text(&data.join("current_logfiles")).unwrap_or_default();
+    files.extend(current.lines().filter_map(|line| Some(data.join(line.strip_prefix("stderr ")?))));
+
+    let modified = |file: &PathBuf| fs::metadata(file).and_then(|found| found.modified()).ok();
+    last_error_in(&files.into_iter().max_by_key(modified)?)
+}
+
+pub(super) fn last_error_in(log: &Path) -> Option<String> {
+    let (mut file, mut tail) = (File::open(log).ok()?, Vec::new());
     file.seek(SeekFrom::Start(file.metadata().ok()?.len().saturating_sub(TAIL_BYTES))).ok()?;
     file.take(TAIL_BYTES).read_to_end(&mut tail).ok()?;
     reason(&String::from_utf8_lossy(&tail))

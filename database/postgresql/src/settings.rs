@@ -1,34 +1,47 @@
 //! The configuration files that the agent generates. They are outside the data directory, and include the user's.
 
 use std::fmt::Write;
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use common_fs::{durable, volatile};
+use database_replication::slots::PREFIX;
 use database_replication::{Details, Quorum, list};
 
-use super::config::Config;
-use super::directory::{space, write_file};
-use super::installation::{Installation, output};
+use super::config::{Config, Outside};
+use super::directory::{space, write_file, write_if_changed};
+use super::logins::Logins;
 use super::untrusted;
 
 /// The role that standbys, copies and rewinds log in as.
 pub(super) const ROLE: &str = "systole_replication";
-/// Name prefix of the agent's replication slots.
-pub(super) const SLOT_PREFIX: &str = "systole_node_";
+/// The file of `ALTER SYSTEM`, in the data directory.
+pub(super) const AUTO_FILE: &str = "postgresql.auto.conf";
+/// Limits for a connection to another server. A WAL receiver ignores `connect_timeout`, but not `tcp_user_timeout`.
+const TIMEOUTS: &str = "connect_timeout=2 keepalives_idle=5 keepalives_interval=1 keepalives_count=5 tcp_user_timeout=10000";
 
 /// Has the parameters for a later adoption; see [`kept_parameters`].
 const KEPT_FILE: &str = "parameters.json";
 
 /// The name of a node's replication slot, and of its connection.
 pub(super) fn slot(node: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
-    let plain: String = node.chars().map(|c| if is_plain(c) { c } else { '_' }).take(40).collect();
+    let plain: String = plain(node).take(40).collect();
     if plain == node && !plain.contains('_') {
-        return format!("{SLOT_PREFIX}{plain}");
+        return format!("{PREFIX}{plain}");
     }
-    format!("{SLOT_PREFIX}{plain}_{}", &cib_xml::digest::md5_hex(node.as_bytes())[..8])
+    format!("{PREFIX}{plain}_{}", &cib_xml::digest::md5_hex(node.as_bytes())[..8])
+}
+
+/// A node's name in the characters of a slot's name.
+fn plain(node: &str) -> impl Iterator<Item = char> {
+    node.chars().map(|c| if c.is_ascii_lowercase() || c.is_ascii_digit() { c } else { '_' })
+}
+
+/// A node's slot on the outside primary; empty if it has none.
+pub(super) fn outside_slot(outside: &Outside, node: &str) -> String {
+    let name = |prefix: &String| format!("{prefix}_{}", String::from_iter(plain(node)));
+    outside.slot_prefix.as_ref().map(name).unwrap_or_default()
 }
 
 /// The value of `synchronous_standby_names`.
@@ -41,18 +54,39 @@ pub(super) fn standby_names(quorum: &Quorum) -> String {
     }
 }
 
+fn quoted(text: &str) -> String {
+    format!("'{}'", text.replace('\\', "\\\\").replace('\'', "\\'"))
+}
+
 /// The connection string for another member. Channel binding proves that the server knows the password, so its
-/// certificate need not be verified. A WAL receiver ignores `connect_timeout`, but not `tcp_user_timeout`.
+/// certificate need not be verified, as it would be if the root certificate existed.
 pub(super) fn conninfo(config: &Config, peer: &Details, application: &str) -> String {
-    let quoted = |text: &str| format!("'{}'", text.replace('\\', "\\\\").replace('\'', "\\'"));
     format!(
         "host={} port={} user={ROLE} dbname=postgres passfile={} application_name={application} \
-         sslmode=require channel_binding=require gssencmode=disable connect_timeout=2 keepalives_idle=5 \
-         keepalives_interval=1 keepalives_count=5 tcp_user_timeout=10000",
+         sslmode=require sslrootcert=/nonexistent channel_binding=require gssencmode=disable {TIMEOUTS}",
         quoted(&peer.host),
         peer.port,
         quoted(&password_file(config).to_string_lossy()),
     )
+}
+
+/// As [`conninfo`], for a standby's stream. The short timeout of its sender does not apply to other consumers.
+pub(super) fn stream_conninfo(config: &Config, peer: &Details, node: &str) -> String {
+    format!("{} options='-c wal_sender_timeout=5s'", conninfo(config, peer, &slot(node)))
+}
+
+/// The user's keywords come last, so they take precedence.
+pub(super) fn outside_conninfo(config: &Config, outside: &Outside, application: &str) -> String {
+    format!(
+        "dbname=postgres passfile={} application_name={} {TIMEOUTS} connect_timeout=10 {}",
+        quoted(&outside_password_file(config).to_string_lossy()),
+        quoted(application),
+        outside.conninfo
+    )
+}
+
+pub(super) fn outside_password_file(config: &Config) -> PathBuf {
+    config.place.home.join("pgpass-outside")
 }
 
 pub(super) fn password_file(config: &Config) -> PathBuf {
@@ -63,7 +97,12 @@ pub(super) fn main_file(config: &Config) -> PathBuf {
     config.place.home.join("postgresql.conf")
 }
 
-fn put(text: &mut String, name: &str, value: &str) {
+/// The file with the parameter `settings`.
+pub(super) fn own_file(config: &Config) -> PathBuf {
+    config.place.home.join("settings.conf")
+}
+
+pub(super) fn put(text: &mut String, name: &str, value: &str) {
     let _ = writeln!(text, "{name} = '{}'", value.replace('\\', "\\\\").replace('\'', "''"));
 }
 
@@ -88,10 +127,11 @@ pub(super) struct Replication {
     pub(super) is_logical: bool,
     /// WAL awaits archiving, which does not keep a standby from recycling it.
     pub(super) keeps_wal: bool,
+    pub(super) delay: Duration,
 }
 
-/// Writes the user's settings if the server accepts them; otherwise keeps the previous ones.
-pub(super) fn write_own(config: &Config, installation: &Installation) -> anyhow::Result<()> {
+/// The content of [`own_file`].
+pub(super) fn own_text(config: &Config) -> anyhow::Result<String> {
     let mut text = String::new();
     for (name, value) in list::settings(&config.settings).map_err(|error| anyhow!(error))? {
         if list::MANAGED.contains(&name.as_str()) {
@@ -99,22 +139,26 @@ pub(super) fn write_own(config: &Config, installation: &Installation) -> anyhow:
         }
         put(&mut text, &name, &value);
     }
-    let (home, trial) = (&config.place.home, config.place.home.join("trial.conf"));
-    update(&trial, &text)?;
-    let mut check = installation.command("postgres");
-    check
-        .args(["-C", "work_mem", "-D"])
-        .arg(home)
-        .arg(format!("--config-file={}", trial.display()));
-    let checked = output(&mut check);
-    fs::remove_file(&trial)?;
-    checked.map_err(|error| {
-        anyhow!("{}", error.to_string().split(" in file ").next().unwrap_or_default())
-    })?;
+    Ok(text)
+}
+
+/// Stores the parameters `settings` and `hba` as the ones in use.
+pub(super) fn accept(config: &Config) -> anyhow::Result<()> {
+    write_if_changed(&own_file(config), &own_text(config)?)?;
+
     let port = config.port.to_string();
-    let kept = [("hba", &config.hba.join("; ")), ("port", &port), ("settings", &config.settings)];
-    write_file(&home.join(KEPT_FILE), &serde_json::to_string(&kept)?)?;
-    write_file(&home.join("settings.conf"), &text)
+    let kept = [("hba", &config.hba), ("port", &port), ("settings", &config.settings)];
+    write_if_changed(&config.place.home.join(KEPT_FILE), &serde_json::to_string(&kept)?)
+}
+
+pub(super) fn forget_accepted(config: &Config) -> std::io::Result<()> {
+    durable::remove(&config.place.home.join(KEPT_FILE))
+}
+
+/// The value of a parameter at the last [`accept`].
+pub(super) fn accepted(config: &Config, name: &str) -> String {
+    let found = kept_parameters(config).into_iter().find(|(known, _)| known == name);
+    found.map(|(_, value)| value).unwrap_or_default()
 }
 
 /// The parameters that the data was last used with, and that its clients depend on.
@@ -125,9 +169,16 @@ pub(super) fn kept_parameters(config: &Config) -> Vec<(String, String)> {
 }
 
 /// Writes the server's files, and returns whether any has changed.
-pub(super) fn write(config: &Config, version: u32, state: &Replication) -> anyhow::Result<bool> {
+pub(super) fn write(
+    config: &Config,
+    version: u32,
+    logins: &Logins,
+    state: &Replication,
+) -> anyhow::Result<bool> {
     let home = &config.place.home;
-    let mut has_changed = update(&home.join("pg_hba.conf"), &hba(config))?;
+    let (hba, ident) = logins.files(&config.place.user.name);
+    let mut has_changed = update(&home.join("pg_ident.conf"), &ident)?;
+    has_changed |= update(&home.join("pg_hba.conf"), &hba)?;
     has_changed |= update(&main_file(config), &main(config, version, state))?;
     if !home.join("server.crt").exists() {
         let names = [config.place.id.clone()];
@@ -161,18 +212,17 @@ pub(super) fn retire_rejected_certificate(config: &Config, reason: &str) -> anyh
     Ok(())
 }
 
-const HEADER: &str = "# Generated by Systole, which overwrites it. Use 'systole database set'.\n";
+pub(super) const HEADER: &str =
+    "# Generated by Systole, which overwrites it. Use 'systole database set'.\n";
 
-fn hba(config: &Config) -> String {
-    let base = fs::read(config.base_file().with_file_name("pg_hba.conf")).unwrap_or_default();
-    format!(
-        "{HEADER}local all \"{}\" peer\nhostssl replication,postgres {ROLE} all scram-sha-256\n\
-         host replication,all {ROLE} all reject\n{}\n{}",
-        config.place.user.name,
-        config.hba.join("\n"),
-        String::from_utf8_lossy(&base)
-    )
-}
+/// The settings that end a recovery early.
+pub(super) const RECOVERY_TARGETS: [&str; 5] = [
+    "recovery_target",
+    "recovery_target_lsn",
+    "recovery_target_name",
+    "recovery_target_time",
+    "recovery_target_xid",
+];
 
 fn main(config: &Config, version: u32, state: &Replication) -> String {
     let own = |name: &str| config.place.home.join(name).to_string_lossy().into_owned();
@@ -194,9 +244,11 @@ fn main(config: &Config, version: u32, state: &Replication) -> String {
     set("include_if_exists", &config.base_file().to_string_lossy());
     // Defaults that only the parameter `settings` may override.
     set("listen_addresses", "*");
-    set("wal_sender_timeout", "5s");
-    set("wal_receiver_timeout", "5s");
-    set("wal_retrieve_retry_interval", "500ms");
+    // On a primary these would apply to logical subscriptions, and a distant primary needs more time.
+    if !state.is_primary && config.outside.is_none() {
+        set("wal_receiver_timeout", "5s");
+        set("wal_retrieve_retry_interval", "500ms");
+    }
     let syncs_slots = version >= 17 && state.is_logical;
     if syncs_slots && state.upstream.is_some() {
         set("sync_replication_slots", "on");
@@ -206,6 +258,7 @@ fn main(config: &Config, version: u32, state: &Replication) -> String {
     // The settings in `list::MANAGED`.
     set("data_directory", &data.to_string_lossy());
     set("hba_file", &own("pg_hba.conf"));
+    set("ident_file", &own("pg_ident.conf"));
     set("external_pid_file", &own("server.pid"));
     set("port", &config.port.to_string());
     set("unix_socket_directories", &format!("\"{}\"", config.socket_dir.display()));
@@ -214,7 +267,10 @@ fn main(config: &Config, version: u32, state: &Replication) -> String {
     set("wal_log_hints", "on");
     set("restart_after_crash", "off");
     set("recovery_target_timeline", "latest");
-    set("recovery_min_apply_delay", "0");
+    for name in RECOVERY_TARGETS {
+        set(name, "");
+    }
+    set("recovery_min_apply_delay", &state.delay.as_millis().to_string());
     set("synchronous_standby_names", &standby_names(&state.quorum));
     let (conninfo, own_slot) = state.upstream.clone().unwrap_or_default();
     set("primary_conninfo", &conninfo);
@@ -240,20 +296,39 @@ fn main(config: &Config, version: u32, state: &Replication) -> String {
 
 /// Removes managed settings from the file of `ALTER SYSTEM`, which would override the agent's. Returns their names.
 pub(super) fn clean_auto_file(data: &Path) -> anyhow::Result<Vec<String>> {
-    let file = data.join("postgresql.auto.conf");
-    let text = untrusted::read_text(&file).unwrap_or_default();
-    let name =
-        |line: &str| line.split(['=', ' ', '\t']).next().unwrap_or_default().to_ascii_lowercase();
-    let is_managed = |line: &&str| list::MANAGED.contains(&name(line.trim()).as_str());
-    let (managed, others): (Vec<&str>, Vec<&str>) = text.lines().partition(is_managed);
-    if !managed.is_empty() {
-        write_file(&file, &(others.join("\n") + "\n"))?;
+    remove_from_auto_file(data, &list::MANAGED)
+}
+
+pub(super) fn remove_from_auto_file(data: &Path, names: &[&str]) -> anyhow::Result<Vec<String>> {
+    let file = data.join(AUTO_FILE);
+    let (rest, removed) = without(&untrusted::read_text(&file).unwrap_or_default(), names);
+    if !removed.is_empty() {
+        durable::replace(&file, rest, durable::Access::KeptOr(0o600))
+            .with_context(|| format!("cannot write {}", file.display()))?;
     }
-    Ok(managed.into_iter().map(|line| name(line.trim())).collect())
+    Ok(removed)
+}
+
+/// The text of a configuration file without these settings, and those of them that it had.
+pub(super) fn without(text: &str, names: &[&str]) -> (String, Vec<String>) {
+    let mut rest = String::new();
+    let mut removed = Vec::new();
+    for line in text.lines() {
+        let name = line.trim().split(['=', ' ', '\t']).next().unwrap_or_default();
+        let name = name.to_ascii_lowercase();
+        if names.contains(&name.as_str()) {
+            removed.push(name);
+        } else {
+            rest += &format!("{line}\n");
+        }
+    }
+    (rest, removed)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]

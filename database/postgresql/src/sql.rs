@@ -1,9 +1,11 @@
 //! Blocking queries on the local server, with timeouts.
 
 use std::fmt;
+use std::path::Path;
 use std::time::Duration;
 
-use tokio::net::UnixStream;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpStream, UnixStream};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
 use tokio_postgres::{Client, NoTls, SimpleQueryMessage};
@@ -67,17 +69,68 @@ pub(super) struct Connection {
 
 impl Connection {
     pub(super) fn open(config: &Config, time: Duration) -> Result<Connection, Error> {
-        let runtime = Builder::new_current_thread().enable_all().build()?;
+        Connection::to_database(config, "postgres", time)
+    }
+
+    pub(super) fn to_database(
+        config: &Config,
+        database: &str,
+        time: Duration,
+    ) -> Result<Connection, Error> {
+        Connection::local(config, &config.socket(), database, &[], time)
+    }
+
+    /// A session through any socket, which begins with these settings.
+    pub(super) fn local(
+        config: &Config,
+        socket: &Path,
+        database: &str,
+        settings: &[(String, String)],
+        time: Duration,
+    ) -> Result<Connection, Error> {
+        let mut options = OPTIONS.to_owned();
+        for (name, value) in settings {
+            options += &format!(" -c {name}={}", value.replace('\\', "\\\\").replace(' ', "\\ "));
+        }
+
         let mut login = tokio_postgres::Config::new();
-        login
-            .user(&config.place.user.name)
-            .dbname("postgres")
-            .application_name("systole")
-            .options(OPTIONS);
+        login.user(&config.place.user.name).dbname(database);
+        login.application_name("systole").options(&options);
+        Connection::connect(&login, UnixStream::connect(socket), time)
+    }
+
+    /// A session with the console of the PgBouncer at `HOST:PORT`.
+    pub(super) fn to_pooler(
+        address: &str,
+        user: &str,
+        password: Option<&str>,
+        time: Duration,
+    ) -> Result<Connection, Error> {
+        let mut login = tokio_postgres::Config::new();
+        login.user(user).dbname("pgbouncer").application_name("systole");
+        if let Some(password) = password {
+            login.password(password);
+        }
+        Connection::connect(&login, TcpStream::connect(address), time)
+    }
+
+    fn connect<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
+        login: &tokio_postgres::Config,
+        stream: impl Future<Output = std::io::Result<S>>,
+        time: Duration,
+    ) -> Result<Connection, Error> {
+        let runtime = Builder::new_current_thread().enable_all().build()?;
         let connect = async {
-            let stream = UnixStream::connect(config.socket()).await?;
-            let (client, connection) = login.connect_raw(stream, NoTls).await?;
+            let (client, connection) = login.connect_raw(stream.await?, NoTls).await?;
+            let version = connection.parameter("server_version").unwrap_or_default();
+            let major = version.split(|c: char| !c.is_ascii_digit()).next().unwrap_or_default();
+            let has_transaction_timeout = major.parse().is_ok_and(|major: u32| major >= 17);
             tokio::spawn(connection);
+
+            // Earlier versions would reject this setting among the options.
+            if has_transaction_timeout {
+                client.simple_query("set transaction_timeout = 0").await?;
+            }
             Ok::<Client, Error>(client)
         };
         let client = runtime.block_on(async { timeout(time, connect).await });
@@ -107,4 +160,9 @@ impl Connection {
         drop(self.client);
         self.runtime.block_on(tokio::task::yield_now());
     }
+}
+
+/// A string constant.
+pub(super) fn literal(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "''"))
 }

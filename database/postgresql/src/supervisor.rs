@@ -1,34 +1,43 @@
 //! An instance's long-running supervisor. Its loop observes the state, steps the member and executes the
 //! decision.
 
+mod configure;
 mod duties;
 mod effects;
+mod report;
 mod setup;
 mod stalls;
+mod upkeep;
 
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, anyhow, bail};
-use database_replication::{Data, Decision, Details, Health, Job, Local, Member, Position, Report};
-use database_replication::{Role, Server, Shared, State};
+use database_replication::{Data, Decision, Health, Job, Local, Member, Position, Report};
+use database_replication::{Request, Role, Server, State};
 
 use super::archive::Archive;
-use super::cluster::Cluster;
+use super::cluster::{self, Cluster};
 use super::config::Config;
 use super::control::{self, Order, Status};
 use super::directory::{Control, Directory, space};
+use super::inspection::Inspection;
 use super::installation::Installation;
+use super::jobs::Signals;
 use super::journal::Journal;
-use super::maintenance::{self, Checked};
+use super::logins::Logins;
+use super::maintenance::Checked;
 use super::observe::{Known, Observer, QUERY_TIME};
 use super::password::PasswordFile;
 use super::peers::Peers;
+use super::poolers::Poolers;
 use super::progress::{self, ProgressWriter};
 use super::server::Postmaster;
 use super::settings::{self, Replication};
+use super::slots::Slots;
 use super::sql::Connection;
 use super::watchdog::Watchdog;
 use super::{METADATA, diagnosis, jobs};
@@ -48,12 +57,8 @@ const CHECK_EVERY: Duration = Duration::from_secs(10);
 /// The loop counts as hung after an iteration this long. It may have to wait for an adopted server to shut
 /// down.
 const LOOP_TIME: Duration = Duration::from_secs(120);
-/// How long a manual change is reported.
-const NOTICE_TIME: Duration = Duration::from_secs(600);
 /// With less free space a server is not promoted, and drops the slots of absent members.
 const ROOM_MIN: u64 = 64 << 20;
-/// Warn if free space is below both a tenth of the disk and this size.
-const ROOM_LOW: u64 = 5 << 30;
 const PROMOTED_BY_HAND: &str = "it was promoted by hand, and is being converted back to a standby";
 
 enum Event {
@@ -63,6 +68,7 @@ enum Event {
     Written(anyhow::Result<()>),
     JobEnded(anyhow::Result<()>),
     ServerEnded(String),
+    PoolersPaused,
 }
 
 /// The state that actions see.
@@ -97,12 +103,21 @@ struct Supervisor {
     archive: Archive,
     peers: Peers,
     passwords: PasswordFile,
+    poolers: Poolers,
+    slots: Slots,
+    inspection: Inspection,
+    logins: Logins,
     postmaster: Option<Postmaster>,
     sql: Option<Connection>,
     observer: Observer,
     replication: Replication,
     upstream: Option<String>,
-    job: Option<(Job, Arc<AtomicU8>)>,
+    job: Option<(Job, Arc<Signals>)>,
+    /// The shell command of the latest order to restore.
+    restore_command: String,
+    /// The directories that restores and rebuilds have moved aside.
+    kept_data: Vec<PathBuf>,
+    deletion: Option<JoinHandle<anyhow::Result<()>>>,
     /// The end of the WAL when the server last responded.
     end: Option<Position>,
     checked: Checked,
@@ -154,6 +169,10 @@ pub(super) fn run() -> anyhow::Result<()> {
         archive: Archive::default(),
         peers: Peers::default(),
         passwords: PasswordFile::open(&config),
+        poolers: Poolers::default(),
+        slots: Slots::open(&config),
+        inspection: Inspection::default(),
+        logins: Logins::default(),
         shown: Arc::new(Mutex::new(shown)),
         config,
         node,
@@ -167,6 +186,9 @@ pub(super) fn run() -> anyhow::Result<()> {
         replication: Replication::default(),
         upstream: None,
         job: None,
+        restore_command: String::new(),
+        kept_data: Vec::new(),
+        deletion: None,
         end: None,
         checked: Checked::default(),
         settings_error: None,
@@ -260,8 +282,23 @@ impl Supervisor {
                 PAUSES[1]
             });
         }
+        self.release_poolers();
         setup::withdraw(&self.config);
         self.journal.note("instance stopped");
+    }
+
+    /// Nobody would be left to resume the poolers after the last instance. Each withdraws its report before it
+    /// looks for others, so one of several that stop together finds none.
+    fn release_poolers(&mut self) {
+        if self.poolers.is_empty() {
+            return;
+        }
+
+        let _ = cluster::withdraw(&self.config.place.id);
+        let reports = self.cluster.amender().reports().unwrap_or_default();
+        if reports.keys().all(|node| *node == self.node) {
+            self.poolers.resume_and_wait();
+        }
     }
 
     /// The exit of the WAL receiver also ends the pause, because a crashed primary waits for this standby's answer.
@@ -302,13 +339,7 @@ impl Supervisor {
             }
             Event::Order(Order::Configure(environment), _) => {
                 match config_of(&context_of(environment)) {
-                    Ok(config) => {
-                        self.member.configure(config.policy.clone());
-                        self.watchdog.configure(&config);
-                        self.config = config;
-                        self.role_hash = None;
-                        self.apply_settings();
-                    }
+                    Ok(config) => self.configure(config),
                     Err(error) => self.failed(&error),
                 }
             }
@@ -328,9 +359,9 @@ impl Supervisor {
                     "{job:?} finished: {}",
                     result.as_ref().map_or_else(|e| e.as_str(), |()| "done")
                 ));
-                if matches!(job, Job::Initialize | Job::Repair(..)) {
+                if job.replaces_data() {
                     self.end = self.end.filter(|_| result.is_err());
-                    self.directory.reopen().unwrap_or_else(|error| self.failed(&error));
+                    self.reopen_data().unwrap_or_else(|error| self.failed(&error));
                 }
                 self.member.job_ended(
                     now,
@@ -339,8 +370,31 @@ impl Supervisor {
                 );
             }
             Event::ServerEnded(reason) => self.server_ended(reason),
+            Event::PoolersPaused => self.member.poolers_paused(now),
         }
         self.changed_at = Instant::now();
+    }
+
+    /// New data may be of another major version, and has its own login rules.
+    fn reopen_data(&mut self) -> anyhow::Result<()> {
+        self.directory.reopen()?;
+        self.installation = Installation::find(&self.config)?;
+        self.locate_logins();
+        Ok(())
+    }
+
+    fn take_request(&mut self) -> anyhow::Result<()> {
+        let Some(request) = self.cluster.take_request()? else { return Ok(()) };
+        self.journal.note(&format!("operator request: {}", request.name()));
+
+        if request == Request::Restore
+            && let Some(order) = self.cluster.take_restore_order()?
+        {
+            self.restore_command = order.command;
+            self.member.order_restore(order.id);
+        }
+        self.member.request(self.now(), request);
+        Ok(())
     }
 
     fn server_ended(&mut self, reason: String) {
@@ -376,10 +430,12 @@ impl Supervisor {
         if record != self.cluster.record {
             self.changed_at = Instant::now();
         }
-        if let Some(request) = shared.as_ref().and_then(|_| self.cluster.take_request().ok()?) {
-            self.journal.note(&format!("operator request: {}", request.name()));
-            self.member.request(self.now(), request);
+        if shared.is_some() {
+            self.member.set_hands_off(self.now(), self.cluster.is_hands_off);
+            self.watchdog.set_hands_off(self.cluster.is_hands_off);
+            self.take_request().unwrap_or_else(|error| self.failed(&error));
         }
+
         let local = self.observe();
         let decision = self.member.step(self.now(), &local, shared.as_ref());
         self.progress.update(self.member.progress());
@@ -399,7 +455,7 @@ impl Supervisor {
         let has_acted = action.is_some();
         let done = action.map_or(Ok(()), |action| self.carry_out(action, shared.as_ref()));
         // Standbys connect as soon as they learn of a new primary.
-        self.maintenance(&local, shared.as_ref(), report.state)
+        self.upkeep(&local, shared.as_ref(), report.state)
             .unwrap_or_else(|error| self.failed(&error));
         let is_published = shared.as_ref().is_some_and(|shared| {
             let is_missing = !shared.reports.contains_key(&self.node);
@@ -445,7 +501,7 @@ impl Supervisor {
     fn observe(&mut self) -> Local {
         let job = self.job.as_ref().map(|(job, _)| job.clone());
         let data = match &job {
-            Some(Job::Initialize | Job::Repair(..)) => Data::Unusable,
+            Some(job) if job.replaces_data() => Data::Unusable,
             // Data that cannot be read must not be replaced.
             _ => self.directory.observe(&self.installation).unwrap_or_else(|error| {
                 self.failed(&error);
@@ -477,6 +533,7 @@ impl Supervisor {
             upstream,
             job,
             stored,
+            staged: self.directory.staged.clone(),
             has_room: free >= ROOM_MIN,
         }
     }
@@ -528,113 +585,5 @@ impl Supervisor {
             self.journal.note(text);
         }
         self.notice = Some((text.to_owned(), Instant::now()));
-    }
-
-    /// Adds the driver's facts and problems.
-    fn complete(&self, report: &mut Report) {
-        let postmaster = self.postmaster.as_ref();
-        let mut pending_restart =
-            postmaster.map(|server| server.raised.clone()).unwrap_or_default();
-        pending_restart.extend(self.checked.pending_restart.iter().cloned());
-        pending_restart.sort();
-        pending_restart.dedup();
-        let progress = self.job.as_ref().filter(|_| report.state == State::Copying);
-        // Tools treat the settings as applied, so the server must have had time to process them.
-        let is_checked = postmaster.is_none()
-            || self.checked_at.is_some_and(|at| at >= self.reloaded_at + PAUSES[1]);
-        let is_stopping = postmaster.is_some_and(Postmaster::is_stopping);
-        let refusal = if is_stopping { None } else { self.watchdog.refusal() };
-        report.details = Details {
-            host: self.config.address.clone().unwrap_or_else(|| self.cluster.address.clone()),
-            port: self.config.port,
-            progress: progress.map(|(_, percent)| percent.load(Ordering::Relaxed)),
-            settings: if is_checked {
-                self.config.settings.clone()
-            } else {
-                self.last.details.settings.clone()
-            },
-            settings_error: self.settings_error.clone(),
-            pending_restart,
-            started_ms: postmaster.map_or(0, |server| server.started_ms),
-            replay_lag: self.observer.replay_lag.clone(),
-            is_replay_paused: self.observer.is_replay_paused,
-            refuses_connections: refusal.is_some(),
-            is_storage_stalled: self.watchdog.storage_stall().is_some(),
-            has_kept_commits: self.member.progress().is_kept,
-            ..Details::default()
-        };
-        let recent = |entry: &Option<(String, Instant)>, time: Duration| {
-            entry.clone().filter(|(_, at)| at.elapsed() < time).map(|(text, _)| text)
-        };
-        let error = recent(&self.error, 2 * UPKEEP_EVERY).filter(|_| report.problem.is_some());
-        let invalid = self
-            .settings_error
-            .as_ref()
-            .map(|error| format!("its settings are not applied: {error}"));
-        let low = space(&self.config.place.data.join("pg_wal"))
-            .filter(|(free, total)| *free < (total / 10).clamp(ROOM_MIN, ROOM_LOW));
-        let low = low.map(|_| {
-            "its disk is nearly full: free some space, or the server will stop".to_owned()
-        });
-        let problems = [
-            low,
-            report.problem.take(),
-            refusal.map(|reason| format!("it refuses new connections: {reason}")),
-            error,
-            invalid,
-            self.checked.problem.clone(),
-            recent(&self.notice, NOTICE_TIME),
-        ];
-        let problems: Vec<String> = problems.into_iter().flatten().collect();
-        report.problem = Some(problems.join("; ")).filter(|text| !text.is_empty());
-    }
-
-    fn maintenance(
-        &mut self,
-        local: &Local,
-        shared: Option<&Shared>,
-        state: State,
-    ) -> anyhow::Result<()> {
-        let is_running = local.server.log().is_some()
-            && self.postmaster.as_ref().is_some_and(|p| !p.is_stopping());
-        let needs_role = state == State::Primary && self.role_hash.is_none();
-        let is_recent = self.reloaded_at.elapsed() < UPKEEP_EVERY;
-        let every = if is_recent { PAUSES[1] } else { UPKEEP_EVERY };
-        if !is_running || (!needs_role && self.upkeep_at.is_some_and(|at| at.elapsed() < every)) {
-            return Ok(());
-        }
-        self.upkeep_at = Some(Instant::now());
-        let removed = settings::clean_auto_file(&self.config.place.data)?;
-        if !removed.is_empty() {
-            self.notice(&format!(
-                "{} was set with ALTER SYSTEM, which has been undone",
-                removed.join(", ")
-            ));
-        }
-        self.write_settings(!removed.is_empty())?;
-        let Some(sql) = &self.sql else { return Ok(()) };
-        if needs_role {
-            let hash = maintenance::ensure_role(sql, &self.config)
-                .context("cannot create the role for replication")?;
-            self.role_hash = Some(hash);
-        }
-        if self
-            .checked_at
-            .is_none_or(|at| at < self.reloaded_at + UPKEEP_EVERY || at.elapsed() >= CHECK_EVERY)
-        {
-            self.checked = maintenance::check_settings(sql, &self.config)?;
-            (self.checked_at, self.replication.is_logical) =
-                (Some(Instant::now()), self.checked.is_logical);
-            jobs::expire_diverged(&self.config);
-
-            if state == State::Primary && maintenance::role_hash(sql)? != self.role_hash {
-                self.journal
-                    .note("the replication role was changed by hand, and gets its password again");
-                self.role_hash = None;
-            }
-        }
-        let Some(Shared { reports, .. }) = shared else { return Ok(()) };
-        maintenance::maintain_slots(sql, &self.node, &self.cluster.nodes, reports, local.has_room)
-            .context("cannot update the replication slots")
     }
 }

@@ -1,4 +1,6 @@
-//! Checks, without side effects, whether this node could run a database.
+//! Checks, without side effects, whether this node could run a database, or adopt the one that it has.
+
+mod adoption;
 
 use std::fs;
 use std::io::ErrorKind;
@@ -28,8 +30,15 @@ pub(super) fn print(context: &Context) {
 }
 
 fn survey(config: &Config) -> anyhow::Result<Survey> {
-    let version = Installation::find(config)?.version;
-    Ok(untrusted::as_user(&config.place.user, || inspect(config, version))?)
+    let installation = Installation::find(config)?;
+    let node = crate::cluster::own_node().unwrap_or_default();
+    crate::processes::become_user(&config.place.user)?;
+
+    let mut survey = inspect(config, installation.version);
+    if survey.system.is_some() {
+        adoption::examine(config, &installation, &node, &mut survey);
+    }
+    Ok(survey)
 }
 
 fn inspect(config: &Config, version: u32) -> Survey {
@@ -52,6 +61,7 @@ fn inspect(config: &Config, version: u32) -> Survey {
         parameters: if is_managed { kept_parameters(config) } else { Vec::new() },
         data_bytes: size(&data.join("base")),
         free_bytes: space(data).map_or(0, |(free, _)| free),
+        ..Survey::default()
     }
 }
 

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{Builder, sleep};
 use std::time::{Duration, Instant};
 
+use database_replication::liveness::{Silence, is_write_stalled};
 use database_replication::{Rejection, Reports, SharedStall};
 use nix::sys::signal::Signal;
 
@@ -23,9 +24,6 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const STORAGE_INTERVAL: Duration = Duration::from_secs(1);
 /// A write that is pending for this long is reported.
 const STALL_TIME: Duration = Duration::from_secs(4);
-/// Timeout multiplier for a postmaster that is still being scheduled, and for storage that still completes writes.
-/// They are overloaded, which a failover would not fix.
-const OVERLOAD_FACTOR: u32 = 6;
 /// PostgreSQL's tools ignore files with this prefix.
 const PROBE_FILE: &str = "pgsql_tmp.systole";
 /// Whether only reserved connection slots would be left without the asking session. As a superuser, the agent
@@ -53,6 +51,7 @@ struct State {
     postmaster: Option<i32>,
     /// The postmaster has completed its startup.
     has_opened: bool,
+    is_hands_off: bool,
     write: Option<PendingWrite>,
     /// The end of the flushed WAL, and when it last changed.
     flushed: (u64, Instant),
@@ -71,6 +70,7 @@ impl Watchdog {
             config: config.clone(),
             postmaster: None,
             has_opened: false,
+            is_hands_off: false,
             write: None,
             flushed: (0, Instant::now()),
             unkillable: None,
@@ -91,6 +91,10 @@ impl Watchdog {
 
     pub(super) fn configure(&self, config: &Config) {
         self.state().config = config.clone();
+    }
+
+    pub(super) fn set_hands_off(&self, is_hands_off: bool) {
+        self.state().is_hands_off = is_hands_off;
     }
 
     pub(super) fn watch(&self, postmaster: Option<i32>) {
@@ -168,10 +172,11 @@ impl Watchdog {
             write.device_writes = (completed, Instant::now());
         }
 
-        let flushes_wal = write.competes_with_wal && state.flushed.1.elapsed() < limit;
-        let is_only_slow = flushes_wal || write.device_writes.1.elapsed() < limit;
-        let limit = if is_only_slow { limit * OVERLOAD_FACTOR } else { limit };
-        if write.since.elapsed() >= limit { Some(write.directory.clone()) } else { None }
+        let mut idle = write.device_writes.1.elapsed();
+        if write.competes_with_wal {
+            idle = idle.min(state.flushed.1.elapsed());
+        }
+        is_write_stalled(write.since.elapsed(), idle, limit).then(|| write.directory.clone())
     }
 
     /// Waits for the next check of a running server.
@@ -188,22 +193,23 @@ impl Watchdog {
     /// Only a new connection exercises the postmaster. A rejection, e.g. for too many clients, also counts as
     /// a response.
     fn check_server(&self, journal: &Journal) {
-        let (mut watched, mut timeouts) = (0, 0);
+        let mut watched = 0;
+        let mut silence = Silence::default();
         loop {
             let (config, pid) = self.next(INTERVAL);
             let before = Sample::of(pid);
             let was_ready = is_ready(&config.place.data);
             let answer = try_connection(&config);
-            timeouts = match answer {
-                Err(Error::TimedOut) if self.is_excused() => 0,
-                Err(Error::TimedOut) if watched == pid => timeouts + 1,
-                Err(Error::TimedOut) => 1,
-                _ => 0,
-            };
+
+            let is_silent = matches!(answer, Err(Error::TimedOut)) && !self.is_excused();
+            if !is_silent || watched != pid {
+                silence = Silence::default();
+            }
             watched = pid;
-            let has_hung = timeouts >= OVERLOAD_FACTOR
-                || (timeouts > 0 && !Sample::of(pid).has_run_since(&before));
-            if has_hung && self.state().postmaster == Some(pid) {
+
+            let has_hung = is_silent && silence.is_hung(Sample::of(pid).has_run_since(&before));
+            let may_kill = !self.state().is_hands_off;
+            if has_hung && may_kill && self.state().postmaster == Some(pid) {
                 journal.note("killing the server, which accepts no connections");
                 signal(pid, Signal::SIGKILL);
             }

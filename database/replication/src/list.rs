@@ -50,13 +50,12 @@ pub fn join(settings: &[(String, String)]) -> String {
 }
 
 /// Server settings that the agent manages and users cannot set.
-pub const MANAGED: [&str; 27] = [
+pub const MANAGED: [&str; 26] = [
     "config_file",
     "data_directory",
     "external_pid_file",
     "hba_file",
     "hot_standby",
-    "ident_file",
     "include",
     "include_dir",
     "include_if_exists",

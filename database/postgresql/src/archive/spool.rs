@@ -134,6 +134,16 @@ pub(crate) fn forget_copied_marks(place: &Place) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Marks the files that are not pending as archived. The server would otherwise archive them when it recycles them.
+pub(crate) fn keep_out_of_archive(place: &Place) -> anyhow::Result<()> {
+    let spool = Spool::of(place, &system(&place.data).unwrap_or_default());
+    let Listing { present, ready, done, .. } = spool.list()?;
+    for name in present.difference(&(&ready | &done)) {
+        durable::replace(&spool.mark(name, ".done"), "", Access::PRIVATE)?;
+    }
+    Ok(())
+}
+
 fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
     untrusted::open(from)
         .and_then(|file| Staged::write(to, file, Access::PRIVATE)?.commit())

@@ -1,17 +1,20 @@
 //! Executes the member's actions.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use anyhow::Context;
-use database_replication::{Action, Job, Quorum, Report, Role, Shared};
+use database_replication::{Action, Job, OUTSIDE, Quorum, Report, Role, Shared};
 
 use super::{Event, Supervisor, setup};
+use crate::inspection::Inspection;
 use crate::jobs::Work;
 use crate::maintenance::Checked;
 use crate::observe::{Observer, QUERY_TIME};
 use crate::server::Postmaster;
-use crate::{cluster, settings};
+use crate::staging::Staging;
+use crate::{cluster, former, settings};
 
 impl Supervisor {
     pub(super) fn carry_out(
@@ -60,11 +63,18 @@ impl Supervisor {
             Action::Disconnect(node) => self.disconnect(&node)?,
             Action::Follow(node) => {
                 self.journal.note(&format!("following {}", node.as_deref().unwrap_or("no node")));
-                let slot = settings::slot(&self.node);
-                let conninfo =
-                    |node: &String| settings::conninfo(&self.config, &report(node).details, &slot);
-                self.replication.upstream =
-                    node.as_ref().map(|node| (conninfo(node), slot.clone()));
+                self.replication.upstream = match node.as_deref() {
+                    None => None,
+                    Some(OUTSIDE) => self.outside_stream(),
+                    Some(node) => {
+                        let conninfo = settings::stream_conninfo(
+                            &self.config,
+                            &report(node).details,
+                            &self.node,
+                        );
+                        Some((conninfo, settings::slot(&self.node)))
+                    }
+                };
                 self.write_settings(false)?;
                 self.upstream = node;
             }
@@ -92,15 +102,34 @@ impl Supervisor {
                 };
                 self.begin(job, source);
             }
+            Action::CancelJob => {
+                if let Some((_, signals)) = &self.job {
+                    signals.is_cancelled.store(true, Ordering::Relaxed);
+                }
+            }
+            Action::FinishRestore => {
+                self.journal.note("the restore has taken effect");
+                Staging::remove(&self.config.place)?;
+                self.directory.staged = None;
+            }
+            Action::Discard => self.discard(),
+            Action::PausePoolers => {
+                let events = self.events.clone();
+                // If the queue is full, the member's own deadline ends its wait.
+                self.poolers.pause(move || _ = events.try_send(Event::PoolersPaused));
+            }
+            Action::ResumePoolers { awaits_address } => self.poolers.resume(awaits_address),
         }
         Ok(())
     }
 
     fn start_server(&mut self, role: Role) -> anyhow::Result<()> {
         if role == Role::Standby {
+            let delay = self.delay();
             self.replication =
-                settings::Replication { quorum: Quorum::closed(), ..Default::default() };
+                settings::Replication { quorum: Quorum::closed(), delay, ..Default::default() };
         }
+        former::save(&self.config)?;
         settings::clean_auto_file(&self.config.place.data)?;
         crate::mounts::remember(&self.config.place).unwrap_or_else(|error| self.failed(&error));
         setup::integrate(&self.config, self.installation.version, &self.journal);
@@ -119,6 +148,7 @@ impl Supervisor {
         (self.postmaster, self.observer, self.checked) =
             (Some(postmaster), Observer::default(), Checked::default());
         (self.upkeep_at, self.checked_at) = (None, None);
+        self.inspection = Inspection::default();
         Ok(())
     }
 
@@ -139,31 +169,14 @@ impl Supervisor {
             node: self.node.clone(),
             source,
             end: self.end,
-            progress: Arc::default(),
+            restore_command: self.restore_command.clone(),
+            signals: Arc::default(),
         };
-        self.job = Some((job.clone(), Arc::clone(&work.progress)));
+        self.job = Some((job.clone(), Arc::clone(&work.signals)));
         // A repair needs the password file.
         let (written, events) = (self.write_settings(false), self.events.clone());
         std::thread::spawn(move || {
             events.send(Event::JobEnded(written.and_then(|()| work.run(&job)))).is_ok()
         });
-    }
-
-    /// Applies the `settings` parameter.
-    pub(super) fn apply_settings(&mut self) {
-        let written = settings::write_own(&self.config, &self.installation);
-        self.settings_error = written.err().map(|error| format!("{error:#}"));
-        self.write_settings(true).unwrap_or_else(|error| self.failed(&error));
-        self.reloaded_at = Instant::now();
-    }
-
-    /// Reloads the server if a file changed or `must_reload` is set.
-    pub(super) fn write_settings(&mut self, must_reload: bool) -> anyhow::Result<()> {
-        if settings::write(&self.config, self.installation.version, &self.replication)?
-            || must_reload
-        {
-            self.postmaster.iter().for_each(Postmaster::reload);
-        }
-        Ok(())
     }
 }

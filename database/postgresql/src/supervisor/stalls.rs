@@ -52,6 +52,10 @@ impl Supervisor {
         if let Some(log) = server.log() {
             let is_primary = matches!(server, Server::Primary { .. });
             self.watchdog.note_flushed(if is_primary { log.position.offset } else { log.received });
+            symptoms.profile = self.checked.profile.clone();
+            if let Some(profile) = &mut symptoms.profile {
+                profile.defects = self.inspection.defects();
+            }
             symptoms.replay = self.observer.replay;
             symptoms.has_receiver = self.observer.receiver_pid.is_some();
             symptoms.awaits_log = is_primary && self.observer.awaits_wal;

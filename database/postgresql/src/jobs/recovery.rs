@@ -1,0 +1,123 @@
+//! Recovers restored data to its target, with a server that accepts no client and archives nothing.
+//!
+//! A standby could not be used for that: it would replay beyond the target, or wait for ever at the archive's end.
+
+use std::fs::File;
+use std::path::Path;
+
+use anyhow::{Context, bail};
+use common_fs::{durable, volatile};
+use database_replication::list;
+use nix::sys::signal::Signal;
+
+use super::Work;
+use super::restore::spawn_logged;
+use crate::directory::{Control, STANDBY_SIGNAL, write_file};
+use crate::installation::Installation;
+use crate::settings::{self, AUTO_FILE, RECOVERY_TARGETS};
+use crate::{processes, untrusted};
+
+const RECOVERY_SIGNAL: &str = "recovery.signal";
+/// What the restore command may have set, apart from the managed settings.
+const RECOVERY_COMMANDS: [&str; 3] =
+    ["archive_cleanup_command", "recovery_end_command", "restore_command"];
+const OVERRIDES: [&str; 16] = [
+    "--archive_command=",
+    "--archive_library=",
+    "--autovacuum=off",
+    "--hot_standby=off",
+    "--lc_messages=C",
+    "--listen_addresses=",
+    "--log_destination=stderr",
+    "--logging_collector=off",
+    "--max_logical_replication_workers=0",
+    "--max_worker_processes=0",
+    "--recovery_min_apply_delay=0",
+    "--recovery_target_action=promote",
+    "--restart_after_crash=off",
+    "--ssl=off",
+    "--synchronous_standby_names=",
+    "--wal_log_hints=on",
+];
+
+impl Work {
+    pub(super) fn recover(&self, installation: &Installation, log: &File) -> anyhow::Result<()> {
+        let data = self.data();
+        let scratch = tempfile::Builder::new().prefix("systole-recovery-").tempdir()?;
+        let file = scratch.path().join("postgresql.conf");
+        volatile::write(&file, self.recovery_settings())?;
+        volatile::write(scratch.path().join("pg_hba.conf"), "local all all reject\n")?;
+        volatile::write(scratch.path().join("pg_ident.conf"), "")?;
+
+        let mut server = installation.command("postgres");
+        server.arg("-D").arg(data).args(OVERRIDES);
+        for (name, path) in [
+            ("config_file", &*file),
+            ("data_directory", data),
+            ("external_pid_file", &scratch.path().join("server.pid")),
+            ("hba_file", &scratch.path().join("pg_hba.conf")),
+            ("ident_file", &scratch.path().join("pg_ident.conf")),
+            ("unix_socket_directories", scratch.path()),
+        ] {
+            server.arg(format!("--{name}={}", path.display()));
+        }
+
+        // A timeline that was chosen without asking the archive may be in it already, so it is kept out of it.
+        let is_requested = self.request_recovery()?;
+        let uses_archive =
+            is_requested && !installation.setting(data, &file, "restore_command")?.is_empty();
+        if !uses_archive {
+            server.args(["--archive_mode=off", "--restore_command=false"]);
+        }
+        if !is_requested {
+            settings::remove_from_auto_file(data, &RECOVERY_TARGETS)?;
+        }
+
+        durable::remove(&data.join("postmaster.pid"))?;
+        let mut child = spawn_logged(&mut server, log)?;
+        if self.wait_for(&mut child, || processes::is_ready(data))?.is_some() {
+            bail!("the recovery failed: {}", self.restore_error());
+        }
+        processes::signal(child.id().cast_signed(), Signal::SIGINT);
+        self.wait_for(&mut child, || false)?;
+        if !Control::read(installation, data)?.is_shut_down() {
+            bail!("the recovered server did not shut down: {}", self.restore_error());
+        }
+
+        if !uses_archive {
+            crate::archive::keep_out_of_archive(&self.config.place)?;
+        }
+        settings::remove_from_auto_file(data, &[&list::MANAGED[..], &RECOVERY_COMMANDS].concat())?;
+        Ok(())
+    }
+
+    /// The user's settings. Unlike the agent's main file, they leave the recovery target alone.
+    fn recovery_settings(&self) -> String {
+        let mut text = String::new();
+        settings::put(&mut text, "max_replication_slots", "32");
+        for file in [self.config.base_file(), settings::own_file(&self.config)] {
+            settings::put(&mut text, "include_if_exists", &file.to_string_lossy());
+        }
+        text
+    }
+
+    /// Leaves only the signal file for a targeted recovery, if the command has asked for any. Returns whether it has.
+    fn request_recovery(&self) -> anyhow::Result<bool> {
+        let data = self.data();
+        let exists = |name: &str| data.join(name).try_exists().context("cannot read the data");
+
+        // A plain copy of a standby has that standby's signal file.
+        let is_requested =
+            exists(RECOVERY_SIGNAL)? || (exists(STANDBY_SIGNAL)? && has_own_source(data));
+        durable::remove(&data.join(STANDBY_SIGNAL))?;
+        if is_requested {
+            write_file(&data.join(RECOVERY_SIGNAL), "")?;
+        }
+        Ok(is_requested)
+    }
+}
+
+fn has_own_source(data: &Path) -> bool {
+    let text = untrusted::read_text(&data.join(AUTO_FILE)).unwrap_or_default();
+    !settings::without(&text, &["restore_command"]).1.is_empty()
+}

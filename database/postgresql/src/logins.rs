@@ -1,0 +1,214 @@
+//! The generated `pg_hba.conf` and `pg_ident.conf`: the user's rules, and what replication and the agent need.
+
+use std::path::{Path, PathBuf};
+
+use database_replication::list;
+
+use crate::config::Config;
+use crate::installation::Installation;
+use crate::settings::{AUTO_FILE, HEADER, ROLE};
+use crate::untrusted;
+
+const OWN_MAP: &str = "systole";
+
+/// The sources of the rules.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Logins {
+    /// The value of the parameter `hba` that is in use.
+    pub(super) own: String,
+    hba_file: PathBuf,
+    ident_file: PathBuf,
+}
+
+/// How the user's rules treat the agent, which connects through the socket as the server's user.
+#[derive(Debug, PartialEq, Eq)]
+enum Admission {
+    Admitted,
+    /// By peer authentication, if this map has a line for it.
+    ByMap(String),
+    /// They may demand a password.
+    Doubtful,
+}
+
+impl Logins {
+    /// Finds the files that the base configuration uses.
+    pub(super) fn locate(config: &Config, installation: &Installation, own: String) -> Logins {
+        let base = config.base_file();
+        let automatic = config.place.data.join(AUTO_FILE);
+        let texts = [&base, &automatic].map(|file| untrusted::read_text(file).unwrap_or_default());
+        let text = texts.join("\n").to_ascii_lowercase();
+
+        let locate = |setting: &str, name: &str| {
+            let may_set = |line: &str| line.starts_with(setting) || line.starts_with("include");
+            if text.lines().map(str::trim_start).any(may_set)
+                && let Ok(path) = installation.setting(&config.place.data, &base, setting)
+                && Path::new(&path).exists()
+            {
+                return PathBuf::from(path);
+            }
+
+            let beside = base.with_file_name(name);
+            if beside.exists() { beside } else { config.place.data.join(name) }
+        };
+
+        let settings = list::settings(&config.settings).unwrap_or_default();
+        let ident_file = match settings.into_iter().rfind(|(name, _)| name == "ident_file") {
+            Some((_, path)) => PathBuf::from(path),
+            None => locate("ident_file", "pg_ident.conf"),
+        };
+        Logins { own, hba_file: locate("hba_file", "pg_hba.conf"), ident_file }
+    }
+
+    fn rules(&self) -> String {
+        format!("{}\n{}", list::split(&self.own).join("\n"), read_anchored(&self.hba_file))
+    }
+
+    /// Whether the agent needs a rule of its own, ahead of the user's.
+    pub(super) fn overrides_local_logins(&self, user: &str) -> bool {
+        admission(&self.rules(), user) == Admission::Doubtful
+    }
+
+    /// The contents of `pg_hba.conf` and `pg_ident.conf`.
+    pub(super) fn files(&self, user: &str) -> (String, String) {
+        let rules = self.rules();
+        let mut hba = HEADER.to_owned();
+        let mut ident = HEADER.to_owned();
+
+        match admission(&rules, user) {
+            Admission::Admitted => {}
+            Admission::ByMap(map) => ident += &format!("{map} \"{user}\" \"{user}\"\n"),
+            Admission::Doubtful => {
+                // Root's jobs, which this rule takes from a later one, keep their access.
+                hba += &format!("local all \"{user}\" peer map={OWN_MAP}\n");
+                ident += &format!("{OWN_MAP} \"{user}\" \"{user}\"\n{OWN_MAP} root \"{user}\"\n");
+            }
+        }
+
+        hba += &format!(
+            "hostssl replication,postgres {ROLE} all scram-sha-256\nhost replication,all {ROLE} all reject\n"
+        );
+        (hba + &rules, ident + &read_anchored(&self.ident_file))
+    }
+}
+
+/// The first rule that may apply to the user decides.
+fn admission(rules: &str, user: &str) -> Admission {
+    for line in rules.lines() {
+        let words: Vec<&str> =
+            line.split('#').next().unwrap_or_default().split_whitespace().collect();
+        let (databases, users, method, options) = match words[..] {
+            ["local", databases, users, method, ref options @ ..] => {
+                (databases, users, method, options)
+            }
+            [first, ..] if first.starts_with("include") || first == "local" => break,
+            _ => continue,
+        };
+
+        // Files, groups and patterns are not evaluated.
+        let is_named = users.split(',').any(|name| name == "all" || name == user);
+        let is_opaque = users.contains(['@', '+', '/', '"']) || users.ends_with(',');
+        if databases == "replication" || (!is_named && !is_opaque && !databases.ends_with(',')) {
+            continue;
+        }
+        if databases != "all" || !is_named {
+            break;
+        }
+
+        return match (method, options) {
+            ("trust" | "peer" | "ident", []) => Admission::Admitted,
+            ("peer" | "ident", [option]) => match option.strip_prefix("map=") {
+                Some(map) => Admission::ByMap(map.to_owned()),
+                None => Admission::Doubtful,
+            },
+            _ => Admission::Doubtful,
+        };
+    }
+    Admission::Doubtful
+}
+
+fn read_anchored(file: &Path) -> String {
+    let text = untrusted::read(file).unwrap_or_default();
+    let directory = file.parent().unwrap_or(file).display().to_string();
+    String::from_utf8_lossy(&text).lines().map(|line| anchored(line, &directory) + "\n").collect()
+}
+
+/// Makes the paths in `@FILE` and `include FILE` absolute, because the line is copied to another directory.
+fn anchored(line: &str, directory: &str) -> String {
+    let is_include = line.trim_start().starts_with("include");
+    let mut result = String::new();
+    let mut is_quoted = false;
+    let mut is_in_token = false;
+    let mut tokens = 0;
+
+    for (at, c) in line.char_indices() {
+        if c == '#' && !is_quoted {
+            return result + &line[at..];
+        }
+        let separates = !is_quoted && (c.is_whitespace() || c == ',');
+        let begins_token = !separates && !is_in_token;
+        is_in_token = !separates;
+        tokens += usize::from(begins_token);
+
+        let is_reference = result.ends_with('@') && !is_quoted && begins_after_sign(&line[..at]);
+        let begins_path =
+            is_in_token && (is_reference || (is_include && begins_token && tokens == 2));
+        if c == '"' {
+            is_quoted = !is_quoted;
+        }
+
+        if !begins_path || line[at..].trim_start_matches('"').starts_with('/') {
+            result.push(c);
+        } else if c == '"' {
+            result += &format!("\"{directory}/");
+        } else {
+            result += &format!("\"{directory}/\"{c}");
+        }
+    }
+    result
+}
+
+/// Whether the text ends with a token that is only `@`.
+fn begins_after_sign(text: &str) -> bool {
+    let before = text.strip_suffix('@').and_then(|rest| rest.chars().next_back());
+    before.is_none_or(|c| c.is_whitespace() || c == ',')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_agent_adds_a_rule_only_if_it_needs_one() {
+        for (rules, expected) in [
+            ("# c\nhost all all all md5\nlocal all all peer", Admission::Admitted),
+            (
+                "local replication all md5\nlocal all app md5\nlocal all pg trust",
+                Admission::Admitted,
+            ),
+            ("local all pg peer map=admins", Admission::ByMap("admins".to_owned())),
+            ("local all all scram-sha-256\nlocal all pg peer", Admission::Doubtful),
+            ("local all +admins md5\nlocal all all peer", Admission::Doubtful),
+            ("local app all reject\nlocal all all peer", Admission::Doubtful),
+            ("include more.conf\nlocal all all peer", Admission::Doubtful),
+            ("", Admission::Doubtful),
+        ] {
+            assert_eq!(admission(rules, "pg"), expected, "{rules}");
+        }
+    }
+
+    #[test]
+    fn relative_references_keep_their_directory() {
+        for (line, expected) in [
+            ("host all @users,@/abs ::1/128 trust", "host all @\"/d/\"users,@/abs ::1/128 trust"),
+            ("local @\"a b\" me@realm peer # @x", "local @\"/d/a b\" me@realm peer # @x"),
+            (
+                "host all all all ldap ldapbinddn=\"a @b\"",
+                "host all all all ldap ldapbinddn=\"a @b\"",
+            ),
+            ("include_dir conf.d", "include_dir \"/d/\"conf.d"),
+            ("include \"/etc/x\"", "include \"/etc/x\""),
+        ] {
+            assert_eq!(anchored(line, "/d"), expected);
+        }
+    }
+}

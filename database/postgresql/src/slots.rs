@@ -1,0 +1,168 @@
+//! The driver of [`slots::plan`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use anyhow::Context;
+use database_replication::slots::{self, Change, Decoding, Slot, View};
+use database_replication::{Position, Reports, State};
+
+use crate::config::Config;
+use crate::directory::write_file;
+use crate::observe::QUERY_TIME;
+use crate::settings::slot;
+use crate::sql::{Connection, Error, literal};
+use crate::untrusted;
+
+/// The creation of a logical slot waits for all open transactions.
+const CREATION_TIME: Duration = Duration::from_secs(600);
+
+/// What the supervisor has observed in this step.
+pub(super) struct Instance<'a> {
+    pub(super) config: &'a Config,
+    pub(super) sql: &'a Connection,
+    pub(super) version: u32,
+    pub(super) node: &'a str,
+    pub(super) nodes: &'a [String],
+    pub(super) reports: &'a Reports,
+    pub(super) state: State,
+    pub(super) has_room: bool,
+}
+
+pub(super) struct Slots {
+    known: BTreeSet<String>,
+    pub(super) report: BTreeMap<String, Option<u64>>,
+    lost: Vec<String>,
+    creation: Option<JoinHandle<Result<(), String>>>,
+    creation_error: Option<String>,
+}
+
+fn memory_file(config: &Config) -> PathBuf {
+    config.place.home.join("slots.json")
+}
+
+impl Slots {
+    pub(super) fn open(config: &Config) -> Slots {
+        let text = untrusted::read(&memory_file(config)).unwrap_or_default();
+        Slots {
+            known: serde_json::from_slice(&text).unwrap_or_default(),
+            report: BTreeMap::new(),
+            lost: Vec::new(),
+            creation: None,
+            creation_error: None,
+        }
+    }
+
+    pub(super) fn problem(&self) -> Option<String> {
+        let Some(name) = self.lost.first() else { return self.creation_error.clone() };
+        Some(format!(
+            "the logical slot {name} was lost, and its consumer has missed changes: remove it from \
+             'slots', add it again, and synchronize the consumer anew"
+        ))
+    }
+
+    pub(super) fn maintain(&mut self, instance: &Instance<'_>) -> anyhow::Result<()> {
+        let Instance { config, sql, reports, state, has_room, .. } = *instance;
+        if let Some(creation) = self.creation.take_if(|creation| creation.is_finished()) {
+            self.creation_error = creation.join().unwrap_or(Ok(())).err();
+        }
+
+        let others = instance.nodes.iter().filter(|node| *node != instance.node);
+        let needs = |node: &String| reports.get(node).map(|report| report.needs);
+        let members = &others.map(|node| (slot(node), needs(node))).collect();
+        let existing = &list(sql, instance.version)?;
+        let view = View { state, existing, members, permanent: &config.slots, reports, has_room };
+
+        let mut known = self.known.clone();
+        let plan = slots::plan(&view, &mut known);
+        if known != self.known {
+            write_file(&memory_file(config), &serde_json::to_string(&known)?)?;
+            self.known = known;
+        }
+        self.report = plan.report;
+        self.lost = plan.lost;
+        if !plan.changes.iter().any(|change| matches!(change, Change::CreateLogical(..))) {
+            self.creation_error = None;
+        }
+
+        // A change that fails must not keep the others from being made.
+        let mut result = Ok(());
+        for change in plan.changes {
+            result = result.and(self.apply(change, instance));
+        }
+        result.context("cannot update the replication slots")
+    }
+
+    fn apply(&mut self, change: Change, instance: &Instance<'_>) -> Result<(), Error> {
+        let call = match change {
+            Change::Create(name) => {
+                format!("pg_create_physical_replication_slot({}, true)", literal(&name))
+            }
+            Change::Drop(name) => format!("pg_drop_replication_slot({})", literal(&name)),
+            Change::Advance(name, to) => format!(
+                "pg_replication_slot_advance({}, '{:X}/{:X}')",
+                literal(&name),
+                to >> 32,
+                to & 0xffff_ffff
+            ),
+            Change::CreateLogical(name, decoding) => {
+                let (config, version) = (instance.config.clone(), instance.version);
+                let create = move || {
+                    create_logical(&config, version, &name, &decoding)
+                        .map_err(|error| format!("the slot {name} cannot be created: {error}"))
+                };
+                self.creation.get_or_insert_with(|| std::thread::spawn(create));
+                return Ok(());
+            }
+        };
+        instance.sql.query(&format!("select {call}"), QUERY_TIME).map(drop)
+    }
+}
+
+fn list(sql: &Connection, version: u32) -> Result<BTreeMap<String, Slot>, Error> {
+    let failover =
+        if version >= 17 { "failover, synced and pg_is_in_recovery()" } else { "false, false" };
+    // A logical slot without a confirmed position is still being created, and vanishes if that fails.
+    let query = format!(
+        "select slot_name, slot_type, active, restart_lsn, wal_status, {failover} from pg_replication_slots
+         where not temporary and (slot_type = 'physical' or confirmed_flush_lsn is not null)"
+    );
+
+    let mut slots = BTreeMap::new();
+    for row in sql.query(&query, QUERY_TIME)? {
+        let [name, kind, is_active, restart, status, fails_over, is_copy] = &row[..] else {
+            continue;
+        };
+        let slot = Slot {
+            is_physical: kind == "physical",
+            is_active: is_active == "t",
+            restart: Position::parse_offset(restart),
+            is_lost: status == "lost",
+            fails_over: fails_over == "t",
+            is_copy: is_copy == "t",
+        };
+        slots.insert(name.clone(), slot);
+    }
+    Ok(slots)
+}
+
+fn create_logical(
+    config: &Config,
+    version: u32,
+    name: &str,
+    decoding: &Decoding,
+) -> Result<(), Error> {
+    let failover = if version >= 17 { ", failover => true" } else { "" };
+    let create = format!(
+        "select pg_create_logical_replication_slot({}, {}{failover})",
+        literal(name),
+        literal(&decoding.plugin)
+    );
+
+    let sql = Connection::to_database(config, &decoding.database, QUERY_TIME)?;
+    let created = sql.query(&create, CREATION_TIME);
+    sql.close();
+    created.map(drop)
+}

@@ -1,0 +1,93 @@
+//! Applies the parameters, and keeps the server's files up to date.
+
+use std::time::{Duration, Instant};
+
+use database_replication::OUTSIDE;
+
+use super::{CHECK_EVERY, Supervisor};
+use crate::config::Config;
+use crate::logins::Logins;
+use crate::server::Postmaster;
+use crate::settings;
+use crate::trial::{self, Trial};
+
+impl Supervisor {
+    pub(super) fn configure(&mut self, config: Config) {
+        self.member.configure(config.policy.clone());
+        self.watchdog.configure(&config);
+        self.config = config;
+        self.role_hash = None;
+        self.apply_settings();
+    }
+
+    /// Keeps the previous `settings` and `hba` if a server could not run with the present ones.
+    pub(super) fn apply_settings(&mut self) {
+        self.poolers.configure(&self.config);
+        self.replication.delay = self.delay();
+        if self.upstream.as_deref() == Some(OUTSIDE) && self.config.outside.is_some() {
+            self.replication.upstream = self.outside_stream();
+        }
+
+        let accepted = self.try_settings().and_then(|()| settings::accept(&self.config));
+        self.settings_error = accepted.err().map(|error| format!("{error:#}"));
+        self.locate_logins();
+
+        self.write_settings(true).unwrap_or_else(|error| self.failed(&error));
+        self.reloaded_at = Instant::now();
+    }
+
+    /// What the settings need, such as a certificate, may have been provided since they were refused.
+    pub(super) fn retry_settings(&mut self) {
+        let is_due = self.reloaded_at.elapsed() >= CHECK_EVERY;
+        if is_due && self.settings_error.is_some() && self.try_settings().is_ok() {
+            self.apply_settings();
+        }
+    }
+
+    fn try_settings(&self) -> anyhow::Result<()> {
+        let config = &self.config;
+        let is_unchanged = config.settings == settings::accepted(config, "settings")
+            && config.hba == settings::accepted(config, "hba");
+        if is_unchanged {
+            return Ok(());
+        }
+
+        let logins = Logins::locate(config, &self.installation, config.hba.clone());
+        let trial = Trial::prepare(config, &self.installation, &logins, &self.replication)?;
+        // Files that a job is replacing would make any setting fail.
+        if self.job.as_ref().is_some_and(|(job, _)| job.replaces_data()) {
+            return trial.check_syntax();
+        }
+        trial.run()?;
+        trial::check_sessions(config)
+    }
+
+    /// Call when the data, which may contain the user's files, has been replaced.
+    pub(super) fn locate_logins(&mut self) {
+        let own = match self.settings_error {
+            Some(_) => settings::accepted(&self.config, "hba"),
+            None => self.config.hba.clone(),
+        };
+        self.logins = Logins::locate(&self.config, &self.installation, own);
+    }
+
+    pub(super) fn delay(&self) -> Duration {
+        self.config.policy.members.delay(&self.node).unwrap_or_default()
+    }
+
+    /// The connection string of the outside primary, and this node's slot there.
+    pub(super) fn outside_stream(&self) -> Option<(String, String)> {
+        let outside = self.config.outside.as_ref()?;
+        let conninfo = settings::outside_conninfo(&self.config, outside, &self.node);
+        Some((conninfo, settings::outside_slot(outside, &self.node)))
+    }
+
+    /// Reloads the server if a file changed or `must_reload` is set.
+    pub(super) fn write_settings(&mut self, must_reload: bool) -> anyhow::Result<()> {
+        let version = self.installation.version;
+        if settings::write(&self.config, version, &self.logins, &self.replication)? || must_reload {
+            self.postmaster.iter().for_each(Postmaster::reload);
+        }
+        Ok(())
+    }
+}

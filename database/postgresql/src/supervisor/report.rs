@@ -1,0 +1,113 @@
+//! Adds the driver's facts and problems to the member's report.
+
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use database_replication::{Details, Report, State};
+
+use super::{PAUSES, ROOM_MIN, Supervisor, UPKEEP_EVERY};
+use crate::directory::space;
+use crate::server::Postmaster;
+
+/// How long a manual change is reported.
+const NOTICE_TIME: Duration = Duration::from_secs(600);
+/// Warn if free space is below both a tenth of the disk and this size.
+const ROOM_LOW: u64 = 5 << 30;
+/// Stands among the settings that need a restart.
+const NEW_PROGRAM: &str = "new binaries";
+
+impl Supervisor {
+    pub(super) fn complete(&self, report: &mut Report) {
+        let is_stopping = self.postmaster.as_ref().is_some_and(Postmaster::is_stopping);
+        let refusal = if is_stopping { None } else { self.watchdog.refusal() };
+
+        report.slots.clone_from(&self.slots.report);
+        report.details = self.details(report.state);
+        report.details.refuses_connections = refusal.is_some();
+        report.problem = self.problem(report.problem.take(), refusal);
+    }
+
+    fn details(&self, state: State) -> Details {
+        let postmaster = self.postmaster.as_ref();
+        let job = self.job.as_ref().filter(|_| state == State::Copying);
+        let mut details = Details {
+            host: self.config.address.clone().unwrap_or_else(|| self.cluster.address.clone()),
+            port: self.config.port,
+            version: self.installation.version,
+            progress: job.map(|(_, signals)| signals.progress.load(Ordering::Relaxed)),
+            settings: self.config.settings.clone(),
+            hba_digest: Some(cib_xml::digest::md5_hex(self.config.hba.as_bytes())),
+            settings_error: self.settings_error.clone(),
+            overridden: self.checked.overridden.clone(),
+            pending_restart: self.pending_restart(),
+            started_ms: postmaster.map_or(0, |server| server.started_ms),
+            upstream: self.upstream.clone(),
+            replay_lag: self.observer.replay_lag.clone(),
+            is_replay_paused: self.observer.is_replay_paused,
+            is_storage_stalled: self.watchdog.storage_stall().is_some(),
+            has_kept_commits: self.member.progress().is_kept,
+            kept_data: self.kept_data.iter().map(|path| path.display().to_string()).collect(),
+            is_hands_off: self.cluster.is_hands_off,
+            ..Details::default()
+        };
+
+        // Tools treat the settings as applied, so the server must have had time to process them.
+        let is_checked = self.checked_at.is_some_and(|at| at >= self.reloaded_at + PAUSES[1]);
+        if postmaster.is_some() && !is_checked {
+            details.settings.clone_from(&self.last.details.settings);
+            let earlier = self.last.details.hba_digest.clone();
+            details.hba_digest = Some(earlier.unwrap_or_default());
+        }
+        details
+    }
+
+    fn pending_restart(&self) -> Vec<String> {
+        let mut pending = self.checked.pending_restart.clone();
+        if let Some(postmaster) = &self.postmaster {
+            pending.extend(postmaster.raised.iter().cloned());
+            if postmaster.is_outdated() {
+                pending.push(NEW_PROGRAM.to_owned());
+            }
+        }
+
+        pending.sort();
+        pending.dedup();
+        pending
+    }
+
+    fn problem(&self, of_member: Option<String>, refusal: Option<String>) -> Option<String> {
+        let recent = |entry: &Option<(String, Instant)>, time: Duration| {
+            entry.clone().filter(|(_, at)| at.elapsed() < time).map(|(text, _)| text)
+        };
+        let mut problems = Vec::new();
+
+        if let Some((free, total)) = space(&self.config.place.data.join("pg_wal"))
+            && free < (total / 10).clamp(ROOM_MIN, ROOM_LOW)
+        {
+            problems.push(
+                "its disk is nearly full: free some space, or the server will stop".to_owned(),
+            );
+        }
+
+        let is_troubled = of_member.is_some();
+        problems.extend(of_member);
+        problems.extend(refusal.map(|reason| format!("it refuses new connections: {reason}")));
+        if is_troubled {
+            problems.extend(recent(&self.error, 2 * UPKEEP_EVERY));
+        }
+
+        if let Some(error) = &self.settings_error {
+            problems.push(format!("its settings are not applied: {error}"));
+        }
+        if self.config.outside.is_some() && self.cluster.record.is_some() {
+            problems
+                .push("the parameter follow has no effect after a promotion: remove it".to_owned());
+        }
+        problems.extend(self.checked.problem.clone());
+        problems.extend(self.slots.problem());
+        problems.extend(self.poolers.problem());
+        problems.extend(recent(&self.notice, NOTICE_TIME));
+
+        if problems.is_empty() { None } else { Some(problems.join("; ")) }
+    }
+}
