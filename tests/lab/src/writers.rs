@@ -65,6 +65,11 @@ impl Writers {
         self.acknowledged().iter().map(|(number, _)| *number).collect()
     }
 
+    /// Forgets the rows that were acknowledged after `since`, because a restore has undone them.
+    pub fn forget_since(&self, since: Instant) {
+        self.acknowledged().retain(|(_, at)| *at <= since);
+    }
+
     /// The times of all acknowledgements.
     pub fn times(&self) -> Vec<Instant> {
         self.acknowledged().iter().map(|(_, at)| *at).collect()

@@ -1,21 +1,115 @@
-//! `systole database` with real PostgreSQL servers. Needs postgresql-15 and resource-agents.
+//! `systole database` with real PostgreSQL servers. Needs postgresql-15, pgbackrest, pgbouncer and
+//! resource-agents, and PostgreSQL 16 to 18 from conda-forge.
 
 mod adoption;
 mod archive;
 mod failures;
 mod forgetting;
+mod layout;
 mod manual;
+mod members;
 mod neighbours;
+mod outside;
+mod poolers;
 mod privileges;
+mod restore;
 mod routine;
+mod settings;
 mod stalls;
 
 use std::time::Instant;
 
-use tests_lab::Database;
+use tests_lab::{CLIENT, Database, UNPACKED, commands, section, without_packages};
+
+/// An option of `create` that lets the client host make base backups and stream WAL.
+const ALLOW_REPLICATION: &str = "--hba 'host replication postgres 10.77.0.0/24 trust'";
+/// The directory of [`install_private_programs`].
+const PRIVATE_PROGRAMS: &str = "/var/lib/postgresql/programs";
 
 fn start(name: &str, nodes: usize, more: &str) -> Database {
     Database::start(Database::lab(name, nodes), more).unwrap()
+}
+
+/// A block of commands under a heading of a manual page.
+fn block(page: &str, heading: &str, number: usize) -> String {
+    without_packages(&commands(section(page, heading), number))
+}
+
+/// The directory of the programs of a major version.
+fn programs(version: u32) -> String {
+    match version {
+        15 => "/usr/lib/postgresql/15/bin".to_owned(),
+        _ => format!("{UNPACKED}/postgresql-{version}/bin"),
+    }
+}
+
+/// Gives each node a directory of PostgreSQL's programs in which a test may replace `postgres`.
+fn install_private_programs(db: &Database) {
+    let debian = programs(15);
+    let install = format!(
+        "mkdir {PRIVATE_PROGRAMS}; cd {PRIVATE_PROGRAMS}; ln -s {debian}/* .
+         cp --remove-destination {debian}/postgres ."
+    );
+    on_all(db, &install);
+}
+
+#[track_caller]
+fn on_all(db: &Database, script: &str) {
+    for node in db.nodes() {
+        db.must_sh(node, script);
+    }
+}
+
+/// Runs a script as the user `postgres`, with Debian's PostgreSQL programs in its path.
+#[track_caller]
+fn as_postgres(db: &Database, host: &str, script: &str) -> String {
+    let quoted = script.replace('\'', r"'\''");
+    let path = format!("{}:$PATH", programs(15));
+    db.must_sh(host, &format!("cd /; runuser -u postgres -- env PATH={path} sh -ec '{quoted}'"))
+}
+
+/// Runs a script that must fail, and returns its output.
+#[track_caller]
+fn refusal(db: &Database, node: &str, script: &str) -> String {
+    // Unlike an error of `run`, the result does not repeat the script.
+    db.must_sh(node, &format!("if ({script}) 2>&1; then exit 1; fi"))
+}
+
+#[track_caller]
+fn assert_mentions(text: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(text.contains(part), "'{part}' is not in: {text}");
+    }
+}
+
+/// Runs SQL from the client host. `connection` has libpq's keywords; the user is `postgres` by default.
+fn client_sql(db: &Database, connection: &str, sql: &str) -> anyhow::Result<String> {
+    let login = format!("user=postgres dbname=postgres connect_timeout=5 {connection}");
+    let rows = db.run(CLIENT, &format!("psql '{login}' -Atqc \"{sql}\""))?;
+    Ok(rows.trim().to_owned())
+}
+
+/// Waits until a query on a node's server has this result.
+#[track_caller]
+fn until_sql(db: &Database, node: &str, sql: &str, expected: &str) {
+    db.until(&format!("'{sql}' is '{expected}' on {node}"), || {
+        db.sql(node, sql).is_ok_and(|result| result == expected)
+    });
+}
+
+fn has_table(db: &Database, node: &str, table: &str) -> bool {
+    db.must_sql(node, &format!("select to_regclass('{table}') is not null")) == "t"
+}
+
+/// Cuts the primary's power, waits until it has rejoined, and returns the new primary.
+#[track_caller]
+fn fail_over(db: &Database) -> String {
+    let old = db.wait_redundant();
+    db.power_off(&old).unwrap();
+
+    let new = db.wait_redundant();
+    assert_ne!(new, old, "{}", db.logs());
+    new
 }
 
 /// Cuts the power of a node, and keeps it out of the cluster when its fence switches it on again.

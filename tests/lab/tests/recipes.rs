@@ -2,6 +2,7 @@
 //! `postgresql` and `container`; some commands for emergencies, a witness and the journal by `running`,
 //! `witness` and `journal`; and the general pages by `pages`.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::Path;
 use std::process::Command;
@@ -183,7 +184,7 @@ fn a_node_is_fenced_with_redfish_before_its_power_strips_are_tried() {
 }
 
 #[test]
-fn a_database_moves_with_its_disk_and_its_address() {
+fn a_database_moves_with_its_disk_and_keeps_its_commits_after_a_fence() {
     let page = include_str!("../../../manual/src/mariadb.md");
     let disk = SharedDisk::with_size(512 << 20).unwrap();
     let conf = fs::read_to_string("/etc/mysql/mariadb.conf.d/50-server.cnf").unwrap();
@@ -214,6 +215,45 @@ fn a_database_moves_with_its_disk_and_its_address() {
     cluster.must(home, &format!("node standby {home} --wait=90"));
     assert_eq!(cluster.sh(CLIENT, ask).unwrap().trim(), "7");
     cluster.sh(home, "pgrep mariadbd").unwrap_err();
+
+    cluster.must(home, &format!("node unstandby {home} --wait=90"));
+    let home = wait_home(&cluster, "the server runs", &format!("{socket} 'select 1'"));
+    fence_mariadb_during_writes(&cluster, home);
+}
+
+/// Freezes the server's node, which keeps the disk mounted until it is fenced.
+fn fence_mariadb_during_writes(cluster: &Cluster, home: &str) {
+    let client = "mariadb -h 10.77.0.101 -u app -psecret test -Ne";
+    cluster.sh(CLIENT, &format!("{client} 'create table done (n int primary key)'")).unwrap();
+    let write = format!(
+        "for n in $(seq 1000000); do
+             timeout 2 {client} \"insert into done values ($n)\" && echo $n >>/run/acknowledged
+             sleep 0.05
+         done"
+    );
+    cluster.spawn(CLIENT, &["sh", "-c", &write]).unwrap();
+
+    let acknowledged = || cluster.sh(CLIENT, "cat /run/acknowledged").unwrap_or_default();
+    let wait_for_writes = || {
+        let before = acknowledged().lines().count();
+        cluster.wait("rows are acknowledged", || acknowledged().lines().count() > before + 20);
+    };
+    wait_for_writes();
+
+    let since = Instant::now();
+    cluster.freeze(home).unwrap();
+    let successor = cluster.another(&[home]);
+    cluster.wait("the other node mounts the disk", || {
+        cluster.sh(successor, "test -d /srv/db/lost+found").is_ok()
+    });
+    assert!(cluster.fenced(since).contains(home), "{}", cluster.consoles());
+    wait_for_writes();
+
+    let acknowledged = acknowledged();
+    let stored = cluster.sh(CLIENT, &format!("{client} 'select n from done'")).unwrap();
+    let stored = BTreeSet::from_iter(stored.lines());
+    let lost = Vec::from_iter(acknowledged.lines().filter(|number| !stored.contains(number)));
+    assert!(lost.is_empty(), "acknowledged rows are lost: {lost:?}");
 }
 
 #[test]

@@ -85,7 +85,7 @@ const GROUPS: &[Group] = &[
     },
     Group {
         name: "database",
-        contents: "'systole database' with PostgreSQL 15 and 18",
+        contents: "'systole database' with PostgreSQL 15 to 18",
         tests: Tests::Modules(&["database"]),
     },
     Group {

@@ -94,6 +94,8 @@ const FOR_FULL: &[(&str, &str)] = &[
     ("mmdebstrap", "/usr/bin/mmdebstrap"),
     ("nginx-light", "/usr/sbin/nginx"),
     ("pacemaker-resource-agents", "/usr/lib/ocf/resource.d/pacemaker/ping"),
+    ("pgbackrest", "/usr/bin/pgbackrest"),
+    ("pgbouncer", "/usr/sbin/pgbouncer"),
     ("policycoreutils", "/usr/sbin/semodule"),
     ("postgresql-15", "/usr/lib/postgresql/15/bin/initdb"),
     ("psmisc", "/usr/bin/killall"),
@@ -236,10 +238,12 @@ pub(crate) fn install(packages: &Packages) -> anyhow::Result<()> {
     packages.fetched.iter().copied().filter(|(package, _)| is_new(package)).try_for_each(fetch)
 }
 
-/// Installs the newest supported PostgreSQL and RHEL 9's glibc, which Debian 12 lacks, from conda-forge.
+/// Installs PostgreSQL 16 to 18 and RHEL 9's glibc, which Debian 12 lacks, from conda-forge.
 pub(crate) fn install_from_conda() -> anyhow::Result<()> {
     for (directory, file, packages) in [
-        ("postgresql-18", "bin/postgres", &["postgresql=18"][..]),
+        ("postgresql-16", "bin/postgres", &["postgresql=16"][..]),
+        ("postgresql-17", "bin/postgres", &["postgresql=17"]),
+        ("postgresql-18", "bin/postgres", &["postgresql=18"]),
         (
             "glibc-2.34",
             "x86_64-conda-linux-gnu/sysroot/lib64",

@@ -2,15 +2,9 @@
 
 use tests_lab::Database;
 
-use super::{bring_back, lose, problem, start};
+use super::{bring_back, lose, on_all, problem, start};
 
 const ARCHIVE: &str = "/var/lib/postgresql/archive";
-
-fn on_all(db: &Database, script: &str) {
-    for node in db.nodes() {
-        db.must_sh(node, script);
-    }
-}
 
 /// Returns a database whose archive is not writable, its primary, and the segments that wait there.
 fn with_backlog(name: &str, settings: &str) -> (Database, String, Vec<String>) {

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use tests_lab::{CLIENT, Database, UNPACKED, Writers, commands, section, without_packages};
+use tests_lab::{CLIENT, Database, UNPACKED, Writers};
 
-use super::assert_no_failures;
+use super::{assert_mentions, assert_no_failures, refusal};
 
 const PAGE: &str = include_str!("../../../../manual/src/postgresql.md");
 
 fn block(heading: &str, number: usize) -> String {
-    without_packages(&commands(section(PAGE, heading), number))
+    super::block(PAGE, heading, number)
 }
 
 #[test]
@@ -56,8 +56,11 @@ fn follow_the_page(name: &str, parameter: &str, version: &str) {
     assert_ne!(db.wait_redundant(), primary);
 
     change_settings(&db);
+    restart(&db);
     add_and_remove_a_node(&db);
-    db.must("node1", "database switchover pg --to node3");
+    if db.wait_redundant() != "node3" {
+        db.must("node1", "database switchover pg --to node3");
+    }
     db.must_sh("node1", &block("Rebuild a standby", 0));
     assert_eq!(db.wait_redundant(), "node3");
 
@@ -115,9 +118,8 @@ fn change_settings(db: &Database) {
 
     assert!(db.must_fail("node1", "database set pg wrok_mem=1MB").contains("wrok_mem"));
     let primary = db.wait_redundant();
-    let refused =
-        db.run("node1", "systole database set pg shared_preload_libraries=missing").unwrap_err();
-    assert!(refused.to_string().contains("previous settings were restored"), "{refused}");
+    let refused = refusal(db, "node1", "systole database set pg shared_preload_libraries=missing");
+    assert_mentions(&refused, &["missing"]);
     db.wait_redundant();
 
     db.must("node1", "resource hold pg --for 1h --reason backup");
@@ -131,6 +133,17 @@ fn change_settings(db: &Database) {
     let reloaded = db.must_sh("node1", "systole database set pg work_mem=12MB");
     assert!(!reloaded.contains("Restarting"), "{reloaded}");
     assert_eq!(db.wait_redundant(), primary);
+}
+
+fn restart(db: &Database) {
+    let before = db.must_sql("node1", "select now()");
+    db.must_sh("node1", &block("Restart", 0));
+    db.wait_redundant();
+
+    let has_restarted = format!("select pg_postmaster_start_time() > '{before}'");
+    for node in db.nodes() {
+        assert_eq!(db.must_sql(node, &has_restarted), "t", "{node}");
+    }
 }
 
 fn add_and_remove_a_node(db: &Database) {

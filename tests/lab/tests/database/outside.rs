@@ -1,0 +1,73 @@
+//! A database that follows a primary outside the cluster, which runs on the client host.
+
+use std::time::Duration;
+
+use tests_lab::{CLIENT, Database, Writers};
+
+use super::{as_postgres, assert_mentions, block, client_sql, fail_over, refusal, until_sql};
+
+const PAGE: &str = include_str!("../../../../manual/src/postgresql-adoption.md");
+const HEADING: &str = "Follow an outside primary";
+const DATA: &str = "/run/postgresql/outside";
+
+/// Returns the server's address.
+fn start_outside_primary(db: &Database) -> String {
+    db.must_sh(CLIENT, "install -d -o postgres /run/postgresql");
+    let start = format!(
+        "initdb --no-sync --data-checksums --auth=peer -D {DATA}
+         printf '%s\\n' '{}' 'host replication,all replicator all scram-sha-256' >>{DATA}/pg_hba.conf
+         pg_ctl start -D {DATA} -l {DATA}.log -o '-c listen_addresses=*' </dev/null",
+        Database::HBA
+    );
+    as_postgres(db, CLIENT, &start);
+
+    let address = db.address(CLIENT).unwrap().to_string();
+    for sql in [
+        Writers::TABLE,
+        "create user replicator replication password 'change-me'",
+        "select pg_create_physical_replication_slot('site_node1', true)",
+        "select pg_create_physical_replication_slot('site_node2', true)",
+    ] {
+        client_sql(db, &format!("host={address}"), sql).unwrap();
+    }
+    address
+}
+
+#[test]
+fn a_database_follows_an_outside_primary_until_it_is_promoted() {
+    let mut db = Database::without_database(Database::lab("db-outside", 2)).unwrap();
+    let address = start_outside_primary(&db);
+    let outside = format!("host={address}");
+    db.must_sh("node1", &block(PAGE, HEADING, 0).replace("10.1.0.100", &address));
+
+    client_sql(&db, &outside, "insert into done values (-1)").unwrap();
+    for node in db.nodes() {
+        until_sql(&db, node, "select count(*) from done", "1");
+    }
+    let used_slots = "select count(*) from pg_replication_slots where active";
+    assert_eq!(client_sql(&db, &outside, used_slots).unwrap(), "2");
+    assert!(db.status()["primary"].is_null());
+    client_sql(&db, "host=10.77.0.100", "select 1").unwrap_err();
+
+    // The loss of a member promotes no other.
+    db.power_off("node1").unwrap();
+    client_sql(&db, &outside, "insert into done values (-2)").unwrap();
+    for node in db.nodes() {
+        until_sql(&db, node, "select count(*), pg_is_in_recovery() from done", "2|t");
+    }
+    db.wait_formed();
+
+    let promote = block(PAGE, HEADING, 1);
+    assert_mentions(&refusal(&db, "node1", &promote), &["--accept-data-loss"]);
+
+    client_sql(&db, &outside, "insert into done values (-3)").unwrap();
+    as_postgres(&db, CLIENT, &format!("pg_ctl stop -D {DATA}"));
+    db.until("no member streams", || {
+        db.nodes().iter().all(|node| db.instance(node)["state"] != "streaming")
+    });
+    db.must_sh("node1", &promote);
+
+    db.start_writers(1, Duration::from_millis(50)).unwrap();
+    let primary = fail_over(&db);
+    assert_eq!(db.must_sql(&primary, "select count(*) from done where number < 0"), "3");
+}
