@@ -15,8 +15,29 @@ use crate::report::Report;
 const PAUSE: Duration = Duration::from_millis(50);
 const PROGRAMS: &str = "/usr/lib/postgresql/15/bin";
 
+const MODERATE_LOAD: &str = "--client=4 --rate=300 --time=10";
+/// The keepalives end the sessions with a primary that has lost power.
+const SATURATING_LOAD: &str = "--client=16 --jobs=2 --time=3600 \
+    'keepalives_idle=2 keepalives_interval=1 keepalives_count=3 tcp_user_timeout=5000'";
+/// How long the saturating load dirties pages before the first fault.
+const WARM_UP: Duration = Duration::from_secs(15);
+/// The size of one unit of pgbench's scale, with a fill factor of 10.
+const SPARSE_SCALE_MB: u32 = 132;
+const FILL_TIME_MAX: Duration = Duration::from_secs(3600);
+/// The node whose packets may be delayed. No fault is applied to it, because a power cut would end the delay.
+const DISTANT: &str = "node3";
+
 #[derive(clap::Args)]
 pub(crate) struct Args {
+    /// The database, its load and its network
+    #[arg(long, value_enum, default_value_t = Scenario::Small)]
+    scenario: Scenario,
+    /// Size of the large database; each of the three nodes has a copy
+    #[arg(long, default_value_t = 5120, value_parser = clap::value_parser!(u32).range(1..))]
+    size_mb: u32,
+    /// Delay of the distant standby's packets, in each direction
+    #[arg(long, default_value_t = 20)]
+    delay_ms: u64,
     /// Number of runs per measurement
     #[arg(long, default_value_t = 3)]
     runs: u32,
@@ -31,12 +52,37 @@ pub(crate) struct Args {
     json: bool,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Scenario {
+    /// Four faults, when idle and at 300 transactions per second
+    Small,
+    /// Switchover and power cut of a large database under saturating load
+    Large,
+    /// Four faults at 300 transactions per second, with one standby behind a delay. Needs vde-switch,
+    /// vde-wirefilter and iputils-ping
+    Distant,
+}
+
 #[derive(Clone, Copy)]
 enum Fault {
     PowerCut,
     Switchover,
     KilledPostmaster,
     LostStandby,
+}
+
+impl Fault {
+    const ALL: [Fault; 4] =
+        [Fault::PowerCut, Fault::Switchover, Fault::KilledPostmaster, Fault::LostStandby];
+
+    fn name(self) -> &'static str {
+        match self {
+            Fault::PowerCut => "power cut of the primary",
+            Fault::Switchover => "switchover",
+            Fault::KilledPostmaster => "postmaster killed",
+            Fault::LostStandby => "power cut of a standby",
+        }
+    }
 }
 
 /// A running database of either kind.
@@ -62,20 +108,24 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Creates the database `pg`, with its primary on node1.
+pub(crate) fn create(db: &Database) -> anyhow::Result<()> {
+    let (address, hba) = (Database::ADDRESS, Database::HBA);
+    let create =
+        format!("systole database create pg postgresql --address {address} --hba '{hba}' --wait");
+    db.run("node1", &create).map(drop)
+}
+
 fn with_systole(args: &Args, report: &mut Report) -> anyhow::Result<()> {
     let mut db = Database::without_database(Database::lab("bench-db", 3))?;
-    let (address, hba) = (Database::ADDRESS, Database::HBA);
-    db.run(
-        "node1",
-        &format!("systole database create pg postgresql --address {address} --hba '{hba}' --wait"),
-    )?;
+    create(&db)?;
     db.sql("node1", Writers::TABLE)?;
     db.start_writers(1, PAUSE)?;
     let subject = Subject {
         name: "Systole",
         cluster: &db,
         writers: db.writers(),
-        hosts: &address.to_string(),
+        hosts: &Database::ADDRESS.to_string(),
         data: &format!("{}/data", Database::HOME),
         switchover: &|_, to| format!("systole database switchover pg --to {to}"),
         primary: &|| db.redundant_primary(),
@@ -115,35 +165,115 @@ impl Subject<'_> {
     }
 
     fn measure_all(&self, args: &Args, report: &mut Report) -> anyhow::Result<()> {
-        let pgbench = format!(
-            "PGCONNECT_TIMEOUT=2 PGTARGETSESSIONATTRS=read-write PGDATABASE=postgres {PROGRAMS}/pgbench -U postgres -h {}",
-            self.hosts
-        );
-        for load in ["idle", "under load"] {
-            if load != "idle" {
-                self.cluster.sh(CLIENT, &format!("{pgbench} --initialize --scale=2"))?;
-                let repeat = format!(
-                    "while :; do {pgbench} --no-vacuum --client=4 --rate=300 --time=10; sleep 0.2; done"
-                );
-                self.cluster.spawn(CLIENT, &["sh", "-c", &repeat])?;
+        match args.scenario {
+            Scenario::Small => {
+                self.measure_faults(&Fault::ALL, "idle", args, report)?;
+
+                self.initialize("--scale=2")?;
+                self.start_load(MODERATE_LOAD)?;
+                self.measure_faults(&Fault::ALL, "under load", args, report)
             }
-            for _ in 0..args.runs {
-                for (name, fault) in [
-                    ("power cut of the primary", Fault::PowerCut),
-                    ("switchover", Fault::Switchover),
-                    ("postmaster killed", Fault::KilledPostmaster),
-                    ("power cut of a standby", Fault::LostStandby),
-                ] {
-                    let gap = self.measure(fault)?;
-                    eprintln!("{}, {name}, {load}: {gap:.2?}", self.name);
-                    report.add_time(self.name, &format!("{name}, {load}"), gap);
+            Scenario::Large => {
+                self.fill(args.size_mb)?;
+                self.start_load(SATURATING_LOAD)?;
+                std::thread::sleep(WARM_UP);
+
+                // With one run, nothing has to wait for the recovery of the node that lost power.
+                let faults = [Fault::Switchover, Fault::PowerCut];
+                self.measure_faults(
+                    &faults,
+                    &format!("{} MB, saturated", args.size_mb),
+                    args,
+                    report,
+                )
+            }
+            Scenario::Distant => {
+                self.initialize("--scale=2")?;
+                let _cable = self.cluster.delay(DISTANT, Duration::from_millis(args.delay_ms))?;
+                let ping = format!("ping -q -c 5 -i 0.2 {DISTANT} | tail -1");
+                eprint!("{}, {DISTANT}: {}", self.name, self.cluster.sh(CLIENT, &ping)?);
+
+                self.start_load(MODERATE_LOAD)?;
+                let condition = format!("a standby {} ms away", args.delay_ms);
+                self.measure_faults(&Fault::ALL, &condition, args, report)
+            }
+        }
+    }
+
+    fn measure_faults(
+        &self,
+        faults: &[Fault],
+        condition: &str,
+        args: &Args,
+        report: &mut Report,
+    ) -> anyhow::Result<()> {
+        for _ in 0..args.runs {
+            for fault in faults {
+                let mut primary = self.steady_primary()?;
+                if args.scenario == Scenario::Distant && primary == DISTANT {
+                    let near = self.cluster.another(&[DISTANT]);
+                    self.cluster.sh(DISTANT, &(self.switchover)(DISTANT, near))?;
+                    primary = self.steady_primary()?;
                 }
+
+                let gap = self.measure(*fault, &primary)?;
+                let name = format!("{}, {condition}", fault.name());
+                eprintln!("{}, {name}: {gap:.2?}", self.name);
+                report.add_time(self.name, &name, gap);
             }
         }
         Ok(())
     }
 
-    fn measure(&self, fault: Fault) -> anyhow::Result<Duration> {
+    /// The command line of a client program that connects to the primary.
+    fn client(&self, program: &str) -> String {
+        format!(
+            "PGCONNECT_TIMEOUT=2 PGTARGETSESSIONATTRS=read-write PGDATABASE=postgres {PROGRAMS}/{program} -U postgres -h {}",
+            self.hosts
+        )
+    }
+
+    /// Runs a command on the client host that may take long.
+    fn run_slow(&self, command: &str) -> anyhow::Result<String> {
+        let output = self.cluster.exec(CLIENT, &["sh", "-c", command], FILL_TIME_MAX)?;
+        ensure!(output.success(), "{command}: {:?} {}", output.code(), output.stderr);
+        Ok(output.stdout)
+    }
+
+    fn query(&self, sql: &str) -> anyhow::Result<String> {
+        let rows = self.run_slow(&format!("{} -Atc \"{sql}\"", self.client("psql")))?;
+        Ok(rows.trim().to_owned())
+    }
+
+    fn initialize(&self, options: &str) -> anyhow::Result<()> {
+        self.run_slow(&format!("{} --initialize {options}", self.client("pgbench"))).map(drop)
+    }
+
+    /// Creates pgbench's tables with this size, and waits until the standbys have them. The pages are a tenth
+    /// full, so that the same size takes a tenth of the rows and of the WAL.
+    fn fill(&self, size_mb: u32) -> anyhow::Result<()> {
+        let scale = size_mb.div_ceil(SPARSE_SCALE_MB);
+        self.initialize(&format!("--init-steps=dtgp --fillfactor=10 --scale={scale}"))?;
+        self.query("checkpoint")?;
+
+        let end = self.query("select pg_current_wal_flush_lsn()")?;
+        let replayed =
+            format!("select count(*) from pg_stat_replication where replay_lsn >= '{end}'");
+        self.wait("replay", || self.query(&replayed).is_ok_and(|count| count == "2"))?;
+
+        let size = self.query("select pg_size_pretty(pg_database_size('postgres'))")?;
+        eprintln!("{}: the database has {size}", self.name);
+        Ok(())
+    }
+
+    /// Runs pgbench, and starts it again whenever it ends.
+    fn start_load(&self, options: &str) -> anyhow::Result<()> {
+        let pgbench = self.client("pgbench");
+        let repeat = format!("while :; do {pgbench} --no-vacuum {options}; sleep 0.2; done");
+        Ok(self.cluster.spawn(CLIENT, &["sh", "-c", &repeat])?)
+    }
+
+    fn steady_primary(&self) -> anyhow::Result<String> {
         // The pause lets the load resume and the last promotion's checkpoint finish. Patroni may restart a standby
         // that has just begun to stream.
         let mut primary = None;
@@ -154,17 +284,21 @@ impl Subject<'_> {
             });
             primary.is_some()
         })?;
-        let primary = primary.context("no primary")?;
-        let (standby, since) = (self.cluster.another(&[&primary]), Instant::now());
+        primary.context("no primary")
+    }
+
+    fn measure(&self, fault: Fault, primary: &str) -> anyhow::Result<Duration> {
+        let standby = self.cluster.another(&[primary, DISTANT]);
+        let since = Instant::now();
         match fault {
-            Fault::PowerCut => self.cluster.power_off(&primary)?,
+            Fault::PowerCut => self.cluster.power_off(primary)?,
             Fault::LostStandby => self.cluster.power_off(standby)?,
             Fault::Switchover => {
-                _ = self.cluster.sh(&primary, &(self.switchover)(&primary, standby))?
+                _ = self.cluster.sh(primary, &(self.switchover)(primary, standby))?
             }
             Fault::KilledPostmaster => {
                 self.cluster
-                    .sh(&primary, &format!("kill -KILL $(head -1 {}/postmaster.pid)", self.data))?;
+                    .sh(primary, &format!("kill -KILL $(head -1 {}/postmaster.pid)", self.data))?;
             }
         }
         let after = Instant::now() + Duration::from_secs(1);

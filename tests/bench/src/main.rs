@@ -24,6 +24,7 @@ mod report;
 mod stack;
 mod status;
 mod steps;
+mod switchovers;
 mod testbed;
 mod tools;
 mod vip;
@@ -61,6 +62,8 @@ enum Verb {
     Previews(previews::Args),
     /// Many remote nodes, and the loss of one of their connection hosts. Needs root
     Remotes(remotes::Args),
+    /// Errors and pauses that clients of PgBouncer see during switchovers. Needs root, postgresql-15 and pgbouncer
+    Switchovers(switchovers::Args),
     /// Speed of the tools, and CIB changes per second. Needs root
     Tools(tools::Args),
     /// Outage of a virtual IP address after three faults, compared with keepalived. Needs root and keepalived
@@ -82,6 +85,7 @@ fn main() -> anyhow::Result<()> {
         Verb::Policy(args) => policy::run(&args),
         Verb::Previews(args) => previews::run(&args),
         Verb::Remotes(args) => remotes::run(&args),
+        Verb::Switchovers(args) => switchovers::run(&args),
         Verb::Tools(args) => tools::run(&args),
         Verb::Vip(args) => vip::run(&args),
     }
