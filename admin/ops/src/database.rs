@@ -2,28 +2,45 @@
 
 mod adopt;
 mod check;
+mod choices;
 mod create;
+mod follow;
 mod operate;
+mod own_blocks;
+mod parameters;
+mod pause;
+mod ready;
+mod restore;
 mod settings;
 mod status;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use admin_base::dates::Date;
 use anyhow::anyhow;
 use cib_xml::{Doc, Node};
 use crm_failover::promotion::{self, Occasion};
+use crm_procedures::claims::Claims;
+use crm_procedures::database::Database;
+use crm_procedures::registry;
 use database_replication::{Record, Report, Reports, election, names};
 
 use crate::edit::{pairs_of, unknown};
 use crate::status::view_of;
-use crate::{Cluster, ErrorKind, resource};
+use crate::{Cluster, ErrorKind, procedure, resource};
 
-pub use create::{Created, New, create, delete, wait_until_ready};
+pub use create::{Created, New, create, delete};
+pub use crm_procedures::kinds::Selection;
 pub use database_replication::State as Activity;
-pub use operate::{check_switchover, loss, promote, rebuild, switchover, switchover_target};
-pub use settings::set;
-pub use status::{Instance, Status, status};
+pub use operate::{
+    Promotion, check_switchover, plan_promotion, promote, rebuild, switchover, switchover_target,
+};
+pub use pause::{pause, resume};
+pub use ready::wait_until_ready;
+pub use restore::{KeptData, Restore, discard, discardable, kept_data};
+pub use settings::{restart, set};
+pub use status::{Archiver, Instance, Status, status};
 
 const AGENT: &str = "ocf:systole:postgresql";
 const POLL: Duration = Duration::from_millis(50);
@@ -55,6 +72,22 @@ fn find<'a>(cib: &'a Doc, id: &str) -> anyhow::Result<Node<'a>> {
     if known.contains(&id) { resource::find(cib, id) } else { Err(unknown("database", id, &known)) }
 }
 
+/// The nodes that a database is configured for.
+fn nodes_of(cluster: &mut Cluster, cib: &Doc, id: &str) -> anyhow::Result<Vec<String>> {
+    if let Some(listed) = create::listed_nodes(cib, id) {
+        return Ok(listed);
+    }
+    Ok(cluster.info()?.nodes.into_iter().map(|(_, name, _)| name).collect())
+}
+
+fn unsafe_refusal(reason: String) -> anyhow::Error {
+    ErrorKind::Refused.error(format!("nothing was changed: {reason}"))
+}
+
+fn no_primary(id: &str) -> anyhow::Error {
+    unsafe_refusal(format!("{id} has no primary; see 'systole database status {id}'"))
+}
+
 /// A database at one moment.
 struct Snapshot {
     id: String,
@@ -77,6 +110,27 @@ impl Snapshot {
         Ok(Snapshot { id: id.to_owned(), cib, record, reports })
     }
 
+    /// The procedures' view, in which only the instances that report count as configured.
+    fn database(&self) -> Database {
+        Database::read(&self.cib, &self.id, self.reports.len(), self.reports.clone())
+    }
+
+    fn ensure_not_paused(&self) -> anyhow::Result<()> {
+        self.database().ensure_not_paused().map_err(procedure::error)
+    }
+
+    fn ensure_supports(&self, feature: &str) -> anyhow::Result<()> {
+        self.database().ensure_supports(feature).map_err(procedure::error)
+    }
+
+    fn ensure_unclaimed(&self) -> anyhow::Result<()> {
+        let claims = Claims::on_resources([&self.id]);
+        match registry::conflict(&self.cib, Date::now().time(), &claims, None) {
+            Some(conflict) => Err(unsafe_refusal(conflict.reason)),
+            None => Ok(()),
+        }
+    }
+
     /// The node that accepts writes, and its report.
     fn primary(&self) -> Option<(&str, &Report)> {
         let record = self.record.as_ref()?;
@@ -85,7 +139,9 @@ impl Snapshot {
 
     /// The standbys that the cluster would not promote, each with the reason.
     fn barred(&self, occasion: Occasion) -> BTreeMap<String, String> {
-        promotion::barred(&view_of(self.cib.clone()), &self.id, occasion)
+        let mut barred = self.database().barred;
+        barred.extend(promotion::barred(&view_of(self.cib.clone()), &self.id, occasion));
+        barred
     }
 
     /// The report of a node that a command names.

@@ -6,6 +6,7 @@ use cib_model::reachability::{self, Unreachable};
 use cib_model::{INFINITY, ResourceKind, Role, exit_status_text};
 use crm_readiness::{Check, Requirement, Results, Verdict};
 use crm_scheduler::overview::{NodeSort, Overview};
+use database_replication::names;
 
 use crate::prerequisites::{PREREQUISITES_MAX, Prerequisites, may_provide};
 use crate::requirements::{self, Mode};
@@ -172,13 +173,16 @@ impl<'a> Survey<'a> {
 
     pub(crate) fn candidate(&self, at: usize, node: usize) -> Candidate {
         let (service, host) = (&self.services[at], &self.view.nodes[node]);
+        let id = &*self.view.resources[service.placed[0]].def.id;
         if service.nodes.contains(&node) {
-            return Candidate::Active;
+            // The standby of a database is active, and may still be unable to take over.
+            let attribute = names::unready(id);
+            let verdict = host.attrs.iter().find(|(name, _)| **name == *attribute);
+            return verdict.map_or(Candidate::Active, |(_, reason)| unready_standby(reason));
         }
         if let Some(reason) = self.exclusion(at, node) {
             return Candidate::Excluded(reason);
         }
-        let id = &*self.view.resources[service.placed[0]].def.id;
         match (self.checked(at, node), self.recorded.get(&(id, node))) {
             (Candidate::NotReady { reason, .. }, _) if host.standby => {
                 Candidate::Excluded(format!("the node is in standby, and not ready: {reason}"))
@@ -289,7 +293,13 @@ fn remedy(requirement: &Requirement, service: &str) -> String {
     }
 }
 
-/// Failures that keep a primitive off a node, and addresses that clients could not reach there.
+fn unready_standby(reason: &str) -> Candidate {
+    let remedy = "make the standby match the primary".to_owned();
+    Candidate::NotReady { reason: reason.to_owned(), remedy }
+}
+
+/// Failures that keep a primitive off a node, addresses that clients could not reach there, and standbys that
+/// could not serve them.
 pub(crate) fn recorded(view: &Overview) -> BTreeMap<(&str, usize), Candidate> {
     let mut found = BTreeMap::new();
     let mut failed = |ix: usize, node: usize, reason: String| {
@@ -309,8 +319,12 @@ pub(crate) fn recorded(view: &Overview) -> BTreeMap<(&str, usize), Candidate> {
             }
         }
     }
+    let unready = names::unready("");
     for (node, host) in view.nodes.iter().enumerate() {
         for (name, value) in &host.attrs {
+            if let Some(id) = name.strip_prefix(&unready) {
+                found.insert((id, node), unready_standby(value));
+            }
             if let Some(id) = name.strip_prefix(cib_model::not_ready::ATTRIBUTE) {
                 let reason = format!("the host lacks its {value}");
                 let remedy = "provide that; no cleanup is needed".to_owned();

@@ -108,6 +108,10 @@ impl Cluster<'_> {
 
     /// Whether a database still commits without some of its servers.
     fn check_copies(&self, database: &Database, stopped: &BTreeSet<&str>) -> Option<Objection> {
+        if database.follows_outside {
+            return None;
+        }
+
         let id = &database.id;
         let nodes = Vec::from_iter(stopped.iter().copied()).join(" and ");
         let needed = database.servers_needed();
@@ -115,24 +119,26 @@ impl Cluster<'_> {
 
         // Nothing gets worse if commits are blocked already, or do not depend on these servers.
         let has_reports = !database.reports.is_empty();
-        if running.len() < needed
-            || (has_reports && !stopped.iter().any(|node| database.serves_on(node)))
-        {
+        let is_used = |node: &&str| {
+            database.counts_for_commits(node) && (!has_reports || database.serves_on(node))
+        };
+        if database.servers_among(&running) < needed || !stopped.iter().any(is_used) {
             return None;
         }
 
-        if running.difference(stopped).count() < needed {
-            let may_pass = database.instances >= needed + stopped.len();
+        if database.servers_among(&(&running - stopped)) < needed {
+            let counted = stopped.iter().filter(|node| database.counts_for_commits(node)).count();
+            let may_pass = database.counted_instances() >= needed + counted;
             let reason = format!(
                 "without {nodes}, the database {id} accepts no writes: it needs {needed} servers"
             );
             return Some(Objection::new(Rule::Copies { may_pass }, reason));
         }
 
-        let mut ready = database.ready_standbys();
+        let mut ready = BTreeSet::from_iter(database.ready_standbys());
         ready.extend(database.primary().map(|(node, _)| node));
         ready.retain(|node| !stopped.contains(node));
-        if has_reports && ready.len() < needed {
+        if has_reports && database.servers_among(&ready) < needed {
             let reason = format!(
                 "without {nodes}, the database {id} accepts no writes until a standby has caught up"
             );
@@ -165,7 +171,9 @@ impl Cluster<'_> {
         let must_keep_committing = match interruption {
             Interruption::Rebuild => true,
             // A short pause of the commits is accepted if no better moment can come.
-            Interruption::Restart => !is_primary && database.instances > database.servers_needed(),
+            Interruption::Restart => {
+                !is_primary && database.counted_instances() > database.servers_needed()
+            }
             Interruption::Switchover => false,
         };
         if must_keep_committing {

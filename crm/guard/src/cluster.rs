@@ -29,7 +29,7 @@ impl Cluster<'_> {
             reports.retain(|node, _| !facts.absent.contains(node));
 
             let mut database = Database::read(&facts.cib, id, instances, reports);
-            database.barred = promotion::barred(&cluster.view, id, Occasion::Switchover);
+            database.barred.extend(promotion::barred(&cluster.view, id, Occasion::Switchover));
             cluster.databases.insert(id.to_owned(), database);
         }
         cluster

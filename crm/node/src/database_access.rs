@@ -11,10 +11,17 @@ use cib_xml::{Doc, Node};
 use crm_api::secret::{Change, Place};
 use database_replication::{Report, names};
 
-const PASSWORD: &str = "password";
+const PASSWORDS: [&str; 3] = ["password", "follow_password", "pooler_password"];
 
-fn attributes_of(id: &str) -> [String; 4] {
-    [names::report(id), names::request(id), names::score(id), format!("{PROBLEM_PREFIX}{id}")]
+fn attributes_of(id: &str) -> [String; 6] {
+    [
+        names::report(id),
+        names::request(id),
+        names::restore_order(id),
+        names::unready(id),
+        names::score(id),
+        format!("{PROBLEM_PREFIX}{id}"),
+    ]
 }
 
 pub(crate) fn is_report(name: &str) -> bool {
@@ -22,10 +29,10 @@ pub(crate) fn is_report(name: &str) -> bool {
 }
 
 fn is_password_of(place: &Place, id: &str) -> bool {
-    Place::new(id, PASSWORD).is_ok_and(|password| password == *place)
+    PASSWORDS.iter().any(|name| Place::new(id, name).is_ok_and(|password| password == *place))
 }
 
-/// Whether this is the password of a resource that does not exist, as before `database create` and after
+/// Whether this is a password of a resource that does not exist, as before `database create` and after
 /// `database delete`. Changing it affects nothing that runs.
 pub(crate) fn is_unused_password(cib: &Doc, place: &Place) -> bool {
     let id = place.resource();
@@ -111,6 +118,8 @@ impl<'a> DatabaseAccess<'a> {
         let mut report = Report::decode(&value)?;
         report.details.settings.clear();
         report.details.settings_error = None;
+        report.details.hba_digest = None;
+        report.profile = None;
         Some(report.encode())
     }
 }

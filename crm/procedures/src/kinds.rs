@@ -1,6 +1,7 @@
 //! The kinds of procedures. To add one, implement `Kind` in a module, and list it in [`Work`].
 
 mod adoption;
+mod database_restore;
 pub mod drill;
 mod restart;
 mod restore;
@@ -13,10 +14,11 @@ use crm_api::Request;
 use serde::{Deserialize, Serialize};
 
 pub use self::adoption::Adoption;
+pub use self::database_restore::DatabaseRestore;
 pub use self::drill::Drill;
 pub use self::restart::Restart;
 pub use self::restore::Restore;
-pub use self::settings::Settings;
+pub use self::settings::{Selection, Settings};
 pub use self::switchover::Switchover;
 use crate::claims::Claims;
 use crate::database::Database;
@@ -49,7 +51,7 @@ macro_rules! kinds {
     };
 }
 
-kinds!(Adoption, Drill, Restart, Restore, Settings, Switchover);
+kinds!(Adoption, DatabaseRestore, Drill, Restart, Restore, Settings, Switchover);
 
 impl Work {
     pub fn claims(&self) -> Claims {

@@ -108,7 +108,8 @@ impl Observation<'_> {
 
         for (id, database) in &self.databases {
             let needed = database.servers_needed();
-            let running = self.instances_of(id).count();
+            let nodes = self.instances_of(id).map(|one| one.node.as_str()).collect();
+            let running = database.servers_among(&nodes);
             if self.is_at_rest(id) && running < needed && baseline.running(id) >= needed {
                 return Some(format!("the database {id} accepts no writes"));
             }

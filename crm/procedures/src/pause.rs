@@ -1,4 +1,4 @@
-//! Keeps a resource stopped during a restart.
+//! Keeps a resource stopped during a restart, or unpromoted during the restore of a database.
 //!
 //! A pause uses its own elements, so user settings are untouched. It also expires, so the resource starts
 //! again even if nobody is left to end the pause.
@@ -25,6 +25,16 @@ pub fn members(resource: Node<'_>) -> impl Iterator<Item = Node<'_>> {
 impl Pause {
     /// Stops a resource until `end`.
     pub fn of(resource: Node<'_>, end: &str) -> Pause {
+        Pause::in_role(resource, "Stopped", "restart", end)
+    }
+
+    /// Keeps all instances of a clone unpromoted until `end`.
+    pub fn unpromoted(clone: Node<'_>, end: &str) -> Pause {
+        Pause::in_role(clone, "Unpromoted", "restore", end)
+    }
+
+    /// `purpose` is the suffix of the blocks' ids.
+    fn in_role(resource: Node<'_>, role: &str, purpose: &str, end: &str) -> Pause {
         let mut doc = Doc::new(resource.name());
         let mut tests = Vec::new();
         // A member's own target-role takes precedence over its group's or clone's.
@@ -32,14 +42,14 @@ impl Pause {
         while let Some((resource, at)) = left.pop() {
             let id = resource.attr("id").unwrap_or_default();
             doc.set_attr(at, "id", id);
-            let own = format!("{id}-restart");
+            let own = format!("{id}-{purpose}");
             let part = |name: &str| format!("{own}-{name}");
             let block =
                 doc.append_with(at, "meta_attributes", &[("id", &own), ("score", "INFINITY")]);
             let rule = doc.append_with(block, "rule", &[("id", &part("rule"))]);
             append_expiry(&mut doc, rule, &part("end"), end);
-            let role = [("id", &*part("role")), ("name", "target-role"), ("value", "Stopped")];
-            doc.append_with(block, "nvpair", &role);
+            let pair = [("id", &*part("role")), ("name", "target-role"), ("value", role)];
+            doc.append_with(block, "nvpair", &pair);
             tests.push(format!("@id={}", quoted(&own)));
             left.extend(members(resource).map(|one| (one, doc.append_element(at, one.name()))));
         }

@@ -13,6 +13,9 @@ use crate::edit::NOTHING;
 use crate::guard::Disruption;
 use crate::observation::Observation;
 
+const RESEND_AFTER: Duration = Duration::from_secs(10);
+const RESENDS_MAX: u32 = 5;
+
 /// What a kind of procedure decides. Its changes to `self` are kept only along with a [`Step::Act`] that is
 /// taken.
 pub(crate) trait Kind {
@@ -64,7 +67,13 @@ pub(crate) struct Age {
 impl Age {
     /// Whether a request without any visible effect should be considered lost.
     pub(crate) fn suggests_lost_request(self) -> bool {
-        self.is_inherited && self.elapsed >= Duration::from_secs(10)
+        self.is_inherited && self.elapsed >= RESEND_AFTER
+    }
+
+    /// Whether to repeat an idempotent request that has had no visible effect. It is lost if its node briefly
+    /// leaves the ring.
+    pub(crate) fn calls_for_resend(self, resends: u32) -> bool {
+        resends < RESENDS_MAX && self.elapsed >= RESEND_AFTER
     }
 }
 

@@ -3,11 +3,12 @@
 use std::path::Path;
 
 use cib_xml::{Doc, Node};
-use database_replication::Survey;
+use database_replication::{Survey, list};
 
 use super::check::Surveys;
+use super::parameters::{default, get};
 use super::{parameter, primitives};
-use crate::resource;
+use crate::{ErrorKind, resource};
 
 /// Parameters of `pgsql` and PAF, and the ones of the built-in agent that mean the same.
 const PARAMETER_MAP: [(&str, &str); 7] = [
@@ -94,5 +95,98 @@ pub(super) fn source<'a>(surveys: &'a Surveys, local: &str) -> Result<&'a str, S
                 all.join(" and ")
             )),
         },
+    }
+}
+
+/// Adds the parameters that keep the `source`'s server as it is, unless the user has given them.
+pub(super) fn inherit(params: &mut Vec<(String, String)>, source: &Survey) -> anyhow::Result<()> {
+    // Nodes without data would otherwise use the default port, and their newest version.
+    if let Some(port) = source.running_port {
+        default(params, "port", port);
+    }
+    for (name, value) in &source.parameters {
+        default(params, name, value);
+    }
+    if source.version > 0 {
+        default(params, "version", source.version);
+    }
+    if source.options.is_empty() {
+        return Ok(());
+    }
+
+    let given = list::settings(get(params, "settings").unwrap_or_default());
+    let mut settings = given.map_err(|reason| ErrorKind::Usage.error(reason))?;
+    // Of a repeated option, the server uses the last.
+    for (name, value) in source.options.iter().rev() {
+        default(&mut settings, &name.to_ascii_lowercase(), value);
+    }
+    params.retain(|(name, _)| name != "settings");
+    params.push(("settings".to_owned(), list::join(&settings)));
+    Ok(())
+}
+
+/// What speaks against adopting the data of the node `source`.
+pub(super) fn obstacles(surveys: &Surveys, source: &str, may_empty_unlogged: bool) -> Vec<String> {
+    let mut found = by_nodes(surveys, |survey| &survey.obstacles);
+    if let Some(survey) = surveys.get(source)
+        && !survey.unlogged.is_empty()
+        && !may_empty_unlogged
+    {
+        found.push(format!(
+            "{source}: the adoption would empty the unlogged tables in the files {}: keep them with \
+             'ALTER TABLE ... SET LOGGED', or use --empty-unlogged-tables",
+            survey.unlogged.join(", ")
+        ));
+    }
+    found
+}
+
+/// What an adoption changes about the servers.
+pub(super) fn changes(surveys: &Surveys) -> Vec<String> {
+    by_nodes(surveys, |survey| &survey.changes)
+}
+
+/// Each distinct text once, after the nodes that have it.
+fn by_nodes(surveys: &Surveys, texts_of: impl Fn(&Survey) -> &Vec<String>) -> Vec<String> {
+    let mut merged: Vec<(&str, Vec<&str>)> = Vec::new();
+    for (node, survey) in surveys {
+        for text in texts_of(survey) {
+            match merged.iter_mut().find(|(known, _)| known == text) {
+                Some((_, nodes)) => nodes.push(node),
+                None => merged.push((text, vec![node])),
+            }
+        }
+    }
+    merged.iter().map(|(text, nodes)| format!("{}: {text}", nodes.join(", "))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pairs(all: &[(&str, &str)]) -> Vec<(String, String)> {
+        all.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+    }
+
+    #[test]
+    fn given_settings_override_the_options_of_the_server() {
+        let options = pairs(&[("work_mem", "1MB"), ("fsync", "off"), ("fsync", "on")]);
+        let mut params = pairs(&[("settings", "work_mem=8MB")]);
+        inherit(&mut params, &Survey { options, ..Survey::default() }).unwrap();
+        assert_eq!(params, pairs(&[("settings", "work_mem=8MB; fsync=on")]));
+    }
+
+    #[test]
+    fn findings_are_merged_and_unlogged_tables_need_consent() {
+        let survey = Survey {
+            changes: vec!["wal_log_hints is turned on".to_owned()],
+            unlogged: vec!["base/5/16384".to_owned()],
+            ..Survey::default()
+        };
+        let surveys = [("a".to_owned(), survey.clone()), ("b".to_owned(), survey)].into();
+
+        assert_eq!(changes(&surveys), ["a, b: wal_log_hints is turned on"]);
+        assert!(obstacles(&surveys, "a", false).concat().contains("base/5/16384"));
+        assert!(obstacles(&surveys, "a", true).is_empty());
     }
 }

@@ -5,19 +5,20 @@ use std::io::Read;
 use std::time::Duration;
 
 use admin_base::checks::Agents;
-use anyhow::{Context, bail};
+use anyhow::Context;
 use cib_xml::{Doc, Node};
 use crm_api::Request;
 use crm_api::secret::{Change, MARK, Place, Secret};
+use crm_procedures::database::forget_record;
 use crm_procedures::kinds::{Adoption, Work};
-use database_replication::{Durability, State, list, names};
+use database_replication::{list, names};
 
-use super::adopt::{self, AdoptedResource};
-use super::{AGENT, ProgressFn, check, find, parameter, primitives, wait};
+use super::adopt::AdoptedResource;
+use super::parameters::{self, default, get};
+use super::{AGENT, ProgressFn, check, choices, find, follow, parameter, primitives};
 use crate::disruption::DisruptionPolicy;
-use crate::edit::{self, difference, unknown, xml_id};
+use crate::edit::{self, difference, xml_id};
 use crate::procedure::{self, Follower};
-use crate::status::view_of;
 use crate::transaction::Transaction;
 use crate::{Cluster, ErrorKind, change, resource, settle, text};
 
@@ -36,7 +37,7 @@ pub struct New {
     /// Its name.
     pub id: String,
     /// The address of the primary.
-    pub address: String,
+    pub address: Option<String>,
     /// The address of a standby.
     pub read_address: Option<String>,
     /// Its nodes. If there are none, it runs on all, including those that are added later.
@@ -45,10 +46,20 @@ pub struct New {
     pub hba: Vec<String>,
     /// The data directory of a server to take over.
     pub adopt: Option<String>,
+    /// Adopt the server although that empties its unlogged tables.
+    pub empties_unlogged_tables: bool,
+    /// A shell command that fills `$PGDATA` from a backup.
+    pub restore: Option<String>,
+    /// The outside primary to follow, as libpq keywords.
+    pub follow: Option<String>,
+    /// The password for that primary.
+    pub follow_password: Option<Secret>,
     /// Further parameters of the agent.
     pub params: Vec<(String, String)>,
     /// Do without fencing, and stop an adopted server despite holds and limits.
     pub force: bool,
+    /// Only check, and change nothing.
+    pub is_dry_run: bool,
 }
 
 /// The choices that were made for a new database.
@@ -62,6 +73,8 @@ pub struct Created {
     pub primary: String,
     /// Its nodes.
     pub nodes: Vec<String>,
+    /// What an adoption changes about the servers.
+    pub changes: Vec<String>,
     /// Things that the user should know.
     pub warnings: Vec<String>,
 }
@@ -87,17 +100,6 @@ pub(super) fn listed_nodes(cib: &Doc, id: &str) -> Option<Vec<String>> {
     (!nodes.is_empty()).then_some(nodes)
 }
 
-fn get<'a>(params: &'a [(String, String)], name: &str) -> Option<&'a str> {
-    params.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
-}
-
-/// Adds a parameter unless the user has given it.
-fn default(params: &mut Vec<(String, String)>, name: &str, value: impl ToString) {
-    if get(params, name).is_none() {
-        params.push((name.to_owned(), value.to_string()));
-    }
-}
-
 /// Checks all nodes, and then creates the database.
 ///
 /// # Errors
@@ -110,42 +112,39 @@ pub fn create(
 ) -> anyhow::Result<Created> {
     cluster.ensure_live()?;
     let (cib, id) = (cluster.cib()?, new.id.as_str());
-    let place = Place::new(id, "password").ok().filter(|_| xml_id(id) == id && !id.contains(':'));
-    let place = place.ok_or_else(|| {
-        ErrorKind::Usage.error(format!("'{id}' is not a valid name: use letters, digits and '-'"))
-    })?;
+    if Place::new(id, "password").is_err() || xml_id(id) != id || id.contains(':') {
+        let reason = format!("'{id}' is not a valid name: use letters, digits and '-'");
+        return Err(ErrorKind::Usage.error(reason));
+    }
     if cib.root().find_id(id).is_some() {
         return Err(ErrorKind::Exists.error(format!("'{id}' already exists: choose another name")));
     }
+
     let former = new.adopt.as_deref().and_then(|data_dir| AdoptedResource::find(&cib, data_dir));
-    let mut params = new.params.clone();
-    new.adopt.iter().for_each(|data_dir| default(&mut params, "data_dir", data_dir));
-    former
-        .iter()
-        .flat_map(|former| &former.params)
-        .for_each(|(name, value)| default(&mut params, name, value));
-    if !new.hba.is_empty() || new.adopt.is_none() {
-        default(
-            &mut params,
-            "hba",
-            if new.hba.is_empty() { HBA.to_owned() } else { hba(&new.hba)? },
-        );
+    let mut params = given_parameters(new, former.as_ref())?;
+    let created = choices::make(cluster, &cib, new, &mut params)?;
+
+    let mut secrets = Vec::new();
+    if get(&params, "password").is_none() {
+        secrets.push(("password", Secret::new(random_password()?).map_err(anyhow::Error::msg)?));
     }
-    let created = check_nodes(cluster, &cib, new, &mut params)?;
-    if new.adopt.is_some() {
-        default(&mut params, "adopt", true);
+    secrets.extend(new.follow_password.clone().map(|secret| ("follow_password", secret)));
+    for (name, _) in &secrets {
+        default(&mut params, name, MARK);
     }
-    let plan = |cib: &Doc| {
-        let mut params = params.clone();
-        default(&mut params, "password", MARK);
-        configured(cib, new, &params, former.as_ref())
-    };
+
+    let plan = |cib: &Doc| configured(cib, new, &params, former.as_ref());
     change::preview(&cib, &plan(&cib)?, agents)
         .map_err(|error| ErrorKind::Invalid.error(error.to_string()))?;
+    for change in &created.changes {
+        on_progress(change);
+    }
+    if new.is_dry_run {
+        return Ok(created);
+    }
 
-    if get(&params, "password").is_none() {
-        let value = Some(Secret::new(random_password()?).map_err(anyhow::Error::msg)?);
-        if cluster.request_if_allowed(Request::KeepSecret(Change { place, value }))?.is_none() {
+    for (name, secret) in secrets {
+        if !keep_secret(cluster, id, name, Some(secret))? {
             let problem = "this node's daemon stores the replication password only for root: upgrade and \
                            restart it, or run the command as root";
             return Err(check::refuse(&[problem.to_owned()]));
@@ -154,19 +153,71 @@ pub fn create(
 
     let cib = cluster.cib()?;
     let after = plan(&cib)?;
-    let Some(former) = &former else {
+    if new.adopt.is_none() {
         cluster.write(difference(&cib, &after))?;
         return Ok(created);
-    };
+    }
 
-    let work = Work::Adoption(Adoption::new(&former.top, id, &cib, &after));
+    let former = former.as_ref().map(|former| former.top.as_str());
+    let work = Work::Adoption(Adoption::new(former, id, &cib, &after));
     let policy = if new.force { DisruptionPolicy::Forced } else { DisruptionPolicy::NOW };
-    let follower = Follower {
-        is_enough: &|progress| progress.is_applied,
-        ..Follower::to_the_end(on_progress)
-    };
-    procedure::run(cluster, work, policy, follower)?;
+    procedure::run(cluster, work, policy, Follower::to_the_end(on_progress))?;
     Ok(created)
+}
+
+/// The parameters that follow from the command, and from the resource that manages adopted data.
+fn given_parameters(
+    new: &New,
+    former: Option<&AdoptedResource>,
+) -> anyhow::Result<Vec<(String, String)>> {
+    let mut params = new.params.clone();
+    let options =
+        [("data_dir", &new.adopt), ("initial_command", &new.restore), ("follow", &new.follow)];
+    for (name, value) in options {
+        match value {
+            Some(value) if value.trim().is_empty() => {
+                return Err(ErrorKind::Usage.error("--adopt, --restore and --follow need a value"));
+            }
+            Some(value) => default(&mut params, name, value),
+            None => {}
+        }
+    }
+    for (name, value) in &params {
+        parameters::check(&new.id, name, value)?;
+    }
+
+    let follows = get(&params, "follow").is_some();
+    let sources = [new.adopt.is_some(), get(&params, "initial_command").is_some(), follows];
+    if sources.into_iter().filter(|is_given| *is_given).count() > 1 {
+        return Err(ErrorKind::Usage.error("use only one of --adopt, --restore and --follow"));
+    }
+    if new.follow_password.is_some() && !follows {
+        return Err(ErrorKind::Usage.error("a password for an outside primary needs --follow"));
+    }
+
+    for (name, value) in former.iter().flat_map(|former| &former.params) {
+        default(&mut params, name, value);
+    }
+    if !new.hba.is_empty() {
+        default(&mut params, "hba", hba(&new.hba)?);
+    }
+    if new.adopt.is_some() {
+        default(&mut params, "adopt", true);
+    } else {
+        default(&mut params, "hba", HBA);
+    }
+    Ok(params)
+}
+
+/// Stores or deletes a secret parameter. Returns false if the user may not.
+fn keep_secret(
+    cluster: &mut Cluster,
+    id: &str,
+    name: &str,
+    value: Option<Secret>,
+) -> anyhow::Result<bool> {
+    let Ok(place) = Place::new(id, name) else { return Ok(false) };
+    Ok(cluster.request_if_allowed(Request::KeepSecret(Change { place, value }))?.is_some())
 }
 
 fn hba(lines: &[String]) -> anyhow::Result<String> {
@@ -183,90 +234,6 @@ fn hba(lines: &[String]) -> anyhow::Result<String> {
         }
     }
     Ok(lines.join("; "))
-}
-
-/// Adds the parameters that follow from the nodes.
-fn check_nodes(
-    cluster: &mut Cluster,
-    cib: &Doc,
-    new: &New,
-    params: &mut Vec<(String, String)>,
-) -> anyhow::Result<Created> {
-    let info = cluster.info()?;
-    let known: Vec<&str> = info.nodes.iter().map(|(_, name, _)| name.as_str()).collect();
-    if let Some(node) = new.nodes.iter().find(|node| !known.contains(&node.as_str())) {
-        return Err(unknown("node", node, &known));
-    }
-    let chosen = || {
-        info.nodes.iter().filter(|(_, name, _)| new.nodes.is_empty() || new.nodes.contains(name))
-    };
-    let nodes: Vec<String> = chosen().map(|(_, name, _)| name.clone()).collect();
-    let online: Vec<String> =
-        chosen().filter(|(.., is_member)| *is_member).map(|(_, name, _)| name.clone()).collect();
-    let mut asked = params.clone();
-    asked.retain(|(name, _)| name != "password");
-    default(&mut asked, "password", "unused");
-    let mut surveys = check::survey(cluster, &new.id, &online, &asked)?;
-    let mut problems = if new.force || nodes.len() == 1 {
-        Vec::new()
-    } else {
-        check::fencing(cluster, cib, &nodes)?
-    };
-    let offline = nodes.iter().filter(|node| !online.contains(node));
-    problems.extend(
-        offline.map(|node| {
-            format!("{node}: the node is offline; start it, or exclude it with --nodes")
-        }),
-    );
-
-    let view = view_of(cib.clone());
-    let can_run = |node: &&String| {
-        view.nodes.iter().any(|n| *n.name == ***node && !n.standby && !n.maintenance)
-    };
-    let first = online.iter().filter(can_run).min_by_key(|node| **node != info.name).cloned();
-    let first =
-        first.ok_or_else(|| "all of the database's nodes are in standby or maintenance".to_owned());
-    let primary = match get(params, "initial_primary") {
-        Some(node) if !online.iter().any(|known| known == node) => {
-            Err(format!("initial_primary={node} is not one of the database's nodes"))
-        }
-        Some(node) => Ok(node.to_owned()),
-        None if new.adopt.is_some() => adopt::source(&surveys, &info.name).map(str::to_owned),
-        None => first,
-    };
-    let source = primary
-        .as_ref()
-        .ok()
-        .filter(|_| new.adopt.is_some())
-        .and_then(|node| surveys.get(node))
-        .cloned();
-    if let Some(source) = &source {
-        // Nodes without data would otherwise use their newest version, and the default port.
-        source.running_port.into_iter().for_each(|port| default(params, "port", port));
-        source.running_port.into_iter().for_each(|port| default(&mut asked, "port", port));
-        for (name, value) in &source.parameters {
-            default(params, name, value);
-            default(&mut asked, name, value);
-        }
-        default(&mut asked, "version", source.version);
-        surveys = check::survey(cluster, &new.id, &online, &asked)?;
-    }
-    let given = get(params, "port").and_then(|port| port.parse().ok());
-    let port = given.or_else(|| check::common_port(&surveys)).unwrap_or(PORT);
-    problems.extend(check::problems(&surveys, port, source.as_ref()));
-    let primary = match primary {
-        Ok(primary) if problems.is_empty() => primary,
-        result => return Err(check::refuse(&[problems, Vec::from_iter(result.err())].concat())),
-    };
-    let version = surveys.get(&primary).map_or(0, |survey| survey.version);
-    default(params, "port", port);
-    default(params, "version", version);
-    default(params, "initial_primary", &primary);
-    default(params, "durability", Durability::default_for(nodes.len()).name());
-    let is_moved = given.is_none() && port != PORT;
-    let warnings =
-        is_moved.then(|| format!("another server uses port {PORT}, so the database uses {port}"));
-    Ok(Created { port, version, primary, nodes, warnings: Vec::from_iter(warnings) })
 }
 
 fn random_password() -> anyhow::Result<String> {
@@ -315,9 +282,9 @@ fn configured(
         former.is_some()
             && primitives(cib).any(|p: Node<'_>| parameter(p, "ip").as_deref() == Some(ip))
     };
-    if !is_kept(&new.address) {
+    if let Some(ip) = new.address.as_deref().filter(|ip| !is_kept(ip)) {
         let name = address_id(id);
-        entries.push(vip(&name, &new.address));
+        entries.push(vip(&name, ip));
         entries.push(words(&format!("colocation {name}-with-primary {name} with {clone} score=INFINITY with-rsc-role=Promoted")));
         let order = |suffix: &str, rest: &str| {
             words(&format!("order {name}-{suffix} {clone} then {name} symmetrical=false {rest}"))
@@ -340,62 +307,11 @@ fn configured(
     let mut after =
         entries.iter().try_fold(cib.clone(), |cib, entry| text::with_entry(&cib, entry))?;
     former.into_iter().try_for_each(|former| former.replace(&mut after, &clone))?;
+    if get(params, "follow").is_some() {
+        follow::hold_back(&mut after, id)?;
+    }
     forget_record(&mut after, id);
     Ok(after)
-}
-
-fn forget_record(cib: &mut Doc, id: &str) {
-    let Some(pair) = cib.root().find_id(&names::record(id)) else { return };
-    let block = pair.parent().filter(|block| block.children().count() == 1);
-    cib.detach(block.unwrap_or(pair).id());
-}
-
-/// Waits until there is a primary, and every other instance streams from it.
-///
-/// # Errors
-/// If an operation fails, or that takes longer than `timeout`.
-pub fn wait_until_ready(
-    cluster: &mut Cluster,
-    id: &str,
-    timeout: Duration,
-    on_progress: ProgressFn<'_>,
-) -> anyhow::Result<()> {
-    let (before, mut told) = (cluster.cib()?, Vec::new());
-    settle::settle(cluster, timeout, |_| {})?;
-    wait(cluster, id, ("the database is not ready", timeout), |snapshot| {
-        if let Some(failure) =
-            settle::new_failures(&before, &snapshot.cib).iter().find(|text| text.starts_with(id))
-        {
-            bail!("{failure}; see 'systole status'");
-        }
-        let line = |(node, report): (&String, &database_replication::Report)| {
-            let progress =
-                report.details.progress.map(|percent| format!(" ({} %)", percent / 10 * 10));
-            let problem = report
-                .problem
-                .as_ref()
-                .filter(|_| progress.is_none())
-                .map(|text| format!(": {text}"));
-            format!("{node}: {}{}", report.state.name(), progress.or(problem).unwrap_or_default())
-        };
-        let is_worth_telling = |(_, report): &(&String, &database_replication::Report)| {
-            report.problem.is_some()
-                || !matches!(report.state, State::Waiting | State::Starting | State::Detached)
-        };
-        let lines: Vec<String> =
-            snapshot.reports.iter().filter(is_worth_telling).map(line).collect();
-        lines.iter().filter(|line| !told.contains(*line)).for_each(|line| on_progress(line));
-        told = lines;
-        let is_ready = |report: &database_replication::Report| {
-            report.state == State::Primary
-                || (report.state == State::Streaming && report.is_candidate)
-        };
-        let voters = snapshot.record.as_ref().map_or(0, |record| record.quorum.voters.len());
-        Ok(snapshot.primary().is_some()
-            && snapshot.reports.values().all(is_ready)
-            && voters + 1 >= snapshot.reports.len())
-    })?;
-    settle::settle(cluster, timeout, |_| {}).map(drop)
 }
 
 /// Stops a database, and removes it with its addresses. Returns a sentence about the data, which is kept.
@@ -412,7 +328,8 @@ pub fn delete(
     let user = parameter(primitive, "user").unwrap_or_else(|| "postgres".to_owned());
     let data_dir =
         parameter(primitive, "data_dir").unwrap_or_else(|| format!("~{user}/systole/{id}/data"));
-    let has_secret = parameter(primitive, "password").as_deref() == Some(MARK);
+    let mut secrets = Vec::from_iter(parameters::SECRETS.into_iter().chain(["password"]));
+    secrets.retain(|name| parameter(primitive, name).as_deref() == Some(MARK));
     Transaction::new(consent).commit(cluster, cib, &mut |_, cib| {
         let ids = [address_id(id), read_address_id(id), id.to_owned()];
         let mut after = cib.clone();
@@ -428,8 +345,8 @@ pub fn delete(
         Ok(())
     })?;
     cluster.write(operation)?;
-    if let Some(place) = Place::new(id, "password").ok().filter(|_| has_secret) {
-        cluster.request_if_allowed(Request::KeepSecret(Change { place, value: None }))?;
+    for name in secrets {
+        keep_secret(cluster, id, name, None)?;
     }
     Ok(format!("The data is kept in {data_dir} on each node."))
 }

@@ -7,9 +7,9 @@ use crm_procedures::claims::Claims;
 use crm_procedures::database::best_standby;
 use crm_procedures::guard::{Disruption, Interruption};
 use crm_procedures::kinds::{Switchover, Work};
-use database_replication::{Request, State, election};
+use database_replication::{OUTSIDE, Request, State, election};
 
-use super::{ProgressFn, Snapshot, request_on_member, wait};
+use super::{ProgressFn, Snapshot, follow, no_primary, request_on_member, unsafe_refusal, wait};
 use crate::disruption::DisruptionPolicy;
 use crate::procedure::{self, Follower};
 use crate::{Cluster, ErrorKind, settle};
@@ -18,10 +18,6 @@ use crate::{Cluster, ErrorKind, settle};
 const PROMOTION_TIME: Duration = Duration::from_secs(150);
 /// How long a member may take to begin a copy.
 const BEGIN_TIME: Duration = Duration::from_secs(90);
-
-fn unsafe_refusal(reason: String) -> anyhow::Error {
-    ErrorKind::Refused.error(format!("nothing was changed: {reason}"))
-}
 
 /// The present primary, and the node that a switchover would promote: `to`, or the standby with the least lag.
 ///
@@ -33,6 +29,7 @@ pub fn switchover_target(
     to: Option<&str>,
 ) -> anyhow::Result<(String, String)> {
     let snapshot = Snapshot::read(cluster, id)?;
+    snapshot.ensure_not_paused()?;
     let (primary, report) = snapshot.primary().ok_or_else(|| no_primary(id))?;
     let barred = snapshot.barred(Occasion::Switchover);
 
@@ -65,8 +62,8 @@ pub fn switchover_target(
     Ok((primary.to_owned(), target.to_owned()))
 }
 
-fn no_primary(id: &str) -> anyhow::Error {
-    unsafe_refusal(format!("{id} has no primary; see 'systole database status {id}'"))
+fn switchover_work(id: &str, node: &str, policy: DisruptionPolicy) -> Work {
+    Work::Switchover(Switchover::new(id, node).accepting_unready(policy.is_forced()))
 }
 
 /// Has `node` take over from the running primary, and waits until it accepts writes at the address.
@@ -79,7 +76,7 @@ pub fn switchover(
     node: &str,
     policy: DisruptionPolicy,
 ) -> anyhow::Result<()> {
-    let work = Work::Switchover(Switchover::new(id, node));
+    let work = switchover_work(id, node, policy);
     procedure::run(cluster, work, policy, Follower::to_the_end(&mut |_| {}))?;
     settle::settle(cluster, PROMOTION_TIME, |_| {}).map(drop)
 }
@@ -94,17 +91,42 @@ pub fn check_switchover(
     node: &str,
     policy: DisruptionPolicy,
 ) -> anyhow::Result<()> {
-    let found =
-        procedure::objections(cluster, &Work::Switchover(Switchover::new(id, node)), policy)?;
+    let found = procedure::objections(cluster, &switchover_work(id, node, policy), policy)?;
     if found.is_empty() { Ok(()) } else { Err(crate::disruption::refusal(&found)) }
 }
 
-/// What may be lost if `node` is promoted now; `None` for nothing.
+/// A promotion that an operator has asked for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Promotion {
+    /// The node to promote.
+    pub node: String,
+    /// What may be lost; `None` for nothing.
+    pub loss: Option<String>,
+}
+
+/// Checks a promotion. Only a database that follows an outside primary needs no `node`.
 ///
 /// # Errors
 /// If there is a primary, or the node has no server that could be promoted.
-pub fn loss(cluster: &mut Cluster, id: &str, node: &str) -> anyhow::Result<Option<String>> {
+pub fn plan_promotion(
+    cluster: &mut Cluster,
+    id: &str,
+    node: Option<&str>,
+) -> anyhow::Result<Promotion> {
     let snapshot = Snapshot::read(cluster, id)?;
+    if snapshot.database().follows_outside {
+        return follow::plan_promotion(&snapshot, node);
+    }
+
+    let Some(node) = node else {
+        let reason = format!("{id} follows no outside primary: name the standby with --node");
+        return Err(ErrorKind::Usage.error(reason));
+    };
+    Ok(Promotion { node: node.to_owned(), loss: loss(&snapshot, node)? })
+}
+
+fn loss(snapshot: &Snapshot, node: &str) -> anyhow::Result<Option<String>> {
+    let id = &snapshot.id;
     if let Some((primary, _)) = snapshot.primary() {
         return Err(unsafe_refusal(format!(
             "{primary} is the primary: use 'systole database switchover {id} --to {node}'"
@@ -142,19 +164,27 @@ pub fn loss(cluster: &mut Cluster, id: &str, node: &str) -> anyhow::Result<Optio
     )))
 }
 
-/// Promotes `node` although commits may be lost; see [`loss`].
+/// Promotes `node` although commits may be lost; see [`plan_promotion`]. Returns the new primary.
 ///
 /// # Errors
 /// If it is not promoted.
-pub fn promote(cluster: &mut Cluster, id: &str, node: &str) -> anyhow::Result<()> {
-    request_on_member(cluster, id, node, Request::AcceptDataLoss)?;
+pub fn promote(cluster: &mut Cluster, id: &str, node: &str) -> anyhow::Result<String> {
+    let before = Snapshot::read(cluster, id)?;
+    let has_followed = before.database().follows_outside;
+    if has_followed {
+        follow::end(cluster, &before, node)?;
+    } else {
+        request_on_member(cluster, id, node, Request::AcceptDataLoss)?;
+    }
 
+    // After following, the members elect the most advanced one, which may have changed meanwhile.
     let what =
         format!("{node} was not promoted (a constraint may forbid it: see 'systole explain {id}')");
-    wait(cluster, id, (&what, PROMOTION_TIME), |snapshot| {
-        Ok(snapshot.primary().is_some_and(|(primary, _)| primary == node))
+    let after = wait(cluster, id, (&what, PROMOTION_TIME), |snapshot| {
+        Ok(snapshot.primary().is_some_and(|(primary, _)| has_followed || primary == node))
     })?;
-    settle::settle(cluster, PROMOTION_TIME, |_| {}).map(drop)
+    settle::settle(cluster, PROMOTION_TIME, |_| {})?;
+    Ok(after.primary().map_or(node, |(primary, _)| primary).to_owned())
 }
 
 /// Has a standby replace its data with a new copy. Returns once that has begun.
@@ -170,7 +200,12 @@ pub fn rebuild(
 ) -> anyhow::Result<()> {
     let before = Snapshot::read(cluster, id)?;
     let started = before.report(node)?.details.started_ms;
-    let (primary, _) = before.primary().ok_or_else(|| no_primary(id))?;
+    before.ensure_not_paused()?;
+    let primary = match before.primary() {
+        Some((primary, _)) => primary,
+        None if before.database().follows_outside => OUTSIDE,
+        None => return Err(no_primary(id)),
+    };
     if primary == node {
         return Err(unsafe_refusal(format!(
             "{node} is the primary: run 'systole database switchover {id}' first"

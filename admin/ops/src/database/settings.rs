@@ -4,27 +4,15 @@ use std::collections::BTreeMap;
 
 use admin_base::checks::{Agents, new_problems};
 use anyhow::ensure;
-use crm_procedures::kinds::{Settings, Work};
+use cib_xml::Doc;
+use crm_procedures::kinds::{Selection, Settings, Work};
 use database_replication::list;
 
-use super::{ProgressFn, Snapshot};
+use super::{ProgressFn, Snapshot, find, nodes_of, parameters, unsafe_refusal};
 use crate::disruption::DisruptionPolicy;
-use crate::edit::refused;
+use crate::edit::{pairs_of, refused};
 use crate::procedure::{self, Follower};
 use crate::{Cluster, ErrorKind, change};
-
-/// Names that are parameters of the agent. All others are settings of the server.
-const PARAMETERS: [&str; 9] = [
-    "copies",
-    "copy_command",
-    "durability",
-    "hba",
-    "keep_diverged",
-    "max_lag",
-    "rejoin",
-    "response_timeout",
-    "restart_within",
-];
 
 /// Applies `NAME=VALUE` items; an empty value resets one. With `restarts`, also restarts the servers that need it.
 ///
@@ -40,28 +28,96 @@ pub fn set(
     agents: &dyn Agents,
     on_progress: ProgressFn<'_>,
 ) -> anyhow::Result<()> {
-    let cib = Snapshot::read(cluster, id)?.cib;
-    let settings = parse(id, items, restarts)?;
+    let snapshot = Snapshot::read(cluster, id)?;
+    let cib = &snapshot.cib;
+    let changes = parse(id, items)?;
+    let settings = Settings::new(id, changes.parameters.clone(), changes.settings, restarts);
 
-    let edit = settings.edit(&cib).map_err(procedure::error)?;
-    let after = change::after(&cib, &edit).map_err(refused)?;
+    let edit = settings.edit(cib).map_err(procedure::error)?;
+    let after = change::after(cib, &edit).map_err(refused)?;
+    check_parameters(cluster, &snapshot, &changes.parameters, &after)?;
 
     // ACLs may hide parts that the schema requires, so only the daemon validates against it.
-    let problems = new_problems(&cib, &after, agents);
+    let problems = new_problems(cib, &after, agents);
     ensure!(problems.is_empty(), "nothing was changed: {}", problems.join("; "));
 
     procedure::run(cluster, Work::Settings(settings), policy, Follower::to_the_end(on_progress))
         .map(drop)
 }
 
-fn parse(id: &str, items: &[String], restarts: bool) -> anyhow::Result<Settings> {
+/// Restarts servers: the standbys one at a time, and then the primary. Returns a description of the result.
+///
+/// # Errors
+/// If a restart would not be safe, or a server does not start again.
+pub fn restart(
+    cluster: &mut Cluster,
+    id: &str,
+    selection: Selection,
+    policy: DisruptionPolicy,
+    on_progress: ProgressFn<'_>,
+) -> anyhow::Result<String> {
+    let snapshot = Snapshot::read(cluster, id)?;
+    if let Some(node) = &selection.node {
+        snapshot.report(node)?;
+    }
+
+    let work = Work::Settings(Settings::restart_of(id, selection));
+    Ok(procedure::run(cluster, work, policy, Follower::to_the_end(on_progress))?.summary)
+}
+
+/// Checks the `changed` parameters against the state of the database, and against its other parameters.
+fn check_parameters(
+    cluster: &mut Cluster,
+    snapshot: &Snapshot,
+    changed: &BTreeMap<String, String>,
+    after: &Doc,
+) -> anyhow::Result<()> {
+    let id = &snapshot.id;
+    for (name, value) in changed {
+        if parameters::RECENT.contains(&name.as_str()) && !value.is_empty() {
+            snapshot.ensure_supports(name)?;
+        }
+    }
+
+    if let Some(source) = changed.get("follow") {
+        if !source.is_empty() && snapshot.record.is_some() {
+            return Err(unsafe_refusal(format!(
+                "{id} has had a primary of its own, so it cannot follow another: create a database with --follow"
+            )));
+        }
+        if source.is_empty() && snapshot.database().follows_outside {
+            return Err(unsafe_refusal(format!(
+                "{id} needs the parameter follow until 'systole database promote {id}'"
+            )));
+        }
+    }
+
+    if changed.is_empty() {
+        return Ok(());
+    }
+    let params = pairs_of(find(after, id)?, "instance_attributes");
+    let nodes = nodes_of(cluster, after, id)?;
+    let primary = match &snapshot.record {
+        Some(record) => Some(record.primary.as_str()),
+        None => parameters::get(&params, "initial_primary"),
+    };
+    parameters::check_together(&params, &nodes, primary)
+}
+
+struct Changes {
+    parameters: BTreeMap<String, String>,
+    /// The server's settings, with `None` for a reset.
+    settings: Vec<(String, Option<String>)>,
+}
+
+fn parse(id: &str, items: &[String]) -> anyhow::Result<Changes> {
     let usage = |reason: String| ErrorKind::Usage.error(reason);
     let mut parameters = BTreeMap::new();
     let mut settings = Vec::new();
     for item in items {
         let own = item.split_once('=').map(|(name, value)| (name.replace('-', "_"), value));
-        if let Some((name, value)) = own.filter(|(name, _)| PARAMETERS.contains(&name.as_str())) {
-            check_parameter(&name, value).map_err(usage)?;
+        if let Some((name, value)) = own.filter(|(name, _)| parameters::is_known(name)) {
+            parameters::check(id, &name, value)?;
             parameters.insert(name, value.to_owned());
             continue;
         }
@@ -73,23 +129,5 @@ fn parse(id: &str, items: &[String], restarts: bool) -> anyhow::Result<Settings>
         let is_reset = item.ends_with('=');
         settings.push((name, if is_reset { None } else { Some(value) }));
     }
-    Ok(Settings::new(id, parameters, settings, restarts))
-}
-
-/// An invalid parameter would fail the reload, and stop the database on all nodes.
-fn check_parameter(name: &str, value: &str) -> Result<(), String> {
-    let (is_valid, expected) = match name {
-        _ if value.is_empty() => return Ok(()),
-        "durability" => {
-            (value.parse::<database_replication::Durability>().is_ok(), "strict, degrade or async")
-        }
-        "rejoin" => {
-            (value.parse::<database_replication::Rejoin>().is_ok(), "rewind, copy or manual")
-        }
-        "max_lag" => (value.parse::<u64>().is_ok(), "a number of bytes"),
-        "keep_diverged" => (value.parse::<u32>().is_ok(), "a number of days"),
-        "copy_command" | "hba" => return Ok(()),
-        _ => (value.parse::<u32>().is_ok_and(|number| number > 0), "a positive number"),
-    };
-    if is_valid { Ok(()) } else { Err(format!("{name}={value} is not {expected}")) }
+    Ok(Changes { parameters, settings })
 }

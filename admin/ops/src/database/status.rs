@@ -1,14 +1,15 @@
 //! The state of a database, and what would happen if its primary failed.
 
 use admin_base::dates::Date;
+use cib_model::redaction;
 use cib_xml::Node;
 use crm_failover::promotion::Occasion;
-use crm_procedures::database::successors;
-use database_replication::{Durability, Record, State, election};
+use crm_procedures::database::{Database, successors};
+use database_replication::{Durability, OUTSIDE, Record, Report, State, election};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::{Snapshot, create, find, parameter, primitives};
+use super::{Snapshot, create, find, nodes_of, parameter, primitives};
 use crate::Cluster;
 use crate::status::view_of;
 
@@ -36,8 +37,28 @@ pub struct Status {
     pub can_fail_over: bool,
     /// What would happen if the primary failed now, or why there is no primary.
     pub outlook: String,
+    /// Whether the servers are left to the operator.
+    pub paused: bool,
+    /// The outside primary that the database follows, as libpq keywords.
+    pub follows: Option<String>,
+    /// The primary's archiver, if it archives WAL.
+    pub archiver: Option<Archiver>,
     /// One instance per node.
     pub instances: Vec<Instance>,
+}
+
+/// The state of a primary's WAL archiving.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = DatabaseArchiver)]
+pub struct Archiver {
+    /// Whether WAL is not being archived, or the archive may have a gap.
+    pub failing: bool,
+    /// The latest archived file.
+    pub last_file: Option<String>,
+    /// When it was archived, in seconds since the epoch.
+    pub last_s: Option<i64>,
+    /// The number of files that await archiving.
+    pub pending: usize,
 }
 
 /// A database instance on one node.
@@ -63,6 +84,14 @@ pub struct Instance {
     pub pending_restart: Vec<String>,
     /// The progress of a copy, in percent.
     pub copy_progress: Option<u8>,
+    /// What is special about the instance, such as `never promoted`.
+    pub special: Vec<String>,
+    /// The standby that it streams from, if it does not stream from the primary.
+    pub upstream: Option<String>,
+    /// Why it could not serve the primary's clients as the primary does.
+    pub unready: Option<String>,
+    /// The directories with data that restores and rebuilds have moved aside.
+    pub kept_data: Vec<String>,
     /// A persistent problem and its remedy.
     pub problem: Option<String>,
 }
@@ -72,10 +101,10 @@ pub struct Instance {
 /// # Errors
 /// If there is none, or the cluster cannot be asked.
 pub fn status(cluster: &mut Cluster, id: &str) -> anyhow::Result<Status> {
-    let (snapshot, info) = (Snapshot::read(cluster, id)?, cluster.info()?);
+    let snapshot = Snapshot::read(cluster, id)?;
+    let database = snapshot.database();
     let primitive = find(&snapshot.cib, id)?;
-    let all = info.nodes.iter().map(|(_, name, _)| name.clone()).collect();
-    let mut nodes = create::listed_nodes(&snapshot.cib, id).unwrap_or(all);
+    let mut nodes = nodes_of(cluster, &snapshot.cib, id)?;
     nodes.extend(
         snapshot.reports.keys().filter(|node| !nodes.contains(node)).cloned().collect::<Vec<_>>(),
     );
@@ -85,7 +114,8 @@ pub fn status(cluster: &mut Cluster, id: &str) -> anyhow::Result<Status> {
         let is_it = |primitive: &Node<'_>| primitive.attr("id") == Some(&id);
         primitives(&snapshot.cib).find(is_it).and_then(|vip| parameter(vip, "ip"))
     };
-    let (can_fail_over, outlook) = outlook(&snapshot, durability);
+    let (can_fail_over, outlook) = outlook(&snapshot, &database, durability);
+    let source = parameter(primitive, "follow").filter(|_| database.follows_outside);
     Ok(Status {
         id: id.to_owned(),
         address: address(create::address_id(id)),
@@ -99,7 +129,20 @@ pub fn status(cluster: &mut Cluster, id: &str) -> anyhow::Result<Status> {
         timeline: snapshot.record.as_ref().map(|record| record.timeline),
         can_fail_over,
         outlook,
-        instances: nodes.into_iter().map(|node| instance(&snapshot, node)).collect(),
+        paused: database.is_paused,
+        follows: source.map(|text| redaction::value("follow", &text)),
+        archiver: snapshot.primary().and_then(|(_, primary)| archiver(primary)),
+        instances: nodes.into_iter().map(|node| instance(&snapshot, &database, node)).collect(),
+    })
+}
+
+fn archiver(primary: &Report) -> Option<Archiver> {
+    let archiving = primary.details.archiving.as_ref()?;
+    Some(Archiver {
+        failing: primary.details.is_archive_failing,
+        last_file: archiving.last_file.clone(),
+        last_s: archiving.last_s,
+        pending: archiving.pending,
     })
 }
 
@@ -120,7 +163,7 @@ fn guarantee(durability: Durability, nodes: usize) -> &'static str {
     }
 }
 
-fn instance(snapshot: &Snapshot, node: String) -> Instance {
+fn instance(snapshot: &Snapshot, database: &Database, node: String) -> Instance {
     let report = snapshot.reports.get(&node);
     let role = match report.map(|report| report.state) {
         None => "stopped",
@@ -129,15 +172,22 @@ fn instance(snapshot: &Snapshot, node: String) -> Instance {
     };
     let counts = |record: &Record| record.quorum.copies > 0 && record.quorum.voters.contains(&node);
     let details = report.map(|report| report.details.clone()).unwrap_or_default();
+    let is_primary = |name: &String| {
+        name == OUTSIDE || snapshot.record.as_ref().is_some_and(|record| record.primary == *name)
+    };
     Instance {
         role: role.to_owned(),
         activity: report.map(|report| report.state),
         state: report.map_or("stopped", |report| report.state.name()).to_owned(),
         timeline: report.and_then(|report| report.position).map(|position| position.timeline),
-        lag_bytes: snapshot.primary().and_then(|(_, primary)| primary.lag_of(&node)),
+        lag_bytes: database.lag_of(&node),
         synchronous: snapshot.record.as_ref().is_some_and(counts),
         pending_restart: details.pending_restart,
         copy_progress: details.progress,
+        special: database.members.describe(&node),
+        upstream: details.upstream.filter(|upstream| !is_primary(upstream)),
+        unready: report.and_then(|report| report.unready.clone()),
+        kept_data: details.kept_data,
         problem: match report {
             Some(report) => report.problem.clone(),
             None => why_stopped(snapshot, &node),
@@ -161,8 +211,20 @@ fn why_stopped(snapshot: &Snapshot, node: &str) -> Option<String> {
     Some(format!("its start failed: {}", reason.unwrap_or("see 'systole status'")))
 }
 
-fn outlook(snapshot: &Snapshot, durability: Durability) -> (bool, String) {
+fn outlook(snapshot: &Snapshot, database: &Database, durability: Durability) -> (bool, String) {
     let Snapshot { id, record, reports, .. } = snapshot;
+    if database.is_paused {
+        let text = format!(
+            "The database is paused: no server is restarted or promoted until 'systole database resume {id}'."
+        );
+        return (false, text);
+    }
+    if database.follows_outside {
+        let text = format!(
+            "The database follows an outside primary, and accepts no writes until 'systole database promote {id}'."
+        );
+        return (false, text);
+    }
     let Some(record) = record else {
         return (false, "The database has not been created yet.".to_owned());
     };
@@ -178,20 +240,9 @@ fn outlook(snapshot: &Snapshot, durability: Durability) -> (bool, String) {
     }
 
     let successors = successors(record, reports, &snapshot.barred(Occasion::Failover));
-    let text = match (snapshot.primary(), successors.map(|nodes| nodes.join(" or "))) {
-        (Some((primary, _)), Ok(names)) => {
-            let loss = if record.is_async {
-                "might lose the latest commits"
-            } else {
-                "lose no acknowledged commit"
-            };
-            let is_last = durability == Durability::Strict
-                && reports.len() <= record.quorum.copies as usize + 1;
-            let after = if is_last { " Writes would then wait for another standby." } else { "" };
-            return (
-                true,
-                format!("If {primary} failed now, {names} would take over and {loss}.{after}"),
-            );
+    let text = match (snapshot.primary(), successors) {
+        (Some((primary, _)), Ok(nodes)) => {
+            return (true, takeover(database, record, durability, primary, &nodes));
         }
         (Some((primary, _)), Err(reason)) => {
             format!("If {primary} failed now, no node would take over: {reason}.")
@@ -206,9 +257,40 @@ fn outlook(snapshot: &Snapshot, durability: Durability) -> (bool, String) {
                  --node NODE'."
             ),
         },
-        (None, Ok(names)) => format!(
-            "There is no primary. {names} can be promoted; see 'systole explain {id}' if this persists."
+        (None, Ok(nodes)) => format!(
+            "There is no primary. {} can be promoted; see 'systole explain {id}' if this persists.",
+            nodes.join(" or ")
         ),
     };
     (false, text)
+}
+
+/// Describes a failover from `primary` to one of its `successors`.
+fn takeover(
+    database: &Database,
+    record: &Record,
+    durability: Durability,
+    primary: &str,
+    successors: &[&str],
+) -> String {
+    let names = successors.join(" or ");
+    let loss = if record.is_async {
+        "might lose the latest commits"
+    } else {
+        "lose no acknowledged commit"
+    };
+    let mut text = format!("If {primary} failed now, {names} would take over and {loss}.");
+
+    let survivors = database.reports.keys().map(String::as_str).filter(|node| *node != primary);
+    let servers = database.servers_among(&survivors.collect());
+    if durability == Durability::Strict && servers <= record.quorum.copies as usize {
+        text += " Writes would then wait for another standby.";
+    }
+
+    for node in successors {
+        if let Some(reason) = &database.reports[*node].unready {
+            text += &format!(" But {node} is not ready for the clients: {reason}.");
+        }
+    }
+    text
 }

@@ -40,7 +40,7 @@ pub fn serving(facts: &Facts, id: &str, node: &str) -> Option<Serving> {
         if let Some((_, primary)) = database.primary()
             && !primary.is_stale(facts.now_s())
         {
-            found.lag_bytes = primary.lag_of(node);
+            found.lag_bytes = database.lag_of(node);
         }
     }
     Some(found)

@@ -1,14 +1,21 @@
-//! Replaces the resource that manages a PostgreSQL server with a database.
+//! Makes a database of an existing PostgreSQL server, in place of the resource that manages it, if any.
+
+mod hand_back;
 
 use std::collections::BTreeSet;
 
 use cib_store::Operation;
+use cib_store::unconfirmed::patchset;
 use cib_xml::Doc;
 use crm_api::Request;
+use database_replication::State;
 use serde::{Deserialize, Serialize};
 
+use self::hand_back::HandBack;
 use super::{NEVER, expiry, find_database, find_resource, write};
 use crate::claims::Claims;
+use crate::database::{Database, forget_record};
+use crate::edit::{self, NOTHING};
 use crate::observation::Observation;
 use crate::pause::Pause;
 use crate::step::{Action, Age, Cause, Failure, Kind, Step};
@@ -20,7 +27,7 @@ const PROBLEM_S: u64 = 60;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Adoption {
-    former: String,
+    former: Option<String>,
     database: String,
     /// The outermost new resources. Until they exist, the CIB does not tie them to the database.
     created: BTreeSet<String>,
@@ -33,17 +40,17 @@ pub struct Adoption {
 enum Phase {
     New,
     Stopping { release: Operation },
-    Replaced,
+    Replaced(HandBack),
     Released,
 }
 
 impl Adoption {
-    pub fn new(former: &str, database: &str, before: &Doc, after: &Doc) -> Adoption {
+    pub fn new(former: Option<&str>, database: &str, before: &Doc, after: &Doc) -> Adoption {
         Adoption {
-            former: former.to_owned(),
+            former: former.map(str::to_owned),
             database: database.to_owned(),
             created: &outermost_resources(after) - &outermost_resources(before),
-            replacement: cib_store::unconfirmed::patchset(before, after),
+            replacement: patchset(before, after),
             phase: Phase::New,
         }
     }
@@ -52,20 +59,39 @@ impl Adoption {
         Operation::Patch { xml: self.replacement.clone() }
     }
 
-    fn replace_when_stopped(&mut self, seen: &Observation<'_>) -> Step {
-        let former = &self.former;
+    fn replace_when_stopped(
+        &mut self,
+        seen: &Observation<'_>,
+        former: &str,
+        release: &Operation,
+    ) -> Result<Step, Failure> {
         if !seen.is_at_rest(former) {
-            return Step::wait(STOP_S, &format!("{former} did not stop"));
+            return Ok(Step::wait(STOP_S, &format!("{former} did not stop")));
         }
         if seen.instances_of(former).next().is_some() {
-            return Step::stalled(format!("{former} did not stop: see 'systole status'"));
+            return Ok(Step::stalled(format!("{former} did not stop: see 'systole status'")));
         }
 
         // The pause is deleted with the resource.
-        self.phase = Phase::Replaced;
-        Action::new(format!("Replacing {former} with {}", self.database))
-            .edit(self.replacement())
-            .into()
+        self.replace(seen, release, format!("Replacing {former} with {}", self.database))
+    }
+
+    fn replace(
+        &mut self,
+        seen: &Observation<'_>,
+        release: &Operation,
+        note: String,
+    ) -> Result<Step, Failure> {
+        let invalid = |error| Cause::Invalid.because(format!("the CIB cannot be changed: {error}"));
+
+        // The reversal is applied with the DC's rights, so the client must not supply it. It brings back neither
+        // the pause nor the record of an earlier database.
+        let mut before = edit::after(&seen.facts.cib, release).map_err(invalid)?;
+        let after = edit::after(&before, &self.replacement()).map_err(invalid)?;
+        forget_record(&mut before, &self.database);
+
+        self.phase = Phase::Replaced(HandBack::new(&self.database, patchset(&after, &before)));
+        Ok(Action::new(note).edit(self.replacement()).into())
     }
 
     fn await_primary(&self, seen: &Observation<'_>) -> Result<Step, Failure> {
@@ -73,6 +99,7 @@ impl Adoption {
         if let Some((primary, _)) = database.primary() {
             return Ok(Step::Done(format!("{primary} is the primary")));
         }
+        ensure_source_starts(seen, database)?;
 
         let failure = Cause::Failed.because(database.explain("no node was promoted"));
         if seen.is_at_rest(&self.database) {
@@ -85,6 +112,18 @@ impl Adoption {
         }
         Ok(Step::Wait { limit_s: START_S, failure })
     }
+}
+
+/// The former server is down meanwhile, so a server that does not start with its data is not waited for.
+fn ensure_source_starts(seen: &Observation<'_>, database: &Database) -> Result<(), Failure> {
+    if let Some(source) = edit::parameter(&seen.facts.cib, &database.id, "initial_primary")
+        && let Some(report) = database.reports.get(source)
+        && let (State::Waiting, Some(_), Some(problem)) =
+            (report.state, &report.system, &report.problem)
+    {
+        return Err(Cause::Failed.because(format!("{source}: {problem}")));
+    }
+    Ok(())
 }
 
 fn outermost_resources(cib: &Doc) -> BTreeSet<String> {
@@ -100,16 +139,20 @@ impl Kind for Adoption {
     }
 
     fn title(&self) -> String {
-        format!("database adoption of {} as {}", self.former, self.database)
+        let former = self.former.as_deref().unwrap_or("a server");
+        format!("database adoption of {former} as {}", self.database)
     }
 
     fn claims(&self) -> Claims {
-        Claims::on_resources(self.created.iter().chain([&self.former, &self.database]))
+        Claims::on_resources(self.created.iter().chain(&self.former).chain([&self.database]))
     }
 
     fn rights(&self, cib: &Doc) -> Result<Vec<Request>, Failure> {
-        let pause = Pause::of(find_resource(cib, &self.former)?, NEVER);
-        Ok(vec![write(pause.begin), write(self.replacement())])
+        let mut rights = vec![write(self.replacement())];
+        if let Some(former) = &self.former {
+            rights.push(write(Pause::of(find_resource(cib, former)?, NEVER).begin));
+        }
+        Ok(rights)
     }
 
     fn is_new(&self) -> bool {
@@ -117,36 +160,42 @@ impl Kind for Adoption {
     }
 
     fn step(&mut self, seen: &Observation<'_>, _: Age) -> Result<Step, Failure> {
-        match self.phase {
-            Phase::New => {
-                let pause =
-                    Pause::of(find_resource(&seen.facts.cib, &self.former)?, &expiry(seen, STOP_S));
+        match (self.phase.clone(), self.former.clone()) {
+            (Phase::New, None) => {
+                self.replace(seen, &NOTHING, format!("Adopting the server as {}", self.database))
+            }
+            (Phase::New, Some(former)) => {
+                let resource = find_resource(&seen.facts.cib, &former)?;
+                let pause = Pause::of(resource, &expiry(seen, STOP_S));
                 self.phase = Phase::Stopping { release: pause.end };
-                let note = format!("Stopping {}, which currently manages the server", self.former);
+                let note = format!("Stopping {former}, which currently manages the server");
                 Ok(Action::new(note).disruptive_edit(pause.begin).into())
             }
-            Phase::Stopping { .. } => Ok(self.replace_when_stopped(seen)),
-            Phase::Replaced | Phase::Released => self.await_primary(seen),
+            (Phase::Stopping { release }, Some(former)) => {
+                self.replace_when_stopped(seen, &former, &release)
+            }
+            _ => self.await_primary(seen),
         }
     }
 
-    fn undo(&mut self, _: &Observation<'_>, _: Age, _: &Failure) -> Result<Step, Failure> {
-        let former = &self.former;
-        Ok(match self.phase.clone() {
+    fn undo(&mut self, seen: &Observation<'_>, age: Age, _: &Failure) -> Result<Step, Failure> {
+        let as_before = match &self.former {
+            Some(former) => format!("{former} manages the server as before"),
+            None => "the former server runs as before".to_owned(),
+        };
+        match &mut self.phase {
             Phase::Stopping { release } => {
+                let former = self.former.as_deref().unwrap_or_default();
+                let action = Action::new(format!("Starting {former}")).edit(release.clone());
                 self.phase = Phase::Released;
-                Action::new(format!("Starting {former}")).edit(release).into()
+                Ok(action.into())
             }
-            // The supervisors may have changed the data, or promoted a node that the former agent takes for a
-            // standby.
-            Phase::Replaced => Step::Done(format!("{} stays in place of {former}", self.database)),
-            Phase::New | Phase::Released => {
-                Step::Done(format!("{former} manages the server as before"))
-            }
-        })
+            Phase::Replaced(hand_back) => hand_back.step(seen, age, &as_before),
+            Phase::New | Phase::Released => Ok(Step::Done(as_before)),
+        }
     }
 
     fn is_applied(&self) -> bool {
-        self.phase == Phase::Replaced
+        matches!(self.phase, Phase::Replaced(_))
     }
 }

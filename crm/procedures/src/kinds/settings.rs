@@ -1,4 +1,4 @@
-//! Changes the settings of a database, with the restarts that they need.
+//! Changes the settings of a database, with the restarts that they need, or only restarts its servers.
 //!
 //! The standbys restart first, one at a time, so that a value with which no server starts never reaches the
 //! primary. A standby keeps a limit such as `max_connections` at the primary's value. So a switchover can raise
@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cib_store::Operation;
 use cib_xml::Doc;
+use cib_xml::digest::md5_hex;
 use crm_api::Request;
 use database_replication::{Position, Report, State, list};
 use serde::{Deserialize, Serialize};
@@ -22,11 +23,21 @@ use crate::step::{Action, Age, Cause, Failure, Kind, Step};
 
 /// The agent's parameter with the list of the server's settings.
 const SETTINGS: &str = "settings";
+const HBA: &str = "hba";
 const APPLY_S: u64 = 60;
 const RESTART_S: u64 = 600;
 
 /// Parameters of the agent. One that is not set has an empty value.
 type Parameters = BTreeMap<String, String>;
+
+/// The servers that an operator wants to restart.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Selection {
+    /// Only the server on this node. A primary then restarts in place.
+    pub node: Option<String>,
+    /// Only those with a pending restart.
+    pub is_pending_only: bool,
+}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settings {
@@ -36,11 +47,15 @@ pub struct Settings {
     /// The settings to change in that list, with `None` for a reset.
     settings: Vec<(String, Option<String>)>,
     restarts: bool,
+    /// Set if the procedure only restarts servers, and changes nothing.
+    selection: Option<Selection>,
     phase: Phase,
     previous: Parameters,
     earlier_failures: BTreeSet<String>,
     /// The nodes whose servers were in service at the beginning.
     serving: BTreeSet<String>,
+    /// The nodes whose servers refused connections at the beginning.
+    refusing: BTreeSet<String>,
     /// The standbys that have restarted since the beginning, or since the primary has.
     restarted: BTreeSet<String>,
     is_primary_done: bool,
@@ -51,18 +66,26 @@ enum Phase {
     #[default]
     New,
     Applying,
-    /// With the server's state and start time before the restart.
-    Restarting {
-        node: String,
-        state: State,
-        started_ms: u64,
-    },
+    Restarting(Restarting),
     SwitchingOver(Switchover),
     /// The standbys must have the primary's record of the new values.
     CatchingUp {
         to: Option<Position>,
     },
     Restoring,
+}
+
+/// A restart that has been requested.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Restarting {
+    node: String,
+    former_state: State,
+    former_start_ms: u64,
+    resends: u32,
+}
+
+fn is_running(report: &Report) -> bool {
+    matches!(report.state, State::Primary | State::Streaming | State::Detached)
 }
 
 fn needs_restart(report: &Report) -> bool {
@@ -82,7 +105,7 @@ fn done(database: &Database, result: &str) -> Step {
         return Step::Done(result.to_owned());
     }
     Step::Done(format!(
-        "{result}, and a restart is pending on {}: run 'systole database set {}'",
+        "{result}, and a restart is pending on {}: run 'systole database restart {} --pending'",
         nodes.join(", "),
         database.id
     ))
@@ -101,6 +124,16 @@ impl Settings {
             parameters,
             settings,
             restarts,
+            ..Settings::default()
+        }
+    }
+
+    /// Restarts servers without changing a setting.
+    pub fn restart_of(database: &str, selection: Selection) -> Settings {
+        Settings {
+            database: database.to_owned(),
+            restarts: true,
+            selection: Some(selection),
             ..Settings::default()
         }
     }
@@ -138,15 +171,30 @@ impl Settings {
         Ok(edit::all(values.iter().map(set)))
     }
 
-    fn apply(&mut self, seen: &Observation<'_>, database: &Database) -> Result<Step, Failure> {
+    fn begin(&mut self, seen: &Observation<'_>, database: &Database) -> Result<Step, Failure> {
+        database.ensure_not_paused()?;
+        self.earlier_failures = seen.failure_ids(&self.database);
+        self.serving =
+            database.reports.keys().filter(|node| database.serves_on(node)).cloned().collect();
+        let refusing = database.reports.iter().filter(|(_, own)| own.details.refuses_connections);
+        self.refusing = refusing.map(|(node, _)| node.clone()).collect();
+
+        let Some(selection) = &self.selection else { return self.apply(seen) };
+        let mut running = database.reports.iter().filter(|(_, report)| is_running(report));
+        if !running.any(|(node, _)| self.is_selected(node)) {
+            let place = selection.node.as_deref().unwrap_or("any node");
+            let reason = format!("no server of {} is running on {place}", self.database);
+            return Err(Cause::Refused.because(database.explain(&reason)));
+        }
+        self.restart_next(seen, database)
+    }
+
+    fn apply(&mut self, seen: &Observation<'_>) -> Result<Step, Failure> {
         let cib = &seen.facts.cib;
         self.parameters = self.wanted(cib)?;
         let names = self.parameters.keys();
         self.previous =
             names.map(|name| (name.clone(), self.configured(cib, name).to_owned())).collect();
-        self.earlier_failures = seen.failure_ids(&self.database);
-        self.serving =
-            database.reports.keys().filter(|node| database.serves_on(node)).cloned().collect();
 
         self.phase = Phase::Applying;
         Ok(Action::new("Applying the settings")
@@ -157,8 +205,13 @@ impl Settings {
     /// Whether all supervisors have reloaded the configured parameters.
     fn is_reloaded(&self, seen: &Observation<'_>, database: &Database) -> bool {
         let settings = self.configured(&seen.facts.cib, SETTINGS);
-        let has_them =
-            |node| database.reports.get(node).is_some_and(|r| r.details.settings == settings);
+        let hba_digest = md5_hex(self.configured(&seen.facts.cib, HBA).as_bytes());
+        let has_them = |node| {
+            let Some(Report { details, .. }) = database.reports.get(node) else { return false };
+            // Release 0.1 reports no digest.
+            let has_hba = details.hba_digest.as_ref().is_none_or(|own| *own == hba_digest);
+            details.settings == settings && (has_hba || !self.parameters.contains_key(HBA))
+        };
         !seen.busy.contains(&self.database)
             && seen.instances_of(&self.database).all(|instance| has_them(&instance.node))
     }
@@ -188,7 +241,54 @@ impl Settings {
         {
             return Err(Cause::Invalid.because(error));
         }
+        self.ensure_not_overridden(database)?;
         self.restart_next(seen, database)
+    }
+
+    fn ensure_not_overridden(&self, database: &Database) -> Result<(), Failure> {
+        for (name, _) in self.settings.iter().filter(|(_, value)| value.is_some()) {
+            for (node, report) in &database.reports {
+                if report.details.overridden.contains(name) {
+                    return Err(Cause::Invalid.because(format!(
+                        "ALTER SYSTEM overrides {name} on {node}: run 'ALTER SYSTEM RESET {name}' there"
+                    )));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// A node whose server has begun to refuse connections.
+    fn newly_refusing<'a>(&self, database: &'a Database) -> Option<&'a String> {
+        let refusing = database.reports.iter().filter(|(_, own)| own.details.refuses_connections);
+        refusing.map(|(node, _)| node).find(|node| !self.refusing.contains(*node))
+    }
+
+    fn only_node(&self) -> Option<&str> {
+        self.selection.as_ref()?.node.as_deref()
+    }
+
+    fn is_selected(&self, node: &str) -> bool {
+        self.only_node().is_none_or(|only| only == node)
+    }
+
+    fn wants_restart(&self, node: &str, report: &Report) -> bool {
+        // Once the primary is done, each server has restarted, and only a pending restart needs another.
+        let is_ordered = self.selection.as_ref().is_some_and(|own| !own.is_pending_only)
+            && is_running(report)
+            && !self.is_primary_done
+            && !self.restarted.contains(node);
+        self.is_selected(node) && (is_ordered || needs_restart(report))
+    }
+
+    fn finish(&self, database: &Database) -> Step {
+        let result = match (&self.selection, self.only_node()) {
+            (None, _) => "the settings were applied".to_owned(),
+            _ if self.is_new() => "no restart was needed".to_owned(),
+            (_, Some(node)) => format!("the server on {node} was restarted"),
+            (_, None) => "the servers were restarted".to_owned(),
+        };
+        done(database, &result)
     }
 
     fn restart_next(
@@ -196,8 +296,12 @@ impl Settings {
         seen: &Observation<'_>,
         database: &Database,
     ) -> Result<Step, Failure> {
+        if let Some(node) = self.newly_refusing(database) {
+            let reason = database.explain(&format!("{node} refuses new connections"));
+            return Err(Cause::Invalid.because(reason));
+        }
         if !self.restarts {
-            return Ok(done(database, "the settings were applied"));
+            return Ok(self.finish(database));
         }
         // A server that has restarted for another reason shows no pending restart, even if it cannot start.
         if let Some(node) = self.out_of_service(seen, database) {
@@ -206,24 +310,33 @@ impl Settings {
 
         for (node, report) in &database.reports {
             if report.state != State::Primary
-                && needs_restart(report)
+                && self.wants_restart(node, report)
                 && !self.restarted.contains(node)
             {
-                return Ok(self.restart(node, report));
+                return Ok(self.restart(node, report, 0));
             }
         }
 
-        let (primary, report) = match database.primary() {
-            Some((primary, report)) if needs_restart(report) && !self.is_primary_done => {
-                (primary, report)
+        let Some((primary, report)) = database.primary() else { return Ok(self.finish(database)) };
+        if self.is_primary_done || !self.wants_restart(primary, report) {
+            return Ok(self.finish(database));
+        }
+        match self.successor(database, report) {
+            Some(standby) => {
+                self.switch_over(Switchover::new(&self.database, standby), seen, Age::default())
             }
-            _ => return Ok(done(database, "the settings were applied")),
-        };
-        let standby = best_standby(report, &database.reports, &database.barred);
-        let Some(standby) = standby.filter(|node| !needs_restart(&database.reports[*node])) else {
-            return Ok(self.restart(primary, report));
-        };
-        self.switch_over(Switchover::new(&self.database, standby), seen, Age::default())
+            None => Ok(self.restart(primary, report, 0)),
+        }
+    }
+
+    /// The standby that takes over, unless the primary has to restart in place.
+    fn successor<'a>(&self, database: &'a Database, primary: &Report) -> Option<&'a str> {
+        let standby = best_standby(primary, &database.reports, &database.barred)?;
+        let report = &database.reports[standby];
+        if self.only_node().is_some() || needs_restart(report) || report.unready.is_some() {
+            return None;
+        }
+        Some(standby)
     }
 
     /// A node that still runs an instance, but whose server is no longer in service.
@@ -236,11 +349,18 @@ impl Settings {
         database::request(&self.database, node, database_replication::Request::Restart)
     }
 
-    fn restart(&mut self, node: &str, report: &Report) -> Step {
-        let started_ms = report.details.started_ms;
-        self.phase = Phase::Restarting { node: node.to_owned(), state: report.state, started_ms };
+    fn restart(&mut self, node: &str, report: &Report, resends: u32) -> Step {
+        self.phase = Phase::Restarting(Restarting {
+            node: node.to_owned(),
+            former_state: report.state,
+            former_start_ms: report.details.started_ms,
+            resends,
+        });
 
-        let note = format!("Restarting {node} for {}", report.details.pending_restart.join(", "));
+        let mut note = format!("Restarting {node}");
+        if needs_restart(report) {
+            note += &format!(" for {}", report.details.pending_restart.join(", "));
+        }
         let disruption = Disruption::Server {
             database: self.database.clone(),
             node: node.to_owned(),
@@ -253,9 +373,9 @@ impl Settings {
         &mut self,
         seen: &Observation<'_>,
         age: Age,
-        node: String,
-        (former_state, former_start_ms): (State, u64),
+        restarting: Restarting,
     ) -> Result<Step, Failure> {
+        let Restarting { node, former_state, former_start_ms, resends } = restarting;
         let database = find_database(seen, &self.database)?;
         let waiting = wait(database, RESTART_S, &format!("{node} did not restart"));
         let Some(report) = database.reports.get(&node) else {
@@ -269,8 +389,8 @@ impl Settings {
         }
 
         if report.details.started_ms == former_start_ms {
-            if report.state == former_state && age.suggests_lost_request() {
-                return Ok(self.restart(&node, report));
+            if report.state == former_state && age.calls_for_resend(resends) {
+                return Ok(self.restart(&node, report, resends + 1));
             }
             return Ok(waiting);
         }
@@ -278,10 +398,8 @@ impl Settings {
         // A failover may have changed the server's role meanwhile.
         let is_back = match report.state {
             State::Primary => true,
-            State::Streaming => {
-                database.record.as_ref().is_some_and(|r| r.quorum.voters.contains(&node))
-            }
-            state => state == former_state,
+            State::Streaming => !database.awaits_vote_of(&node),
+            state => state == former_state || database.serves_on(&node),
         };
         if !is_back {
             return Ok(waiting);
@@ -315,6 +433,32 @@ impl Settings {
         Action::new("Waiting for the standbys").into()
     }
 
+    fn await_catch_up(
+        &mut self,
+        seen: &Observation<'_>,
+        database: &Database,
+        to: Option<Position>,
+    ) -> Result<Step, Failure> {
+        for (node, report) in &database.reports {
+            let has_caught_up = report.position >= to || database.is_delayed(node);
+            if self.serving.contains(node) && !(database.serves_on(node) && has_caught_up) {
+                return Ok(wait(database, RESTART_S, "the standbys did not catch up"));
+            }
+        }
+        self.restart_next(seen, database)
+    }
+
+    /// Waits until the servers are in service as at the beginning. `result` says what the undo has done.
+    fn await_recovery(&self, seen: &Observation<'_>, database: &Database, result: &str) -> Step {
+        if let Some(node) = self.out_of_service(seen, database).or(self.newly_refusing(database)) {
+            return wait(database, APPLY_S, &format!("{result}, but {node} did not recover"));
+        }
+        if !self.serving.is_empty() && !database.follows_outside && database.primary().is_none() {
+            return wait(database, APPLY_S, &format!("{result}, but no node was promoted"));
+        }
+        done(database, result)
+    }
+
     fn restore(&mut self, seen: &Observation<'_>) -> Result<Step, Failure> {
         // A value that another command has set since is not ours to undo.
         let cib = &seen.facts.cib;
@@ -337,10 +481,13 @@ impl Settings {
 
 impl Kind for Settings {
     fn name(&self) -> &'static str {
-        "settings"
+        if self.selection.is_some() { "database-restart" } else { "settings" }
     }
 
     fn title(&self) -> String {
+        if self.selection.is_some() {
+            return format!("restart of the servers of {}", self.database);
+        }
         format!("change of the settings of {}", self.database)
     }
 
@@ -350,7 +497,11 @@ impl Kind for Settings {
 
     fn rights(&self, cib: &Doc) -> Result<Vec<Request>, Failure> {
         // The right to send a request is the same for all nodes.
-        Ok(vec![write(self.edit(cib)?), self.restart_request("")])
+        let mut rights = vec![self.restart_request("")];
+        if self.selection.is_none() {
+            rights.push(write(self.edit(cib)?));
+        }
+        Ok(rights)
     }
 
     fn is_new(&self) -> bool {
@@ -364,27 +515,20 @@ impl Kind for Settings {
         }
 
         match self.phase.clone() {
-            Phase::New => self.apply(seen, database),
+            Phase::New => self.begin(seen, database),
             Phase::Applying | Phase::Restoring => self.await_reload(seen, database),
-            Phase::Restarting { node, state, started_ms } => {
-                self.await_restart(seen, age, node, (state, started_ms))
-            }
+            Phase::Restarting(restarting) => self.await_restart(seen, age, restarting),
             Phase::SwitchingOver(switchover) => self.switch_over(switchover, seen, age),
-            Phase::CatchingUp { to } => {
-                let mut expected =
-                    database.reports.iter().filter(|(node, _)| self.serving.contains(*node));
-                if !expected.all(|(node, report)| database.serves_on(node) && report.position >= to)
-                {
-                    return Ok(wait(database, RESTART_S, "the standbys did not catch up"));
-                }
-                self.restart_next(seen, database)
-            }
+            Phase::CatchingUp { to } => self.await_catch_up(seen, database, to),
         }
     }
 
     fn undo(&mut self, seen: &Observation<'_>, _: Age, _: &Failure) -> Result<Step, Failure> {
         const RESTORED: &str = "the previous settings were restored";
         let database = find_database(seen, &self.database)?;
+        if self.selection.is_some() {
+            return Ok(self.await_recovery(seen, database, "no further server was restarted"));
+        }
         if self.phase != Phase::Restoring {
             return self.restore(seen);
         }
@@ -392,12 +536,6 @@ impl Kind for Settings {
         if !self.is_reloaded(seen, database) {
             return Ok(wait(database, APPLY_S, &format!("{RESTORED}, but were not applied")));
         }
-        if let Some(node) = self.out_of_service(seen, database) {
-            return Ok(wait(database, APPLY_S, &format!("{RESTORED}, but {node} did not recover")));
-        }
-        if !self.serving.is_empty() && database.primary().is_none() {
-            return Ok(wait(database, APPLY_S, &format!("{RESTORED}, but no node was promoted")));
-        }
-        Ok(done(database, RESTORED))
+        Ok(self.await_recovery(seen, database, RESTORED))
     }
 }

@@ -20,13 +20,24 @@ const PROMOTION_S: u64 = 150;
 pub struct Switchover {
     database: String,
     to: String,
+    /// Proceed even if the standby reports that it is not ready for the primary's clients.
+    accepts_unready: bool,
     /// The former primary, once the promotion has been requested.
     from: Option<String>,
 }
 
 impl Switchover {
     pub fn new(database: &str, to: &str) -> Switchover {
-        Switchover { database: database.to_owned(), to: to.to_owned(), from: None }
+        Switchover {
+            database: database.to_owned(),
+            to: to.to_owned(),
+            accepts_unready: false,
+            from: None,
+        }
+    }
+
+    pub fn accepting_unready(self, accepts_unready: bool) -> Switchover {
+        Switchover { accepts_unready, ..self }
     }
 
     fn bid(&self) -> Request {
@@ -37,6 +48,7 @@ impl Switchover {
         let id = &self.database;
         let to = &self.to;
         let database = find_database(seen, id)?;
+        database.ensure_not_paused()?;
         let refused = |reason: String| Cause::Refused.because(database.explain(&reason));
 
         let (primary, report) =
@@ -49,6 +61,14 @@ impl Switchover {
         }
         if let Some(reason) = database.barred.get(to) {
             return Err(refused(reason.clone()));
+        }
+        if let Some(reason) = &database.reports[to].unready
+            && !self.accepts_unready
+        {
+            return Err(Cause::Refused.because(format!(
+                "{to} is not ready to take over: {reason}; make it match the primary, or use --force on the \
+                 command line"
+            )));
         }
 
         let action =
@@ -85,7 +105,7 @@ impl Kind for Switchover {
     }
 
     fn step(&mut self, seen: &Observation<'_>, age: Age) -> Result<Step, Failure> {
-        let Switchover { database: id, to, from: Some(from) } = &*self else {
+        let Switchover { database: id, to, from: Some(from), .. } = &*self else {
             return self.request(seen);
         };
         let database = find_database(seen, id)?;

@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use admin_ops::database::Status;
+use admin_ops::database::{ProgressFn, Restore, Selection, Status};
 use admin_ops::disruption::DisruptionPolicy;
 use admin_ops::{Cluster, ErrorKind, database};
 use axum::extract::Path;
+use crm_api::secret::Secret;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -25,9 +26,9 @@ use crate::problem::Problem;
 pub(crate) struct New {
     /// The database name.
     id: String,
-    /// The address of the primary.
-    #[schema(value_type = String)]
-    address: IpAddr,
+    /// The address of the primary; by default there is none.
+    #[schema(value_type = Option<String>)]
+    address: Option<IpAddr>,
     /// The address of a standby.
     #[schema(value_type = Option<String>)]
     read_address: Option<IpAddr>,
@@ -39,6 +40,19 @@ pub(crate) struct New {
     hba: Vec<String>,
     /// The data directory of an existing server to adopt.
     adopt: Option<String>,
+    /// Adopt the server although that empties its unlogged tables.
+    #[serde(default)]
+    empty_unlogged_tables: bool,
+    /// A shell command that fills `$PGDATA` from a backup.
+    restore: Option<String>,
+    /// An outside primary to follow until `promote`, as `host=HOST port=PORT user=USER`.
+    follow: Option<String>,
+    /// The password for that primary. It is stored as a secret.
+    #[schema(value_type = Option<String>)]
+    follow_password: Option<Secret>,
+    /// Only check the nodes, and list what an adoption would change.
+    #[serde(default)]
+    dry_run: bool,
     /// Parameters of the agent.
     #[serde(default)]
     parameters: BTreeMap<String, String>,
@@ -62,15 +76,44 @@ pub(crate) enum Order {
         #[serde(default)]
         no_restart: bool,
     },
+    /// Restart the standbys one at a time, and then the primary by a switchover.
+    Restart {
+        /// Only the server on this node. A primary restarts in place.
+        node: Option<String>,
+        /// Only the servers with a pending restart.
+        #[serde(default)]
+        pending: bool,
+    },
+    /// Replace the data with a backup. The database is down meanwhile, and its old data is kept.
+    Restore {
+        /// A shell command that fills `$PGDATA`.
+        command: String,
+        /// The node that runs it; by default the primary.
+        node: Option<String>,
+        /// Only describe what would happen.
+        #[serde(default)]
+        dry_run: bool,
+    },
+    /// Delete the old data that restores and rebuilds have kept.
+    Discard {
+        /// Only list it.
+        #[serde(default)]
+        dry_run: bool,
+    },
+    /// Leave the servers to the operator.
+    Pause {},
+    /// End a pause.
+    Resume {},
     /// Replace the data of a standby with a new copy.
     Rebuild {
         /// The standby.
         node: String,
     },
-    /// Promote a standby although the node with the latest commits is missing.
+    /// Promote a standby although the node with the latest commits is missing, or stop following an outside
+    /// primary.
     Promote {
-        /// The standby.
-        node: String,
+        /// The standby. Required unless the database follows an outside primary.
+        node: Option<String>,
         /// Required if data may be lost. Without it, the error describes the possible loss.
         #[serde(default)]
         accept_data_loss: bool,
@@ -87,7 +130,7 @@ pub(crate) struct Changed {
     database: Option<Status>,
 }
 
-/// These changes have no preview, so `dry_run` must be rejected instead of ignored.
+/// Only some changes have a dry run, as a field of the body. In the query, it must be rejected instead of ignored.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NoParams {}
@@ -135,20 +178,24 @@ pub(crate) async fn create(
     _: Params<NoParams>,
     Body(new): Body<New>,
 ) -> Reply<Changed> {
-    let New { id, address, read_address, nodes, hba, adopt, parameters } = new;
-    let (address, read_address) = (address.to_string(), read_address.map(|ip| ip.to_string()));
-    let params = parameters.into_iter().collect();
-    let new = database::New {
-        id: id.clone(),
-        address,
-        read_address,
-        nodes,
-        hba,
-        adopt,
-        params,
-        force: false,
-    };
-    change(&caller, id, move |cluster, _, tell| {
+    change(&caller, new.id.clone(), move |cluster, _, tell| {
+        // Deserializing a secret does not validate it.
+        let password = new.follow_password.map(|secret| Secret::new(secret.expose())).transpose();
+        let new = database::New {
+            id: new.id,
+            address: new.address.map(|ip| ip.to_string()),
+            read_address: new.read_address.map(|ip| ip.to_string()),
+            nodes: new.nodes,
+            hba: new.hba,
+            adopt: new.adopt,
+            empties_unlogged_tables: new.empty_unlogged_tables,
+            restore: new.restore,
+            follow: new.follow,
+            follow_password: password.map_err(|reason| ErrorKind::Usage.error(reason))?,
+            params: new.parameters.into_iter().collect(),
+            force: false,
+            is_dry_run: new.dry_run,
+        };
         let created = database::create(cluster, &new, &Unprivileged, tell)?;
         created.warnings.iter().for_each(|text| tell(text));
         Ok(())
@@ -156,7 +203,7 @@ pub(crate) async fn create(
     .await
 }
 
-/// Switch over, change settings, rebuild a standby, or force a promotion.
+/// Switch over, change settings, restart, restore, discard old data, pause, resume, rebuild a standby, or promote.
 #[utoipa::path(post, path = "/api/v1/databases/{id}/actions", operation_id = "act_on_database", tag = "databases",
     request_body = Order, params(("id" = String, Path, description = "The database name")), responses(
     (status = 200, description = "The action completed", body = Changed),
@@ -169,7 +216,16 @@ pub(crate) async fn act(
     _: Params<NoParams>,
     Body(order): Body<Order>,
 ) -> Reply<Changed> {
-    change(&caller, id, move |cluster, id, tell| match order {
+    change(&caller, id, move |cluster, id, tell| execute(cluster, id, order, tell)).await
+}
+
+fn execute(
+    cluster: &mut Cluster,
+    id: &str,
+    order: Order,
+    tell: ProgressFn<'_>,
+) -> anyhow::Result<()> {
+    match order {
         Order::Switchover { to } => {
             match database::switchover_target(cluster, id, to.as_deref())? {
                 (old, new) if old == new => Ok(()),
@@ -189,18 +245,41 @@ pub(crate) async fn act(
                 tell,
             )
         }
+        Order::Restart { node, pending } => {
+            let selection = Selection { node, is_pending_only: pending };
+            let result = database::restart(cluster, id, selection, DisruptionPolicy::NOW, tell)?;
+            tell(&result);
+            Ok(())
+        }
+        Order::Restore { command, node, dry_run } => {
+            let restore =
+                Restore::plan(cluster, id, &command, node.as_deref(), DisruptionPolicy::NOW)?;
+            for sentence in restore.describe() {
+                tell(&sentence);
+            }
+            if dry_run { Ok(()) } else { restore.run(cluster, DisruptionPolicy::NOW, tell) }
+        }
+        Order::Discard { dry_run } => {
+            let kept = database::discardable(cluster, id)?;
+            for (node, directories) in &kept {
+                tell(&format!("{node}: {}", directories.join(", ")));
+            }
+            if dry_run { Ok(()) } else { database::discard(cluster, id, &kept) }
+        }
+        Order::Pause {} => database::pause(cluster, id).map(drop),
+        Order::Resume {} => database::resume(cluster, id).map(drop),
         Order::Rebuild { node } => {
             database::rebuild(cluster, id, &node, DisruptionPolicy::NOW, tell)
         }
         Order::Promote { node, accept_data_loss } => {
-            match database::loss(cluster, id, &node)? {
+            let promotion = database::plan_promotion(cluster, id, node.as_deref())?;
+            match promotion.loss {
                 Some(loss) if !accept_data_loss => return Err(ErrorKind::Refused.error(loss)),
                 loss => loss.iter().for_each(|text| tell(text)),
             }
-            database::promote(cluster, id, &node)
+            database::promote(cluster, id, &promotion.node).map(drop)
         }
-    })
-    .await
+    }
 }
 
 /// Stop a database and remove it from the cluster. Its data is kept.
@@ -224,9 +303,7 @@ pub(crate) async fn delete(
 async fn change(
     caller: &Caller,
     id: String,
-    work: impl FnOnce(&mut Cluster, &str, database::ProgressFn<'_>) -> anyhow::Result<()>
-    + Send
-    + 'static,
+    work: impl FnOnce(&mut Cluster, &str, ProgressFn<'_>) -> anyhow::Result<()> + Send + 'static,
 ) -> Reply<Changed> {
     caller.ensure_full_access().await?;
     let run = move |cluster: &mut Cluster| {

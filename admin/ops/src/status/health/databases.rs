@@ -56,7 +56,8 @@ pub(super) fn problems(facts: &Facts, status: &Status) -> Vec<Problem> {
         let Some(clone) = status.resources.iter().find(contains) else { continue };
 
         // These states are intended, or already problems of the clone.
-        if !clone.is_wanted() || !clone.is_up() || lacks_promoted(clone) {
+        if database.follows_outside || !clone.is_wanted() || !clone.is_up() || lacks_promoted(clone)
+        {
             continue;
         }
 
@@ -96,7 +97,7 @@ fn unchecked(facts: &Facts, database: &Database, clone: &Resource) -> Vec<Proble
 
 fn replication(facts: &Facts, database: &Database) -> Vec<Problem> {
     let id = &database.id;
-    let (Some(record), Some((primary, report))) = (&database.record, database.primary()) else {
+    let (Some(record), Some((primary, _))) = (&database.record, database.primary()) else {
         return vec![problem(
             Code::ServiceDown,
             id,
@@ -108,20 +109,21 @@ fn replication(facts: &Facts, database: &Database) -> Vec<Problem> {
     if !database.commits_on(primary) {
         let cause = format!(
             "Commits of {id} are waiting: {} of the {} required standbys are connected",
-            report.lag.len(),
+            database.connected_voters(),
             record.quorum.copies
         );
         found.push(problem(Code::WritesBlocked, id, &cause));
     }
 
     for (node, standby) in &database.reports {
-        if let Some(lag) = report.lag_of(node) {
+        let is_intended = database.is_delayed(node) && !standby.details.is_replay_paused;
+        if !is_intended && let Some(lag) = database.lag_of(node) {
             found.extend(lagging(id, node, standby, lag));
         }
     }
 
-    // Maintenance mode is a problem of its own.
-    if database.instances > 1 && !facts.view.in_maintenance {
+    // Maintenance is a problem of its own.
+    if database.promotable_instances() > 1 && !facts.view.in_maintenance && !database.is_paused {
         let barred = promotion::barred(&facts.view, id, Occasion::Failover);
         if let Err(reason) = successors(record, &database.reports, &barred) {
             let cause = format!("If {primary} failed now, no node would take over {id}: {reason}");

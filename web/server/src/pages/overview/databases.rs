@@ -48,8 +48,10 @@ impl Panel {
         let tone = match status.primary {
             Some(_) if status.can_fail_over => Severity::Good,
             Some(_) => Severity::Warning,
+            None if status.paused => Severity::Warning,
             // The resource's state shows whether that is intended.
             None if status.instances.iter().all(|one| one.activity.is_none()) => Severity::Off,
+            None if status.follows.is_some() => Severity::Good,
             None => Severity::Bad,
         };
         let address = status.address.map(|address| format!("{address}, ")).unwrap_or_default();
@@ -68,7 +70,7 @@ impl Panel {
 }
 
 fn server(instance: Instance, problems: &[&Problem], is_database_stopped: bool) -> Server {
-    let Instance { node, role, state, problem, pending_restart, .. } = instance;
+    let Instance { node, role, state, problem, pending_restart, special, .. } = instance;
     let tone = match instance.activity {
         _ if is_database_stopped => Severity::Off,
         Some(Activity::Primary | Activity::Streaming) => Severity::Good,
@@ -81,6 +83,8 @@ fn server(instance: Instance, problems: &[&Problem], is_database_stopped: bool) 
     let notes = [
         (instance.synchronous && instance.activity == Some(Activity::Streaming))
             .then(|| "synchronous".to_owned()),
+        (!special.is_empty()).then(|| special.join(", ")),
+        instance.upstream.map(|upstream| format!("fed by {upstream}")),
         instance.copy_progress.map(|percent| format!("{percent}% copied")),
         (!pending_restart.is_empty())
             .then(|| format!("restart needed for {}", pending_restart.join(", "))),

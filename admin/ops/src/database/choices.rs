@@ -1,0 +1,159 @@
+//! The parameters of a new database that follow from its nodes: the port, the version and the first primary.
+
+use cib_xml::Doc;
+use database_replication::{Durability, Members, Survey};
+
+use super::adopt;
+use super::check::{self, Surveys};
+use super::create::{Created, New, PORT};
+use super::parameters::{self, default, get};
+use crate::Cluster;
+use crate::edit::unknown;
+use crate::status::view_of;
+
+/// The nodes of a new database.
+struct Nodes {
+    all: Vec<String>,
+    online: Vec<String>,
+    /// The node that runs this command.
+    local: String,
+}
+
+impl Nodes {
+    fn of(cluster: &mut Cluster, new: &New) -> anyhow::Result<Nodes> {
+        let info = cluster.info()?;
+        let known: Vec<&str> = info.nodes.iter().map(|(_, name, _)| name.as_str()).collect();
+        if let Some(node) = new.nodes.iter().find(|node| !known.contains(&node.as_str())) {
+            return Err(unknown("node", node, &known));
+        }
+
+        let mut nodes = Nodes { all: Vec::new(), online: Vec::new(), local: info.name };
+        for (_, name, is_member) in info.nodes {
+            if !new.nodes.is_empty() && !new.nodes.contains(&name) {
+                continue;
+            }
+            if is_member {
+                nodes.online.push(name.clone());
+            }
+            nodes.all.push(name);
+        }
+        Ok(nodes)
+    }
+
+    fn survey(
+        &self,
+        cluster: &mut Cluster,
+        id: &str,
+        params: &[(String, String)],
+    ) -> anyhow::Result<Surveys> {
+        // The question is a node attribute, so it must contain no password.
+        let mut asked = params.to_vec();
+        asked.retain(|(name, _)| {
+            name != "password" && !parameters::SECRETS.contains(&name.as_str())
+        });
+        default(&mut asked, "password", "unused");
+        check::survey(cluster, id, &self.online, &asked)
+    }
+
+    fn problems(&self, cluster: &mut Cluster, cib: &Doc, new: &New) -> anyhow::Result<Vec<String>> {
+        let mut problems = Vec::new();
+        if !new.force && self.all.len() > 1 {
+            problems = check::fencing(cluster, cib, &self.all)?;
+        }
+        for node in self.all.iter().filter(|node| !self.online.contains(node)) {
+            problems
+                .push(format!("{node}: the node is offline; start it, or exclude it with --nodes"));
+        }
+        Ok(problems)
+    }
+
+    fn first_primary(
+        &self,
+        cib: &Doc,
+        new: &New,
+        params: &[(String, String)],
+        surveys: &Surveys,
+    ) -> Result<String, String> {
+        if let Some(node) = get(params, "initial_primary") {
+            if !self.online.iter().any(|known| known == node) {
+                return Err(format!("initial_primary={node} is not one of the database's nodes"));
+            }
+            return Ok(node.to_owned());
+        }
+        if new.adopt.is_some() {
+            return adopt::source(surveys, &self.local).map(str::to_owned);
+        }
+
+        let members = Members::parse(|name| get(params, name))?;
+        let view = view_of(cib.clone());
+        let can_run = |node: &str| {
+            view.nodes.iter().any(|own| *own.name == *node && !own.standby && !own.maintenance)
+        };
+        let eligible = self.online.iter().filter(|node| members.may_lead(node) && can_run(node));
+        eligible.min_by_key(|node| **node != self.local).cloned().ok_or_else(|| {
+            "all of the database's nodes are in standby or maintenance, or are never promoted"
+                .to_owned()
+        })
+    }
+}
+
+/// Checks the nodes, and adds the parameters that follow from them.
+pub(super) fn make(
+    cluster: &mut Cluster,
+    cib: &Doc,
+    new: &New,
+    params: &mut Vec<(String, String)>,
+) -> anyhow::Result<Created> {
+    let nodes = Nodes::of(cluster, new)?;
+    parameters::check_together(params, &nodes.all, None)?;
+
+    let mut surveys = nodes.survey(cluster, &new.id, params)?;
+    let mut problems = nodes.problems(cluster, cib, new)?;
+    let primary = nodes.first_primary(cib, new, params, &surveys);
+
+    let mut source: Option<Survey> = None;
+    if let Ok(primary) = &primary {
+        if new.adopt.is_some() {
+            source = surveys.get(primary).cloned();
+        }
+        if let Some(source) = &source {
+            adopt::inherit(params, source)?;
+        }
+        // The first primary of a database that follows is chosen when it is promoted.
+        if get(params, "follow").is_none() {
+            default(params, "initial_primary", primary);
+        }
+    }
+    default(params, "durability", Durability::default_for(nodes.all.len()).name());
+    if source.is_some() {
+        surveys = nodes.survey(cluster, &new.id, params)?;
+    }
+
+    let given_port = get(params, "port").and_then(|port| port.parse().ok());
+    let port = given_port.or_else(|| check::common_port(&surveys)).unwrap_or(PORT);
+    default(params, "port", port);
+    // The agent tries the files that it would generate, so it must have seen the final parameters.
+    if source.is_some() && given_port.is_none() {
+        surveys = nodes.survey(cluster, &new.id, params)?;
+    }
+
+    problems.extend(check::problems(&surveys, port, source.as_ref()));
+    if let (Ok(primary), Some(_)) = (&primary, &source) {
+        problems.extend(adopt::obstacles(&surveys, primary, new.empties_unlogged_tables));
+    }
+    let primary = match primary {
+        Ok(primary) if problems.is_empty() => primary,
+        result => return Err(check::refuse(&[problems, Vec::from_iter(result.err())].concat())),
+    };
+    parameters::check_together(params, &nodes.all, get(params, "initial_primary"))?;
+
+    let version = surveys.get(&primary).map_or(0, |survey| survey.version);
+    default(params, "version", version);
+
+    let mut warnings = Vec::new();
+    if given_port.is_none() && port != PORT {
+        warnings.push(format!("another server uses port {PORT}, so the database uses {port}"));
+    }
+    let changes = adopt::changes(&surveys);
+    Ok(Created { port, version, primary, nodes: nodes.all, changes, warnings })
+}
