@@ -71,7 +71,7 @@ pub(crate) fn witnessed(record: &Record, reports: &Reports, node: &str) -> Optio
         known.extend(report.seen.get(node).copied());
 
         // All log of a timeline was on its primary's disk first.
-        if node == record.primary {
+        if node == record.primary && !record.is_from_outside() {
             known.extend(report.position);
         }
     }
@@ -80,7 +80,9 @@ pub(crate) fn witnessed(record: &Record, reports: &Reports, node: &str) -> Optio
 
 /// Whether a member says that it has no data of this database, or less than before.
 pub(crate) fn has_forgotten(record: &Record, report: &Report) -> bool {
-    report.has_lost_log || !report.has_data_of(record)
+    // A restore only moves the data aside.
+    let may_return = report.state == State::Restoring;
+    report.has_lost_log || !(report.has_data_of(record) || may_return)
 }
 
 /// Whether the position of `node` covers all that it has acknowledged, as far as any member knows.

@@ -192,10 +192,11 @@ pub struct Member {
     restore: Option<restore::Restore>,
     hand_back: HandBack,
     is_hands_off: bool,
-    has_followed_outside: bool,
     wants_discard: bool,
     starts: Attempts,
     jobs: Attempts,
+    /// Apart from `jobs`, so that undoing a failed creation from a backup does not end its backoff.
+    undos: Attempts,
     /// The server was started and no stop was requested.
     should_run: bool,
     wants_restart: bool,
@@ -235,10 +236,10 @@ impl Member {
             restore: None,
             hand_back: HandBack::default(),
             is_hands_off: false,
-            has_followed_outside: false,
             wants_discard: false,
             starts: Attempts::default(),
             jobs: Attempts::default(),
+            undos: Attempts::default(),
             should_run: false,
             wants_restart: false,
             bid: None,
@@ -304,6 +305,7 @@ impl Member {
     fn reset_backoff(&mut self) {
         self.starts = Attempts::default();
         self.jobs = Attempts::default();
+        self.undos = Attempts::default();
     }
 
     /// Reports the result of [`Action::Write`].
@@ -327,7 +329,11 @@ impl Member {
             (Job::Verify(_), result) => self.verification_ended(result),
             (Job::Restore { .. }, result) => self.restore_job_ended(result),
             // The remembered positions describe the data that is back.
-            (Job::UndoRestore, Ok(())) => self.reset_backoff(),
+            (Job::UndoRestore, Ok(())) => {
+                self.starts = Attempts::default();
+                self.undos = Attempts::default();
+            }
+            (Job::UndoRestore, Err(error)) => self.undos.failed(now, error.reason().to_owned()),
             (Job::HandBack, result) => {
                 self.hand_back = HandBack::Ended(result.map_err(|error| error.reason().to_owned()));
             }
@@ -519,7 +525,11 @@ impl Member {
             Action::Adopt => self.progress = Progress::default(),
             Action::CancelJob if now < self.jobs.next => return None,
             Action::CancelJob => self.jobs.next = now + BACKOFF.0,
-            Action::Stop | Action::Kill => self.should_run = false,
+            Action::Stop | Action::Kill => {
+                self.should_run = false;
+                // An inquiry is still open if an operator has started the server since its crash.
+                self.recovery.restart_inquiry(now);
+            }
             Action::Promote(_) | Action::Follow(Some(_)) => self.waiting_since = None,
             _ => {}
         }
@@ -591,6 +601,7 @@ impl Member {
             inquiry: self.inquiry(),
             instances: Some(self.policy.instances),
             is_candidate: self.score.is_some(),
+            is_promoted: self.wanted == Role::Primary,
             is_impaired: self.is_impaired(local),
             is_blocked: self.is_blocked() || self.relief.relieved_at.is_some(),
             wants_relief: self.wants_relief(),

@@ -25,6 +25,8 @@ pub struct Progress {
     pub has_lost_log: bool,
     /// The data has acknowledged commits that a later primary lacks.
     pub is_kept: bool,
+    /// The data has followed an outside primary, and has no record yet.
+    pub has_followed_outside: bool,
 }
 
 impl Progress {

@@ -70,6 +70,17 @@ impl Record {
         [&self.primary].into_iter().chain(&self.quorum.voters)
     }
 
+    /// Whether this is the first record of a database that has followed an outside primary. Its `primary` has not
+    /// written the timeline, so other members may have more of it.
+    pub(crate) fn is_from_outside(&self) -> bool {
+        self.is_async && !self.has_been_elected()
+    }
+
+    /// Whether an election has recorded the timeline.
+    pub(crate) fn has_been_elected(&self) -> bool {
+        self.floor != Position::default()
+    }
+
     /// Whether this is a later record of the same history as `other`.
     pub(crate) fn supersedes(&self, other: &Record) -> bool {
         if self.replaces.contains(&other.system) {

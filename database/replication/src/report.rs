@@ -102,6 +102,8 @@ pub struct Report {
     pub is_rewind_source: bool,
     /// Whether the member has a promotion score.
     pub is_candidate: bool,
+    /// The cluster has told the member to be the primary, whether or not its server accepts writes.
+    pub is_promoted: bool,
     /// The member's storage, replay or receiver is stalled, or its server rejects connections.
     pub is_impaired: bool,
     /// For the primary: too few standbys have acknowledged anything for some seconds. It stays set after the

@@ -113,6 +113,11 @@ pub struct Plan {
 pub fn plan(view: &View<'_>, known: &mut BTreeSet<String>) -> Plan {
     let mut plan = Plan::default();
 
+    // Without their slots, the standbys of the former database cannot stream from the restored one.
+    if view.state == State::Restoring {
+        return plan;
+    }
+
     for (name, slot) in view.existing {
         let is_permanent = view.permanent.iter().any(|permanent| permanent.name == *name);
         if is_permanent || slot.fails_over {
@@ -287,6 +292,11 @@ mod tests {
         };
         assert_eq!(changes(&[]), []);
         assert_eq!(changes(&[("sub", None)]), [Change::Drop("sub".into())]);
+    }
+
+    #[test]
+    fn a_restored_server_gets_no_slots_before_it_is_recorded() {
+        assert_eq!(decide(State::Restoring, &[], "dr", &[], &mut BTreeSet::new()).changes, []);
     }
 
     #[test]

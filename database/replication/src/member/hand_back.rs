@@ -4,7 +4,7 @@
 //! the position of the adopted node, which this member no longer reports once it has agreed.
 
 use super::{Action, Member, Next, View};
-use crate::{Job, Outcome, Position, Record, Server};
+use crate::{Job, Outcome, Record, Server};
 
 #[derive(Default)]
 pub(super) enum HandBack {
@@ -37,12 +37,24 @@ impl HandBack {
 impl Member {
     pub(super) fn hand_back(&mut self, View { local, shared, .. }: View<'_>) -> Option<Next> {
         if let (HandBack::Asked, Some(shared)) = (&self.hand_back, shared) {
-            let is_unelected = |record: &Record| {
-                let has_rival = record.candidate.as_ref().is_some_and(|node| *node != self.name);
-                record.floor == Position::default() && !(has_rival && record.primary == self.name)
-            };
-            let is_safe = shared.record.as_ref().is_none_or(is_unelected) && self.writing.is_none();
-            self.hand_back = if is_safe { HandBack::Agreed } else { HandBack::Refused };
+            if self.writing.is_some() {
+                return Some(Next::Wait("the replication record is being written".to_owned()));
+            }
+
+            let record = shared.record.as_ref();
+            let mut records = record.into_iter().chain(self.stored(local));
+            if records.any(has_had_primary) || record.is_some_and(|known| self.has_rival(known)) {
+                self.hand_back = HandBack::Refused;
+            } else if let Some(record) = record
+                && record.candidate.as_ref() == Some(&self.name)
+            {
+                // The record of an abandoned promotion may still be in flight, and let a voter be elected.
+                let serial = record.serial + 1;
+                let withdrawn = Record { serial, candidate: None, ..record.clone() };
+                return Some(Next::Do(Action::Write(withdrawn)));
+            } else {
+                self.hand_back = HandBack::Agreed;
+            }
         }
 
         Some(match (&self.hand_back, &local.server) {
@@ -57,4 +69,14 @@ impl Member {
             (HandBack::Agreed, _) => Next::Do(Action::Stop),
         })
     }
+
+    /// Whether another member's election may already have the position of this adopted node.
+    fn has_rival(&self, record: &Record) -> bool {
+        let is_other = |node: &String| *node != self.name;
+        record.primary == self.name && record.candidate.as_ref().is_some_and(is_other)
+    }
+}
+
+fn has_had_primary(record: &Record) -> bool {
+    record.has_been_elected() || !record.replaces.is_empty()
 }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use super::recovery::Recovery;
 use super::{Health, Member, Next, View};
 use crate::{Local, Role, Server};
 
@@ -19,9 +18,7 @@ impl Member {
         if let Some(term) = &mut self.term {
             term.forget_crashes();
         }
-        if let Recovery::Asking { since } = &mut self.recovery {
-            *since = now;
-        }
+        self.recovery.restart_inquiry(now);
     }
 
     /// A role change that is under way is completed first.

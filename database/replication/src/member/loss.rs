@@ -120,7 +120,8 @@ impl Member {
 
     /// Compares the `end` of a fully replayed log with all that is known about its earlier length.
     fn check_own_log(&mut self, end: Position, record: &Record, reports: &Reports) {
-        if record.primary == self.name && end.timeline == record.timeline {
+        let has_led = record.primary == self.name && !record.is_from_outside();
+        if has_led && end.timeline == record.timeline {
             self.progress.led = Some(end.timeline);
         }
 

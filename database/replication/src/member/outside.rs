@@ -12,7 +12,7 @@ pub const OUTSIDE: &str = "the outside primary";
 impl Member {
     pub(super) fn follow_outside(&mut self, view: View<'_>) -> Next {
         let View { now, local, .. } = view;
-        self.has_followed_outside = true;
+        self.progress.has_followed_outside = true;
 
         if self.standby.is_condemned || matches!(local.data, Data::Missing | Data::Unusable) {
             if local.server != Server::Down {

@@ -51,7 +51,8 @@ impl Member {
     pub(super) fn track_poolers(&mut self, view: View<'_>) {
         let poolers = &mut self.poolers;
         let answers = matches!(view.local.server, Server::Primary { .. });
-        if matches!(view.local.server, Server::Down | Server::Stopping(_)) {
+        let is_called_off = self.wanted == Role::Primary && !self.wants_restart;
+        if is_called_off || matches!(view.local.server, Server::Down | Server::Stopping(_)) {
             poolers.pause_until = None;
         }
 
@@ -60,9 +61,11 @@ impl Member {
         poolers.is_resume_due |= is_serving && !poolers.was_serving;
         poolers.was_serving = is_serving;
 
-        let was_overdue = poolers.leaderless.elapsed >= HOLD_TIME;
+        // This is repeated, because a primary that this member has not seen may have paused them again.
         poolers.leaderless.observe(view.now, !answers && view.primary().is_none());
-        poolers.is_resume_due |= poolers.leaderless.elapsed >= HOLD_TIME && !was_overdue;
+        if poolers.leaderless.elapsed >= HOLD_TIME {
+            *poolers = Poolers { is_resume_due: true, ..Poolers::default() };
+        }
     }
 
     /// The action for a step that has no other.

@@ -79,6 +79,10 @@ impl Member {
         if local.staged.is_some() {
             return self.fail("a restore of this node's data has not ended".to_owned());
         }
+        // A location constraint can make the scheduler promote a node without a score.
+        if !self.policy.members.may_lead(&self.name) && !self.promotion.is_forced {
+            return self.fail("this node is delayed, or named in never_promote".to_owned());
+        }
         if self.progress.has_lost_log && !self.promotion.is_forced {
             return self.fail("this node has lost WAL that it once had".to_owned());
         }

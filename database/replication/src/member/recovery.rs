@@ -26,6 +26,15 @@ pub(super) enum Recovery {
     Verifying,
 }
 
+impl Recovery {
+    /// Gives the standbys the full time to answer, and discards their earlier answers.
+    pub(super) fn restart_inquiry(&mut self, now: Duration) {
+        if let Recovery::Asking { since } = self {
+            *since = now;
+        }
+    }
+}
+
 impl Member {
     /// The next step of a primary whose server is down. `linked` are its last known standbys.
     pub(super) fn resume(

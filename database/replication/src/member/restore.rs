@@ -7,8 +7,8 @@
 //! - The former data returns unless that write has succeeded, and only once it can no longer succeed.
 //! - The restored data is neither promoted nor copied while the former data may still return.
 
-use super::{Action, Member, Next, View};
-use crate::{Job, JobError, Local, Outcome, Record, Reports, Role, Server, Staged, State};
+use super::{Action, Member, Next, Shared, View};
+use crate::{Job, JobError, Local, Outcome, Record, Report, Reports, Role, Server, Staged, State};
 
 /// How many earlier databases a record names.
 const REPLACES_MAX: usize = 4;
@@ -17,6 +17,8 @@ const REPLACES_MAX: usize = 4;
 pub(super) struct Restore {
     pub(super) id: u64,
     phase: Phase,
+    /// Its job has begun. Until then, a job or staged data belongs to an earlier order.
+    has_begun: bool,
 }
 
 enum Phase {
@@ -34,10 +36,13 @@ impl Member {
             return;
         }
 
-        self.restore = Some(Restore { id, phase: Phase::Ordered });
+        self.restore = Some(Restore { id, phase: Phase::Ordered, has_begun: false });
         self.reset_backoff();
         if self.wanted == Role::Primary || self.is_hands_off {
             self.fail_restore("the instance is promoted or paused");
+        } else if !self.policy.members.may_lead(&self.name) {
+            // Only this member would have the data, so none could be promoted.
+            self.fail_restore("this node is never promoted");
         }
     }
 
@@ -50,7 +55,8 @@ impl Member {
     }
 
     pub(super) fn restore_job_ended(&mut self, result: Result<(), JobError>) {
-        if let Err(error) = result {
+        let is_of_latest_order = self.restore.as_ref().is_some_and(|restore| restore.has_begun);
+        if is_of_latest_order && let Err(error) = result {
             self.fail_restore(error.reason());
         }
         self.reset_backoff();
@@ -74,6 +80,10 @@ impl Member {
     /// The next step of a restore or of its rollback, which take precedence over the work of a standby.
     pub(super) fn restore(&mut self, view: View<'_>) -> Option<Next> {
         let View { local, shared, .. } = view;
+        if let Some(shared) = shared {
+            self.fail_outdated_restore(local, shared);
+        }
+
         let phase = self.restore.as_ref().map(|restore| &restore.phase);
         let is_wanted = matches!(phase, Some(Phase::Ordered | Phase::Running(_)));
 
@@ -93,13 +103,26 @@ impl Member {
 
         let Some(shared) = shared else { return Some(wait("a restore waits for the cluster")) };
         let record = shared.record.as_ref();
-        if shared.reports.values().any(|report| report.state == State::Primary) {
-            self.fail_restore("the database has a primary");
-        }
-
         match &local.staged {
             Some(staged) => Some(self.conclude_restore(view, staged, record, &shared.reports)),
             None => self.begin_restore(view, record),
+        }
+    }
+
+    /// Fails a restore that can no longer take effect, so that its job does not run on for hours.
+    fn fail_outdated_restore(&mut self, local: &Local, shared: &Shared) {
+        let Some(restore) = &self.restore else { return };
+        let record = shared.record.as_ref();
+        if restore.has_begun && has_taken_effect(local, record) {
+            return;
+        }
+
+        // A promotion that has recorded its timeline does not change the record again.
+        let leads = |report: &Report| report.is_promoted || report.state == State::Primary;
+        if shared.reports.values().any(leads) {
+            self.fail_restore("the database has a primary");
+        } else if matches!(&restore.phase, Phase::Running(base) if record != Some(base)) {
+            self.fail_restore("the replication record has changed meanwhile");
         }
     }
 
@@ -114,6 +137,7 @@ impl Member {
         }
 
         restore.phase = Phase::Running(Box::new(record.clone()));
+        restore.has_begun = true;
         Some(Next::Do(Action::Begin(Job::Restore { id: restore.id, serial: record.serial })))
     }
 
@@ -124,11 +148,9 @@ impl Member {
         record: Option<&Record>,
         reports: &Reports,
     ) -> Next {
-        if let (Some(record), Some(system)) = (record, &staged.system)
-            && (record.system == *system || record.replaces.contains(system))
-        {
+        if has_taken_effect(view.local, record) {
             if let Some(restore) = &mut self.restore
-                && !matches!(restore.phase, Phase::Ordered)
+                && restore.has_begun
             {
                 restore.phase = Phase::Done;
             }
@@ -136,14 +158,11 @@ impl Member {
         }
 
         if let Some(Restore { phase: Phase::Running(base), .. }) = &self.restore {
-            if record != Some(base) {
-                self.fail_restore("the replication record has changed meanwhile");
-            } else if self.starts.failures > 0 {
-                let reason = format!("the restored server does not start: {}", self.starts.reason);
-                self.fail_restore(&reason);
-            } else {
+            if self.starts.failures == 0 {
                 return self.commit_restore(view, base, reports);
             }
+            let reason = format!("the restored server does not start: {}", self.starts.reason);
+            self.fail_restore(&reason);
         }
         self.roll_back(view, staged, record)
     }
@@ -175,10 +194,11 @@ impl Member {
     }
 
     fn roll_back(&self, view: View<'_>, staged: &Staged, record: Option<&Record>) -> Next {
-        // A write of the new record may still be in flight. A later serial makes it fail.
+        // A write of the new record may still be in flight. A later serial makes it fail. An earlier
+        // record has been reverted, and must not get a serial that hides the members' later copies.
         if let Some(record) = record
             && staged.system.is_some()
-            && record.serial <= staged.serial
+            && record.serial == staged.serial
         {
             return Next::Do(Action::Write(Record { serial: staged.serial + 1, ..record.clone() }));
         }
@@ -186,11 +206,21 @@ impl Member {
         if view.local.server != Server::Down {
             return Next::Do(Action::Stop);
         }
-        if view.now < self.jobs.next {
-            return Next::Wait(format!("its former data cannot be put back: {}", self.jobs.reason));
+        if view.now < self.undos.next {
+            return Next::Wait(format!(
+                "its former data cannot be put back: {}",
+                self.undos.reason
+            ));
         }
         Next::Do(Action::Begin(Job::UndoRestore))
     }
+}
+
+/// Whether the record names the staged data, even if another restore has replaced it since.
+fn has_taken_effect(local: &Local, record: Option<&Record>) -> bool {
+    let system = local.staged.as_ref().and_then(|staged| staged.system.as_ref());
+    let (Some(record), Some(system)) = (record, system) else { return false };
+    record.system == *system || record.replaces.contains(system)
 }
 
 fn wait(reason: &str) -> Next {

@@ -220,14 +220,19 @@ impl Member {
         if record.candidate.is_some() && local.upstream.is_some() {
             return Next::Do(Action::Follow(None));
         }
-        match source {
-            Some(source) => self.follow(view, source, files),
-            // A crashed primary waits for the answer of every standby that can still receive log.
-            None if local.upstream.as_ref().is_some_and(|node| *node != record.primary) => {
-                Next::Do(Action::Follow(None))
-            }
-            None => self.without_primary(record, reports, files),
+        if let Some(source) = source {
+            return self.follow(view, source, files);
         }
+
+        // A crashed primary waits for the answer of every standby that can still receive log. And a standby
+        // that lags could follow a restored server onto its timeline.
+        if let Some(node) = &local.upstream {
+            let is_restoring = reports.get(node).is_some_and(|one| one.state == State::Restoring);
+            if *node != record.primary || is_restoring {
+                return Next::Do(Action::Follow(None));
+            }
+        }
+        self.without_primary(record, reports, files)
     }
 
     /// Runs the server without an upstream, so that an operator can read the commits that only it has.
@@ -312,14 +317,15 @@ impl Member {
         match local.server {
             Server::Standby { .. } if local.upstream.is_some() => Next::Do(Action::Follow(None)),
             Server::Standby { .. } if !local.symptoms.has_receiver => {
-                self.progress = Progress::default();
+                let has_followed_outside = self.progress.has_followed_outside;
+                self.progress = Progress { has_followed_outside, ..Progress::default() };
                 Next::Do(Action::Write(Record {
                     serial: 1,
                     system: files.system.clone(),
                     timeline: files.newest_timeline,
                     primary: self.name.clone(),
                     // Any member may have received the most, so the first election waits for all.
-                    is_async: self.has_followed_outside,
+                    is_async: has_followed_outside,
                     ..Record::default()
                 }))
             }
