@@ -29,6 +29,11 @@ impl Acknowledged {
         Ok(())
     }
 
+    /// A restore has taken effect, so its log is the one that must not be lost.
+    pub(crate) fn replace(&mut self, restored: &Disk) {
+        self.log.clone_from(&restored.log);
+    }
+
     pub(crate) fn are_in(&self, disk: &Disk) -> Result<(), String> {
         match disk.log.starts_with(&self.log) {
             true => Ok(()),

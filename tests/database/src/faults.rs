@@ -1,6 +1,8 @@
 //! Faults, and random runs with them.
 
 pub(crate) mod forgetting;
+pub(crate) mod restoring;
+pub(crate) mod special;
 pub(crate) mod stalls;
 
 use std::time::Duration;
@@ -10,7 +12,7 @@ use membership_base::Rng;
 
 use self::forgetting::Damage;
 use self::stalls::Stall;
-use crate::server::{Disk, Entry, Phase};
+use crate::server::{Disk, Entry, Phase, Process};
 use crate::world::{Mutant, World};
 
 /// Something that happens to one node.
@@ -44,6 +46,10 @@ pub enum Fault {
     Replace,
     /// A standby is promoted by hand.
     PromoteByHand,
+    /// An operator starts its server in this role.
+    StartByHand(Role),
+    /// The scheduler promotes it whatever its score, as a location constraint can make it do.
+    PromoteUnasked,
     /// An operator's request.
     Ask(Request),
     /// The record is replaced with its first version, or deleted.
@@ -111,6 +117,10 @@ impl World {
                         (Role::Primary, None, true);
                 }
             }
+            Fault::StartByHand(role) if host.process.is_none() => {
+                host.process = Some(Process::new(role, &host.quorum));
+            }
+            Fault::PromoteUnasked if self.promoted.is_none() => self.set_role(at, Role::Primary),
             Fault::Ask(request) => {
                 host.is_only_copy &= request != Request::Rebuild;
                 self.may_lose |= request == Request::AcceptDataLoss;
@@ -173,37 +183,65 @@ pub fn run(seed: u64, mutant: Option<Mutant>, trace: bool) -> Result<World, Stri
     if rng.chance(800) {
         world.settle()?;
     }
-    let mut heals: Vec<(Duration, usize)> = Vec::new();
-    for _ in 0..30 {
-        let promoted = world.promoted.map(|(at, _)| at).filter(|_| rng.chance(500));
-        let at = promoted.unwrap_or(rng.below(nodes as u64) as usize);
-        world.tie_break = rng.below(nodes as u64) as usize;
-        world.inject(at, DRAWN[rng.below(DRAWN.len() as u64) as usize]);
-        heals.push((world.now + rng.between(Duration::ZERO, Duration::from_secs(8)), at));
-        // Short pauses put the next fault into the middle of the recovery.
-        let pause = Duration::from_millis(if rng.chance(500) { 1500 } else { 6000 });
-        for _ in 0..4 {
-            world.run_for(rng.between(Duration::ZERO, pause / 4))?;
-            let now = world.now;
-            heals
-                .extract_if(.., |(end, _)| *end <= now)
-                .for_each(|(_, at)| world.inject(at, Fault::Heal));
-        }
-    }
-    (0..nodes).for_each(|at| world.inject(at, Fault::Heal));
-    world.end_stalls();
+    world.run_overlapping_faults(&mut rng, Duration::from_secs(8))?;
     world.settle()?;
     world.run_single_fault(&mut rng)?;
     world.run_forgetting(&mut rng)?;
     if rng.chance(200) {
         world.inject(0, Fault::RestoreBackup(rng.chance(500)));
     }
-    let before = world.commits();
-    world.run_for(Duration::from_secs(3))?;
-    world.settle()?;
-    world.run_for(Duration::from_secs(2))?;
-    if world.commits() == before {
-        return Err("no commit is acknowledged in the end".to_owned());
-    }
+    world.run_until_calm()?;
     Ok(world)
+}
+
+impl World {
+    /// Injects random faults that last up to `longest`, and heals all nodes in the end.
+    fn run_overlapping_faults(&mut self, rng: &mut Rng, longest: Duration) -> Result<(), String> {
+        let nodes = self.hosts.len();
+        let mut heals: Vec<(Duration, usize)> = Vec::new();
+        for _ in 0..30 {
+            let promoted = self.promoted.map(|(at, _)| at).filter(|_| rng.chance(500));
+            let at = promoted.unwrap_or(rng.below(nodes as u64) as usize);
+            self.tie_break = rng.below(nodes as u64) as usize;
+            self.inject(at, DRAWN[rng.below(DRAWN.len() as u64) as usize]);
+            heals.push((self.now + rng.between(Duration::ZERO, longest), at));
+
+            // Short pauses put the next fault into the middle of the recovery.
+            let pause = Duration::from_millis(if rng.chance(500) { 1500 } else { 6000 });
+            for _ in 0..4 {
+                self.run_for(rng.between(Duration::ZERO, pause / 4))?;
+                self.heal_due(&mut heals);
+            }
+        }
+
+        self.heal_all();
+        Ok(())
+    }
+
+    /// Heals the nodes whose time has come.
+    fn heal_due(&mut self, heals: &mut Vec<(Duration, usize)>) {
+        let now = self.now;
+        for (_, at) in heals.extract_if(.., |(end, _)| *end <= now) {
+            self.inject(at, Fault::Heal);
+        }
+    }
+
+    fn heal_all(&mut self) {
+        for at in 0..self.hosts.len() {
+            self.inject(at, Fault::Heal);
+        }
+        self.end_stalls();
+    }
+
+    /// Checks that the database ends redundant, and commits.
+    fn run_until_calm(&mut self) -> Result<(), String> {
+        let before = self.commits();
+        self.run_for(Duration::from_secs(3))?;
+        self.settle()?;
+        self.run_for(Duration::from_secs(2))?;
+        if self.commits() == before {
+            return Err("no commit is acknowledged in the end".to_owned());
+        }
+        Ok(())
+    }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use database_replication::{Data, Files, Health, Job, Link, Local, Log, Member, Quorum, Record};
-use database_replication::{Progress, Rejection, Report, Role, Server, Symptoms};
+use database_replication::{Progress, Rejection, Replay, Report, Role, Server, Staged, Symptoms};
 
 use crate::server::{Disk, Phase, Process};
 
@@ -14,9 +14,29 @@ pub(crate) struct Instance {
     pub(crate) health: Health,
     pub(crate) next_step: Duration,
     pub(crate) job: Option<Job>,
+    pub(crate) is_job_cancelled: bool,
+    /// The database that a repair expects at its source.
+    pub(crate) source_system: Option<String>,
     pub(crate) probes: Vec<String>,
+    /// The command that the pooler has yet to answer.
+    pub(crate) pooler_command: Option<PoolerCommand>,
+    /// It has paused the pooler since it started its server.
+    pub(crate) has_paused: bool,
     /// Distinguishes it from earlier instances on its host.
     pub(crate) number: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PoolerCommand {
+    Pause,
+    Resume,
+}
+
+/// What a restore has moved aside.
+pub(crate) struct Former {
+    pub(crate) disk: Option<Disk>,
+    pub(crate) is_unusable: bool,
+    pub(crate) stored: Option<Record>,
 }
 
 /// What a node has on its disks.
@@ -46,6 +66,10 @@ pub(crate) struct Host {
     pub(crate) is_unusable: bool,
     pub(crate) stored: Option<Record>,
     pub(crate) progress: Progress,
+    pub(crate) staged: Option<Staged>,
+    pub(crate) former: Option<Former>,
+    /// Its data belongs to the server that ran before the adoption again.
+    pub(crate) is_handed_back: bool,
     /// The record in its replica of the CIB, which outlasts a copy of the data.
     pub(crate) cib_record: Option<Record>,
     pub(crate) snapshot: Snapshot,
@@ -101,6 +125,17 @@ impl Host {
         (self.instance, self.report, self.score) = (None, None, None);
     }
 
+    pub(crate) fn stage_restore(&mut self, serial: u64) {
+        assert!(self.staged.is_none(), "the former data would be overwritten");
+        self.staged = Some(Staged { serial, system: None });
+        self.former = Some(Former {
+            disk: self.disk.take(),
+            is_unusable: self.is_unusable,
+            stored: self.stored.take(),
+        });
+        self.is_unusable = true;
+    }
+
     pub(crate) fn observe(&self, now: Duration, names: &[String]) -> Local {
         let files = |disk: &Disk| Files {
             system: disk.system.clone(),
@@ -110,6 +145,7 @@ impl Host {
             newest_timeline: disk.newest_timeline,
         };
         let data = match &self.disk {
+            _ if self.is_handed_back => Data::Foreign,
             _ if self.is_unusable => Data::Unusable,
             Some(disk) => Data::Present(files(disk)),
             None => Data::Missing,
@@ -123,7 +159,7 @@ impl Host {
             upstream: self.upstream.clone(),
             job: self.instance.as_ref().and_then(|instance| instance.job.clone()),
             stored: self.stored.clone(),
-            staged: None,
+            staged: self.staged.clone(),
             has_room: !self.is_full,
             symptoms: self.symptoms(now),
         }
@@ -141,6 +177,9 @@ impl Host {
 
         let Some(process) = &self.process else { return symptoms };
         symptoms.replay = process.replay;
+        if process.replay == Replay::Active && process.holds_back {
+            symptoms.replay = Replay::Delayed;
+        }
         symptoms.has_receiver = process.connected.is_some();
         symptoms.awaits_log =
             process.role == Role::Primary && (process.is_log_stuck || self.is_slow);

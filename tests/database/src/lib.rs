@@ -12,6 +12,8 @@ mod server;
 mod world;
 
 pub use faults::forgetting::Damage;
+pub use faults::restoring::run_restores;
+pub use faults::special::run_special;
 pub use faults::stalls::Stall;
 pub use faults::{Fault, run};
 pub use world::{Mutant, World};

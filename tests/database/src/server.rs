@@ -47,6 +47,20 @@ impl Disk {
         self.oldest = self.oldest.min(self.log.len());
     }
 
+    /// A new database with the first `length` entries of this one.
+    pub(crate) fn prefix(&self, length: usize, system: String) -> Disk {
+        let mut disk = Disk { system, ..Disk::default() };
+        for entry in &self.log[..length] {
+            disk.append(*entry);
+        }
+        disk
+    }
+
+    /// The number of entries up to the one with this id.
+    pub(crate) fn length_until(&self, id: u64) -> usize {
+        self.log.partition_point(|entry| entry.id <= id)
+    }
+
     pub(crate) fn at(&self, length: usize) -> Position {
         let last = length.checked_sub(1).map(|index| self.log[index]);
         Position { timeline: last.map_or(1, |entry| entry.timeline), offset: length as u64 }
@@ -104,6 +118,8 @@ pub(crate) struct Process {
     pub(crate) waiting: Vec<usize>,
     /// Any other value than `Active` stops a standby's replay.
     pub(crate) replay: Replay,
+    /// Replay waits for the delay of the next entry.
+    pub(crate) holds_back: bool,
     /// The standbys whose senders keep their connections, but do nothing.
     pub(crate) stuck_senders: BTreeSet<usize>,
     pub(crate) is_log_stuck: bool,
@@ -121,6 +137,7 @@ impl Process {
             has_checkpoint: role == Role::Primary,
             waiting: Vec::new(),
             replay: Replay::Active,
+            holds_back: false,
             stuck_senders: BTreeSet::new(),
             is_log_stuck: false,
         }

@@ -1,7 +1,10 @@
 //! The simulated nodes in time: the members' steps, their actions, and the record.
 
+mod adoption;
 mod manager;
 mod mutants;
+mod pooler;
+mod restores;
 mod servers;
 
 use std::collections::BTreeSet;
@@ -15,9 +18,11 @@ use membership_base::Rng;
 
 use self::manager::Promoted;
 pub use self::mutants::Mutant;
+use self::pooler::Pooler;
+use self::restores::Restores;
 use crate::check::Acknowledged;
-use crate::host::Host;
-use crate::server::{Phase, Process};
+use crate::host::{Host, PoolerCommand};
+use crate::server::{Disk, Phase, Process};
 
 const TICK: Duration = Duration::from_millis(50);
 /// The time between the steps of a steady member.
@@ -56,7 +61,18 @@ pub struct World {
     pub(crate) timelines: BTreeSet<u32>,
     /// Commits may be lost, because they are asynchronous or an operator has accepted that.
     pub(crate) may_lose: bool,
+    /// A restore procedure keeps the scheduler from promoting.
+    pub(crate) is_promotion_barred: bool,
+    pub(crate) is_hands_off: bool,
+    pub(crate) pooler: Pooler,
+    pub(crate) restores: Restores,
+    /// The data of a primary outside the cluster.
+    outside: Option<Disk>,
+    /// The first action that violated an invariant.
+    violation: Option<String>,
     count: u64,
+    /// The value of `count` at each tick, which dates the log entries.
+    counts: Vec<u64>,
     /// The number of completed promotions.
     pub promotions: u32,
     /// The repairs that have begun, with their nodes.
@@ -101,7 +117,14 @@ impl World {
             acknowledged: Acknowledged::default(),
             timelines: BTreeSet::new(),
             may_lose: durability == Durability::Async,
+            is_promotion_barred: false,
+            is_hands_off: false,
+            pooler: Pooler::default(),
+            restores: Restores::default(),
+            outside: None,
+            violation: None,
             count: 0,
+            counts: Vec::new(),
             promotions: 0,
             repairs: Vec::new(),
             trace: false,
@@ -113,9 +136,67 @@ impl World {
         self.policy.adopts = true;
     }
 
+    /// Changes the settings of all members.
+    pub fn configure(&mut self, change: impl FnOnce(&mut Policy)) {
+        change(&mut self.policy);
+        for instance in self.hosts.iter_mut().filter_map(|host| host.instance.as_mut()) {
+            instance.member.configure(self.policy.clone());
+        }
+    }
+
+    /// Sets the parameters that name special members.
+    ///
+    /// # Errors
+    /// If one is malformed.
+    pub fn set_members(&mut self, parameters: &[(&str, &str)]) -> Result<(), String> {
+        let members = Members::parse(|wanted| {
+            parameters.iter().find(|(name, _)| *name == wanted).map(|(_, value)| *value)
+        })?;
+        self.configure(|policy| policy.members = members);
+        Ok(())
+    }
+
+    /// Begins or ends `database pause`, during which the cluster neither promotes nor demotes.
+    pub fn set_hands_off(&mut self, is_hands_off: bool) {
+        self.is_hands_off = is_hands_off;
+        for instance in self.hosts.iter_mut().filter_map(|host| host.instance.as_mut()) {
+            instance.member.set_hands_off(self.now - instance.began, is_hands_off);
+        }
+    }
+
+    /// Sets how often a write of the record times out, per mille.
+    pub fn set_timeouts(&mut self, timeouts: u64) {
+        self.timeouts = timeouts;
+    }
+
+    /// The node from which a node streams.
+    pub fn upstream(&self, node: usize) -> Option<usize> {
+        self.hosts[node].process.as_ref()?.connected
+    }
+
+    /// Whether a node's server is set to stream, even if it is not connected.
+    pub fn has_upstream(&self, node: usize) -> bool {
+        self.hosts[node].upstream.is_some()
+    }
+
+    /// Whether a node has a server process.
+    pub fn is_running(&self, node: usize) -> bool {
+        self.hosts[node].process.is_some()
+    }
+
+    /// The number of entries in a node's log.
+    pub fn log_length(&self, node: usize) -> usize {
+        self.hosts[node].disk.as_ref().map_or(0, |disk| disk.log.len())
+    }
+
     /// The node that the cluster has promoted.
     pub fn primary(&self) -> Option<usize> {
         self.promoted.filter(|(_, operation)| *operation == Promoted::Running).map(|(at, _)| at)
+    }
+
+    /// Whether the cluster is promoting or demoting a node, or has promoted one.
+    pub fn has_promoted(&self) -> bool {
+        self.promoted.is_some()
     }
 
     /// Whether the server of a node accepts writes, whatever the cluster believes.
@@ -151,7 +232,7 @@ impl World {
         Ok(())
     }
 
-    /// Runs until there is a primary, and all other nodes are its streaming voters.
+    /// Runs until there is a primary, all other nodes stream, and those that may vote do.
     ///
     /// # Errors
     /// If an invariant is violated, or that takes too long.
@@ -173,18 +254,28 @@ impl World {
 
     fn is_redundant(&self) -> bool {
         let (Some(primary), Some(record)) = (self.primary(), &self.record) else { return false };
+        let members = &self.policy.members;
         let is_ready = |(at, host): (usize, &Host)| {
-            let streams = host.process.as_ref().is_some_and(|p| p.connected == Some(primary));
+            let preferred = members.upstream(&host.name).and_then(|name| self.host_named(name));
+            let streams = self.upstream(at) == Some(preferred.unwrap_or(primary));
+            let is_scored = host.score.is_some() == members.may_lead(&host.name);
             let report = host.report.as_ref().filter(|report| report.problem.is_none());
             report.is_some_and(|report| match report.state {
                 State::Primary => at == primary && host.process.is_some(),
-                state => state == State::Streaming && streams && host.score.is_some(),
+                state => state == State::Streaming && streams && is_scored,
             })
         };
-        let copies = self.policy.copies.min(self.hosts.len() as u32 - 1);
-        record.quorum.voters.len() + 1 == self.hosts.len()
+
+        let may_vote = |name: &&String| **name != self.names[primary] && members.may_vote(name);
+        let voters: BTreeSet<String> = self.names.iter().filter(may_vote).cloned().collect();
+        let copies = self.policy.copies.min(voters.len() as u32);
+        record.quorum.voters == voters
             && (record.is_async || record.quorum.copies == copies)
             && self.hosts.iter().enumerate().all(is_ready)
+    }
+
+    fn violate(&mut self, at: usize, text: &str) {
+        self.violation.get_or_insert_with(|| format!("{}: {text}", self.names[at]));
     }
 
     pub(crate) fn note(&self, at: usize, text: &str) {
@@ -200,6 +291,9 @@ impl World {
 
     fn tick(&mut self) -> Result<(), String> {
         self.now += TICK;
+        self.counts.push(self.count);
+        self.run_outside();
+        self.run_pooler();
         self.manage();
         self.finish_writes();
         let first = self.rng.below(self.hosts.len() as u64) as usize;
@@ -222,7 +316,7 @@ impl World {
                 ));
             }
         }
-        Ok(())
+        self.violation.take().map_or(Ok(()), Err)
     }
 
     fn finish_writes(&mut self) {
@@ -233,6 +327,7 @@ impl World {
             let succeeds = is_due && self.record == write.expected;
             if succeeds {
                 self.note(write.host, &format!("has written {}", write.new));
+                self.check_restore_write(write.host, &write.new);
                 self.backups.push(write.new.clone());
                 self.record = Some(write.new.clone());
                 let instances = self.hosts.iter_mut().filter_map(|host| host.instance.as_mut());
@@ -299,7 +394,7 @@ impl World {
         instance.health = decision.health;
         instance.probes = decision.probes;
         instance.next_step = self.now + if decision.is_steady { STEADY } else { Duration::ZERO };
-        let number = instance.number;
+        let is_committing = !decision.report.is_blocked && !decision.report.is_impaired;
         host.progress = instance.member.progress().clone();
         if shared.is_some() {
             (host.report, host.score) = (Some(decision.report), decision.score);
@@ -307,6 +402,8 @@ impl World {
         if let Some(mutant) = self.mutant {
             mutant.tamper(host);
         }
+        self.check_restore_outcome(at);
+
         let Some(action) = decision.action else { return };
         if !matches!(action, Action::Write(_) | Action::Store(_)) {
             self.note(
@@ -314,12 +411,42 @@ impl World {
                 &format!("{action:?} at {:?}", local.server.log().map(|log| log.position)),
             );
         }
+        self.check_action(at, &action);
+        if action == Action::Stop && is_committing {
+            self.check_pause_before_stop(at);
+        }
+        self.act(at, action, expected);
+    }
+
+    fn check_action(&mut self, at: usize, action: &Action) {
+        let host = &self.hosts[at];
+        let touches_server = match action {
+            Action::Start(_) | Action::Stop | Action::Kill | Action::Follow(_) => true,
+            Action::Begin(job) => job.replaces_data(),
+            _ => false,
+        };
+        let is_promotion = matches!(action, Action::Promote(_));
+
+        if self.is_hands_off && touches_server {
+            self.violate(at, &format!("{action:?} while hands are off"));
+        } else if is_promotion && !self.policy.members.may_lead(&host.name) {
+            self.violate(at, "it is promoted, although it may not lead");
+        } else if is_promotion && self.hosts.iter().any(|host| host.is_handed_back) {
+            self.violate(at, "two primaries: it is promoted after a hand-back");
+        } else if (is_promotion || *action == Action::Discard) && host.staged.is_some() {
+            self.violate(at, &format!("{action:?} while its former data may return"));
+        }
+    }
+
+    /// Does what the driver would. `expected` is the record that the member has seen.
+    fn act(&mut self, at: usize, action: Action, expected: Option<Record>) {
         let host = &mut self.hosts[at];
+        let Some(instance) = &mut host.instance else { return };
         match action {
             Action::Write(new) => {
                 self.writes.push(Write {
                     host: at,
-                    instance: number,
+                    instance: instance.number,
                     expected,
                     new,
                     is_abandoned: false,
@@ -331,9 +458,9 @@ impl World {
             }
             Action::Adopt => host.stored = None,
             Action::Start(role) => {
-                assert!(
-                    host.process.is_none() && local.job.is_none_or(|job| job == Job::Checkpoint)
-                );
+                assert!(host.process.is_none());
+                assert!(matches!(instance.job, None | Some(Job::Checkpoint)));
+                instance.has_paused = false;
                 host.upstream = None;
                 if role == Role::Standby {
                     host.quorum = Quorum::closed();
@@ -360,22 +487,41 @@ impl World {
                 host.disk.iter_mut().for_each(|disk| disk.is_tainted = false);
             }
             Action::Enforce(quorum) => host.quorum = quorum,
-            Action::CancelJob
-            | Action::FinishRestore
-            | Action::Discard
-            | Action::PausePoolers
-            | Action::ResumePoolers { .. } => unreachable!("no run asks for {action:?}"),
-            Action::Begin(job) => {
-                assert!(local.job.is_none() && (job == Job::Checkpoint || host.process.is_none()));
-                if let Job::Repair(repair, _) = job {
-                    self.repairs.push((at, repair));
-                    if repair == Repair::Copy {
-                        host.is_unusable = true;
-                        host.stored = None;
-                    }
-                }
-                host.instance.iter_mut().for_each(|instance| instance.job = Some(job.clone()));
+            Action::Begin(job) => self.begin_job(at, job, expected),
+            Action::CancelJob => instance.is_job_cancelled = true,
+            Action::FinishRestore => {
+                host.staged = None;
+                host.former = None;
             }
+            Action::Discard => {}
+            Action::PausePoolers => self.pause_pooler(at),
+            Action::ResumePoolers { .. } => instance.pooler_command = Some(PoolerCommand::Resume),
+        }
+    }
+
+    fn begin_job(&mut self, at: usize, job: Job, record: Option<Record>) {
+        let host = &mut self.hosts[at];
+        let Some(instance) = &mut host.instance else { return };
+        assert!(instance.job.is_none() && (job == Job::Checkpoint || host.process.is_none()));
+        instance.job = Some(job.clone());
+        instance.is_job_cancelled = false;
+        instance.source_system = record.as_ref().map(|record| record.system.clone());
+
+        match job {
+            Job::Repair(repair, _) => {
+                self.repairs.push((at, repair));
+                if repair == Repair::Copy {
+                    host.is_unusable = true;
+                    host.stored = None;
+                }
+            }
+            Job::Restore { serial, .. } => {
+                host.cib_record = record;
+                host.stage_restore(serial);
+            }
+            Job::UndoRestore => self.begin_undo(at),
+            Job::HandBack => self.begin_hand_back(at),
+            Job::Initialize | Job::Checkpoint | Job::Verify(_) => {}
         }
     }
 }

@@ -1,5 +1,8 @@
 //! The integration tests of this crate. They are one program, because each program takes time to link.
 
+mod adoption;
 mod random;
+mod restores;
+mod routine;
 mod scenarios;
 mod stalls;

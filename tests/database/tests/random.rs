@@ -1,6 +1,6 @@
 //! Fixed seeds, and mutants that show that the checks work.
 
-use tests_database::{Mutant, run};
+use tests_database::{Mutant, run, run_restores, run_special};
 
 #[test]
 fn fixed_seeds_pass() {
@@ -14,6 +14,22 @@ fn fixed_seeds_pass() {
     ];
     for seed in (0..200).chain(ONCE_FAILED) {
         assert_eq!(run(seed, None, false).err(), None, "seed {seed}");
+    }
+}
+
+#[test]
+fn fixed_seeds_with_special_members_pass() {
+    for seed in 0..40 {
+        assert_eq!(run_special(seed, false).err(), None, "seed {seed}");
+    }
+}
+
+#[test]
+fn fixed_seeds_with_restores_pass() {
+    // A restore began between the record of a new timeline and the promotion of the server.
+    const ONCE_FAILED: [u64; 1] = [955];
+    for seed in (0..60).chain(ONCE_FAILED) {
+        assert_eq!(run_restores(seed, false).err(), None, "seed {seed}");
     }
 }
 

@@ -58,7 +58,7 @@ impl World {
                 self.start(at);
             }
         }
-        if self.rng.chance(500) {
+        if self.rng.chance(500) && !self.is_hands_off {
             self.manage_role();
         }
     }
@@ -82,13 +82,19 @@ impl World {
         {
             stored.stamps.clear();
         }
+        let mut member = Member::new(&host.name, self.policy.clone(), host.progress.clone());
+        member.set_hands_off(Duration::ZERO, self.is_hands_off);
         host.instance = Some(Instance {
-            member: Member::new(&host.name, self.policy.clone(), host.progress.clone()),
+            member,
             began: self.now,
             health: Health::Is(Role::Standby),
             next_step: self.now,
             job: None,
+            is_job_cancelled: false,
+            source_system: None,
             probes: Vec::new(),
+            pooler_command: None,
+            has_paused: false,
             number,
         });
         // The agent's start ends with the first report.
@@ -100,7 +106,7 @@ impl World {
         let scores = allowed.filter_map(|(at, host)| Some((host.score?, at)));
         let best =
             scores.max_by_key(|(score, at)| (*score, (at + self.tie_break) % self.hosts.len()));
-        let best = best.map(|(_, at)| at);
+        let best = if self.is_promotion_barred { None } else { best.map(|(_, at)| at) };
         let Some((at, operation)) = self.promoted else {
             return best.into_iter().for_each(|at| self.set_role(at, Role::Primary));
         };
@@ -126,7 +132,7 @@ impl World {
         }
     }
 
-    fn set_role(&mut self, at: usize, role: Role) {
+    pub(crate) fn set_role(&mut self, at: usize, role: Role) {
         self.note(at, &format!("is told to be {role:?}"));
         let Some(instance) = &mut self.hosts[at].instance else { return };
         instance.member.set_role(self.now - instance.began, role);

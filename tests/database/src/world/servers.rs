@@ -2,22 +2,30 @@
 
 use std::collections::BTreeSet;
 
-use database_replication::{Job, JobError, Repair, Replay, Role};
+use database_replication::{Job, JobError, OUTSIDE, Repair, Replay, Role};
 
-use super::{Mutant, World};
+use super::{Mutant, TICK, World};
 use crate::server::{Disk, Entry, Phase};
 
-fn temporary(reason: &str) -> JobError {
+pub(super) fn temporary(reason: &str) -> JobError {
     JobError::Other(reason.to_owned())
 }
 
 impl World {
-    fn host_named(&self, name: &str) -> Option<usize> {
+    /// The outside primary comes after the nodes.
+    pub(super) fn host_named(&self, name: &str) -> Option<usize> {
+        if name == OUTSIDE {
+            return Some(self.hosts.len());
+        }
         self.names.iter().position(|known| known == name)
     }
 
     /// The data of the server on `to`, if `from` can connect to it.
     fn reach(&self, from: usize, to: usize) -> Option<&Disk> {
+        if to == self.hosts.len() {
+            return self.outside.as_ref().filter(|_| !self.hosts[from].is_unplugged);
+        }
+
         let [one, other] = [from, to].map(|at| &self.hosts[at]);
         // A zombie primary is the worst case if its standbys still reach it.
         let is_cut =
@@ -35,9 +43,16 @@ impl World {
     }
 
     fn sends(&self, upstream: usize, standby: usize) -> bool {
-        let host = &self.hosts[upstream];
+        let Some(host) = self.hosts.get(upstream) else { return true };
         !host.is_mute
             && host.process.as_ref().is_none_or(|process| !process.stuck_senders.contains(&standby))
+    }
+
+    /// The id of the last entry that is old enough for a node to replay it.
+    fn replay_horizon(&self, at: usize) -> u64 {
+        let Some(delay) = self.policy.members.delay(&self.names[at]) else { return u64::MAX };
+        let ticks = (delay.as_millis() / TICK.as_millis()) as usize;
+        self.counts.iter().rev().nth(ticks).copied().unwrap_or(0)
     }
 
     pub(super) fn run_server(&mut self, at: usize) -> Result<(), String> {
@@ -47,6 +62,7 @@ impl World {
         }
 
         let (is_due, id) = (self.rng.chance(300), self.unique());
+        let horizon = self.replay_horizon(at);
         let host = &mut self.hosts[at];
         let (Some(process), Some(disk)) = (&mut host.process, &mut host.disk) else {
             return Ok(());
@@ -56,6 +72,10 @@ impl World {
             Phase::Promoting(_) if process.replay != Replay::Active => {}
             Phase::Starting if is_due && (disk.unfinished.is_none() || host.upstream.is_some()) => {
                 process.applied = disk.log.len().saturating_sub(if disk.is_dirty { 20 } else { 0 });
+                // The delay only applies once the data is consistent.
+                if disk.unfinished.is_none() {
+                    process.applied = process.applied.min(disk.length_until(horizon).max(1));
+                }
                 (process.phase, disk.is_dirty, disk.unfinished) = (Phase::Running, false, None);
             }
             Phase::Stopping if is_due => {
@@ -97,6 +117,8 @@ impl World {
         let (receives, applies) =
             (self.rng.below(at as u64 % 3 + 2) as usize, self.rng.below(4) as usize);
         let source = upstream.and_then(|to| self.reach(at, to)).filter(|source| source.serves(end));
+        // A restored server has no slots for the standbys of the former database.
+        let source = source.filter(|source| source.system == disk.system);
         let source = source.filter(|_| is_connected || may_connect);
         let length = disk.log.len();
         if source.is_some_and(|source| source.log[length - 1] != disk.log[length - 1]) {
@@ -104,6 +126,7 @@ impl World {
         }
         let new: Option<Vec<Entry>> =
             source.map(|source| source.log[length..].iter().take(receives * 2).copied().collect());
+        let horizon = self.replay_horizon(at);
         let host = &mut self.hosts[at];
         let (Some(process), Some(disk)) = (&mut host.process, &mut host.disk) else {
             return Ok(());
@@ -111,7 +134,9 @@ impl World {
         process.connected = upstream.filter(|_| new.is_some());
         new.into_iter().flatten().for_each(|entry| disk.append(entry));
         if process.replay == Replay::Active {
-            process.applied = disk.log.len().min(process.applied + applies);
+            let due = disk.length_until(horizon).max(process.applied).min(disk.log.len());
+            process.applied = due.min(process.applied + applies);
+            process.holds_back = process.applied == due && due < disk.log.len();
         }
         Ok(())
     }
@@ -164,10 +189,16 @@ impl World {
         let Some(job) = self.hosts[at].instance.as_ref().and_then(|i| i.job.clone()) else {
             return;
         };
-        if !self.rng.chance(if matches!(job, Job::Repair(Repair::Copy, _)) { 30 } else { 200 }) {
+        let is_cancelled = self.hosts[at].instance.as_ref().is_some_and(|one| one.is_job_cancelled);
+        if matches!(job, Job::Restore { .. }) && self.restores.are_endless && !is_cancelled {
+            return;
+        }
+        let is_slow = matches!(job, Job::Repair(Repair::Copy, _) | Job::Restore { .. });
+        if !self.rng.chance(if is_slow { 30 } else { 200 }) {
             return;
         }
         let result = match &job {
+            Job::Initialize if self.restores.is_creation_failing => self.fail_creation(at),
             Job::Initialize => {
                 let (mut disk, id) = (Disk::default(), self.unique());
                 disk.system = id.to_string();
@@ -185,9 +216,9 @@ impl World {
                     Err(JobError::Data("the log ends early".to_owned()))
                 }
             }
-            Job::Restore { .. } | Job::UndoRestore | Job::HandBack => {
-                unreachable!("no run asks for {job:?}")
-            }
+            Job::Restore { id, .. } => self.restore(at, *id, is_cancelled),
+            Job::UndoRestore => self.undo_restore(at),
+            Job::HandBack => Ok(()),
             Job::Checkpoint => {
                 let host = &mut self.hosts[at];
                 let process =
@@ -213,6 +244,11 @@ impl World {
         }
         let source = self.host_named(node).and_then(|to| self.reach(at, to));
         let source = source.ok_or_else(|| temporary("the source cannot be reached"))?.clone();
+        let expected = self.hosts[at].instance.as_ref().and_then(|one| one.source_system.as_ref());
+        if expected.is_some_and(|system| *system != source.system) {
+            return Err(temporary("the source has another database"));
+        }
+
         let breaks = self.rng.chance(50);
         let host = &mut self.hosts[at];
         match (repair, &mut host.disk) {
