@@ -2,6 +2,9 @@
 
 #![expect(clippy::unwrap_used, reason = "a failing test panics")]
 
+#[path = "check/databases.rs"]
+mod databases;
+
 use std::sync::Arc;
 
 use cib_model::Time;

@@ -133,7 +133,7 @@ pub(super) fn obstacles(surveys: &Surveys, source: &str, may_empty_unlogged: boo
         && !may_empty_unlogged
     {
         found.push(format!(
-            "{source}: the adoption would empty the unlogged tables in the files {}: keep them with \
+            "{source}: the adoption would empty unlogged tables ({}): keep them with \
              'ALTER TABLE ... SET LOGGED', or use --empty-unlogged-tables",
             survey.unlogged.join(", ")
         ));

@@ -154,6 +154,14 @@ pub(super) fn make(
     if given_port.is_none() && port != PORT {
         warnings.push(format!("another server uses port {PORT}, so the database uses {port}"));
     }
+    if new.adopt.is_none() && get(params, "hba").is_none() {
+        warnings.push(format!(
+            "only the rules of a pg_hba.conf in the copied data admit clients: add others with 'systole database \
+             set {} hba=LINE'",
+            new.id
+        ));
+    }
+
     let changes = adopt::changes(&surveys);
     Ok(Created { port, version, primary, nodes: nodes.all, changes, warnings })
 }

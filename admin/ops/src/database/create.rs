@@ -188,7 +188,8 @@ fn given_parameters(
 
     let follows = get(&params, "follow").is_some();
     let sources = [new.adopt.is_some(), get(&params, "initial_command").is_some(), follows];
-    if sources.into_iter().filter(|is_given| *is_given).count() > 1 {
+    let source_count = sources.into_iter().filter(|is_given| *is_given).count();
+    if source_count > 1 {
         return Err(ErrorKind::Usage.error("use only one of --adopt, --restore and --follow"));
     }
     if new.follow_password.is_some() && !follows {
@@ -203,7 +204,9 @@ fn given_parameters(
     }
     if new.adopt.is_some() {
         default(&mut params, "adopt", true);
-    } else {
+    }
+    // Existing data has its own rules, which this line would override.
+    if source_count == 0 {
         default(&mut params, "hba", HBA);
     }
     Ok(params)

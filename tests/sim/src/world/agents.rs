@@ -405,6 +405,9 @@ impl World {
     /// The agent of `pg` sets its node's promotion score. On the remote host, the request goes through the
     /// connection host.
     pub(super) fn say_score(&mut self, id: NodeId) {
+        if self.hooks.has_unusable_data {
+            return;
+        }
         let (member, node) = match id == FAR_ID {
             true => (self.far_router().filter(|router| self.paused(*router).is_none()), FAR),
             false => (Some(id), ""),

@@ -36,6 +36,8 @@ pub(super) struct AgentHooks {
     pub(super) only_on: Option<(&'static str, NodeId)>,
     /// The node that bids for the promotion of `pg`.
     pub(super) bidder: Option<NodeId>,
+    /// No server starts with the adopted data, so no instance of `pg` has a score.
+    pub(super) has_unusable_data: bool,
 }
 
 struct Trial {
@@ -48,6 +50,10 @@ struct Trial {
     /// A resource with a hold on all nodes, and its number of starts at that time.
     held: Option<(&'static str, u32)>,
     servers: BTreeMap<NodeId, Server>,
+    /// Identifies the data of `pg`. Each restore that takes effect increases it.
+    system: u32,
+    /// The nodes that have returned their data to the former server.
+    handed_back: BTreeSet<NodeId>,
     bid_until_ms: u64,
     /// The host whose reboot has been triggered.
     rebooting: Option<NodeId>,
@@ -105,6 +111,8 @@ impl Trial {
             to_adopt: None,
             held: None,
             servers: BTreeMap::new(),
+            system: 1,
+            handed_back: BTreeSet::new(),
             bid_until_ms: 0,
             rebooting: None,
             resumes: 0,
@@ -187,6 +195,7 @@ impl Trial {
             if self.rng.chance(120) {
                 self.to_adopt =
                     doc.root().find_id("pg-clone").map(|clone| clone.to_xml(Style::Compact));
+                self.world.hooks.has_unusable_data = self.rng.chance(500);
                 unused = vec!["pg-clone"];
             }
             unused.extend(["db", "web", "db-web"]);

@@ -27,7 +27,7 @@ pub(crate) struct New {
     /// The database name.
     id: String,
     /// The address of the primary; by default there is none.
-    #[schema(value_type = Option<String>)]
+    #[schema(value_type = Option<String>, nullable = false)]
     address: Option<IpAddr>,
     /// The address of a standby.
     #[schema(value_type = Option<String>)]
@@ -113,6 +113,7 @@ pub(crate) enum Order {
     /// primary.
     Promote {
         /// The standby. Required unless the database follows an outside primary.
+        #[schema(nullable = false)]
         node: Option<String>,
         /// Required if data may be lost. Without it, the error describes the possible loss.
         #[serde(default)]

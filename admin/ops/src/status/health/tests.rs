@@ -259,6 +259,18 @@ fn lag_includes_replay() {
 }
 
 #[test]
+fn a_delayed_standby_lags_only_if_its_replay_is_paused() {
+    let mut facts = database("");
+    let delay = |name: &str| (name == "delay").then_some("n2:1h");
+    facts.databases[0].members = database_replication::Members::parse(delay).unwrap();
+    report(&mut facts, "n1").details.replay_lag.insert("n2".to_owned(), 76 << 20);
+    assert_eq!(found(&facts), NONE);
+
+    report(&mut facts, "n2").details.is_replay_paused = true;
+    assert_eq!(found(&facts), ["standby-lagging pg n2"]);
+}
+
+#[test]
 fn a_promoted_instance_is_judged_by_its_server() {
     let check = |change: fn(&mut Report), expected: &str, is_served: bool| {
         let mut facts = database("");

@@ -10,7 +10,7 @@ use membership_base::NodeId;
 
 use super::Trial;
 use super::operator::Task;
-use super::supervisors::{FATAL, configured_settings};
+use super::supervisors::{FATAL, SOURCE, configured_settings};
 use crate::world::WALL_MS;
 use crate::world::resources::PROMOTED;
 
@@ -21,6 +21,8 @@ const OUTAGE_MAX_MS: u64 = 12_000;
 pub(super) struct Begun {
     starts: BTreeMap<(String, NodeId), u32>,
     outages: BTreeMap<String, u32>,
+    server_restarts: BTreeMap<NodeId, u32>,
+    system: u32,
 }
 
 /// The resources that can interrupt each other share a number; `None` for work that affects all.
@@ -93,6 +95,8 @@ impl Trial {
                 outages: hosts
                     .map(|host| (self.world.names[&host.id].clone(), host.outages))
                     .collect(),
+                server_restarts: self.servers.iter().map(|(id, own)| (*id, own.restarts)).collect(),
+                system: self.system,
             });
             if progress.state.has_ended() && self.ended.insert(progress.id.clone()) {
                 self.check_result(progress);
@@ -147,16 +151,42 @@ impl Trial {
             return;
         }
 
+        if !self.is_undone_as_told(result) {
+            self.violate(&format!("a false account of the undo: {}", result.line()));
+        }
+        // The operator repairs the data of a database that has stayed in place.
+        let had_unusable_data = self.world.hooks.has_unusable_data;
+        if result.kind == "adoption" && self.is_configured("pg") {
+            self.world.hooks.has_unusable_data = false;
+        }
+
         let is_doomed = |task: &Task| match task {
+            Task::RestoreDatabase(_, FATAL) => result.kind == "database-restore",
             Task::Set(FATAL) => result.kind == "settings",
             Task::Update("at=unstartable") => result.kind == registry::UPDATE,
             Task::Restore => result.kind == "restore",
             // The database may not exist yet.
-            Task::Adopt => result.kind != "adoption",
+            Task::Adopt => result.kind != "adoption" || had_unusable_data,
             _ => false,
         };
         if !self.is_hindered() && !self.ordered.iter().any(is_doomed) {
             self.violate(&format!("without any fault: {}", result.line()));
+        }
+    }
+
+    /// Whether a failed procedure has left the data in the state that its result describes.
+    fn is_undone_as_told(&self, result: &Progress) -> bool {
+        match result.kind.as_str() {
+            "adoption" if result.summary.contains("as before") => {
+                let has_returned = self.handed_back.contains(&SOURCE) || self.starts("pg") == 0;
+                has_returned && self.world.checker.active(PROMOTED).is_empty()
+            }
+            "adoption" => self.is_hindered(),
+            "database-restore" => {
+                let has_taken_effect = self.system != self.begun[&result.id].system;
+                self.has_had_fault || has_taken_effect == result.summary.contains("restored data")
+            }
+            _ => true,
         }
     }
 
@@ -183,6 +213,20 @@ impl Trial {
             ("drill", Some(node)) => self.world.hosts[&node].outages > begun.outages[subject],
             ("switchover", Some(node)) => self.has_had_fault || checker.is_active(PROMOTED, node),
             ("adoption", _) => checker.active("temp").is_empty() && self.starts("pg") > 0,
+            ("database-restore", _) => {
+                let is_promoted = !checker.active(PROMOTED).is_empty();
+                self.system > 1
+                    && (self.has_had_fault || (self.system > begun.system && is_promoted))
+            }
+            ("database-restart", _) => {
+                // In this model, the demotion of a switchover does not count as a restart.
+                let untouched = self.servers.iter().filter(|(id, server)| {
+                    Some(&server.restarts) <= begun.server_restarts.get(*id)
+                });
+                let untouched: Vec<NodeId> = untouched.map(|(id, _)| *id).collect();
+                let has_demoted = untouched.iter().all(|id| !checker.is_active(PROMOTED, *id));
+                self.has_had_fault || (untouched.len() <= 1 && has_demoted)
+            }
             ("settings", _) => {
                 let settings = self.cib().map(|(cib, _)| configured_settings(cib));
                 let are_in_effect =
@@ -218,7 +262,8 @@ impl Trial {
 
         let (cib, _) = self.cib()?;
         let configuration = cib.root().child("configuration")?.to_xml(Style::Compact);
-        for leftover in ["-restart", "name=\"standby\"", FATAL, "value=\"unstartable\""] {
+        for leftover in ["-restart", "-restore", "name=\"standby\"", FATAL, "value=\"unstartable\""]
+        {
             if configuration.contains(leftover) {
                 return Some(format!("the configuration still has {leftover}"));
             }

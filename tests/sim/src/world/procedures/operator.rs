@@ -5,13 +5,15 @@ use crm_api::{ProcedureOrder, Request};
 use crm_attributes::Update;
 use crm_procedures::claims::Claims;
 use crm_procedures::guard::Disruption;
-use crm_procedures::kinds::{Adoption, Drill, Restart, Restore, Settings, Switchover, Work};
+use crm_procedures::kinds::{
+    Adoption, DatabaseRestore, Drill, Restart, Restore, Selection, Settings, Switchover, Work,
+};
 use crm_procedures::reboot::{self, Phase, Reboot, Step};
 use crm_procedures::{Facts, Intent, State, edit, orders, registry};
 use membership_base::NodeId;
 
 use super::Trial;
-use super::supervisors::FATAL;
+use super::supervisors::{FATAL, SOURCE};
 use crate::world::{Fault, What, ms};
 
 /// The time limit of each step.
@@ -27,6 +29,9 @@ pub(super) enum Task {
     Drill(NodeId),
     Switchover(NodeId),
     Set(&'static str),
+    RestartServers,
+    /// On this node, with this command.
+    RestoreDatabase(NodeId, &'static str),
     Adopt,
     /// The client dies with the claim.
     Restore,
@@ -65,7 +70,7 @@ impl Trial {
         if self.rng.chance(5) {
             return Task::Restore;
         }
-        match self.rng.below(if self.clone == "pg" { 16 } else { 10 }) {
+        match self.rng.below(if self.clone == "pg" { 21 } else { 10 }) {
             0..=2 if self.clone == "pg" => Task::Restart(self.pick(&["vip", "pg"])),
             0..=2 => Task::Restart(self.pick(&["vip", "db", "web", self.clone])),
             3 | 4 => Task::RollingRestart,
@@ -73,6 +78,8 @@ impl Trial {
             6 | 7 => Task::Reboot(node),
             8 | 9 => Task::Drill(node),
             10..=12 => Task::Switchover(node),
+            13 | 14 => Task::RestartServers,
+            15..=17 => Task::RestoreDatabase(node, self.pick(&["true", "true", FATAL])),
             _ => Task::Set(self.pick(&["large", FATAL])),
         }
     }
@@ -95,9 +102,18 @@ impl Trial {
                 let settings = vec![("buffers".to_owned(), Some(value.to_owned()))];
                 Work::Settings(Settings::new("pg", [].into(), settings, true))
             }
-            Task::Adopt => {
-                Work::Adoption(Adoption::new("temp", "pg", &facts.cib, &self.adopted(&facts.cib)))
+            Task::RestartServers => {
+                Work::Settings(Settings::restart_of("pg", Selection::default()))
             }
+            Task::RestoreDatabase(node, command) => {
+                Work::DatabaseRestore(DatabaseRestore::new("pg", name(node), command))
+            }
+            Task::Adopt => Work::Adoption(Adoption::new(
+                Some("temp"),
+                "pg",
+                &facts.cib,
+                &self.adopted(&facts.cib),
+            )),
             Task::Restore => Work::Restore(Restore::default()),
             Task::Update(pair) => return self.begin_update(pair),
             Task::Reboot(node) => return self.begin_reboot(at, &facts, node),
@@ -112,7 +128,12 @@ impl Trial {
         let mut after = cib.clone();
         after.append_copy(former.parent().expect("it is in a section").id(), database.root());
         after.detach(former.id());
-        after
+
+        let primitive = after.root().find_id("pg").expect("it was added");
+        let source = &self.world.names[&SOURCE];
+        let operation =
+            edit::set_in_resource(primitive, "instance_attributes", "initial_primary", source);
+        edit::after(&after, &operation).expect("the primitive exists")
     }
 
     fn begin_update(&mut self, pair: &str) {

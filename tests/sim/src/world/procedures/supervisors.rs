@@ -1,24 +1,31 @@
-//! A model of the supervisors of the database `pg`: their reports, restarts and bids. `tests/database` simulates
-//! the real ones, without a cluster.
+//! A model of the supervisors of the database `pg`: their reports, restarts, restores and bids.
+//! `tests/database` simulates the real ones, without a cluster.
 
 use crm_api::Request;
 use crm_attributes::{Change, Update};
 use crm_executor::Agent;
 use crm_node::Input;
-use database_replication::{Details, Position, Quorum, Record, Report, State, names};
+use database_replication::{
+    Details, Outcome, Position, Quorum, Record, Report, RestoreOrder, State, names,
+};
 use membership_base::NodeId;
 
 use super::Trial;
 use crate::world::option;
 use crate::world::resources::PROMOTED;
 
-/// A value with which no server starts.
+/// A value with which no server starts, and a restore command that fails.
 pub(super) const FATAL: &str = "fatal";
+/// The node whose data is adopted.
+pub(super) const SOURCE: NodeId = NodeId(1);
+const VERSION: u32 = 17;
 const RESTART_MS: u64 = 400;
+const RESTORE_MS: u64 = 1500;
 const BID_MS: u64 = 60_000;
 
 const METADATA: &str = "<resource-agent name='postgresql'><version>1.1</version><parameters>\
-    <parameter name='at'/><parameter name='settings' reloadable='1'/></parameters>\
+    <parameter name='at'/><parameter name='settings' reloadable='1'/>\
+    <parameter name='version' reloadable='1'/></parameters>\
     <actions><action name='reload-agent' timeout='20s'/></actions></resource-agent>";
 
 #[derive(Default)]
@@ -28,6 +35,25 @@ pub(super) struct Server {
     pub(super) restarts: u32,
     /// The time of its start, which may be in the future.
     started_ms: u64,
+    restore: Option<Restore>,
+    hand_back: Option<Outcome>,
+}
+
+struct Restore {
+    order: RestoreOrder,
+    /// When its command ends.
+    end_ms: u64,
+    /// The data has been replaced, although the record may not show that yet.
+    is_committed: bool,
+    outcome: Outcome,
+}
+
+impl Restore {
+    fn fail(&mut self, reason: &str) {
+        if self.outcome == Outcome::Running && !self.is_committed {
+            self.outcome = Outcome::Failed(reason.to_owned());
+        }
+    }
 }
 
 /// Gives `pg` the agent of a database.
@@ -65,6 +91,7 @@ impl Trial {
         for id in self.nodes() {
             if self.responds(id) {
                 self.take_request(id);
+                self.run_restore(id);
                 let report = self.run_server(id);
                 self.publish(id, report);
             }
@@ -81,13 +108,39 @@ impl Trial {
         self.ask(id, Request::UpdateAttributes(vec![Update::new("", &name, Change::Delete)]));
 
         let now_ms = self.now_ms();
+        let order = self.attribute(id, &names::restore_order("pg")).and_then(RestoreOrder::decode);
         match (request, self.servers.get_mut(&id)) {
             (Ok(database_replication::Request::Restart), Some(server)) => {
-                *server = Server {
-                    settings: None,
-                    restarts: server.restarts + 1,
-                    started_ms: now_ms + RESTART_MS,
-                };
+                server.settings = None;
+                server.restarts += 1;
+                server.started_ms = now_ms + RESTART_MS;
+            }
+            (Ok(database_replication::Request::Restore), Some(server)) => {
+                let known = server.restore.as_ref().map(|restore| restore.order.id);
+                if let Some(order) = order.filter(|order| Some(order.id) != known) {
+                    let end_ms = now_ms + RESTORE_MS;
+                    server.restarts += 1;
+                    server.restore = Some(Restore {
+                        order,
+                        end_ms,
+                        is_committed: false,
+                        outcome: Outcome::Running,
+                    });
+                }
+            }
+            (Ok(database_replication::Request::CancelRestore), Some(server)) => {
+                if let Some(restore) = &mut server.restore {
+                    restore.fail("it was cancelled");
+                }
+            }
+            (Ok(database_replication::Request::HandBack), Some(server)) => {
+                // With usable data, this model elects a primary at once.
+                server.hand_back = Some(if self.world.hooks.has_unusable_data {
+                    self.handed_back.insert(id);
+                    Outcome::Succeeded
+                } else {
+                    Outcome::Failed("an election has begun".to_owned())
+                });
             }
             (Ok(database_replication::Request::Switchover), Some(_)) => {
                 self.bid_until_ms = now_ms + BID_MS;
@@ -100,6 +153,38 @@ impl Trial {
         }
     }
 
+    fn run_restore(&mut self, id: NodeId) {
+        let now_ms = self.now_ms();
+        let has_primary = !self.world.checker.active(PROMOTED).is_empty();
+        let is_recorded = self.record(id).is_some_and(|own| own.system == self.system.to_string());
+        let Some(restore) = self.servers.get_mut(&id).and_then(|own| own.restore.as_mut()) else {
+            return;
+        };
+        if has_primary {
+            restore.fail("the database has a primary");
+        }
+        if restore.outcome != Outcome::Running || now_ms < restore.end_ms {
+            return;
+        }
+
+        if restore.order.command == FATAL {
+            restore.fail("the command failed");
+        } else if !restore.is_committed {
+            restore.is_committed = true;
+            self.system += 1;
+            self.record_primary(id);
+        } else if is_recorded {
+            restore.outcome = Outcome::Succeeded;
+        } else {
+            self.record_primary(id);
+        }
+    }
+
+    fn record(&self, id: NodeId) -> Option<Record> {
+        let cib = self.world.hosts[&id].daemon.as_ref()?.node.cib();
+        cib.root().find_id(&names::record("pg"))?.attr("value")?.parse().ok()
+    }
+
     fn run_server(&mut self, id: NodeId) -> Option<Report> {
         if !self.world.checker.is_active("pg", id) {
             return None;
@@ -107,7 +192,7 @@ impl Trial {
         let now_ms = self.now_ms();
         let settings =
             configured_settings(self.world.hosts[&id].daemon.as_ref()?.node.cib()).to_owned();
-        let is_fatal = settings.contains(FATAL);
+        let is_fatal = settings.contains(FATAL) || self.world.hooks.has_unusable_data;
 
         let server =
             self.servers.entry(id).or_insert(Server { started_ms: now_ms, ..Server::default() });
@@ -116,8 +201,17 @@ impl Trial {
             server.settings = Some(settings.clone());
         }
 
-        let mut report =
-            Report { details: Details { settings, ..Details::default() }, ..Report::default() };
+        let mut report = Report {
+            system: Some(self.system.to_string()),
+            restore: server.restore.as_ref().map(|own| (own.order.id, own.outcome.clone())),
+            hand_back: server.hand_back.clone(),
+            details: Details { settings, version: VERSION, ..Details::default() },
+            ..Report::default()
+        };
+        if let Some((_, Outcome::Running)) = report.restore {
+            report.state = State::Restoring;
+            return Some(report);
+        }
         let Some(in_effect) = &server.settings else {
             if is_due {
                 report.problem = Some("the server does not start".to_owned());
@@ -128,7 +222,6 @@ impl Trial {
             report.details.pending_restart.push("buffers".to_owned());
         }
         report.details.started_ms = server.started_ms;
-        report.system = Some("1".to_owned());
         report.position = Some(Position { timeline: 1, offset: 1 });
         report.is_candidate = true;
         report.state = State::Streaming;
@@ -149,16 +242,11 @@ impl Trial {
         let primary = self.world.names[&id].clone();
         let voters = self.world.names.values().filter(|name| **name != primary).cloned().collect();
         let quorum = Quorum { voters, copies: 1 };
-        let record =
-            Record { system: "1".to_owned(), timeline: 1, primary, quorum, ..Record::default() }
-                .to_string();
+        let system = self.system.to_string();
+        let record = Record { system, timeline: 1, primary, quorum, ..Record::default() };
 
-        let name = names::record("pg");
-        let daemon = self.world.hosts[&id].daemon.as_ref();
-        if daemon.and_then(|daemon| daemon.node.cib().root().find_id(&name)?.attr("value"))
-            != Some(&record)
-        {
-            self.ask(id, option(&name, &record));
+        if self.record(id).as_ref() != Some(&record) {
+            self.ask(id, option(&names::record("pg"), &record.to_string()));
         }
     }
 

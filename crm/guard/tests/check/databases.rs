@@ -1,0 +1,322 @@
+//! Special members, and the procedures that work on a database's servers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cib_xml::digest::{md5_hex, on_disk};
+use cib_xml::{Doc, Style};
+use crm_api::Request;
+use crm_attributes::Change;
+use crm_failover::{Candidate, Effort, Survey, assess};
+use crm_procedures::database::{Database, best_standby, successors};
+use crm_procedures::guard::{Interruption, Rule};
+use crm_procedures::job::{Job, Timers};
+use crm_procedures::kinds::{DatabaseRestore, Selection, Settings, Switchover, Work};
+use crm_procedures::step::Cause;
+use crm_procedures::{Facts, Progress, edit, registry};
+use database_replication::{Outcome, Report, State, names};
+use membership_base::Instant;
+
+use super::{NOW, begin, configuration, database, rules, server, ways_to_stop};
+
+/// The database with current supervisors, and with these parameters.
+fn with(parameters: &[(&str, &str)]) -> Facts {
+    let mut facts = database(1, "");
+    for (name, value) in parameters {
+        let primitive = facts.cib.root().find_id("pg").unwrap();
+        let operation = edit::set_in_resource(primitive, "instance_attributes", name, value);
+        facts.cib = Arc::new(edit::after(&facts.cib, &operation).unwrap());
+    }
+
+    reload(&mut facts);
+    for node in ["a", "b", "c"] {
+        report(&mut facts, node).details.version = 17;
+    }
+    facts
+}
+
+/// Records that all instances run with the configured parameters, so that the cluster plans no restart.
+fn reload(facts: &mut Facts) {
+    let cib = Arc::make_mut(&mut facts.cib);
+    let blocks = cib.root().find_id("pg").unwrap().children_named("instance_attributes");
+    let pairs = blocks.flat_map(|block| block.children());
+    let mut pairs: Vec<_> =
+        pairs.filter_map(|pair| Some((pair.attr("name")?, pair.attr("value")?))).collect();
+    pairs.sort_unstable();
+    let digest = on_disk(Doc::with_attrs("parameters", &pairs).root());
+
+    let operations = cib.root().descendants().filter(|element| element.name() == "lrm_rsc_op");
+    for operation in Vec::from_iter(operations.map(|element| element.id())) {
+        cib.set_attr(operation, "op-digest", &digest);
+    }
+}
+
+fn replace(facts: &mut Facts, old: &str, new: &str) {
+    let xml = facts.cib.root().to_xml(Style::Compact);
+    assert!(xml.contains(old), "{old} is not in {xml}");
+    facts.cib = Arc::new(Doc::parse(&xml.replace(old, new)).unwrap());
+}
+
+fn report<'a>(facts: &'a mut Facts, node: &str) -> &'a mut Report {
+    facts.reports.get_mut("pg").unwrap().get_mut(node).unwrap()
+}
+
+fn pg(facts: &Facts) -> Database {
+    crm_guard::observe(facts).databases["pg"].clone()
+}
+
+/// A DC with one procedure. It makes a round each second.
+struct Dc {
+    facts: Facts,
+    timers: Timers,
+    now: Instant,
+    requests: Vec<Request>,
+}
+
+impl Dc {
+    fn begin(mut facts: Facts, work: Work) -> Dc {
+        begin(&mut facts, work).unwrap();
+        let mut dc = Dc { facts, timers: Timers::new(), now: Instant(0), requests: Vec::new() };
+        dc.run(1);
+        dc
+    }
+
+    fn run(&mut self, seconds: u64) -> Progress {
+        for _ in 0..seconds {
+            self.now = self.now + Duration::from_secs(1);
+            let job = Job { facts: self.facts.clone(), now: self.now, timers: self.timers.clone() };
+            let round = crm_guard::run(&job);
+            self.timers = round.timers;
+            for write in round.writes {
+                self.facts.cib = Arc::new(edit::after(&self.facts.cib, &write.operation).unwrap());
+                reload(&mut self.facts);
+                self.requests.extend(write.request);
+            }
+        }
+        registry::all(&self.facts.cib, NOW).remove(0)
+    }
+
+    /// The requests to supervisors, as `NODE REQUEST`.
+    fn asked(&self) -> Vec<String> {
+        let mut asked = Vec::new();
+        for request in &self.requests {
+            let Request::UpdateAttributes(updates) = request else { continue };
+            for update in updates.iter().filter(|update| update.name == names::request("pg")) {
+                if let Change::Set(value) = &update.change {
+                    asked.push(format!("{} {value}", update.node));
+                }
+            }
+        }
+        asked
+    }
+}
+
+#[test]
+fn only_voters_count_for_commits() {
+    let mut facts = with(&[("never_synchronous", "c")]);
+    replace(&mut facts, "voters=b,c", "voters=b");
+
+    for disruption in ways_to_stop(&facts, "b") {
+        assert_eq!(
+            rules(&facts, &disruption),
+            [Rule::Copies { may_pass: false }],
+            "{disruption:?}"
+        );
+    }
+    assert_eq!(rules(&facts, &server("c", Interruption::Rebuild)), []);
+    assert_eq!(rules(&facts, &server("b", Interruption::Restart)), [], "no better moment can come");
+
+    report(&mut facts, "a").lag = [("c".to_owned(), 0)].into();
+    assert!(!pg(&facts).commits_on("a"));
+    report(&mut facts, "a").lag.insert("b".to_owned(), 0);
+    assert!(pg(&facts).commits_on("a"));
+}
+
+#[test]
+fn a_delayed_standby_serves_without_streaming() {
+    let mut facts = with(&[("delay", "c:1h")]);
+    for node in ["b", "c"] {
+        report(&mut facts, node).state = State::Detached;
+    }
+    assert!(pg(&facts).serves_on("c") && !pg(&facts).serves_on("b"));
+
+    report(&mut facts, "c").problem = Some("it cannot connect".to_owned());
+    assert!(!pg(&facts).serves_on("c"));
+}
+
+#[test]
+fn the_lag_of_a_cascaded_standby_follows_from_the_positions() {
+    let mut facts = with(&[("upstream", "c:b")]);
+    report(&mut facts, "a").position.as_mut().unwrap().offset = 101;
+    report(&mut facts, "c").details.upstream = Some("b".to_owned());
+    assert_eq!((pg(&facts).lag_of("b"), pg(&facts).lag_of("c")), (None, Some(100)));
+}
+
+#[test]
+fn a_successor_may_lead_and_is_ready_if_possible() {
+    for (never_promote, expected) in [("", "c"), ("c", "b")] {
+        let mut facts = with(&[("never_promote", never_promote)]);
+        report(&mut facts, "b").unready = Some("it lacks a locale".to_owned());
+
+        let Database { record, reports, barred, .. } = pg(&facts);
+        assert_eq!(best_standby(&reports["a"], &reports, &barred), Some(expected));
+        assert_eq!(successors(&record.unwrap(), &reports, &barred), Ok(vec![expected]));
+    }
+}
+
+#[test]
+fn a_switchover_to_an_unready_standby_needs_consent() {
+    let mut facts = with(&[]);
+    report(&mut facts, "b").unready = Some("it lacks a locale".to_owned());
+    let switchover = Switchover::new("pg", "b");
+
+    let result = Dc::begin(facts.clone(), Work::Switchover(switchover.clone())).run(1);
+    assert!(result.summary.contains("it lacks a locale"), "{result:?}");
+    let dc = Dc::begin(facts, Work::Switchover(switchover.accepting_unready(true)));
+    assert_eq!(dc.asked(), ["b switchover"]);
+}
+
+#[test]
+fn an_unready_standby_is_no_failover_candidate() {
+    let mut facts = with(&[]);
+    let verdict = "<nvpair id='u' name='#database-unready-pg' value='it lacks a locale'/>";
+    replace(&mut facts, "<nvpair id=\"m2\"", &format!("{verdict}<nvpair id='m2'"));
+
+    let model = Arc::new(cib_model::Model::from_doc(&facts.cib, NOW));
+    let view = crm_scheduler::overview::overview(model, NOW);
+    let nodes = assess(&Survey::new(&view, &facts.checks), Effort::QUICK).remove(0).nodes;
+    assert!(
+        matches!(&nodes[1].1, Candidate::NotReady { reason, .. } if reason == "it lacks a locale")
+    );
+    assert_eq!(nodes[2].1, Candidate::Active);
+}
+
+fn restart(node: Option<&str>, is_pending_only: bool) -> Work {
+    let selection = Selection { node: node.map(str::to_owned), is_pending_only };
+    Work::Settings(Settings::restart_of("pg", selection))
+}
+
+fn restore() -> Work {
+    Work::DatabaseRestore(DatabaseRestore::new("pg", "a", "true"))
+}
+
+#[test]
+fn a_paused_database_refuses_procedures() {
+    let mut facts = with(&[]);
+    replace(&mut facts, "</clone>", "<meta_attributes id='pg-hands-off'/></clone>");
+
+    for work in [restart(None, false), restore(), Work::Switchover(Switchover::new("pg", "b"))] {
+        let result = Dc::begin(facts.clone(), work).run(1);
+        assert_eq!(result.cause, Some(Cause::Refused));
+        assert!(result.summary.contains("systole database resume pg"), "{result:?}");
+    }
+}
+
+#[test]
+fn a_lost_restart_request_is_resent_five_times() {
+    let mut dc = Dc::begin(with(&[]), restart(Some("a"), false));
+    dc.run(9);
+    assert_eq!(dc.asked(), ["a restart"]);
+    dc.run(90);
+    assert_eq!(dc.asked(), ["a restart"; 6]);
+}
+
+#[test]
+fn the_primary_restarts_in_place_if_no_standby_is_ready() {
+    for (unready, expected) in [(None, "b switchover"), (Some("it differs"), "a restart")] {
+        let mut facts = with(&[]);
+        report(&mut facts, "a").details.pending_restart.push("shared_buffers".to_owned());
+        for node in ["b", "c"] {
+            report(&mut facts, node).unready = unready.map(str::to_owned);
+        }
+        assert_eq!(Dc::begin(facts, restart(None, true)).asked(), [expected]);
+    }
+}
+
+#[test]
+fn a_setting_that_is_overridden_or_locks_clients_out_is_undone() {
+    let check = |harm: fn(&mut Report), expected: &str| {
+        let settings = vec![("work_mem".to_owned(), Some("8MB".to_owned()))];
+        let work = Work::Settings(Settings::new("pg", [].into(), settings, true));
+        let mut dc = Dc::begin(with(&[]), work);
+        for node in ["a", "b", "c"] {
+            report(&mut dc.facts, node).details.settings = "work_mem=8MB".to_owned();
+        }
+        harm(report(&mut dc.facts, "b"));
+
+        let progress = dc.run(2);
+        assert_eq!(progress.cause, Some(Cause::Invalid));
+        assert!(progress.summary.contains(expected), "{progress:?}");
+        assert!(!configuration(&dc.facts).contains("value=\"work_mem=8MB\""));
+    };
+    check(|own| own.details.overridden.push("work_mem".to_owned()), "ALTER SYSTEM RESET work_mem");
+    check(|own| own.details.refuses_connections = true, "b refuses new connections");
+}
+
+#[test]
+fn a_change_of_hba_waits_for_its_digest() {
+    const HBA: &str = "host all all samenet trust";
+    let parameters = [("hba".to_owned(), HBA.to_owned())].into();
+    let mut facts = with(&[]);
+    report(&mut facts, "b").details.hba_digest = Some(md5_hex(b""));
+
+    let mut dc =
+        Dc::begin(facts, Work::Settings(Settings::new("pg", parameters, Vec::new(), true)));
+    assert!(!dc.run(5).state.has_ended());
+    report(&mut dc.facts, "b").details.hba_digest = Some(md5_hex(HBA.as_bytes()));
+    assert_eq!(dc.run(1).state, crm_procedures::State::Succeeded);
+}
+
+#[test]
+fn a_supervisor_of_the_previous_release_is_not_asked_to_restore() {
+    let result = Dc::begin(database(1, ""), restore()).run(1);
+    assert!(result.summary.contains("upgrade and restart"), "{result:?}");
+}
+
+/// A restore whose order the supervisor on `a` has accepted.
+fn restoring() -> Dc {
+    let mut dc = Dc::begin(with(&[("version", "17")]), restore());
+    dc.run(2);
+    assert!(dc.asked().is_empty(), "the primary is still running");
+
+    replace(&mut dc.facts, "operation=\"promote\"", "operation=\"start\"");
+    replace(&mut dc.facts, "pg_promote_0", "pg_start_0");
+    report(&mut dc.facts, "a").state = State::Detached;
+    dc.run(1);
+    assert_eq!(dc.asked(), ["a restore"]);
+
+    let id = dc.facts.now_ms;
+    report(&mut dc.facts, "a").restore = Some((id, Outcome::Running));
+    dc.run(1);
+    dc
+}
+
+#[test]
+fn a_restore_keeps_its_record_fresh_and_adopts_the_restored_version() {
+    let mut dc = restoring();
+    dc.run(1);
+    dc.now = dc.now + Duration::from_secs(600);
+    assert!(dc.run(1).summary.contains("still restoring"));
+
+    report(&mut dc.facts, "a").details.version = 18;
+    replace(&mut dc.facts, "system=1 ", "system=2 ");
+    assert_eq!(dc.run(1).cause, None);
+    let configuration = configuration(&dc.facts);
+    assert!(configuration.contains("value=\"18\"") && !configuration.contains("pg-clone-restore"));
+}
+
+#[test]
+fn a_restore_is_cancelled_if_its_instance_restarts() {
+    let mut dc = restoring();
+    let own = report(&mut dc.facts, "a");
+    own.restore = None;
+    own.state = State::Restoring;
+
+    assert!(dc.run(5).summary.contains("its instance has restarted"));
+    assert_eq!(dc.asked(), ["a restore", "a cancel-restore"]);
+    assert!(configuration(&dc.facts).contains("pg-clone-restore"), "the data is not back yet");
+
+    report(&mut dc.facts, "a").state = State::Detached;
+    dc.run(1);
+    assert!(!configuration(&dc.facts).contains("pg-clone-restore"));
+}
