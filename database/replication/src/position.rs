@@ -55,7 +55,16 @@ impl History {
     const LENGTH_MAX: usize = 32;
 
     /// Keeps only the most recent ancestors.
+    ///
+    /// A recovery that stops before the beginning of its target timeline records an end that is earlier than
+    /// those before it. The earlier ancestors then end there too.
     pub fn new(mut ends: Vec<Position>) -> History {
+        let mut limit = u64::MAX;
+        for end in ends.iter_mut().rev() {
+            limit = limit.min(end.offset);
+            end.offset = limit;
+        }
+
         ends.drain(..ends.len().saturating_sub(History::LENGTH_MAX));
         History(ends)
     }
@@ -129,6 +138,15 @@ mod tests {
         assert_eq!(history.locate(4, 201), at(4, 201));
         assert!(history.contains(at(1, 100)) && !history.contains(at(1, 101)));
         assert!(!history.contains(at(2, 50)), "an abandoned timeline");
+    }
+
+    #[test]
+    fn a_recovery_to_an_earlier_point_shortens_the_ancestors() {
+        let history = History::new(vec![at(1, 50), at(3, 700), at(4, 500), at(5, 600)]);
+        assert_eq!(history.locate(6, 500), at(3, 500));
+        assert_eq!(history.locate(6, 600), at(5, 600));
+        assert_eq!(history.locate(6, 650), at(6, 650));
+        assert!(!history.contains(at(3, 501)));
     }
 
     #[test]

@@ -74,6 +74,26 @@ fn pgbackrest_brings_back_a_dropped_table_between_failovers() {
     create_a_clone(&db, &primary);
 }
 
+#[test]
+fn a_restore_goes_back_to_before_the_latest_change_of_primary() {
+    let directory = tempfile::tempdir().unwrap();
+    let db = with_pgbackrest("db-earlier", directory.path());
+    db.must_sh("node1", &block(PAGE, "Back up", 0));
+    let old = db.wait_redundant();
+    db.must_sh(&old, &block(PAGE, "Back up", 1));
+
+    let before_target = Instant::now();
+    let target = db.must_sql(&old, "select clock_timestamp()");
+    db.must_sql(&old, "create table too_late as select generate_series(1, 1000000)");
+    db.must(&old, "database switchover pg");
+    let primary = db.wait_redundant();
+    as_postgres(&db, &primary, "pgbackrest --stanza=pg check");
+
+    db.must_sh(&primary, &block(PAGE, "Restore", 0).replace("2026-03-01 14:05:00+00", &target));
+    db.writers().forget_since(before_target);
+    assert!(!has_table(&db, &fail_over(&db), "too_late"));
+}
+
 /// The clone has the rows from after the restore too, and leaves the original's archive alone.
 fn create_a_clone(db: &Database, primary: &str) {
     db.must_sql(primary, "insert into precious values (4)");
