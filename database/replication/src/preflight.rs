@@ -34,7 +34,7 @@ pub struct Survey {
     pub changes: Vec<String>,
     /// Why an adoption cannot work, each with the remedy.
     pub obstacles: Vec<String>,
-    /// The files of some unlogged tables with content, which a start as a standby empties.
+    /// Describes some unlogged tables with content, which a start as a standby empties.
     pub unlogged: Vec<String>,
     /// Settings from the running server's command line, which an adoption has to keep.
     pub options: Vec<(String, String)>,

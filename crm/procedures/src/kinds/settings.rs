@@ -236,10 +236,10 @@ impl Settings {
         if !self.is_reloaded(seen, database) {
             return Ok(wait(database, APPLY_S, "the settings were not applied"));
         }
-        if let Some(error) =
-            database.reports.values().find_map(|r| r.details.settings_error.as_ref())
-        {
-            return Err(Cause::Invalid.because(error));
+        for (node, report) in &database.reports {
+            if let Some(error) = &report.details.settings_error {
+                return Err(Cause::Invalid.because(format!("{node} refuses the settings: {error}")));
+            }
         }
         self.ensure_not_overridden(database)?;
         self.restart_next(seen, database)

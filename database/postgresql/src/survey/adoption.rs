@@ -50,7 +50,10 @@ pub(super) fn examine(
     survey.obstacles.extend(rival_units(data));
 
     if !survey.is_managed && !survey.is_standby {
-        survey.unlogged = unlogged_tables(data);
+        for file in unlogged_tables(data) {
+            let name = table_name(&config, survey.running_port, &file);
+            survey.unlogged.push(name.unwrap_or_else(|| format!("the file {}", file.display())));
+        }
     }
     if !survey.is_managed && survey.running_port.is_some() {
         keep_command_line(&mut config, survey);
@@ -128,13 +131,7 @@ fn present_settings(
     );
 
     let data = &config.place.data;
-    let socket = lock_line::<PathBuf>(data, 4).zip(port);
-    let socket = socket.map(|(directory, port)| directory.join(format!(".s.PGSQL.{port}")));
-    if let Some(socket) = socket
-        && let Ok(sql) = Connection::local(config, &socket, "postgres", &[], QUERY_TIME)
-        && let Ok(rows) = sql.query(&query, QUERY_TIME)
-    {
-        sql.close();
+    if let Some(rows) = ask_running_server(config, port, "postgres", &query) {
         return rows
             .into_iter()
             .filter_map(|row| <[String; 2]>::try_from(row).ok())
@@ -147,6 +144,22 @@ fn present_settings(
         Some((name.to_string(), value))
     };
     names.iter().filter_map(read).collect()
+}
+
+/// Returns `None` if there is no such server, or it does not admit the agent.
+fn ask_running_server(
+    config: &Config,
+    port: Option<u16>,
+    database: &str,
+    query: &str,
+) -> Option<Vec<Vec<String>>> {
+    let directory: PathBuf = lock_line(&config.place.data, 4)?;
+    let socket = directory.join(format!(".s.PGSQL.{}", port?));
+
+    let sql = Connection::local(config, &socket, database, &[], QUERY_TIME).ok()?;
+    let rows = sql.query(query, QUERY_TIME).ok();
+    sql.close();
+    rows
 }
 
 /// Turns what the running server was started with into parameters and settings.
@@ -239,7 +252,7 @@ fn runs_directory(unit: &Path, name: &str, data: &Path) -> bool {
 }
 
 /// A table's initialization fork is empty, unlike that of an index or sequence.
-fn unlogged_tables(data: &Path) -> Vec<String> {
+fn unlogged_tables(data: &Path) -> Vec<PathBuf> {
     let below = |directory: PathBuf| entries(&directory, "").unwrap_or_default();
     let tablespaces = below(data.join("pg_tblspc")).into_iter().flat_map(below);
     let databases = tablespaces.chain([data.join("base")]).flat_map(below);
@@ -248,9 +261,25 @@ fn unlogged_tables(data: &Path) -> Vec<String> {
     let filled = databases.flat_map(below).filter_map(|fork| {
         let table = Path::new(fork.to_str()?.strip_suffix("_init")?);
         let has_rows = size(&fork) == 0 && size(table) > 0;
-        has_rows.then(|| table.strip_prefix(data).unwrap_or(table).display().to_string())
+        has_rows.then(|| table.strip_prefix(data).unwrap_or(table).to_owned())
     });
     filled.take(UNLOGGED_MAX).collect()
+}
+
+/// The table in a file. The file's directory is named after the OID of its database.
+fn table_name(config: &Config, port: Option<u16>, file: &Path) -> Option<String> {
+    let number = |path: &Path| path.file_name()?.to_str()?.parse::<u32>().ok();
+    let (oid, file_node) = (number(file.parent()?)?, number(file)?);
+    let ask = |database: &str, query: String| {
+        ask_running_server(config, port, database, &query)?.pop()?.pop()
+    };
+
+    let database = ask("postgres", format!("select datname from pg_database where oid = {oid}"))?;
+    let query = format!(
+        "select oid::regclass from pg_class where relpersistence = 'u' and pg_relation_filenode(oid) = {file_node}"
+    );
+    let table = ask(&database, query)?;
+    Some(format!("{table} in the database {database}"))
 }
 
 #[cfg(test)]

@@ -21,6 +21,8 @@ fn a_rebuild_and_a_rewind_keep_the_layout_of_the_node() {
     }
     db.must("node1", "database set pg ssl_cert_file=server.crt ssl_key_file=server.key");
     db.must_sql("node1", "create tablespace space location '/var/lib/postgresql/space'");
+    // After this checkpoint, the standby never replays the record that names the primary's directory.
+    db.must_sql("node1", "checkpoint");
     db.must_sql("node1", "create table spaced tablespace space as select 7");
     until_sql(&db, "node2", "table spaced", "7");
 
