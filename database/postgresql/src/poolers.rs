@@ -1,12 +1,13 @@
 //! Pauses and resumes PgBouncers. Each has a thread, so that none delays the supervisor or another one.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use database_replication::DRAIN_TIME;
+use tokio::net::TcpSocket;
 
 use crate::cluster;
 use crate::config::{Config, Pooling};
@@ -22,8 +23,10 @@ const FAILURES_MIN: u32 = 3;
 /// How long a new primary waits for its address.
 const ADDRESS_TIME: Duration = Duration::from_secs(10);
 const ADDRESS_POLL: Duration = Duration::from_millis(4);
-/// Lets the announcement of the address reach the pooler first.
-const ANNOUNCE_TIME: Duration = Duration::from_millis(10);
+/// How long it then waits until the pooler's packets to that address arrive here.
+const ROUTE_TIME: Duration = Duration::from_secs(1);
+/// The time for the first test of that route. Later ones get more, in case the pooler is far away.
+const ROUTE_TEST_TIME: Duration = Duration::from_millis(10);
 
 /// Calls a function when the last pooler has dropped its reference.
 struct Completion(Box<dyn Fn() + Send + Sync>);
@@ -139,7 +142,7 @@ impl Worker {
                 Ok(Order::Pause { until, completion }) => self.pause(until, completion),
                 Ok(Order::Resume { awaits_address }) => {
                     if awaits_address {
-                        await_address(&self.config.place.id);
+                        self.await_addresses();
                     }
                     self.resume()
                 }
@@ -150,6 +153,28 @@ impl Worker {
 
             pause = if result.is_ok() { CHECK_EVERY } else { RETRY_AFTER };
             self.note(result);
+        }
+    }
+
+    /// A pooler that connects while the address still leads to the former primary loses a second or more.
+    fn await_addresses(&self) {
+        let floating = cluster::floating_addresses(&self.config.place.id).unwrap_or_default();
+        let is_own = || {
+            let own = own_addresses();
+            floating.iter().all(|address| own.contains(address))
+        };
+
+        let began = Instant::now();
+        while !is_own() && began.elapsed() < ADDRESS_TIME {
+            std::thread::sleep(ADDRESS_POLL);
+        }
+
+        for pooler in self.address.to_socket_addrs().into_iter().flatten() {
+            if let Some(source) = floating.iter().find(|own| own.is_ipv4() == pooler.is_ipv4()) {
+                // The pooler is resumed in any case.
+                let _ = await_route(*source, pooler);
+                return;
+            }
         }
     }
 
@@ -229,19 +254,22 @@ fn ignore(result: Result<(), Error>, text: &str) -> Result<(), Error> {
     }
 }
 
-/// Waits until this host has the addresses that follow the primary.
-fn await_address(id: &str) {
-    let began = Instant::now();
-    let wanted = cluster::floating_addresses(id).unwrap_or_default();
+/// Connects from `source` until an answer arrives, which shows that the pooler reaches this host there.
+fn await_route(source: IpAddr, pooler: SocketAddr) -> std::io::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let _entered = runtime.enter();
 
-    while began.elapsed() < ADDRESS_TIME {
-        let own = own_addresses();
-        if wanted.iter().all(|address| own.contains(address)) {
-            break;
+    let began = Instant::now();
+    while began.elapsed() < ROUTE_TIME {
+        let socket = if source.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+        socket.bind(SocketAddr::new(source, 0))?;
+
+        let time = ROUTE_TEST_TIME.max(began.elapsed() / 4);
+        if let Ok(answer) = runtime.block_on(tokio::time::timeout(time, socket.connect(pooler))) {
+            return answer.map(drop);
         }
-        std::thread::sleep(ADDRESS_POLL);
     }
-    std::thread::sleep(ANNOUNCE_TIME);
+    Err(std::io::ErrorKind::TimedOut.into())
 }
 
 fn own_addresses() -> Vec<IpAddr> {

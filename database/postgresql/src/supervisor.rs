@@ -452,6 +452,11 @@ impl Supervisor {
             self.changed_at = Instant::now();
         }
         self.last = report.clone();
+        // The cluster goes on with a switchover as soon as the role has changed.
+        if lock(&self.shown).status == Status::Changing {
+            self.show(health.clone(), false);
+        }
+
         let has_acted = action.is_some();
         let done = action.map_or(Ok(()), |action| self.carry_out(action, shared.as_ref()));
         // Standbys connect as soon as they learn of a new primary.
