@@ -9,7 +9,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use common_fs::durable::{self, Access, Staged};
 use nix::unistd::{AccessFlags, eaccess};
 use serde::{Deserialize, Serialize};
@@ -19,7 +19,7 @@ use crate::untrusted;
 const MARK: &str = ".replaced-";
 /// In the moved directory: each [`Parked`], by the path of its link.
 const LINKS_FILE: &str = "systole.links";
-const WAL: &str = "pg_wal";
+pub(super) const WAL: &str = "pg_wal";
 /// How many directories are listed in a report.
 const LISTED_MAX: usize = 16;
 
@@ -122,6 +122,8 @@ pub(super) fn move_aside(data: &Path, aside: &Path) -> anyhow::Result<()> {
         parked.insert(link, Parked { place: parking_place(&origin, fallback), origin });
     }
 
+    // A copy of data that was moved aside has that data's list.
+    durable::remove(&data.join(LINKS_FILE))?;
     durable::rename(data, aside).with_context(|| {
         format!(
             "{} cannot be moved aside: it must not be a mount point, and its parent must be writable",
@@ -158,13 +160,22 @@ pub(super) fn put_back(data: &Path, aside: &Path) -> anyhow::Result<()> {
     durable::rename(aside, data).with_context(|| format!("cannot rename {}", aside.display()))
 }
 
-/// Follows no link, because those of an interrupted move lead to the files of the present database.
-pub(super) fn delete(aside: &Path) -> anyhow::Result<()> {
+/// Follows no link, because those of an interrupted move lead to the files of the present database in `data`.
+pub(super) fn delete(aside: &Path, data: &Path) -> anyhow::Result<()> {
     let places = read_links(aside)?.into_values().map(|parked| parked.place);
-    for directory in places.chain([aside.to_owned()]) {
-        let is_parked = directory.to_string_lossy().contains("replaced-");
-        anyhow::ensure!(is_parked, "{} names {}", LINKS_FILE, directory.display());
+    let doomed: Vec<PathBuf> = places.chain([aside.to_owned()]).collect();
 
+    let in_use = links(data);
+    for directory in &doomed {
+        let shown = directory.display();
+        ensure!(directory.to_string_lossy().contains("replaced-"), "{LINKS_FILE} names {shown}");
+        ensure!(
+            !in_use.values().any(|target| target.starts_with(directory)),
+            "{shown} is not deleted, because the database links to it: rebuild this node"
+        );
+    }
+
+    for directory in doomed {
         fs::remove_dir_all(&directory)
             .or_else(ignore_missing)
             .with_context(|| format!("cannot delete {}", directory.display()))?;
@@ -269,8 +280,22 @@ mod tests {
         let aside = name_for(&data);
         fs::rename(&data, &aside).unwrap();
 
-        delete(&aside).unwrap();
+        delete(&aside, &data).unwrap();
         assert!(list(&data).is_empty());
         assert!(root.path().join("wal/segment").exists());
+    }
+
+    #[test]
+    fn files_that_the_present_database_links_to_are_not_deleted() {
+        let root = tempfile::tempdir().unwrap();
+        let data = database(root.path());
+        let aside = name_for(&data);
+        move_aside(&data, &aside).unwrap();
+
+        fs::create_dir(&data).unwrap();
+        copy_file(&aside.join(WAL), &data.join(WAL)).unwrap();
+
+        delete(&aside, &data).unwrap_err();
+        assert!(data.join("pg_wal/segment").exists() && aside.join("pg_tblspc/7").exists());
     }
 }

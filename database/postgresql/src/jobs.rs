@@ -137,7 +137,7 @@ impl Work {
         if is_redundant && marker.may_delete() {
             marker.is_unusable = true;
             marker.write(place)?;
-            delete_contents(data).with_context(|| format!("cannot empty {}", data.display()))?;
+            delete_contents(data, |_| true).with_context(|| format!("cannot empty {}", data.display()))?;
         } else if !is_empty(data) {
             self.move_aside(&aside::name_for(data))?;
         }
@@ -268,8 +268,8 @@ fn run_rewind(command: &mut Command) -> Result<(), RewindFailure> {
     })
 }
 
-/// Also deletes this database's WAL and tablespaces outside the directory.
-fn delete_contents(data: &Path) -> std::io::Result<()> {
+/// Also deletes this database's WAL and tablespaces outside the directory, as far as `is_own` agrees.
+fn delete_contents(data: &Path, is_own: impl Fn(&Path) -> bool) -> std::io::Result<()> {
     // The rest must not look like a database, even if the marker is lost.
     durable::remove(&data.join(CONTROL_FILE))?;
 
@@ -277,6 +277,7 @@ fn delete_contents(data: &Path) -> std::io::Result<()> {
     for (link, target) in aside::links(data).into_iter().filter(|(_, to)| !to.starts_with(data)) {
         doomed.extend(aside::entries(&target, &aside::own_prefix(data, &link))?);
     }
+    doomed.retain(|path| is_own(path));
     doomed.extend(aside::entries(data, "")?);
 
     for path in doomed {

@@ -30,7 +30,7 @@ pub(super) struct Layout {
     /// The target of the link `pg_wal`.
     pub(super) wal: Option<PathBuf>,
     /// The location of each tablespace, by its OID.
-    tablespaces: BTreeMap<String, PathBuf>,
+    pub(super) tablespaces: BTreeMap<String, PathBuf>,
     /// Whether the group may read the data. `None` on a node that has had no data.
     has_group_access: Option<bool>,
     /// The paths of the certificates and keys within the data directory.
@@ -98,8 +98,13 @@ impl Layout {
         Ok(layout)
     }
 
-    /// Moves aside what an earlier database has left in this node's directories for WAL and tablespaces.
-    pub(super) fn vacate(&self, place: &Place, version: u32) -> anyhow::Result<()> {
+    /// Moves aside what an earlier database has left in this node's directories for WAL and tablespaces. Returns
+    /// those directories, each with the beginning of the names that it no longer has.
+    pub(super) fn vacate(
+        &self,
+        place: &Place,
+        version: u32,
+    ) -> anyhow::Result<Vec<(PathBuf, String)>> {
         let mut all = Vec::new();
         if let Some(wal) = &self.wal {
             all.push((wal, String::new(), aside::name_for(&place.home.join("wal"))));
@@ -108,14 +113,16 @@ impl Layout {
             all.push((location, format!("PG_{version}_"), aside::within_tablespace(location)));
         }
 
+        let mut vacated = Vec::new();
         for (directory, prefix, fallback) in all {
             if !entries(directory, &prefix)?.is_empty() {
                 let parked = aside::parking_place(directory, fallback);
                 move_entries(directory, &parked, &prefix)?;
                 Journal::of(place).note(&format!("leftover files are now in {}", parked.display()));
             }
+            vacated.push((directory.clone(), prefix));
         }
-        Ok(())
+        Ok(vacated)
     }
 
     /// Prepares an empty directory for a tablespace of the primary, and returns it.

@@ -1,7 +1,8 @@
 //! The durable state of a restore, from its first change until it is finished or undone.
 
 use std::io::ErrorKind;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use anyhow::Context;
 use common_fs::durable;
@@ -21,10 +22,27 @@ pub(super) struct Staging {
     pub(super) marker: Option<String>,
     /// All former data is out of the way, so whatever is in its place belongs to the restore.
     pub(super) is_vacated: bool,
+    /// Such places outside the data directory: each directory, and the beginning of the names in it.
+    pub(super) vacated: Vec<(PathBuf, String)>,
+    /// When the command began.
+    pub(super) began: Option<SystemTime>,
     pub(super) system: Option<String>,
 }
 
 impl Staging {
+    /// Whether a file or directory that the restored data links to was made for it. A copied link leads to the
+    /// files of the backup, or of the former data.
+    pub(super) fn owns(&self, path: &Path) -> bool {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let is_in_vacancy = self.vacated.iter().any(|(directory, prefix)| {
+            path.parent() == Some(directory) && name.starts_with(prefix)
+        });
+
+        // Some file systems do not record this.
+        let created = path.symlink_metadata().and_then(|found| found.created()).ok();
+        is_in_vacancy || created.zip(self.began).is_some_and(|(created, began)| created >= began)
+    }
+
     fn file(place: &Place) -> PathBuf {
         place.home.join("restore.json")
     }

@@ -5,7 +5,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus};
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, bail};
 use common_fs::{durable, volatile};
@@ -41,12 +41,13 @@ impl Work {
         if let Some(aside) = &staging.aside {
             self.move_aside(aside)?;
         }
-        layout.vacate(place, self.installation.version)?;
+        staging.vacated = layout.vacate(place, self.installation.version)?;
+        staging.began = Some(SystemTime::now());
         staging.is_vacated = true;
         staging.write(place)?;
 
         self.create_directory()?;
-        self.fill(&self.restore_command, staging.aside.as_deref(), &layout)?;
+        self.fill(&self.restore_command, &staging, &layout)?;
         if let Some(aside) = &staging.aside {
             keep_settings(aside, self.data())?;
         }
@@ -64,7 +65,7 @@ impl Work {
         if staging.is_vacated {
             staging.system = None;
             staging.write(place)?;
-            self.delete_restored()?;
+            self.delete_restored(&staging)?;
             staging.is_vacated = false;
             staging.write(place)?;
         }
@@ -87,18 +88,19 @@ impl Work {
     /// After a failure or an interruption, the member undoes this like any other restore, and tries again.
     pub(super) fn create_from_backup(&self, command: &str) -> anyhow::Result<()> {
         let place = &self.config.place;
-        let staging = Staging { is_vacated: true, ..Staging::default() };
         self.clear(None)?;
+        let began = Some(SystemTime::now());
+        let staging = Staging { is_vacated: true, began, ..Staging::default() };
         staging.write(place)?;
 
-        self.fill(command, None, &Layout::default())?;
+        self.fill(command, &staging, &Layout::default())?;
         self.mark_as_new()?;
         Staging::remove(place)
     }
 
-    fn delete_restored(&self) -> anyhow::Result<()> {
+    fn delete_restored(&self, staging: &Staging) -> anyhow::Result<()> {
         processes::end_server(self.data(), Duration::ZERO, self.config.response_timeout)?;
-        delete_contents(self.data())
+        delete_contents(self.data(), |path| staging.owns(path))
             .with_context(|| format!("cannot empty {}", self.data().display()))
     }
 
@@ -111,11 +113,11 @@ impl Work {
     }
 
     /// Leaves a database that is recovered, shut down and on the disk.
-    fn fill(&self, script: &str, former: Option<&Path>, layout: &Layout) -> anyhow::Result<()> {
+    fn fill(&self, script: &str, staging: &Staging, layout: &Layout) -> anyhow::Result<()> {
         let log = volatile::create(self.restore_log()).context("cannot create its log")?;
         let mut command = self.installation.shell(script);
         command.env("PGDATA", self.data());
-        if let Some(former) = former {
+        if let Some(former) = &staging.aside {
             command.env("OLD_PGDATA", former);
         }
 
@@ -131,9 +133,66 @@ impl Work {
 
         // The command may have upgraded the database.
         let installation = Installation::of_version(&self.config, version_of(self.data()))?;
+        self.copy_linked_files(staging, layout, &log)?;
         layout.apply(&self.config.place)?;
         self.recover(&installation, &log)?;
         output(installation.command("initdb").arg("--sync-only").arg(self.data())).map(drop)
+    }
+
+    /// Gives the data its own WAL and tablespaces where the command has copied only the links. The server would
+    /// write into the backup otherwise.
+    fn copy_linked_files(
+        &self,
+        staging: &Staging,
+        layout: &Layout,
+        log: &File,
+    ) -> anyhow::Result<()> {
+        let data = self.data();
+        for (link, target) in aside::links(data) {
+            let files = aside::entries(&target, &aside::own_prefix(data, &link))?;
+            if target.starts_with(data) || files.iter().all(|file| staging.owns(file)) {
+                continue;
+            }
+
+            let path = data.join(&link);
+            if link == Path::new(aside::WAL) {
+                durable::remove(&path)?;
+                durable::create_directories(&path, 0o700)?;
+                self.copy_into(&files, &path, log)?;
+                continue;
+            }
+
+            let oid = link.file_name().unwrap_or_default().to_string_lossy();
+            let is_free = |location: &&PathBuf| {
+                aside::entries(location, &aside::own_prefix(data, &link))
+                    .is_ok_and(|found| found.is_empty())
+            };
+            let Some(location) = layout.tablespaces.get(&*oid).filter(is_free) else {
+                bail!(
+                    "{} links to {}, whose files are older than the restore: have the command copy them to a \
+                     new place, and link to that",
+                    path.display(),
+                    target.display()
+                );
+            };
+            aside::relink(&path, location)?;
+            self.copy_into(&files, location, log)?;
+        }
+        Ok(())
+    }
+
+    fn copy_into(&self, files: &[PathBuf], directory: &Path, log: &File) -> anyhow::Result<()> {
+        const FILES_PER_COMMAND: usize = 256;
+        for some in files.chunks(FILES_PER_COMMAND) {
+            let mut copy = Command::new("cp");
+            copy.args(["-Rp", "--"]).args(some).arg(directory);
+
+            let status = self.wait_for(&mut spawn_logged(&mut copy, log)?, || false)?;
+            if !status.is_some_and(|status| status.success()) {
+                bail!("cannot copy files to {}: {}", directory.display(), self.restore_error());
+            }
+        }
+        Ok(())
     }
 
     fn restore_log(&self) -> PathBuf {

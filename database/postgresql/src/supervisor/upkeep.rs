@@ -105,10 +105,11 @@ impl Supervisor {
     /// Deletes the data that the operator has seen in the report.
     pub(super) fn discard(&mut self) {
         let doomed = self.kept_data.clone();
+        let data = self.config.place.data.clone();
         let journal = self.journal.clone();
         let delete = move || {
             for directory in doomed {
-                aside::delete(&directory)?;
+                aside::delete(&directory, &data)?;
                 journal.note(&format!("deleted {}", directory.display()));
             }
             Ok(())

@@ -2,7 +2,7 @@
 
 use tests_lab::{CLIENT, Database};
 
-use super::{as_postgres, assert_mentions, fail_over, problem, start, until_sql};
+use super::{as_postgres, assert_mentions, fail_over, problem, refusal, start, until_sql};
 
 const NOT_READY: &str = "not ready to take over";
 
@@ -53,6 +53,36 @@ fn a_rebuild_and_a_rewind_keep_the_layout_of_the_node() {
     assert_eq!(db.wait_redundant(), "node1");
     assert!(db.agent_log("node2").contains("Repair(Rewind"), "{}", db.logs());
     assert_own_layout(&db);
+}
+
+#[test]
+fn a_restore_that_copies_only_links_leaves_the_files_behind_them_alone() {
+    let db = start("db-links", 2, "");
+    let primary = db.wait_redundant();
+    for node in db.nodes() {
+        as_postgres(&db, node, "mkdir /var/lib/postgresql/space");
+    }
+    db.must_sql(&primary, "create tablespace space location '/var/lib/postgresql/space'");
+    db.must_sql(&primary, "create table spaced tablespace space as select 7");
+
+    let restore = |command: &str| format!("systole database restore pg --yes --command '{command}'");
+    let copy = "cp -a $OLD_PGDATA/. $PGDATA";
+    let assert_whole = || {
+        db.wait_redundant();
+        for node in db.nodes() {
+            until_sql(&db, node, "table spaced", "7");
+            let link = db.must_sh(node, &format!("readlink {}/data/pg_tblspc/*", Database::HOME));
+            assert_eq!(link, "/var/lib/postgresql/space\n");
+        }
+    };
+
+    refusal(&db, &primary, &restore(&format!("{copy}; false")));
+    assert_whole();
+
+    db.must_sh(&primary, &restore(copy));
+    db.wait_redundant();
+    db.must(&primary, "database discard pg --yes");
+    assert_whole();
 }
 
 #[track_caller]
