@@ -13,7 +13,7 @@ use crate::installation::Installation;
 use crate::logins::Logins;
 use crate::observe::QUERY_TIME;
 use crate::processes::lock_line;
-use crate::settings::{RECOVERY_TARGETS, Replication};
+use crate::settings::{self, AUTO_FILE, RECOVERY_TARGETS, Replication};
 use crate::sql::Connection;
 use crate::trial::Trial;
 use crate::untrusted;
@@ -105,6 +105,13 @@ fn try_files(
             )),
             _ => survey.changes.push(format!("{name} changes from '{before}' to '{after}'")),
         }
+    }
+
+    let automatic = untrusted::read_text(&config.place.data.join(AUTO_FILE)).unwrap_or_default();
+    let (_, removed) = settings::without(&automatic, &list::MANAGED);
+    if !removed.is_empty() {
+        let names = removed.join(", ");
+        survey.changes.push(format!("{AUTO_FILE} loses the settings that the agent manages: {names}"));
     }
 
     let user = &config.place.user.name;
