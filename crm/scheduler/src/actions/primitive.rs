@@ -138,14 +138,16 @@ impl Scheduled {
     /// Plans as if a pending operation succeeds: its effect may have to be undone once it has ended.
     fn consider_pending(&mut self, rsc: RscIx, current: Option<NodeIx>, needs: &mut Needs) {
         let promoted = self[rsc].next_role == Role::Promoted;
-        // A stop on the source of a completed migration leaves the resource running.
-        let left = |node: NodeIx| self[rsc].dangling_sources.contains(&node);
-        let leaves = self[rsc].pending_node.is_some_and(left);
+
+        // A stop on the source of a completed migration leaves the resource running. One on its target may be
+        // pending at the same time.
+        let is_left = |node: &NodeIx| self[rsc].dangling_sources.contains(node);
+        if current.is_some() && !self[rsc].pending_stops.iter().all(is_left) {
+            needs.stop = true;
+            needs.migrate = false;
+        }
+
         match self[rsc].pending_action {
-            Some(task::STOP) if current.is_some() && !leaves => {
-                needs.stop = true;
-                needs.migrate = false;
-            }
             Some(task::DEMOTE) if promoted && self[rsc].orig_role == Role::Promoted => {
                 needs.promote = true;
                 self.demote_action(rsc, current, false);
