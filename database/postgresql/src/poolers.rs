@@ -18,6 +18,9 @@ const ANSWER_TIME: Duration = Duration::from_secs(2);
 /// The interval of the check, which also keeps a connection ready.
 const CHECK_EVERY: Duration = Duration::from_secs(10);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// A pause that was not confirmed may take effect after the new primary's resume. So it is undone after this time,
+/// within which a switchover ends.
+const UNDO_AFTER: Duration = Duration::from_secs(5);
 /// A pooler is reported after this many failures in a row.
 const FAILURES_MIN: u32 = 3;
 /// How long a new primary waits for its address.
@@ -138,7 +141,11 @@ impl Worker {
     fn run(mut self, inbox: &Receiver<Order>) {
         let mut pause = Duration::ZERO;
         loop {
-            let result = match inbox.recv_timeout(pause) {
+            let order = inbox.recv_timeout(pause);
+            let retry_after =
+                if matches!(order, Ok(Order::Pause { .. })) { UNDO_AFTER } else { RETRY_AFTER };
+
+            let result = match order {
                 Ok(Order::Pause { until, completion }) => self.pause(until, completion),
                 Ok(Order::Resume { awaits_address }) => {
                     if awaits_address {
@@ -151,7 +158,7 @@ impl Worker {
                 Err(RecvTimeoutError::Disconnected) => return,
             };
 
-            pause = if result.is_ok() { CHECK_EVERY } else { RETRY_AFTER };
+            pause = if result.is_ok() { CHECK_EVERY } else { retry_after };
             self.note(result);
         }
     }
@@ -207,7 +214,10 @@ impl Worker {
 
         let outcome = result.as_ref().map_or_else(ToString::to_string, |()| "done".to_owned());
         Journal::of(&self.config.place).note(&format!("pausing {}: {outcome}", self.address));
-        ignore(result, "already")
+
+        let result = ignore(result, "already");
+        self.must_resume = result.is_err();
+        result
     }
 
     fn resume(&mut self) -> Result<(), Error> {

@@ -111,7 +111,14 @@ impl Connection {
         if let Some(password) = password {
             login.password(password);
         }
-        Connection::connect(&login, TcpStream::connect(address), time)
+
+        // Once the connection is closed, the kernel must not deliver a command that has been given up.
+        let stream = async {
+            let stream = TcpStream::connect(address).await?;
+            stream.set_zero_linger()?;
+            Ok(stream)
+        };
+        Connection::connect(&login, stream, time)
     }
 
     fn connect<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(

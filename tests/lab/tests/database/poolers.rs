@@ -68,6 +68,27 @@ fn a_pooler_is_resumed_after_a_power_cut_during_its_pause() {
 }
 
 #[test]
+fn a_pause_that_arrives_late_does_not_outlast_the_switchover() {
+    let db = start("db-pooler-late", 2, "");
+    let pooler = PgBouncer::start(&db, 6432).unwrap();
+    PgBouncer::register(&db, &[&pooler]).unwrap();
+    let clients = pooler.start_clients(&db, RATE).unwrap();
+    let old = wait_served(&db, &clients);
+
+    let rule = format!("ip saddr {} tcp dport 6432 drop", db.address(&old).unwrap());
+    let chain = format!("chain input {{ type filter hook input priority 0; {rule}; }}");
+    db.must_sh(CLIENT, &format!("nft 'table inet lab {{ {chain}; }}'"));
+    db.must(&old, "database switchover pg");
+    db.lose_nothing(CLIENT).unwrap();
+
+    // The former primary's kernel would have delivered the pause before this.
+    let resumes = || pooler.log(&db).matches("RESUME command issued").count();
+    let before = resumes();
+    db.until("the former primary resumes the pooler", || resumes() > before);
+    assert_ne!(wait_served(&db, &clients), old);
+}
+
+#[test]
 fn an_unreachable_pooler_is_reported_and_stops_neither_switchover_nor_failover() {
     let db = start("db-pooler-lost", 2, "");
     let working = PgBouncer::start(&db, 6432).unwrap();

@@ -82,6 +82,8 @@ fn a_restore_goes_back_to_before_the_latest_change_of_primary() {
     let old = db.wait_redundant();
     db.must_sh(&old, &block(PAGE, "Back up", 1));
 
+    // pgBackRest compares the target with the end of the backup in whole seconds.
+    db.must_sql(&old, "select pg_sleep(1)");
     let before_target = Instant::now();
     let target = db.must_sql(&old, "select clock_timestamp()");
     db.must_sql(&old, "create table too_late as select generate_series(1, 1000000)");
