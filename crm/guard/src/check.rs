@@ -129,8 +129,9 @@ impl Cluster<'_> {
         if database.servers_among(&(&running - stopped)) < needed {
             let counted = stopped.iter().filter(|node| database.counts_for_commits(node)).count();
             let may_pass = database.counted_instances() >= needed + counted;
+            let servers = if needed == 1 { "server" } else { "servers" };
             let reason = format!(
-                "without {nodes}, the database {id} accepts no writes: it needs {needed} servers"
+                "without {nodes}, the database {id} accepts no writes: it needs {needed} {servers}"
             );
             return Some(Objection::new(Rule::Copies { may_pass }, reason));
         }

@@ -137,7 +137,8 @@ impl Work {
         if is_redundant && marker.may_delete() {
             marker.is_unusable = true;
             marker.write(place)?;
-            delete_contents(data, |_| true).with_context(|| format!("cannot empty {}", data.display()))?;
+            delete_contents(data, |_| true)
+                .with_context(|| format!("cannot empty {}", data.display()))?;
         } else if !is_empty(data) {
             self.move_aside(&aside::name_for(data))?;
         }

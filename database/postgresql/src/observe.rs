@@ -54,6 +54,8 @@ pub(super) struct Observer {
     /// For a primary: the bytes that each connected standby has yet to replay.
     pub(super) replay_lag: BTreeMap<String, u64>,
     pub(super) is_replay_paused: bool,
+    /// See [`Symptoms::has_low_limits`](database_replication::Symptoms::has_low_limits).
+    pub(super) has_low_limits: bool,
     session_pid: Option<i32>,
     startup: Sample,
     pub(super) replay: Replay,

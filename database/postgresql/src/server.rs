@@ -15,8 +15,10 @@ use super::activity::{Sample, transfers};
 use super::config::Config;
 use super::directory::{Control, Directory, STANDBY_SIGNAL, write_file};
 use super::installation::{Installation, output, reason};
+use super::observe::QUERY_TIME;
 use super::processes::{end_server, is_titled, of_server, resume_server, signal};
 use super::settings::main_file;
+use super::sql::Connection;
 use super::watchdog::Watchdog;
 
 /// The time between observations of a shutdown.
@@ -33,6 +35,15 @@ const AT_LEAST: [(&str, &str); 5] = [
     ("max_wal_senders", "max_wal_senders setting"),
     ("max_worker_processes", "max_worker_processes setting"),
 ];
+
+/// Whether a standby has replayed a record with higher limits than its own.
+pub(super) fn has_low_limits(sql: &Connection, control: &Control) -> anyhow::Result<bool> {
+    let tests = AT_LEAST.map(|(name, field)| {
+        format!("current_setting('{name}')::bigint < {}", control.number(field))
+    });
+    let rows = sql.query(&format!("select {}", tests.join(" or ")), QUERY_TIME)?;
+    Ok(rows.concat() == ["t"])
+}
 
 /// A running postmaster.
 pub(super) struct Postmaster {

@@ -4,6 +4,7 @@
 //! before it looks at the WAL. So a data directory with little more than a control file takes it through all of
 //! that, and it then stops for lack of `pg_wal`.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::symlink;
@@ -13,6 +14,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, anyhow, bail};
 use common_fs::volatile;
 use database_replication::list;
+use database_replication::slots::PREFIX;
 use nix::unistd::{AccessFlags, eaccess};
 use tempfile::TempDir;
 
@@ -22,10 +24,11 @@ use crate::installation::{Installation, reason};
 use crate::logins::Logins;
 use crate::settings::{self, AUTO_FILE, Replication};
 use crate::sql::{Connection, Error};
-use crate::{processes, untrusted};
+use crate::{aside, processes, untrusted};
 
 const TIME_MAX: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(5);
+const CONNECTIONS_MIN: usize = 10;
 /// What a postmaster that has accepted everything logs.
 const SUCCESS: &str = "required WAL directory";
 const DIRECTORIES: [&str; 8] = [
@@ -145,6 +148,7 @@ impl<'a> Trial<'a> {
     /// Fails if a server could not start with the files. Without data, only the syntax of the settings is checked.
     pub(super) fn run(&self) -> anyhow::Result<()> {
         self.check_memory()?;
+        self.check_limits()?;
         self.check_log_directory()?;
         if !self.data().join(CONTROL_FILE).exists() {
             return Ok(());
@@ -199,6 +203,35 @@ impl<'a> Trial<'a> {
         let memory = host.ram_total().saturating_add(host.swap_total());
         if blocks.saturating_mul(BLOCK_BYTES) > memory {
             bail!("shared_buffers exceeds the {} MiB of memory of this node", memory >> 20);
+        }
+        Ok(())
+    }
+
+    /// A scratch server starts with limits that are too low for the real one, or for its standbys.
+    fn check_limits(&self) -> anyhow::Result<()> {
+        // A survey does not know the number of instances.
+        let standbys = self.real.policy.instances.saturating_sub(1).max(1);
+
+        let mut slots = BTreeSet::from_iter(self.real.slots.iter().map(|slot| slot.name.clone()));
+        for directory in aside::entries(&self.real.place.data.join("pg_replslot"), "")? {
+            slots.insert(directory.file_name().unwrap_or_default().to_string_lossy().into_owned());
+        }
+        let of_members = slots.iter().filter(|name| name.starts_with(PREFIX)).count();
+        let needed_slots = slots.len() + standbys.saturating_sub(of_members);
+
+        for (name, minimum, purpose) in [
+            ("max_connections", CONNECTIONS_MIN, "the agent and a few clients"),
+            ("max_wal_senders", standbys + 2, "the standbys and a base backup"),
+            (
+                "max_replication_slots",
+                needed_slots,
+                "the existing and the permanent slots, and one for each standby",
+            ),
+        ] {
+            let value: usize = self.setting(name)?.parse().unwrap_or(minimum);
+            if value < minimum {
+                bail!("{name}={value} is too low for {purpose}: use at least {minimum}");
+            }
         }
         Ok(())
     }

@@ -206,6 +206,8 @@ pub struct Symptoms {
     pub read_error: Option<String>,
     pub rejection: Option<Rejection>,
     pub replay: Replay,
+    /// Replay cannot go on, because the primary has raised a limit above this server's. A start raises it too.
+    pub has_low_limits: bool,
     /// A standby has a connection to an upstream, even if it does not stream yet.
     pub has_receiver: bool,
     /// Sessions of a primary wait to write its log.

@@ -162,6 +162,13 @@ pub(super) fn make(
         ));
     }
 
+    if get(params, "follow").is_some() {
+        warnings.push(format!(
+            "settings outside the primary's data directory are not copied: repeat them with 'systole database set {}'",
+            new.id
+        ));
+    }
+
     let changes = adopt::changes(&surveys);
     Ok(Created { port, version, primary, nodes: nodes.all, changes, warnings })
 }

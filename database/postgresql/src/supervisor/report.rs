@@ -64,7 +64,11 @@ impl Supervisor {
     fn pending_restart(&self) -> Vec<String> {
         let mut pending = self.checked.pending_restart.clone();
         if let Some(postmaster) = &self.postmaster {
-            pending.extend(postmaster.raised.iter().cloned());
+            // No restart lowers the limits of a standby that replays an outside or a much earlier primary's WAL.
+            let follows_outside = self.config.outside.is_some() && self.cluster.record.is_none();
+            if !follows_outside && self.delay().is_zero() {
+                pending.extend(postmaster.raised.iter().cloned());
+            }
             if postmaster.is_outdated() {
                 pending.push(NEW_PROGRAM.to_owned());
             }

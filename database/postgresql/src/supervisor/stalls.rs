@@ -57,6 +57,7 @@ impl Supervisor {
                 profile.defects = self.inspection.defects();
             }
             symptoms.replay = self.observer.replay;
+            symptoms.has_low_limits = self.observer.has_low_limits;
             symptoms.has_receiver = self.observer.receiver_pid.is_some();
             symptoms.awaits_log = is_primary && self.observer.awaits_wal;
         }

@@ -6,8 +6,9 @@ use anyhow::Context as _;
 use database_replication::{Local, Shared, State};
 
 use super::{CHECK_EVERY, PAUSES, Supervisor, UPKEEP_EVERY};
+use crate::directory::Control;
 use crate::layout::Layout;
-use crate::{aside, former, jobs, maintenance, settings, slots};
+use crate::{aside, former, jobs, maintenance, server, settings, slots};
 
 impl Supervisor {
     pub(super) fn upkeep(
@@ -44,6 +45,11 @@ impl Supervisor {
             let hash = maintenance::ensure_role(sql, &self.config)
                 .context("cannot create the role for replication")?;
             self.role_hash = Some(hash);
+        }
+
+        if self.observer.is_replay_paused {
+            let control = Control::read(&self.installation, &self.config.place.data)?;
+            self.observer.has_low_limits = server::has_low_limits(sql, &control)?;
         }
 
         // Slots come before the checks, because the standbys of a new primary are waiting for them.

@@ -87,9 +87,6 @@ fn try_files(
     for (name, before) in present_settings(config, installation, survey.running_port) {
         let after = trial.setting(&name)?.trim_matches('"').to_owned();
         match name.as_str() {
-            "max_replication_slots" | "max_wal_senders" if after == "0" => {
-                survey.obstacles.push(format!("{name}=0 rules out replication: remove that setting"));
-            }
             "recovery_min_apply_delay" if before != "0" && survey.is_standby && delay.is_none() => {
                 survey.obstacles.push(format!(
                     "it would lose its delay of {before} ms: add delay={node}:TIME, or remove {name}"
@@ -111,7 +108,9 @@ fn try_files(
     let (_, removed) = settings::without(&automatic, &list::MANAGED);
     if !removed.is_empty() {
         let names = removed.join(", ");
-        survey.changes.push(format!("{AUTO_FILE} loses the settings that the agent manages: {names}"));
+        survey
+            .changes
+            .push(format!("{AUTO_FILE} loses the settings that the agent manages: {names}"));
     }
 
     let user = &config.place.user.name;

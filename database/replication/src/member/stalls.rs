@@ -164,6 +164,11 @@ impl Member {
             return Some(self.fail(reason));
         }
 
+        let is_standby = matches!(view.local.server, Server::Standby { .. });
+        if view.local.symptoms.has_low_limits && is_standby && self.wanted == Role::Standby {
+            return Some(Next::Do(Action::Stop));
+        }
+
         // Restarts that do not help lead to a new copy, which is only of use if the primary is intact.
         let is_damaged =
             view.local.symptoms.rejection.as_ref().is_some_and(|rejection| rejection.is_damage);

@@ -65,7 +65,8 @@ fn a_restore_that_copies_only_links_leaves_the_files_behind_them_alone() {
     db.must_sql(&primary, "create tablespace space location '/var/lib/postgresql/space'");
     db.must_sql(&primary, "create table spaced tablespace space as select 7");
 
-    let restore = |command: &str| format!("systole database restore pg --yes --command '{command}'");
+    let restore =
+        |command: &str| format!("systole database restore pg --yes --command '{command}'");
     let copy = "cp -a $OLD_PGDATA/. $PGDATA";
     let assert_whole = || {
         db.wait_redundant();

@@ -57,6 +57,16 @@ fn a_database_follows_an_outside_primary_until_it_is_promoted() {
     }
     db.wait_formed();
 
+    // A standby pauses its replay until it has the primary's limits.
+    client_sql(&db, &outside, "alter system set max_connections = 150").unwrap();
+    as_postgres(&db, CLIENT, &format!("pg_ctl restart -D {DATA} -l {DATA}.log </dev/null"));
+    client_sql(&db, &outside, "create table later as select 1").unwrap();
+    for node in db.nodes() {
+        until_sql(&db, node, "table later", "1");
+        db.until("it streams", || db.instance(node)["state"] == "streaming");
+        assert_eq!(db.instance(node)["pending_restart"], serde_json::json!([]));
+    }
+
     let promote = block(PAGE, HEADING, 1);
     assert_mentions(&refusal(&db, "node1", &promote), &["--accept-data-loss"]);
 

@@ -40,6 +40,8 @@ fn settings_that_would_break_a_server_or_have_no_effect_are_refused() {
         ("session_preload_libraries=mistyped", "mistyped"),
         ("shared_preload_libraries=mistyped --no-restart", "mistyped"),
         (&format!("shared_preload_libraries={library}"), standby),
+        ("max_replication_slots=0 --no-restart", "at least 1"),
+        ("max_wal_senders=0", "at least 3"),
         ("work_mem=16MB", "ALTER SYSTEM"),
     ] {
         let refused = refusal(&db, &primary, &format!("systole database set pg {arguments}"));
