@@ -8,7 +8,7 @@ mod recovery;
 mod restore;
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8};
@@ -280,7 +280,10 @@ fn delete_contents(data: &Path, is_own: impl Fn(&Path) -> bool) -> std::io::Resu
     }
     doomed.retain(|path| is_own(path));
     doomed.extend(aside::entries(data, "")?);
+    delete_all(doomed)
+}
 
+fn delete_all(doomed: Vec<PathBuf>) -> std::io::Result<()> {
     for path in doomed {
         if path.symlink_metadata()?.is_dir() {
             fs::remove_dir_all(path)?;

@@ -34,6 +34,8 @@ pub(super) struct Instance<'a> {
 pub(super) struct Slots {
     known: BTreeSet<String>,
     pub(super) report: BTreeMap<String, Option<u64>>,
+    /// See [`Profile::failover_slots`](database_replication::Profile::failover_slots).
+    pub(super) for_failover: BTreeSet<String>,
     lost: Vec<String>,
     creation: Option<JoinHandle<Result<(), String>>>,
     creation_error: Option<String>,
@@ -49,6 +51,7 @@ impl Slots {
         Slots {
             known: serde_json::from_slice(&text).unwrap_or_default(),
             report: BTreeMap::new(),
+            for_failover: BTreeSet::new(),
             lost: Vec::new(),
             creation: None,
             creation_error: None,
@@ -74,6 +77,9 @@ impl Slots {
         let members = &others.map(|node| (slot(node), needs(node))).collect();
         let existing = &list(sql, instance.version)?;
         let view = View { state, existing, members, permanent: &config.slots, reports, has_room };
+
+        let usable = existing.iter().filter(|(_, slot)| slot.fails_over && !slot.is_lost);
+        self.for_failover = usable.map(|(name, _)| name.clone()).collect();
 
         let mut known = self.known.clone();
         let plan = slots::plan(&view, &mut known);

@@ -14,6 +14,8 @@ pub struct Profile {
     pub logins: BTreeSet<u32>,
     /// Describes each database, locale or library that cannot be used.
     pub defects: BTreeSet<String>,
+    /// The logical slots that are meant to survive a failover.
+    pub failover_slots: BTreeSet<String>,
 }
 
 impl Profile {
@@ -25,6 +27,10 @@ impl Profile {
             if self.settings.get(name).is_some_and(|own| own != digest) {
                 found.push(format!("its {name} differs from the primary's"));
             }
+        }
+
+        for name in primary.failover_slots.difference(&self.failover_slots) {
+            found.push(format!("it has no copy of the logical slot {name}"));
         }
 
         let missing = primary.logins.difference(&self.logins).count();
@@ -45,6 +51,7 @@ mod tests {
             settings: [("archive_mode".to_owned(), archive)].into(),
             logins: logins.iter().copied().collect(),
             defects: [defect.to_owned()].into(),
+            ..Profile::default()
         };
         let primary = profile(1, &[1, 2], "both");
 
@@ -57,5 +64,17 @@ mod tests {
                 "its pg_hba.conf lacks 1 of the primary's lines"
             ]
         );
+    }
+
+    #[test]
+    fn a_standby_needs_the_failover_slots() {
+        let with_slot =
+            Profile { failover_slots: ["capture".to_owned()].into(), ..Profile::default() };
+
+        assert_eq!(
+            Profile::default().shortfalls(&with_slot),
+            ["it has no copy of the logical slot capture"]
+        );
+        assert!(with_slot.shortfalls(&with_slot).is_empty());
     }
 }

@@ -15,7 +15,7 @@ use database_replication::{list, names};
 
 use super::adopt::AdoptedResource;
 use super::parameters::{self, default, get};
-use super::{AGENT, ProgressFn, check, choices, find, follow, parameter, primitives};
+use super::{AGENT, ProgressFn, Snapshot, check, choices, find, follow, parameter, primitives};
 use crate::disruption::DisruptionPolicy;
 use crate::edit::{self, difference, xml_id};
 use crate::procedure::{self, Follower};
@@ -331,6 +331,7 @@ pub fn delete(
     let user = parameter(primitive, "user").unwrap_or_else(|| "postgres".to_owned());
     let data_dir =
         parameter(primitive, "data_dir").unwrap_or_else(|| format!("~{user}/systole/{id}/data"));
+    let record = Snapshot::read(cluster, id).ok().and_then(|snapshot| snapshot.record);
     let mut secrets = Vec::from_iter(parameters::SECRETS.into_iter().chain(["password"]));
     secrets.retain(|name| parameter(primitive, name).as_deref() == Some(MARK));
     Transaction::new(consent).commit(cluster, cib, &mut |_, cib| {
@@ -351,5 +352,10 @@ pub fn delete(
     for name in secrets {
         keep_secret(cluster, id, name, None)?;
     }
-    Ok(format!("The data is kept in {data_dir} on each node."))
+
+    let mut text = format!("The data is kept in {data_dir} on each node.");
+    if let Some(record) = record {
+        text += &format!(" The last primary was {}.", record.primary);
+    }
+    Ok(text)
 }

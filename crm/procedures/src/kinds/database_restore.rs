@@ -271,6 +271,8 @@ impl DatabaseRestore {
         }
 
         let is_at_work = match database.reports.get(&self.node) {
+            // A node that cannot put its former data back must not keep the others from serving theirs.
+            Some(_) if matches!(self.outcome(database), Some(Outcome::Failed(_))) => false,
             Some(report) => is_running || report.state == State::Restoring,
             None => seen.is_in_flux,
         };

@@ -12,7 +12,7 @@ use common_fs::{durable, volatile};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 
-use super::{Work, delete_contents};
+use super::{Work, delete_all, delete_contents};
 use crate::directory::{Marker, identifier, is_empty, set_generation, system, write_file};
 use crate::installation::{Installation, output, version_of};
 use crate::layout::Layout;
@@ -101,7 +101,14 @@ impl Work {
     fn delete_restored(&self, staging: &Staging) -> anyhow::Result<()> {
         processes::end_server(self.data(), Duration::ZERO, self.config.response_timeout)?;
         delete_contents(self.data(), |path| staging.owns(path))
-            .with_context(|| format!("cannot empty {}", self.data().display()))
+            .with_context(|| format!("cannot empty {}", self.data().display()))?;
+
+        // The data may not link to its tablespaces before the recovery.
+        for (directory, prefix) in &staging.vacated {
+            delete_all(aside::entries(directory, prefix)?)
+                .with_context(|| format!("cannot empty {}", directory.display()))?;
+        }
+        Ok(())
     }
 
     fn mark_as_new(&self) -> anyhow::Result<()> {

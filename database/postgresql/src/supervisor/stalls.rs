@@ -55,6 +55,7 @@ impl Supervisor {
             symptoms.profile = self.checked.profile.clone();
             if let Some(profile) = &mut symptoms.profile {
                 profile.defects = self.inspection.defects();
+                profile.failover_slots.clone_from(&self.slots.for_failover);
             }
             symptoms.replay = self.observer.replay;
             symptoms.has_low_limits = self.observer.has_low_limits;

@@ -66,11 +66,17 @@ impl Member {
         !matches!(local.job, Some(Job::Restore { .. } | Job::UndoRestore))
     }
 
-    /// A failure is only reported once the former data is back.
+    /// A failure is only reported once the former data is back, or the other members have to do without it.
     pub(super) fn restore_outcome(&self, is_staged: bool) -> Option<(u64, Outcome)> {
         let restore = self.restore.as_ref()?;
         let outcome = match &restore.phase {
             Phase::Failed(reason) if !is_staged => Outcome::Failed(reason.clone()),
+            Phase::Failed(reason) if restore.has_begun && self.undos.failures > 1 => {
+                Outcome::Failed(format!(
+                    "{reason}; its former data cannot be put back: {}",
+                    self.undos.reason
+                ))
+            }
             Phase::Done if !is_staged => Outcome::Succeeded,
             _ => Outcome::Running,
         };

@@ -80,6 +80,11 @@ fn a_restore_that_copies_only_links_leaves_the_files_behind_them_alone() {
     refusal(&db, &primary, &restore(&format!("{copy}; false")));
     assert_whole();
 
+    // A backup in the tar format has no links before its recovery.
+    let unlinked = "cp -a $OLD_PGDATA/pg_tblspc/*/. /var/lib/postgresql/space; false";
+    refusal(&db, &primary, &restore(unlinked));
+    assert_whole();
+
     db.must_sh(&primary, &restore(copy));
     db.wait_redundant();
     db.must(&primary, "database discard pg --yes");
