@@ -292,6 +292,10 @@ fn a_database_is_created_operated_and_deleted_over_http() {
     assert_eq!(web.ask("DELETE", "/api/v1/databases/pg", "").0, 403);
     web.cluster.must("node1", "property set enable-acl=false");
 
+    let stale = "--header 'If-Match: \"0.1\"'";
+    let order = json!({ "action": "restart" });
+    assert_eq!(web.send("POST", "/api/v1/databases/pg/actions", &order, stale).0, 412);
+
     let act = |order: Value| web.send("POST", "/api/v1/databases/pg/actions", &order, "");
     assert_eq!(
         act(json!({ "action": "switchover", "to": "node3" })).1["database"]["primary"],

@@ -72,7 +72,13 @@ fn a_restart_verifies_the_wal_only_if_the_shutdown_fails() {
     assert_eq!(logged("Verify("), 0);
 
     damage_wal(&db, &primary, &primary);
-    db.must_sh(&primary, "pkill -STOP -f 'postgres: checkpointe[r]'");
+
+    // A session that waits for this program holds up the shutdown checkpoint.
+    let hold = r#"copy (select 1) to program 'trap "" INT TERM; sleep 61'"#;
+    let psql = ["runuser", "-u", "postgres", "--", "psql", "-h", "/run/postgresql", "-c", hold];
+    db.spawn(&primary, &psql).unwrap();
+    db.until("the program runs", || db.run(&primary, "pgrep -fx 'sleep 61'").is_ok());
+
     db.must_sh(&primary, request_restart);
     db.until("it shuts down", || logged("stopping the server") == 2);
     db.signal_postmaster(&primary, "KILL").unwrap();

@@ -8,13 +8,14 @@ use std::net::IpAddr;
 
 use admin_ops::database::{ProgressFn, Restore, Selection, Status};
 use admin_ops::disruption::DisruptionPolicy;
+use admin_ops::transaction::Transaction;
 use admin_ops::{Cluster, ErrorKind, database};
 use axum::extract::Path;
 use crm_api::secret::Secret;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::input::{Body, Params};
+use super::input::{Body, IfMatch, Params, Starter};
 use super::strict::NoBody;
 use crate::caller::{Caller, Reply, Unprivileged};
 use crate::problem::Problem;
@@ -170,16 +171,16 @@ pub(crate) async fn show(caller: Caller, Path(id): Path<String>) -> Reply<Status
 
 /// Check all nodes, and create a database with its address.
 #[utoipa::path(post, path = "/api/v1/databases", operation_id = "create_database", tag = "databases", request_body = New,
-    responses(
+    params(IfMatch), responses(
     (status = 200, description = "The database is being set up", body = Changed),
     (status = 409, description = "A node is not ready, or the name is in use; nothing was changed", body = Problem),
 ))]
 pub(crate) async fn create(
-    caller: Caller,
+    starter: Starter,
     _: Params<NoParams>,
     Body(new): Body<New>,
 ) -> Reply<Changed> {
-    change(&caller, new.id.clone(), move |cluster, _, tell| {
+    change(starter, new.id.clone(), move |cluster, _, tell| {
         // Deserializing a secret does not validate it.
         let password = new.follow_password.map(|secret| Secret::new(secret.expose())).transpose();
         let new = database::New {
@@ -206,18 +207,18 @@ pub(crate) async fn create(
 
 /// Switch over, change settings, restart, restore, discard old data, pause, resume, rebuild a standby, or promote.
 #[utoipa::path(post, path = "/api/v1/databases/{id}/actions", operation_id = "act_on_database", tag = "databases",
-    request_body = Order, params(("id" = String, Path, description = "The database name")), responses(
+    request_body = Order, params(("id" = String, Path, description = "The database name"), IfMatch), responses(
     (status = 200, description = "The action completed", body = Changed),
     (status = 404, description = "The database or instance does not exist", body = Problem),
     (status = 409, description = "The action is currently unsafe; nothing was changed", body = Problem),
 ))]
 pub(crate) async fn act(
-    caller: Caller,
+    starter: Starter,
     Path(id): Path<String>,
     _: Params<NoParams>,
     Body(order): Body<Order>,
 ) -> Reply<Changed> {
-    change(&caller, id, move |cluster, id, tell| execute(cluster, id, order, tell)).await
+    change(starter, id, move |cluster, id, tell| execute(cluster, id, order, tell)).await
 }
 
 fn execute(
@@ -285,29 +286,31 @@ fn execute(
 
 /// Stop a database and remove it from the cluster. Its data is kept.
 #[utoipa::path(delete, path = "/api/v1/databases/{id}", operation_id = "delete_database", tag = "databases",
-    params(("id" = String, Path, description = "The database name")), responses(
+    params(("id" = String, Path, description = "The database name"), IfMatch), responses(
     (status = 200, description = "The database was deleted", body = Changed),
     (status = 404, description = "The database does not exist", body = Problem),
 ))]
 pub(crate) async fn delete(
-    caller: Caller,
+    starter: Starter,
     Path(id): Path<String>,
     _: Params<NoParams>,
     _: NoBody,
 ) -> Reply<Changed> {
-    change(&caller, id, |cluster, id, tell| {
+    change(starter, id, |cluster, id, tell| {
         database::delete(cluster, id, DisruptionPolicy::NOW).map(|text| tell(&text))
     })
     .await
 }
 
 async fn change(
-    caller: &Caller,
+    Starter { caller, version }: Starter,
     id: String,
     work: impl FnOnce(&mut Cluster, &str, ProgressFn<'_>) -> anyhow::Result<()> + Send + 'static,
 ) -> Reply<Changed> {
     caller.ensure_full_access().await?;
     let run = move |cluster: &mut Cluster| {
+        Transaction { version, ..Transaction::new(DisruptionPolicy::NOW) }.read(cluster)?;
+
         let mut messages = Vec::new();
         work(cluster, &id, &mut |text| messages.push(text.to_owned()))?;
         let exists = database::all(&cluster.cib()?).contains(&id.as_str());

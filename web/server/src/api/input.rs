@@ -91,6 +91,21 @@ fn expected_version(parts: &Parts) -> Option<String> {
     version.filter(|text| *text != "*").map(str::to_owned)
 }
 
+/// The caller of an operation with several steps, and the configuration version with which it may begin.
+pub(crate) struct Starter {
+    pub(crate) caller: Caller,
+    pub(crate) version: Option<String>,
+}
+
+impl FromRequestParts<App> for Starter {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Starter, Problem> {
+        let caller = Caller::from_request_parts(parts, app).await?;
+        Ok(Starter { caller, version: expected_version(parts) })
+    }
+}
+
 /// A writer that applies a configuration or reverts a change, and whether it resets the agents' state.
 pub(crate) struct Restorer(pub(crate) Writer, pub(crate) bool);
 
