@@ -66,7 +66,9 @@ impl Supervisor {
         if let Some(postmaster) = &self.postmaster {
             // No restart lowers the limits of a standby that replays an outside or a much earlier primary's WAL.
             let follows_outside = self.config.outside.is_some() && self.cluster.record.is_none();
-            if !follows_outside && self.delay().is_zero() {
+            if follows_outside || !self.delay().is_zero() {
+                pending.retain(|name| !postmaster.raised.contains(name));
+            } else {
                 pending.extend(postmaster.raised.iter().cloned());
             }
             if postmaster.is_outdated() {
