@@ -11,7 +11,6 @@ use database_replication::{Details, Quorum, list};
 
 use super::config::{Config, Outside};
 use super::directory::{space, write_file, write_if_changed};
-use super::logins::Logins;
 use super::untrusted;
 
 /// The role that standbys, copies and rewinds log in as.
@@ -168,15 +167,14 @@ pub(super) fn kept_parameters(config: &Config) -> Vec<(String, String)> {
     all.into_iter().filter(|(_, value)| !value.is_empty()).collect()
 }
 
-/// Writes the server's files, and returns whether any has changed.
+/// Writes the server's files, with these login rules and user maps. Returns whether any has changed.
 pub(super) fn write(
     config: &Config,
     version: u32,
-    logins: &Logins,
+    (hba, ident): (String, String),
     state: &Replication,
 ) -> anyhow::Result<bool> {
     let home = &config.place.home;
-    let (hba, ident) = logins.files(&config.place.user.name);
     let mut has_changed = update(&home.join("pg_ident.conf"), &ident)?;
     has_changed |= update(&home.join("pg_hba.conf"), &hba)?;
     has_changed |= update(&main_file(config), &main(config, version, state))?;

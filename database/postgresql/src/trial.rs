@@ -87,6 +87,7 @@ impl<'a> Trial<'a> {
         config.place.home = directory.path().to_owned();
 
         volatile::write(settings::own_file(&config), settings::own_text(real)?)?;
+        let logins = logins.files(&config.place.user.name);
         settings::write(&config, installation.version, logins, replication)?;
 
         let trial = Trial { real, config, installation, _directory: directory };

@@ -85,7 +85,8 @@ impl Supervisor {
     /// Reloads the server if a file changed or `must_reload` is set.
     pub(super) fn write_settings(&mut self, must_reload: bool) -> anyhow::Result<()> {
         let version = self.installation.version;
-        if settings::write(&self.config, version, &self.logins, &self.replication)? || must_reload {
+        let logins = self.logins.files(&self.config.place.user.name);
+        if settings::write(&self.config, version, logins, &self.replication)? || must_reload {
             self.postmaster.iter().for_each(Postmaster::reload);
         }
         Ok(())
