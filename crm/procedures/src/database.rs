@@ -8,7 +8,6 @@ use crm_attributes::Update;
 use database_replication::{Durability, Members, Record, Report, Reports, State, election, names};
 
 use crate::edit;
-use crate::step::{Cause, Failure};
 
 /// A streaming standby has caught up once it lags by less than one WAL segment.
 pub const LAG_MAX_BYTES: u64 = 16 << 20;
@@ -188,32 +187,6 @@ impl Database {
     pub fn connected_voters(&self) -> usize {
         let (Some(record), Some((_, primary))) = (&self.record, self.primary()) else { return 0 };
         primary.lag.keys().filter(|node| record.quorum.voters.contains(*node)).count()
-    }
-
-    /// # Errors
-    /// If the database is paused.
-    pub fn ensure_not_paused(&self) -> Result<(), Failure> {
-        if !self.is_paused {
-            return Ok(());
-        }
-        let id = &self.id;
-        Err(Cause::Refused
-            .because(format!("{id} is paused: run 'systole database resume {id}' first")))
-    }
-
-    /// # Errors
-    /// If a supervisor is of release 0.1, which would ignore the `feature`.
-    pub fn ensure_supports(&self, feature: &str) -> Result<(), Failure> {
-        let outdated = self.reports.iter().filter(|(_, report)| report.details.version == 0);
-        let nodes: Vec<&str> = outdated.map(|(node, _)| node.as_str()).collect();
-        if nodes.is_empty() {
-            return Ok(());
-        }
-        Err(Cause::Refused.because(format!(
-            "the supervisor of {} on {} is too old for {feature}: upgrade and restart Systole there",
-            self.id,
-            nodes.join(", ")
-        )))
     }
 
     /// Adds the servers' problems, and where to see more, to the reason for a failure.

@@ -3,6 +3,7 @@
 mod adoption;
 mod database_restore;
 pub mod drill;
+mod refusals;
 mod restart;
 mod restore;
 mod settings;

@@ -1,0 +1,32 @@
+//! The states of a database in which procedures refuse to work on it.
+
+use crate::database::Database;
+use crate::step::{Cause, Failure};
+
+impl Database {
+    /// # Errors
+    /// If the database is paused.
+    pub fn ensure_not_paused(&self) -> Result<(), Failure> {
+        if !self.is_paused {
+            return Ok(());
+        }
+        let id = &self.id;
+        Err(Cause::Refused
+            .because(format!("{id} is paused: run 'systole database resume {id}' first")))
+    }
+
+    /// # Errors
+    /// If a supervisor is of release 0.1, which would ignore the `feature`.
+    pub fn ensure_supports(&self, feature: &str) -> Result<(), Failure> {
+        let outdated = self.reports.iter().filter(|(_, report)| report.details.version == 0);
+        let nodes: Vec<&str> = outdated.map(|(node, _)| node.as_str()).collect();
+        if nodes.is_empty() {
+            return Ok(());
+        }
+        Err(Cause::Refused.because(format!(
+            "the supervisor of {} on {} is too old for {feature}: upgrade and restart Systole there",
+            self.id,
+            nodes.join(", ")
+        )))
+    }
+}
