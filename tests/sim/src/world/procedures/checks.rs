@@ -131,10 +131,7 @@ impl Trial {
             clone => self.world.checker.active(clone).len(),
         };
         let stops_all = |task: &Task| matches!(task, Task::Adopt | Task::Restart("pg" | "net"));
-        // A cancelled drill does not wait for its node, and reports that. The next procedure may take another.
-        let has_drilled = self.ordered.iter().any(|task| matches!(task, Task::Drill(_)));
-        let absent_max = if self.has_cancelled && has_drilled { 2 } else { 1 };
-        if serving + absent_max < self.world.names.len() && !self.ordered.iter().any(stops_all) {
+        if serving + 1 < self.world.names.len() && !self.ordered.iter().any(stops_all) {
             self.violate(&format!("only {serving} instances of {} are left", self.clone));
         }
 
