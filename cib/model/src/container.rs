@@ -1,6 +1,7 @@
-//! The parameters for health checks and secrets, which `ocf:systole:container` and bundles share.
+//! The parameters that `ocf:systole:container` and bundles share.
 
 use crate::ResourceDef;
+use crate::text::parse_ms;
 
 /// The value of the secret `NAME` is in the parameter with this prefix and that name.
 pub const SECRET_PREFIX: &str = "secret_";
@@ -13,9 +14,38 @@ pub const START_TIMEOUT: &str = "health_start_timeout";
 /// The timeout of one health check.
 pub const TIMEOUT: &str = "health_timeout";
 
-/// The parameters that a bundle accepts, apart from the values of secrets.
-pub const OF_BUNDLE: [&str; 9] = [
+/// The application that a bundle is a service of.
+pub const APPLICATION: &str = "application";
+/// Whether the container is meant to exit: [`JOB`] or [`MAY_COMPLETE`].
+pub const COMPLETION: &str = "completion";
+/// The start waits until the container has exited with status 0.
+pub const JOB: &str = "required";
+/// An exit with status 0 is no failure.
+pub const MAY_COMPLETE: &str = "allowed";
+/// How long a healthy container keeps serving after its stop has begun.
+pub const DRAIN_PERIOD: &str = "drain_period";
+/// How long a container has to exit before it is killed.
+pub const STOP_TIMEOUT: &str = "stop_timeout";
+/// `USER:PASSWORD` for the registry of the image.
+pub const REGISTRY_CREDENTIALS: &str = "registry_credentials";
+/// The name of the secrets that hold a container's environment and files.
+pub const PAYLOAD: &str = "payload";
+/// The networks that a container joins, as JSON.
+pub const NETWORKS: &str = "networks";
+/// The volumes that the agent prepares, as JSON.
+pub const VOLUMES: &str = "volumes";
+
+/// The parameters that make a bundle use the built-in agent, apart from the values of secrets.
+pub const OF_BUNDLE: [&str; 17] = [
+    APPLICATION,
+    COMPLETION,
+    DRAIN_PERIOD,
+    NETWORKS,
+    PAYLOAD,
+    REGISTRY_CREDENTIALS,
+    VOLUMES,
     "health_cmd",
+    "health_from_image",
     "health_path",
     "health_port",
     "health_retries",
@@ -26,7 +56,7 @@ pub const OF_BUNDLE: [&str; 9] = [
     TIMEOUT,
 ];
 
-/// Whether a bundle's parameter configures a health check or a secret.
+/// Whether only the built-in agent knows a bundle's parameter.
 pub fn is_bundle_parameter(name: &str) -> bool {
     OF_BUNDLE.contains(&name) || name.starts_with(SECRET_PREFIX)
 }
@@ -40,17 +70,74 @@ pub fn needs_native_agent(def: &ResourceDef) -> bool {
         && pairs.any(|pair| is_bundle_parameter(&pair.name))
 }
 
+/// A parameter of a bundle, whatever the rules of its block.
+pub fn parameter<'a>(bundle: &'a ResourceDef, name: &str) -> Option<&'a str> {
+    let mut pairs = bundle.params.0.iter().flat_map(|block| &block.pairs);
+    pairs.find(|pair| *pair.name == *name).map(|pair| &*pair.value)
+}
+
 /// The resource under whose name the secrets of `resource` are stored.
-pub fn secret_owner<'a>(resource: &'a str, params: &[(String, String)]) -> &'a str {
-    let bundle =
-        ["-podman-", "-docker-"].into_iter().filter_map(|engine| resource.rsplit_once(engine));
-    let is_named =
-        |bundle: &&str| params.iter().any(|(name, value)| name == BUNDLE && value == bundle);
-    bundle.map(|(bundle, _)| bundle).find(is_named).unwrap_or(resource)
+pub fn secret_owner<'a>(resource: &'a str, params: &'a [(String, String)]) -> &'a str {
+    let Some((_, bundle)) = params.iter().find(|(name, _)| name == BUNDLE) else {
+        return resource;
+    };
+
+    // The daemon's own calls, such as pulls, have names that no configured resource can have.
+    let is_internal = resource.starts_with('#');
+    if is_internal || bundle_of(resource) == Some(bundle) { bundle } else { resource }
 }
 
 /// The timeout of the stop of a bundle's container, with the native agent.
-pub const STOP_TIMEOUT_MS: u64 = 90_000;
+pub fn stop_timeout_ms(bundle: &ResourceDef) -> u64 {
+    const LEAST_MS: u64 = 90_000;
+    const ENGINE_MS: u64 = 10_000;
+
+    let duration_ms = |text: Option<&str>| u64::try_from(parse_ms(text?)?).ok();
+    let options = bundle.bundle.as_ref().and_then(|settings| settings.options.as_deref());
+    let words: Vec<&str> = options.unwrap_or_default().split_whitespace().collect();
+    let grace_period =
+        parameter(bundle, STOP_TIMEOUT).or(option_values(&words, "--stop-timeout").pop());
+
+    let grace_period_ms = duration_ms(grace_period).unwrap_or(GRACE_PERIOD_MS);
+    let drain_ms = duration_ms(parameter(bundle, DRAIN_PERIOD)).unwrap_or(0);
+    // The agent uses at most three quarters of its timeout for both.
+    let needed_ms = (grace_period_ms.saturating_add(drain_ms) / 3).saturating_mul(4);
+    needed_ms.saturating_add(ENGINE_MS).max(LEAST_MS)
+}
+
+/// The default of [`STOP_TIMEOUT`] for a container that handles its stop signal.
+pub const GRACE_PERIOD_MS: u64 = 60_000;
+
+/// The values of an option among the arguments of `podman run`, written as `NAME=VALUE` or `NAME VALUE`.
+pub fn option_values<'a>(words: &'a [impl AsRef<str>], option: &str) -> Vec<&'a str> {
+    let mut values = Vec::new();
+    for (at, word) in words.iter().enumerate() {
+        match word.as_ref().split_once('=') {
+            Some((name, value)) if name == option => values.push(value),
+            None if word.as_ref() == option => values.extend(words.get(at + 1).map(AsRef::as_ref)),
+            _ => {}
+        }
+    }
+    values
+}
+
+/// The paths on the host that these arguments of `podman run` mount or read.
+pub fn host_paths(words: &[impl AsRef<str>]) -> Vec<&str> {
+    let mut paths = Vec::new();
+    for volume in [option_values(words, "-v"), option_values(words, "--volume")].concat() {
+        paths.extend(volume.split_once(':').map(|(source, _)| source));
+    }
+    for mount in option_values(words, "--mount") {
+        let mut fields = mount.split(',');
+        paths.extend(
+            fields.find_map(|field| field.strip_prefix("source=").or(field.strip_prefix("src="))),
+        );
+    }
+    paths.extend(option_values(words, "--env-file"));
+
+    paths.retain(|path| path.starts_with('/'));
+    paths
+}
 
 /// The bundle's id, if `resource` is named like the container of a replica: `web-podman-0`.
 pub fn bundle_of(resource: &str) -> Option<&str> {
@@ -69,5 +156,14 @@ mod tests {
         assert_eq!(secret_owner("web-podman-2", &params), "web");
         assert_eq!(secret_owner("web-podman-2", &[]), "web-podman-2");
         assert_eq!(secret_owner("other", &params), "other");
+        assert_eq!(secret_owner("#pull-1", &params), "web");
+    }
+
+    #[test]
+    fn only_bind_mounts_and_files_are_host_paths() {
+        let options = "-v /a:/x --volume=/b:/x:ro -v named:/x -v /anonymous -e A=/e:/f \
+                       --mount type=bind,src=/c,dst=/x --mount=source=/d,target=/x --env-file /g -v";
+        let options: Vec<&str> = options.split(' ').collect();
+        assert_eq!(host_paths(&options), ["/a", "/b", "/c", "/d", "/g"]);
     }
 }

@@ -19,6 +19,9 @@ pub const SWITCHED: &str = "update-switched";
 /// The option for [`Staged::touched`], separated by spaces.
 pub const TOUCHED: &str = "update-touched";
 
+/// The option for [`Staged::unproven`].
+pub const UNPROVEN: &str = "update-unproven";
+
 /// Whether an element of `crm_config` holds an update.
 pub fn is_holder(element: Node<'_>) -> bool {
     element.attr("id") == Some(BLOCK)
@@ -47,6 +50,8 @@ pub struct Staged {
     pub switched: Vec<String>,
     /// The instances that use or have used them.
     pub touched: Vec<String>,
+    /// The switched instances that have not completed their healthy time.
+    pub unproven: Vec<String>,
 }
 
 impl Staged {
@@ -58,6 +63,7 @@ impl Staged {
             resources: resources.map(Arc::new).collect(),
             switched: names(cib, SWITCHED),
             touched: names(cib, TOUCHED),
+            unproven: names(cib, UNPROVEN),
         })
     }
 }
@@ -86,6 +92,8 @@ pub struct Instance {
     pub node: Option<String>,
     pub health: Health,
     pub promoted: bool,
+    /// Whether an address that follows the clone or bundle is on its node.
+    pub has_address: bool,
     /// Whether the cluster has actions to execute for the instance.
     pub busy: bool,
     /// The description of a hold that protects the instance.

@@ -73,10 +73,29 @@ pub fn split(text: &str, dialect: Dialect) -> Option<Vec<String>> {
     (is_complete && commands.len() < 2).then(|| commands.pop().unwrap_or_default())
 }
 
+/// The text that [`Dialect::Parameter`] splits into these words.
+pub fn joined(words: &[impl AsRef<str>]) -> String {
+    let quoted = |word: &str| {
+        if word.is_empty() || word.contains(|c: char| c.is_whitespace() || "'\"\\".contains(c)) {
+            format!("'{}'", word.replace('\'', r"'\''"))
+        } else {
+            word.to_owned()
+        }
+    };
+    let words: Vec<String> = words.iter().map(|word| quoted(word.as_ref())).collect();
+    words.join(" ")
+}
+
 #[cfg(test)]
 mod tests {
     use super::Dialect::{Crm, Parameter, Plain, Shell};
     use super::*;
+
+    #[test]
+    fn joined_words_are_split_unchanged() {
+        let words = ["plain", "", "a b", "it's", r#"J={"a":"b"}"#, r"^a\.b\", "x\n\\\ny", "#;*$("];
+        assert_eq!(split(&joined(&words), Parameter).unwrap(), words);
+    }
 
     #[test]
     fn a_shell_script_is_split_into_commands() {

@@ -1,5 +1,6 @@
 //! Assigns resources to nodes.
 
+mod addresses;
 mod bundle;
 mod clone;
 mod colocated;
@@ -47,6 +48,7 @@ impl Assigned {
         let loads = constrained.nodes.iter().map(load).collect();
         let mut assigned = Assigned { constrained, loads, values: FxHashMap::default() };
         assigned.assign_resources();
+        assigned.order_addresses_after_their_instances();
         assigned
     }
 

@@ -1,6 +1,7 @@
 //! Constraints on a plan: configured ones, those implied by resources, and configuration changes since
 //! operations were recorded.
 
+mod addresses;
 mod changes;
 mod colocated;
 mod colocation;
@@ -19,6 +20,7 @@ use fixedbitset::FixedBitSet;
 use crate::base::{RscIx, builds_on};
 use crate::status::Status;
 
+pub(crate) use addresses::Follower;
 pub(crate) use colocated::Coloc;
 pub(crate) use location::LocationCon;
 pub(crate) use orders::Ordering;
@@ -55,6 +57,7 @@ pub(crate) struct Constrained {
     pub(crate) colocs: Vec<Coloc>,
     pub(crate) orderings: Vec<Ordering>,
     pub(crate) tickets: Vec<Ticket>,
+    pub(crate) followers: Vec<Follower>,
 }
 
 builds_on!(Constrained, status: Status);
@@ -68,6 +71,7 @@ impl Constrained {
         constrained.apply_node_criteria();
         constrained.avoid_failed_unfencing();
         constrained.avoid_unreachable_nodes();
+        constrained.find_followers();
         constrained.create_internal_constraints();
         constrained.handle_config_changes();
         constrained
@@ -97,6 +101,7 @@ impl Constrained {
             // Preallocate: growing these vectors costs as much as filling them.
             locations: Vec::with_capacity(model.constraints.len()),
             colocs: Vec::new(),
+            followers: Vec::new(),
             orderings: Vec::with_capacity(resources * 10),
             tickets: model.tickets.iter().map(ticket).collect(),
         }

@@ -1,5 +1,6 @@
 //! Creates the transition graph from the actions.
 
+mod addresses_first;
 mod blocked_shutdown;
 mod dependents_first;
 mod details;
@@ -93,6 +94,7 @@ impl Graph<'_> {
             self.probe_before_using_capacity();
             self.probe_dependents_before_urgent_stops();
             self.probe_before_interrupting(&mut shared);
+            self.move_addresses_before_stopping();
             self.transition.dependencies = std::mem::take(&mut self.ordered.dependencies);
             self.transition.resumed = self.resumed();
         }

@@ -45,6 +45,14 @@ fn service(plan: &Ordered, top: RscIx) -> Service {
     }
 
     let mut instances: Vec<Instance> = instances.by_name.into_values().collect();
+    for follower in plan.followers.iter().filter(|follower| follower.clone == top) {
+        let node = plan.current_node(follower.address).map(|node| &*plan[node].name);
+        for instance in
+            instances.iter_mut().filter(|one| node.is_some() && one.node.as_deref() == node)
+        {
+            instance.has_address = true;
+        }
+    }
     for rsc in members.iter().filter(|rsc| is_missing(plan, **rsc)) {
         // The other members of its group or replica may be running.
         let node = plan[*rsc].parent.filter(|parent| plan.is_group(*parent));
@@ -96,9 +104,14 @@ fn executor_id(plan: &Ordered, rsc: RscIx) -> String {
     r.history_id.as_ref().unwrap_or(id).to_string()
 }
 
+/// A part of an instance, for a sentence that names the instance already.
+fn part_name(plan: &Ordered, rsc: RscIx) -> &str {
+    if plan[rsc].is(RscFlags::REPLICA_CONTAINER) { "its container" } else { &plan[rsc].def.id }
+}
+
 /// Why an active primitive is not healthy.
 fn problem(plan: &Ordered, rsc: RscIx, node: NodeIx) -> Option<String> {
-    let (r, id) = (&plan[rsc], &plan[rsc].def.id);
+    let (r, id) = (&plan[rsc], part_name(plan, rsc));
     if r.any(RscFlags::FAILED | RscFlags::BLOCKED) {
         Some(format!("{id} has failed"))
     } else if !r.is(RscFlags::MANAGED) {
@@ -106,7 +119,7 @@ fn problem(plan: &Ordered, rsc: RscIx, node: NodeIx) -> Option<String> {
     } else if let Some(action) = r.pending_action {
         Some(format!("{} of {id} is in progress", plan.names.text(action)))
     } else {
-        let reported = plan[node].attrs.get(&format!("{PROBLEM_PREFIX}{id}"));
+        let reported = plan[node].attrs.get(&format!("{PROBLEM_PREFIX}{}", r.def.id));
         reported.filter(|text| !text.is_empty()).map(str::to_owned)
     }
 }
@@ -167,7 +180,7 @@ impl Instances<'_> {
                 Health::Unhealthy(_) => false,
             };
             if is_affected {
-                let (name, id) = (plan.names.text(action.task), &plan[rsc].def.id);
+                let (name, id) = (plan.names.text(action.task), part_name(plan, rsc));
                 let state = if is_runnable { "pending" } else { "blocked" };
                 instance.health = Health::Unhealthy(format!("{name} of {id} is {state}"));
             }

@@ -128,7 +128,7 @@ impl Assigned {
         }
     }
 
-    fn note_changes(&mut self, rsc: RscIx, new: &Table, coloc: usize) {
+    pub(super) fn note_changes(&mut self, rsc: RscIx, new: &Table, coloc: usize) {
         let why = Reason::Colocation(self.colocs[coloc].id.clone());
         for (node, slot) in new.iter() {
             let old = self[rsc].allowed.score(node).unwrap_or(0);

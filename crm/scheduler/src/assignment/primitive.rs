@@ -78,7 +78,8 @@ impl Assigned {
         } else if self.config.stop_all {
             self.assign_to(rsc, None, true, stop_if_fail);
         } else {
-            self.assign_best(rsc, prefer, stop_if_fail);
+            let present = self.keep_with_serving_instance(rsc);
+            self.assign_best(rsc, prefer.or(present), stop_if_fail);
         }
         self[rsc].clear(RscFlags::ASSIGNING);
         if self[rsc].is(RscFlags::REMOTE_CONNECTION) {

@@ -114,15 +114,20 @@ impl Status {
         if let Some(staged) = staged.as_mut().filter(|_| child.is_some()) {
             add_default_mounts(staged);
         }
+        let def = staged.as_ref().and(self.staged_def(rsc)).unwrap_or(&self[rsc].def);
+        let contents = match child {
+            Some(_) => Contents::Resource,
+            None if super::native_container::is_service(def) => Contents::Service,
+            None => Contents::Unknown,
+        };
         let container = container_def(
             &prefix,
             staged.as_ref().unwrap_or(bundle),
             offset,
             ipaddr.as_deref(),
             host_options,
-            child.is_some(),
+            contents,
         );
-        let def = staged.and(self.staged_def(rsc)).unwrap_or(&self[rsc].def);
         let container = super::native_container::adapt(container, def);
         let Some(container) = self.unpack_resource(Arc::new(container), Some(rsc), None) else {
             return false;
@@ -378,13 +383,23 @@ fn address_def(prefix: &str, bundle: &BundleDef, _offset: i32, address: &str) ->
     def
 }
 
+/// What runs in a bundle's containers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Contents {
+    /// A remote executor with a resource.
+    Resource,
+    /// A service of an application.
+    Service,
+    Unknown,
+}
+
 fn container_def(
     prefix: &str,
     bundle: &BundleDef,
     offset: i32,
     ipaddr: Option<&str>,
     host_options: &str,
-    has_child: bool,
+    contents: Contents,
 ) -> ResourceDef {
     let id = sanitized(&format!("{prefix}-{}-{offset}", bundle.agent));
     let mut def = ResourceDef::primitive(&id, "ocf", "heartbeat", bundle.agent);
@@ -395,12 +410,16 @@ fn container_def(
     if bundle.ip_range_start.is_some() {
         let _ = write!(run, " -h {prefix}-{offset}");
     }
-    run.push_str(" -e PCMK_stderr=1");
+    if contents != Contents::Service {
+        run.push_str(" -e PCMK_stderr=1");
+    }
     if let Some(network) = &bundle.network {
         let _ = write!(run, " --net={network}");
     }
-    let port = bundle.control_port.as_deref().unwrap_or(REMOTE_PORT);
-    let _ = write!(run, " -e PCMK_remote_port={port}");
+    if contents != Contents::Service {
+        let port = bundle.control_port.as_deref().unwrap_or(REMOTE_PORT);
+        let _ = write!(run, " -e PCMK_remote_port={port}");
+    }
     let mut directories: Vec<String> = Vec::new();
     for mount in &bundle.mounts {
         let source = if mount.per_replica {
@@ -435,7 +454,7 @@ fn container_def(
     params.set("reuse", "false");
     params.set("run_opts", &run);
     params.set("mount_points", &directories.join(","));
-    match (&bundle.run_command, has_child) {
+    match (&bundle.run_command, contents == Contents::Resource) {
         (Some(command), _) => params.set("run_cmd", command),
         (None, true) => params.set("run_cmd", REMOTE_EXECUTOR),
         (None, false) => {}

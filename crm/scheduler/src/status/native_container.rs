@@ -1,6 +1,6 @@
 //! Runs a bundle's containers with `ocf:systole:container`, which has health checks and secrets.
 
-use cib_model::container::{self, BUNDLE, INTERVAL, START_TIMEOUT, TIMEOUT};
+use cib_model::container::{self, BUNDLE, COMPLETION, INTERVAL, JOB, START_TIMEOUT, TIMEOUT};
 use cib_model::text::parse_ms;
 use cib_model::{Attrs, Blocks, OpDef, ResourceDef};
 
@@ -13,9 +13,12 @@ pub(super) fn adapt(stock: ResourceDef, bundle: &ResourceDef) -> ResourceDef {
     if !container::needs_native_agent(bundle) {
         return stock;
     }
-    let setting = |name: &str| pairs(bundle).find(|pair| pair.0 == name).map(|pair| pair.1);
+    let setting = |name: &str| container::parameter(bundle, name);
     let is_shared = |pair: &(&str, &str)| !["force_kill", "monitor_cmd"].contains(&pair.0);
     let mut params: Vec<_> = pairs(&stock).filter(is_shared).collect();
+    if is_service(bundle) && setting("allow_pull").is_some() {
+        params.retain(|(name, _)| *name != "allow_pull");
+    }
     params.extend([("runtime", stock.agent.as_deref().unwrap_or("auto")), (BUNDLE, &*bundle.id)]);
 
     let mut def = ResourceDef::primitive(&stock.id, "ocf", "systole", AGENT);
@@ -23,16 +26,27 @@ pub(super) fn adapt(stock: ResourceDef, bundle: &ResourceDef) -> ResourceDef {
     // The command and the port are checked one after the other.
     let checks_ms = setting(TIMEOUT).and_then(parse_ms).unwrap_or(0).saturating_mul(2);
     let monitor_timeout = format!("{}ms", checks_ms.saturating_add(ENGINE_MS));
-    let stop_timeout = format!("{}s", container::STOP_TIMEOUT_MS / 1000);
+    let stop_timeout = format!("{}s", container::stop_timeout_ms(bundle).div_ceil(1000));
     let operations = [
         ("monitor", setting(INTERVAL).unwrap_or("10s"), monitor_timeout.as_str()),
         ("start", "0", setting(START_TIMEOUT).unwrap_or("90s")),
         ("stop", "0", stop_timeout.as_str()),
     ];
     for (name, interval, timeout) in operations {
-        def.ops.push(OpDef::implicit_op(&stock.id, name, interval, Some(timeout)));
+        let mut operation = OpDef::implicit_op(&stock.id, name, interval, Some(timeout));
+        // A job that has failed must not be repeated on the other nodes.
+        if name != "stop" && setting(COMPLETION) == Some(JOB) {
+            operation.on_fail = Some("stop".into());
+            operation.attrs.push(("on-fail".into(), "stop".into()));
+        }
+        def.ops.push(operation);
     }
     def
+}
+
+/// Whether a bundle is a service of an application. Its containers get no settings for a remote executor.
+pub(super) fn is_service(bundle: &ResourceDef) -> bool {
+    bundle.children.is_empty() && container::parameter(bundle, container::APPLICATION).is_some()
 }
 
 /// Keeps the parameters of a bundle's containers from its addresses, which would otherwise inherit them.

@@ -53,6 +53,12 @@ impl Status {
         found.is_some_and(|(update, name)| update.touched.contains(&name))
     }
 
+    /// Whether an instance has yet to show that it is healthy with the new definition.
+    pub(crate) fn is_unproven(&self, rsc: RscIx, node: NodeIx) -> bool {
+        let found = self.model.update.as_ref().zip(self.staged_instance(rsc, Some(node)));
+        found.is_some_and(|(update, name)| update.unproven.contains(&name))
+    }
+
     /// The new definition of a configured resource.
     pub(super) fn staged_def(&self, rsc: RscIx) -> Option<&Arc<ResourceDef>> {
         find(&self.model.update.as_ref()?.resources, &self[rsc].def.id)
