@@ -29,6 +29,7 @@ pub mod statefile;
 mod stateful;
 mod vip;
 
+pub use container::spec as container_spec;
 pub use ocf::ExitCode;
 pub use vip::own::{adopt_address, node_address};
 pub use vip::watch::{Fault, Findings, Watcher};

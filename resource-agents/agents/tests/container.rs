@@ -168,7 +168,7 @@ fn lives_and_dies(runtime: &'static str) {
         run("kill web-0");
         run("wait web-0");
         let (code, reason) = place.agent("monitor", more);
-        assert!(code == 7 && reason.contains("web-0 is exited (exit code 137)"), "{reason}");
+        assert!(code == 7 && reason.contains("web-0 has exited (exit code 137)"), "{reason}");
         // The dead container is replaced.
         assert_eq!(place.agent("start", more).0, 0);
         // The container ignores SIGTERM, so it is killed after its one-second grace period.

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use super::{Runtime, State, is_ambiguous, is_another, is_not_found};
+use super::runtime::{Runtime, State, is_ambiguous, is_another, is_not_found};
 use crate::ocf::Failure;
 
 /// Longer responses are truncated.
@@ -125,7 +125,12 @@ impl Runtime for Socket {
     }
 
     fn remove(&self, name: &str) -> Result<(), Failure> {
-        self.change("DELETE", &format!("/containers/{name}?force=true"), Duration::ZERO, true)
+        self.change(
+            "DELETE",
+            &format!("/containers/{name}?force=true&v=true"),
+            Duration::ZERO,
+            true,
+        )
     }
 
     fn resume(&self, name: &str) -> Result<(), Failure> {

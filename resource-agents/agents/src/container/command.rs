@@ -3,17 +3,19 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command as Process, Output, Stdio};
 use std::sync::mpsc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cib_model::not_ready::Lack;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
+use super::config::Config;
 use super::health::Verdict;
 use super::host::missing_sources;
-use super::{Config, Runtime, State, could_be_id, is_ambiguous, is_another, is_not_found};
+use super::networks::join_options;
+use super::runtime::{Runtime, State, could_be_id, is_ambiguous, is_another, is_not_found};
 use crate::ocf::{ExitCode, Failure};
-use crate::overload::{self, Deadline};
+use crate::overload;
 
 /// The runtime's command, known to exist.
 pub(super) struct Command {
@@ -59,8 +61,20 @@ impl Command {
         Err(missing(&wanted.join(" nor ")))
     }
 
+    pub(super) fn process(&self) -> Process {
+        Process::new(&self.path)
+    }
+
+    pub(super) fn is_podman(&self) -> bool {
+        self.name() == "podman"
+    }
+
     fn call(&self, arguments: &[&str]) -> Result<Output, Failure> {
-        common_fs::bounded::output(Process::new(&self.path).args(arguments))
+        self.output(self.process().args(arguments))
+    }
+
+    fn output(&self, process: &mut Process) -> Result<Output, Failure> {
+        common_fs::bounded::output(process)
             .map_err(|error| Failure::generic(format!("Cannot run {}: {error}", self.name())))
     }
 
@@ -90,48 +104,130 @@ impl Command {
             return Err(Failure::new(ExitCode::NotInstalled, reason));
         }
 
-        let verdict = self.call_within(timeout, &["pull", image], None)?;
+        self.pull(config, image, timeout)
+    }
+
+    pub(super) fn pull(
+        &self,
+        config: &Config,
+        image: &str,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        let mut process = self.process();
+        process.args(["pull", "--quiet", image]);
+        let _login =
+            config.login.as_ref().map(|login| login.apply(image, &mut process)).transpose()?;
+
+        let verdict = self.call_within(timeout, process, None)?;
         verdict.map_err(|reason| Failure::generic(format!("{} pull {reason}", self.name())))
     }
 
-    /// Creates and starts the container.
-    pub(super) fn run(&self, config: &Config, deadline: &mut Deadline) -> Result<(), Failure> {
-        self.ensure_image(config, deadline.left())
-            .map_err(|failure| failure.for_lack_of(Lack::Image))?;
+    /// Whether the registry has an index of images for several platforms under this name.
+    pub(super) fn is_index(&self, config: &Config, image: &str) -> bool {
+        let mut process = self.process();
+        process.args(["manifest", "inspect", image]);
+        let _login = config.login.as_ref().map(|login| login.apply(image, &mut process));
 
-        let mut arguments = vec!["run", "--detach", "--name", &config.name];
+        let Ok(output) = self.output(&mut process) else { return false };
+        let manifest: serde_json::Value =
+            serde_json::from_slice(&output.stdout).unwrap_or_default();
+        manifest["manifests"].as_array().is_some_and(|platforms| !platforms.is_empty())
+    }
+
+    /// The arguments of `run` or `create` after the container's name.
+    pub(super) fn container_arguments(&self, config: &Config) -> Vec<String> {
+        let mut arguments = Vec::new();
         if let Some(network) = &config.network {
-            arguments.extend(["--network", network]);
+            arguments.push(format!("--network={network}"));
         }
-        for port in &config.ports {
-            arguments.extend(["--publish", port]);
+        if let Some(first) = config.networks.first() {
+            arguments.push(format!("--network={}", first.name));
+            arguments.extend(join_options(first, "--network-alias"));
         }
-        arguments.extend(config.run_opts.iter().map(String::as_str));
-        arguments.push(&config.image);
-        arguments.extend(config.run_cmd.iter().map(String::as_str));
-        let output = self.call(&arguments)?;
+        arguments.extend(config.ports.iter().map(|port| format!("--publish={port}")));
+
+        arguments.extend_from_slice(&config.run_opts);
+        arguments.push(config.image.clone());
+        arguments.extend_from_slice(&config.run_cmd);
+        arguments
+    }
+
+    /// Creates and starts the container. Its image and networks must exist.
+    pub(super) fn run(&self, config: &Config) -> Result<(), Failure> {
+        // Docker takes only one network when it creates a container.
+        let others = config.networks.get(1..).unwrap_or_default();
+        if others.is_empty() {
+            return self.create(config, &["run", "--detach"]);
+        }
+
+        self.create(config, &["create"])?;
+        for network in others {
+            let options = join_options(network, "--alias");
+            let mut arguments = vec!["network", "connect"];
+            arguments.extend(options.iter().map(String::as_str));
+            arguments.extend([network.name.as_str(), &config.name]);
+            self.call_successfully(&arguments)?;
+        }
+        self.resume(&config.name)
+    }
+
+    fn create(&self, config: &Config, verb: &[&str]) -> Result<(), Failure> {
+        let mut process = self.process();
+        process.args(verb).args(["--name", &config.name]).args(self.container_arguments(config));
+        process.envs(config.inherited.iter().cloned());
+
+        let mut output = self.output(&mut process)?;
+        // After a crash, Podman's storage can have a container that its database lacks.
+        let error = error_line(&output);
+        if !output.status.success()
+            && error.contains("container storage")
+            && error.contains("already in use")
+        {
+            eprintln!("removing leftover container {} from the container storage", config.name);
+            self.call_successfully(&["rm", "--force", "--storage", &config.name])?;
+            output = self.output(&mut process)?;
+        }
         if output.status.success() {
             return Ok(());
         }
-        let error = error_line(&output);
-        // After a crash, Podman's storage can have a container that its database lacks.
-        if !(error.contains("container storage") && error.contains("already in use")) {
-            let failure = Failure::generic(format!("{} run failed: {error}", self.name()));
-            let errors = String::from_utf8_lossy(&output.stderr);
-            if missing_sources(config).any(|source| errors.contains(source)) {
-                return Err(failure.for_lack_of(Lack::Path));
-            }
-            return Err(failure);
+
+        let failure = Failure::generic(format!(
+            "{} {} failed: {}",
+            self.name(),
+            verb[0],
+            error_line(&output)
+        ));
+        let errors = String::from_utf8_lossy(&output.stderr);
+        if missing_sources(config).any(|source| errors.contains(source)) {
+            return Err(failure.for_lack_of(Lack::Path));
         }
-        eprintln!("removing leftover container {} from the container storage", config.name);
-        self.call_successfully(&["rm", "--force", "--storage", &config.name])?;
-        self.call_successfully(&arguments).map(|_| ())
+        Err(failure)
     }
 
-    /// The full id of a container.
-    pub(super) fn id(&self, name: &str) -> Result<String, Failure> {
-        let id = self.call_successfully(&["container", "inspect", "--format", "{{.Id}}", name])?;
-        Ok(id.trim().to_owned())
+    /// Creates a container that is never started, passes its name to `examine`, and removes it.
+    pub(super) fn with_scratch_container(
+        &self,
+        config: &Config,
+        arguments: &[impl AsRef<str>],
+        examine: impl FnOnce(&str) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let name = format!("{}-scratch", config.name);
+        let mut create = vec!["create", "--name", &name];
+        create.extend(arguments.iter().map(AsRef::as_ref));
+
+        // An interrupted call may have left one behind.
+        if self.call_successfully(&create).is_err() {
+            self.remove(&name).ok();
+            self.call_successfully(&create)?;
+        }
+        let result = examine(&name);
+        result.and(self.remove(&name))
+    }
+
+    /// A part of a container's description, selected by a Go template.
+    pub(super) fn inspect(&self, name: &str, format: &str) -> Result<String, Failure> {
+        let text = self.call_successfully(&["container", "inspect", "--format", format, name])?;
+        Ok(text.trim_end().to_owned())
     }
 
     /// Runs a check in the container, whose init process is `pid`.
@@ -142,20 +238,27 @@ impl Command {
         timeout: Duration,
         pid: Option<i32>,
     ) -> Result<Verdict, Failure> {
-        let mut arguments = vec!["exec", name];
-        arguments.extend(words.iter().map(String::as_str));
-        self.call_within(timeout, &arguments, pid)
+        let mark = format!("SYSTOLE_CHECK={name}-{}", std::process::id());
+        let mut process = self.process();
+        process.args(["exec", "--env", &mark, name]).args(words);
+
+        let began = Instant::now();
+        let verdict = self.call_within(timeout, process, pid)?;
+        // The command outlives the runtime's client.
+        if verdict.is_err() && began.elapsed() >= timeout {
+            kill_marked(&mark);
+        }
+        Ok(verdict)
     }
 
     fn call_within(
         &self,
         timeout: Duration,
-        arguments: &[&str],
+        mut process: Process,
         server: Option<i32>,
     ) -> Result<Verdict, Failure> {
         let broken = |error| Failure::generic(format!("Cannot run {}: {error}", self.name()));
-        let mut process = Process::new(&self.path);
-        process.args(arguments).stdin(Stdio::null()).stdout(Stdio::null());
+        process.stdin(Stdio::null()).stdout(Stdio::null());
         let child = process.stderr(Stdio::piped()).spawn().map_err(broken)?;
         let (pid, (sender, receiver)) = (Pid::from_raw(child.id().cast_signed()), mpsc::channel());
         std::thread::spawn(move || {
@@ -179,10 +282,31 @@ fn missing(what: &str) -> Failure {
     Failure::new(ExitCode::NotInstalled, format!("{what} is not installed"))
 }
 
-/// The last line of the command's error output, truncated.
+/// Kills the processes that have this `NAME=VALUE` in their environment.
+fn kill_marked(mark: &str) {
+    const ENVIRONMENT_MAX: u64 = 4 << 20;
+
+    for entry in std::fs::read_dir("/proc").into_iter().flatten().flatten() {
+        let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else {
+            continue;
+        };
+        let environment = common_fs::bounded::read(entry.path().join("environ"), ENVIRONMENT_MAX)
+            .unwrap_or_default();
+        if environment.split(|byte| *byte == 0).any(|variable| variable == mark.as_bytes()) {
+            // It may have just exited.
+            let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
+        }
+    }
+}
+
+/// The last line of the command's error output, apart from a pointer to its help, truncated.
 fn error_line(output: &Output) -> String {
+    let is_message = |line: &&str| {
+        !line.trim().is_empty()
+            && !["See '", "Run '", "Usage:"].iter().any(|start| line.starts_with(start))
+    };
     let text = String::from_utf8_lossy(&output.stderr);
-    let line = text.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("no message");
+    let line = text.lines().rev().find(is_message).unwrap_or("no message");
     line.chars().take(300).collect()
 }
 
@@ -226,7 +350,7 @@ impl Runtime for Command {
     }
 
     fn remove(&self, name: &str) -> Result<(), Failure> {
-        self.call_successfully(&["rm", "--force", name]).map(|_| ())
+        self.call_successfully(&["rm", "--force", "--volumes", name]).map(|_| ())
     }
 
     fn resume(&self, name: &str) -> Result<(), Failure> {

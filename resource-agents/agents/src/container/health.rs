@@ -11,7 +11,8 @@ use std::time::Duration;
 use cib_model::text::parse_ms;
 use nix::sched::{CloneFlags, setns};
 
-use super::{Config, command, configured};
+use super::command::{self, Command};
+use super::config::{Config, configured};
 use crate::ocf::{Context, Failure};
 use crate::overload;
 
@@ -20,6 +21,8 @@ pub(super) type Verdict = Result<(), String>;
 
 pub(super) struct Health {
     command: Vec<String>,
+    /// Without a command of its own, the check runs the image's.
+    pub(super) from_image: bool,
     port: Option<NonZeroU16>,
     path: Option<String>,
     pub(super) timeout: Duration,
@@ -53,8 +56,10 @@ impl Health {
             configured(format!("health_timeout={text} is not a duration, such as 5s"))
         })?;
         let retries = context.parsed::<NonZeroU32>("health_retries", "a positive number")?;
-        Ok((port.is_some() || !command.is_empty()).then(|| Health {
+        let from_image = command.is_empty() && context.flag("health_from_image")?;
+        Ok((port.is_some() || !command.is_empty() || from_image).then(|| Health {
             command,
+            from_image,
             port,
             path: path.map(str::to_owned),
             timeout: Duration::from_millis(timeout.into()),
@@ -70,12 +75,17 @@ impl Health {
         pid: Option<i32>,
         timeout: Duration,
     ) -> Result<Verdict, Failure> {
-        if !self.command.is_empty()
-            && let Err(reason) =
-                config.command()?.execute(&config.name, &self.command, timeout, pid)?
+        let (words, label) = if self.from_image {
+            (of_image(&config.command()?, &config.name)?, "The image's HEALTHCHECK")
+        } else {
+            (self.command.clone(), "health_cmd")
+        };
+        if !words.is_empty()
+            && let Err(reason) = config.command()?.execute(&config.name, &words, timeout, pid)?
         {
-            return Ok(Err(format!("health_cmd {reason}")));
+            return Ok(Err(format!("{label} {reason}")));
         }
+
         let Some(port) = self.port else { return Ok(Ok(())) };
         let pid = pid.ok_or_else(|| {
             Failure::generic("The runtime did not report the container's process")
@@ -97,6 +107,11 @@ impl Health {
         Ok(Err(format!("Health check failed: {what} on port {port}: {reason}")))
     }
 
+    /// Whether the latest check has failed.
+    pub(super) fn has_failed(&self) -> bool {
+        self.counter.exists()
+    }
+
     /// Counts consecutive failures, and tolerates all but the last of `health_retries`.
     pub(super) fn count(&self, verdict: Verdict) -> Verdict {
         let Err(reason) = verdict else {
@@ -108,14 +123,29 @@ impl Health {
             std::fs::read_to_string(&self.counter).ok().and_then(|text| text.parse().ok());
         let failures = earlier.unwrap_or(0_u32).saturating_add(1);
         // A failure that cannot be counted must not be tolerated, or none would ever be reported.
-        if failures >= self.retries
-            || common_fs::volatile::write(&self.counter, failures.to_string()).is_err()
+        if common_fs::volatile::write(&self.counter, failures.to_string()).is_err()
+            || failures >= self.retries
         {
             return Err(reason);
         }
         eprintln!("{reason} (failure {failures} of {})", self.retries);
         Ok(())
     }
+}
+
+/// The command of the `HEALTHCHECK` that a container has from its image; empty if there is none.
+pub(super) fn of_image(command: &Command, container: &str) -> Result<Vec<String>, Failure> {
+    let json = command.inspect(container, "{{json .Config.Healthcheck}}")?;
+    let check: serde_json::Value = serde_json::from_str(&json).unwrap_or_default();
+    let test: Vec<String> = serde_json::from_value(check["Test"].clone()).unwrap_or_default();
+
+    Ok(match test.split_first() {
+        Some((kind, words)) if kind == "CMD" => words.to_vec(),
+        Some((kind, words)) if kind == "CMD-SHELL" => {
+            vec!["/bin/sh".to_owned(), "-c".to_owned(), words.join(" ")]
+        }
+        _ => Vec::new(),
+    })
 }
 
 /// Connects to a local port. With a path, the response to a GET request must have a status from 200 to 399.

@@ -1,28 +1,54 @@
-//! What a container needs from its host: an engine that answers, its image, and the sources of its bind mounts.
+//! What a container needs from its host: an engine that answers, its image and networks, and the sources of its
+//! bind mounts.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use cib_model::container::host_paths;
 use cib_model::not_ready::Lack;
 
-use super::{Config, Runtime, State};
+use super::config::Config;
+use super::networks;
+use super::runtime::{Runtime, State};
 use crate::ocf::{Context, ExitCode, Failure};
 
 /// The monitor and the stop each wait this long, which delays the failover from a dead engine.
 const ENGINE_WAIT_MAX: Duration = Duration::from_secs(10);
 const ASK_EVERY: Duration = Duration::from_millis(250);
 
-/// Succeeds if the host is ready for a start. Pulls a missing image if the start would.
+/// Succeeds if the host is ready for a start. Pulls a missing image if the start would, and creates the networks.
 pub(super) fn check(context: &Context, config: &Config) -> Result<(), Failure> {
     ask_engine(config, Duration::ZERO)?;
-    config.command()?.ensure_image(config, context.timeout())?;
+    let command = config.command()?;
+    command.ensure_image(config, context.timeout())?;
+    for network in &config.networks {
+        networks::ensure(&command, network)?;
+    }
 
     // Otherwise a missing source is no obstacle: Docker or an earlier resource may provide it.
-    let needs_sources = context.earlier_lack() == Some(Lack::Path);
-    if needs_sources && let Some(source) = missing_sources(config).next() {
-        return Err(Failure::generic(format!("{source} does not exist")));
+    if context.earlier_lack() == Some(Lack::Path) {
+        ensure_paths(config)?;
     }
     Ok(())
+}
+
+/// The part of `validate-all` that depends on the host. It changes nothing.
+pub(super) fn validate(config: &Config) -> Result<(), Failure> {
+    let command = config.command()?;
+    ensure_paths(config)?;
+    for network in &config.networks {
+        networks::check(&command, network)?;
+    }
+    Ok(())
+}
+
+pub(super) fn ensure_paths(config: &Config) -> Result<(), Failure> {
+    match missing_sources(config).next() {
+        Some(source) => {
+            Err(Failure::generic(format!("{source} does not exist")).for_lack_of(Lack::Path))
+        }
+        None => Ok(()),
+    }
 }
 
 /// How long a monitor or stop waits for an engine that may be starting. Without an answer the container's state
@@ -64,36 +90,6 @@ fn ask_once(config: &Config) -> Result<(Box<dyn Runtime>, State), Failure> {
 }
 
 pub(super) fn missing_sources(config: &Config) -> impl Iterator<Item = &str> {
-    bind_sources(&config.run_opts).into_iter().filter(|source| !Path::new(source).exists())
-}
-
-/// The paths on the host that these options of `run` mount.
-fn bind_sources(options: &[String]) -> Vec<&str> {
-    let mut sources = Vec::new();
-    for (at, word) in options.iter().enumerate() {
-        let next = options.get(at + 1).map_or("", String::as_str);
-        let (option, value) = word.split_once('=').unwrap_or((word, next));
-        let source = match option {
-            "-v" | "--volume" => value.split_once(':').map(|(source, _)| source),
-            "--mount" => value
-                .split(',')
-                .find_map(|field| field.strip_prefix("source=").or(field.strip_prefix("src="))),
-            _ => None,
-        };
-        sources.extend(source.filter(|source| source.starts_with('/')));
-    }
-    sources
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_bind_mounts_have_sources() {
-        let options = "-v /a:/x --volume=/b:/x:ro -v named:/x -v /anonymous -e A=/e:/f \
-                       --mount type=bind,src=/c,dst=/x --mount=source=/d,target=/x -v";
-        let options: Vec<String> = options.split(' ').map(str::to_owned).collect();
-        assert_eq!(bind_sources(&options), ["/a", "/b", "/c", "/d"]);
-    }
+    let sources = host_paths(&config.run_opts).into_iter();
+    sources.filter(|source| !config.creates(source) && !Path::new(source).exists())
 }

@@ -1,59 +1,54 @@
-//! Orders a container's systemd scopes before the cluster daemon.
+//! Orders the systemd scopes of containers before the cluster daemon.
 //!
 //! At shutdown systemd stops units in reverse order, and unordered ones all at once. Without this ordering it
 //! would kill the container while the cluster is still stopping its dependents.
 
 use std::path::Path;
-use std::process::{Command, ExitStatus};
-use std::time::Duration;
+use std::process::Command;
 use std::{fs, io};
 
-use crate::ocf::Failure;
-
-/// systemd keeps scopes here, and removes their drop-ins when they end.
-const TRANSIENT: &str = "/run/systemd/transient";
+/// Exists only if systemd runs. Its contents last until the next boot.
+const UNITS: &str = "/run/systemd/system";
 const DROP_IN: &str = "[Unit]\nBefore=systole.service systole-remote.service\n";
 
-pub(super) fn order_before_daemon(id: &str) -> Result<(), Failure> {
-    let failed = |error: &dyn std::fmt::Display| {
-        Failure::generic(format!("Cannot order the container before the cluster daemon: {error}"))
-    };
-    if write_drop_ins(Path::new(TRANSIENT), id).map_err(|error| failed(&error))? == 0 {
-        eprintln!("drop_in_dependency has no effect: the container has no systemd scope");
-        return Ok(());
-    }
-    match reload() {
-        Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(failed(&format!("systemctl daemon-reload: {status}"))),
-        Err(error) => Err(failed(&format!("systemctl: {error}"))),
+/// Call before a container is created. A failure is only logged: the container can run without the ordering.
+pub(super) fn order_before_daemon() {
+    let result = write_drop_ins(Path::new(UNITS))
+        .and_then(|are_new| if are_new { reload() } else { Ok(()) });
+    if let Err(error) = result {
+        eprintln!(
+            "WARNING: a shutdown of the host may kill containers before the cluster has stopped them: {error}"
+        );
     }
 }
 
-/// A request fails while systemd restarts.
-fn reload() -> io::Result<ExitStatus> {
-    let mut retries_left = 10;
-    loop {
-        let status = Command::new("systemctl").arg("daemon-reload").status()?;
-        if status.success() || retries_left == 0 {
-            return Ok(status);
-        }
-        retries_left -= 1;
-        std::thread::sleep(Duration::from_millis(500));
+fn reload() -> io::Result<()> {
+    let status = Command::new("systemctl").arg("daemon-reload").status()?;
+    if status.success() {
+        Ok(())
+    } else {
+        Err(io::Error::other(format!("systemctl daemon-reload: {status}")))
     }
 }
 
-/// Returns the number of scopes that the container has.
-fn write_drop_ins(transient: &Path, id: &str) -> io::Result<usize> {
-    let mut count = 0;
-    for prefix in ["libpod", "libpod-conmon", "docker"] {
-        if transient.join(format!("{prefix}-{id}.scope")).exists() {
-            let directory = transient.join(format!("{prefix}-{id}.scope.d"));
+/// A drop-in for a prefix applies to all scopes whose names begin with it, so only the first start after a boot
+/// has to reload systemd. Returns whether anything was written.
+fn write_drop_ins(units: &Path) -> io::Result<bool> {
+    if !units.is_dir() {
+        return Ok(false);
+    }
+
+    let mut are_new = false;
+    for prefix in ["libpod", "docker"] {
+        let directory = units.join(format!("{prefix}-.scope.d"));
+        let path = directory.join("50-systole.conf");
+        if !fs::read_to_string(&path).is_ok_and(|text| text == DROP_IN) {
             fs::create_dir_all(&directory)?;
-            common_fs::volatile::write(directory.join("50-systole.conf"), DROP_IN)?;
-            count += 1;
+            common_fs::volatile::write(path, DROP_IN)?;
+            are_new = true;
         }
     }
-    Ok(count)
+    Ok(are_new)
 }
 
 #[cfg(test)]
@@ -61,15 +56,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_existing_scopes_get_a_drop_in() {
-        let transient = tempfile::tempdir().unwrap();
-        let path = |name: &str| transient.path().join(name);
-        for scope in ["libpod-ab12.scope", "libpod-conmon-ab12.scope", "libpod-ff.scope"] {
-            fs::write(path(scope), "").unwrap();
-        }
-        assert_eq!(write_drop_ins(transient.path(), "ab12").unwrap(), 2);
-        let text = fs::read_to_string(path("libpod-conmon-ab12.scope.d/50-systole.conf"));
+    fn drop_ins_are_written_once_and_only_under_systemd() {
+        let units = tempfile::tempdir().unwrap();
+        assert!(!write_drop_ins(&units.path().join("absent")).unwrap());
+
+        assert!(write_drop_ins(units.path()).unwrap());
+        assert!(!write_drop_ins(units.path()).unwrap());
+        let text = fs::read_to_string(units.path().join("libpod-.scope.d/50-systole.conf"));
         assert!(text.unwrap().contains("Before=systole.service"));
-        assert!(!path("docker-ab12.scope.d").exists() && !path("libpod-ff.scope.d").exists());
     }
 }

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use cib_model::container::{BUNDLE, SECRET_PREFIX};
 
-use super::configured;
+use super::config::configured;
 use crate::ocf::{Context, ExitCode, Failure};
 
 /// The names in `pass_env` and in `pass_files`.

@@ -1,0 +1,205 @@
+//! The validated parameters.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use cib_model::container::{
+    APPLICATION, COMPLETION, DRAIN_PERIOD, JOB, MAY_COMPLETE, NETWORKS, STOP_TIMEOUT, VOLUMES,
+    option_values,
+};
+use cib_model::text::parse_ms;
+use serde::de::DeserializeOwned;
+
+use super::command::{self, Command};
+use super::health::Health;
+use super::login::Login;
+use super::runtime::Runtime;
+use super::spec::{Network, Volume};
+use super::{api, secrets};
+use crate::ocf::{Context, ExitCode, Failure};
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Completion {
+    #[default]
+    Never,
+    Allowed,
+    Required,
+}
+
+#[derive(Default)]
+pub(super) struct Config {
+    pub(super) image: String,
+    pub(super) name: String,
+    pub(super) run_opts: Vec<String>,
+    pub(super) run_cmd: Vec<String>,
+    /// Variables that the runtime takes from its own environment, because a file cannot hold their values.
+    pub(super) inherited: Vec<(String, String)>,
+    pub(super) network: Option<String>,
+    pub(super) networks: Vec<Network>,
+    pub(super) volumes: Vec<Volume>,
+    pub(super) mount_points: Vec<String>,
+    pub(super) ports: Vec<String>,
+    pub(super) allow_pull: bool,
+    pub(super) login: Option<Login>,
+    pub(super) reuse: bool,
+    pub(super) drop_in_dependency: bool,
+    pub(super) is_service: bool,
+    pub(super) completion: Completion,
+    pub(super) grace_period: Option<Duration>,
+    pub(super) drain_period: Duration,
+    pub(super) monitor_cmd: Option<String>,
+    pub(super) health: Option<Health>,
+    /// Exists from a start to the next stop or boot. An exited container that is older has not completed.
+    pub(super) started_mark: PathBuf,
+    runtime: String,
+    pub(super) socket: Option<String>,
+}
+
+pub(super) fn configured(reason: String) -> Failure {
+    Failure::new(ExitCode::Configured, reason)
+}
+
+fn words(context: &Context, name: &str) -> Result<Vec<String>, Failure> {
+    command::split(context.parameter(name).unwrap_or(""))
+        .ok_or_else(|| configured(format!("{name} has an unterminated quote")))
+}
+
+fn list(context: &Context, name: &str, separators: &[char]) -> Vec<String> {
+    let items = context.parameter(name).unwrap_or("").split(separators);
+    items.filter(|item| !item.is_empty()).map(str::to_owned).collect()
+}
+
+fn json_list<T: DeserializeOwned>(context: &Context, name: &str) -> Result<Vec<T>, Failure> {
+    serde_json::from_str(context.parameter(name).unwrap_or("[]")).map_err(|error| {
+        configured(format!("{name} is not valid ({error}); deploy the application again"))
+    })
+}
+
+fn completion(context: &Context) -> Result<Completion, Failure> {
+    match context.parameter(COMPLETION) {
+        None => Ok(Completion::Never),
+        Some(MAY_COMPLETE) => Ok(Completion::Allowed),
+        Some(JOB) => Ok(Completion::Required),
+        Some(other) => {
+            Err(configured(format!("completion={other} is not valid: use {MAY_COMPLETE} or {JOB}")))
+        }
+    }
+}
+
+fn grace_period(context: &Context) -> Result<Option<Duration>, Failure> {
+    let options = words(context, "run_opts").unwrap_or_default();
+    let of_runtime =
+        option_values(&options, "--stop-timeout").pop().and_then(|text| text.parse().ok());
+    let seconds = context.parsed::<u32>(STOP_TIMEOUT, "a number of seconds")?.or(of_runtime);
+    Ok(seconds.map(|seconds| Duration::from_secs(seconds.into())))
+}
+
+fn drain_period(context: &Context) -> Result<Duration, Failure> {
+    let text = context.parameter(DRAIN_PERIOD).unwrap_or("0");
+    let ms = parse_ms(text).and_then(|ms| u32::try_from(ms).ok());
+    let ms =
+        ms.ok_or_else(|| configured(format!("drain_period={text} is not a duration, such as 3s")))?;
+    Ok(Duration::from_millis(ms.into()))
+}
+
+impl Config {
+    pub(super) fn of(context: &Context) -> Result<Config, Failure> {
+        Config::named(context, Config::name(context)?)
+    }
+
+    pub(super) fn named(context: &Context, name: String) -> Result<Config, Failure> {
+        let image = context.required("image")?.to_owned();
+        if image.starts_with('-') {
+            return Err(configured(format!("image={image} is not a valid image name")));
+        }
+        secrets::names(context)?;
+
+        Ok(Config {
+            grace_period: grace_period(context)?,
+            drain_period: drain_period(context)?,
+            health: Health::of(context, &name)?,
+            login: Login::of(context)?,
+            image,
+            run_opts: words(context, "run_opts")?,
+            run_cmd: words(context, "run_cmd")?,
+            network: context.parameter("network").map(str::to_owned),
+            networks: json_list(context, NETWORKS)?,
+            volumes: json_list(context, VOLUMES)?,
+            mount_points: list(context, "mount_points", &[',']),
+            ports: list(context, "port", &[',', ' ']),
+            allow_pull: context.flag("allow_pull")?,
+            reuse: context.flag("reuse")?,
+            drop_in_dependency: context.flag("drop_in_dependency")?,
+            is_service: context.parameter(APPLICATION).is_some(),
+            completion: completion(context)?,
+            ..Config::identity(context, name)
+        })
+    }
+
+    fn name(context: &Context) -> Result<String, Failure> {
+        let name = context.parameter("name").unwrap_or(context.instance()).replace(':', "-");
+        let valid = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
+        if !name.starts_with(|c: char| c.is_ascii_alphanumeric()) || !name.chars().all(valid) {
+            return Err(configured(format!("name={name} is not a valid container name")));
+        }
+        Ok(name)
+    }
+
+    fn identity(context: &Context, name: String) -> Config {
+        Config {
+            started_mark: context.state_dir().join(format!("container-{name}.started")),
+            name,
+            monitor_cmd: context.parameter("monitor_cmd").map(str::to_owned),
+            runtime: context.parameter("runtime").unwrap_or("auto").to_owned(),
+            socket: context.parameter("socket").map(str::to_owned),
+            ..Config::default()
+        }
+    }
+
+    /// The configuration for finding and stopping a container. `None` if no container can exist:
+    /// its name or runtime is invalid.
+    pub(super) fn for_existing(context: &Context) -> Option<Config> {
+        let identity = Config::identity(context, Config::name(context).ok()?);
+        let is_unknown = |failure: Failure| failure.code == ExitCode::Configured;
+        if identity.socket.is_none() && identity.command().is_err_and(is_unknown) {
+            return None;
+        }
+
+        Some(Config {
+            health: Health::of(context, &identity.name).ok().flatten(),
+            run_opts: words(context, "run_opts").unwrap_or_default(),
+            network: context.parameter("network").map(str::to_owned),
+            ports: list(context, "port", &[',', ' ']),
+            // If in doubt, the container is kept.
+            reuse: context.flag("reuse").unwrap_or(true),
+            completion: completion(context).unwrap_or_default(),
+            grace_period: grace_period(context).unwrap_or_default(),
+            drain_period: drain_period(context).unwrap_or_default(),
+            ..identity
+        })
+    }
+
+    pub(super) fn command(&self) -> Result<Command, Failure> {
+        Command::find(&self.runtime)
+    }
+
+    pub(super) fn runtime(&self) -> Result<Box<dyn Runtime>, Failure> {
+        match &self.socket {
+            Some(path) if !Path::new(path).exists() => {
+                // Containers can outlive their engine, so they can only be ruled out if none is installed.
+                let installed = self.command().is_ok();
+                let code = if installed { ExitCode::Generic } else { ExitCode::NotInstalled };
+                let reason = format!("Socket {path} does not exist; start the container engine");
+                Err(Failure::new(code, reason))
+            }
+            Some(path) => Ok(Box::new(api::Socket::new(path))),
+            None => Ok(Box::new(self.command()?)),
+        }
+    }
+
+    /// Whether a start creates this path of the host.
+    pub(super) fn creates(&self, source: &str) -> bool {
+        let is_own = |volume: &Volume| matches!(volume, Volume::Host { path, shared: false, .. } if path == source);
+        self.volumes.iter().any(is_own) || self.mount_points.iter().any(|path| path == source)
+    }
+}

@@ -1,0 +1,94 @@
+//! Restores the forwarding of Podman's published ports, which a reload of the firewall removes. Docker needs no
+//! help: its proxy process keeps serving them.
+
+use std::process::Command as Process;
+
+use cib_model::container::option_values;
+
+use super::config::Config;
+
+/// The commands that print the rules of Podman's firewall drivers.
+const LISTINGS: [&[&str]; 3] = [
+    &["iptables-save", "-t", "nat"],
+    &["ip6tables-save", "-t", "nat"],
+    &["nft", "list", "ruleset"],
+];
+
+/// A failure is only logged: a container in an unusual network may need no such rules.
+pub(super) fn restore_forwarding(config: &Config) {
+    let Some(port) = first_host_port(config) else { return };
+    let Some(command) = config.command().ok().filter(|command| command.is_podman()) else { return };
+    if is_forwarded(port) != Some(false) {
+        return;
+    }
+
+    let name = &config.name;
+    match command.call_successfully(&["network", "reload", name]) {
+        Ok(_) if is_forwarded(port) == Some(true) => {
+            eprintln!(
+                "WARNING: the firewall had lost the rules for the published ports of {name}; they are restored"
+            );
+        }
+        Ok(_) => eprintln!("no firewall rule forwards the published port {port} of {name}"),
+        Err(failure) => eprintln!("{}", failure.reason.unwrap_or_default()),
+    }
+}
+
+fn first_host_port(config: &Config) -> Option<u16> {
+    let options = &config.run_opts;
+    let mut networks =
+        ["--net", "--network"].into_iter().flat_map(|option| option_values(options, option));
+    if config.network.as_deref() == Some("host") || networks.any(|network| network == "host") {
+        return None;
+    }
+
+    let published =
+        ["-p", "--publish"].into_iter().flat_map(|option| option_values(options, option));
+    let mut ports = config.ports.iter().map(String::as_str).chain(published);
+    ports.find_map(|port| port.rsplit(':').nth(1)?.parse().ok())
+}
+
+/// `None` if no command could list the rules.
+fn is_forwarded(port: u16) -> Option<bool> {
+    let mut found = None;
+    for words in LISTINGS {
+        let Ok(output) = common_fs::bounded::output(Process::new(words[0]).args(&words[1..]))
+        else {
+            continue;
+        };
+        if output.status.success() && forwards(&String::from_utf8_lossy(&output.stdout), port) {
+            return Some(true);
+        }
+        found = found.or(output.status.success().then_some(false));
+    }
+    found
+}
+
+fn forwards(rules: &str, port: u16) -> bool {
+    let port = port.to_string();
+    let mut translations = rules.lines().filter(|rule| rule.to_lowercase().contains("dnat"));
+    translations.any(|rule| {
+        let mut words =
+            rule.split([' ', ':', '-', ',']).skip_while(|word| !word.starts_with("dport"));
+        words.nth(1) == Some(&port)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_translation_of_the_port_counts() {
+        assert!(forwards(
+            "-A NETAVARK-DN-1D87 -p tcp -m tcp --dport 8080 -j DNAT --to-destination 10.89.0.2:80",
+            8080
+        ));
+        assert!(forwards("\t\ttcp dport 8080 dnat ip to 10.89.0.2:80", 8080));
+        assert!(!forwards(
+            "-A CNI-DN-1 -p tcp -m tcp --dport 80 -j DNAT --to-destination 10.89.0.2:8080",
+            8080
+        ));
+        assert!(!forwards("\t\ttcp dport 8080 accept", 8080));
+    }
+}

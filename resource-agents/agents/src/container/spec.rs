@@ -1,0 +1,170 @@
+//! The formats of the parameters that the Compose reader writes and the agent reads. They are stored in the CIB
+//! and among the secrets, so a new field needs a default.
+
+use std::collections::BTreeMap;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use cib_model::container::SECRET_PREFIX;
+use serde::{Deserialize, Serialize};
+
+/// Maximum size of a container's environment and files together, in bytes.
+pub const PAYLOAD_MAX: usize = 256 << 10;
+/// Maximum number of files and directories in a payload.
+pub const FILES_MAX: usize = 500;
+/// The size limit of a secret.
+const CHUNK_BYTES: usize = 16 << 10;
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+/// An element of the parameter `networks`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Network {
+    pub name: String,
+    /// The container's names in this network.
+    #[serde(skip_serializing_if = "is_default")]
+    pub aliases: Vec<String>,
+    /// The container's fixed addresses.
+    #[serde(skip_serializing_if = "is_default")]
+    pub addresses: Vec<String>,
+    /// The options of `network create`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub options: Vec<String>,
+    /// The network must exist already.
+    #[serde(skip_serializing_if = "is_default")]
+    pub external: bool,
+    /// The container looks up others by name.
+    #[serde(skip_serializing_if = "is_default")]
+    pub lookups: bool,
+}
+
+/// An element of the parameter `volumes`. The mount itself is among the container's options.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+pub enum Volume {
+    /// Data in a path of the host.
+    Host {
+        path: String,
+        /// All nodes see the same path, so a node that lacks it must not create it.
+        #[serde(default, skip_serializing_if = "is_default")]
+        shared: bool,
+        /// The image's directory whose files and owner a new volume gets.
+        #[serde(default, skip_serializing_if = "is_default")]
+        seed: Option<String>,
+    },
+    /// A volume that the runtime manages.
+    Runtime {
+        name: String,
+        /// The options of `volume create`.
+        #[serde(default, skip_serializing_if = "is_default")]
+        options: Vec<String>,
+        /// The volume must exist already.
+        #[serde(default, skip_serializing_if = "is_default")]
+        external: bool,
+    },
+}
+
+/// A container's environment and read-only files.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Payload {
+    pub environment: BTreeMap<String, String>,
+    /// By their paths in the container. A directory precedes its contents.
+    pub mounts: BTreeMap<String, Vec<File>>,
+}
+
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct File {
+    /// Relative to the mount, and empty for the mounted file or directory itself.
+    pub path: String,
+    pub mode: u32,
+    pub uid: u32,
+    pub gid: u32,
+    /// `None` for a directory.
+    pub content: Option<Content>,
+}
+
+/// The bytes of a file, in Base64.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Content(String);
+
+impl Content {
+    pub fn new(bytes: &[u8]) -> Content {
+        Content(BASE64.encode(bytes))
+    }
+
+    /// `None` if the content is damaged.
+    pub fn bytes(&self) -> Option<Vec<u8>> {
+        BASE64.decode(&self.0).ok()
+    }
+}
+
+impl Payload {
+    pub fn is_empty(&self) -> bool {
+        self.environment.is_empty() && self.mounts.is_empty()
+    }
+
+    /// The size that [`PAYLOAD_MAX`] limits.
+    pub fn size(&self) -> usize {
+        let variables = self.environment.iter().map(|(name, value)| name.len() + value.len());
+        let files = self.mounts.values().flatten().map(|file| {
+            file.path.len() + file.content.as_ref().map_or(0, |content| content.0.len() / 4 * 3)
+        });
+        variables.chain(files).sum()
+    }
+
+    /// The parameters whose values hold this payload under a name.
+    pub fn to_secrets(&self, name: &str) -> Vec<(String, String)> {
+        let text = BASE64.encode(serde_json::to_vec(self).expect("all keys are strings"));
+        let chunks = text.as_bytes().chunks(CHUNK_BYTES).enumerate();
+        chunks
+            .map(|(number, chunk)| {
+                (chunk_name(name, number), String::from_utf8_lossy(chunk).into_owned())
+            })
+            .collect()
+    }
+
+    /// The reverse of [`Payload::to_secrets`]; `None` if a value is missing or damaged.
+    pub fn from_secrets(name: &str, value_of: impl Fn(&str) -> Option<String>) -> Option<Payload> {
+        let text: String = (0..).map_while(|number| value_of(&chunk_name(name, number))).collect();
+        serde_json::from_slice(&BASE64.decode(text).ok()?).ok()
+    }
+}
+
+fn chunk_name(payload: &str, number: usize) -> String {
+    format!("{SECRET_PREFIX}{payload}.{number}")
+}
+
+/// The registry that an image is pulled from.
+pub fn registry_of(image: &str) -> &str {
+    match image.split_once('/') {
+        Some((first, _)) if first.contains(['.', ':']) || first == "localhost" => first,
+        _ => "docker.io",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_payload_survives_its_secrets_unless_one_is_missing() {
+        let bytes: Vec<u8> = (0..=255).cycle().take(40_000).collect();
+        let file = File { mode: 0o640, content: Some(Content::new(&bytes)), ..File::default() };
+        let payload = Payload {
+            environment: [("KEY".to_owned(), "a\n b ".to_owned())].into(),
+            mounts: [("/etc/blob".to_owned(), vec![file])].into(),
+        };
+
+        let mut secrets: BTreeMap<String, String> = payload.to_secrets("p").into_iter().collect();
+        assert!(secrets.len() > 2 && secrets.values().all(|value| value.len() <= CHUNK_BYTES));
+        assert!(Payload::from_secrets("p", |name| secrets.get(name).cloned()) == Some(payload));
+
+        secrets.pop_last();
+        assert!(Payload::from_secrets("p", |name| secrets.get(name).cloned()).is_none());
+    }
+}

@@ -1,0 +1,204 @@
+//! Prepares the volumes of an application. Nothing here deletes or overwrites data.
+
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+use std::process::{Command as Process, Stdio};
+
+use super::command::Command;
+use super::config::Config;
+use super::spec::Volume;
+use crate::ocf::{ExitCode, Failure};
+
+/// The contents of a volume's mark while the image's files are being copied, and afterwards.
+const COPYING: &str = "copying\n";
+const READY: &str = "copying\nready\n";
+
+/// Creates the volumes that do not exist. The image must be on the host.
+pub(super) fn prepare(command: &Command, config: &Config) -> Result<(), Failure> {
+    for volume in &config.volumes {
+        let Volume::Host { path, seed, .. } = volume else {
+            ensure_in_runtime(command, volume)?;
+            continue;
+        };
+
+        let directory = Path::new(path);
+        let failed = |error| Failure::generic(format!("Cannot prepare the volume {path}: {error}"));
+        if !directory.exists() {
+            // The mark of a volume that the operator has deleted does not apply to the new one.
+            common_fs::durable::remove(&beside(directory, "")).ok();
+            common_fs::durable::create_directories(directory, 0o755).map_err(failed)?;
+        }
+        if let Some(target) = seed {
+            initialize(directory, || copy_from_image(command, config, target, directory))
+                .map_err(failed)?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn ensure_in_runtime(command: &Command, volume: &Volume) -> Result<(), Failure> {
+    let Volume::Runtime { name, options, external } = volume else { return Ok(()) };
+    let exists = || command.call_successfully(&["volume", "inspect", name]).is_ok();
+    if exists() {
+        return Ok(());
+    }
+    if *external {
+        let reason = format!("External volume {name} does not exist; create it");
+        return Err(Failure::new(ExitCode::NotInstalled, reason));
+    }
+
+    let mut arguments = vec!["volume", "create"];
+    arguments.extend(options.iter().map(String::as_str));
+    arguments.push(name);
+    match command.call_successfully(&arguments) {
+        // Another container may have been faster.
+        Err(failure) if !exists() => Err(failure),
+        _ => Ok(()),
+    }
+}
+
+/// Programs such as `initdb` need an empty directory, so the agent's own files are beside it.
+fn beside(directory: &Path, suffix: &str) -> PathBuf {
+    let name = directory.file_name().unwrap_or_default().to_string_lossy();
+    directory.with_file_name(format!(".{name}.systole{suffix}"))
+}
+
+/// Calls `fill` for a volume that has never held data, and again if that was interrupted.
+fn initialize(directory: &Path, fill: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    let mark_path = beside(directory, "");
+    let has_data = || {
+        fs::read_dir(directory)
+            .map(|mut all| all.any(|entry| !entry.is_ok_and(|e| e.file_name() == "lost+found")))
+    };
+    if !mark_path.exists() && has_data()? {
+        return Ok(());
+    }
+
+    // Replicas on several nodes may share the volume.
+    let mut mark = File::options().read(true).append(true).create(true).open(&mark_path)?;
+    mark.lock()?;
+    let mut state = String::new();
+    (&mark).take(READY.len() as u64).read_to_string(&mut state)?;
+
+    if state == READY {
+        return Ok(());
+    }
+    if state != COPYING {
+        if has_data()? {
+            return Ok(());
+        }
+        mark.set_len(0)?;
+        mark.write_all(COPYING.as_bytes())?;
+        mark.sync_all()?;
+    }
+
+    fill()?;
+    nix::unistd::syncfs(File::open(directory)?)?;
+    mark.write_all(&READY.as_bytes()[COPYING.len()..])?;
+    mark.sync_all()
+}
+
+/// Only `export` shows the owners of an image's files in both runtimes, and it needs no program in the image.
+fn copy_from_image(
+    command: &Command,
+    config: &Config,
+    target: &str,
+    directory: &Path,
+) -> io::Result<()> {
+    let staging = beside(directory, "-new");
+    if staging.exists() {
+        fs::remove_dir_all(&staging)?;
+    }
+    fs::create_dir(&staging)?;
+    let staging = staging.canonicalize()?;
+
+    let member = target.trim_matches('/');
+    let extracted =
+        command.with_scratch_container(config, &["--entrypoint=/none", &config.image], |name| {
+            extract(command, name, member, &staging).map_err(Failure::generic)
+        });
+    extracted.map_err(|failure| io::Error::other(failure.reason.unwrap_or_default()))?;
+
+    // A symbolic link in the image must not lead to the host's files.
+    let source = staging.join(member);
+    if source.is_dir() && source.canonicalize()? == source {
+        let copied = common_fs::bounded::output(
+            Process::new("cp").arg("-a").arg(source.join(".")).arg(directory),
+        )?;
+        if !copied.status.success() {
+            return Err(io::Error::other(String::from_utf8_lossy(&copied.stderr).into_owned()));
+        }
+    }
+    fs::remove_dir_all(&staging)
+}
+
+fn extract(command: &Command, container: &str, member: &str, into: &Path) -> io::Result<()> {
+    let mut export =
+        command.process().args(["export", container]).stdout(Stdio::piped()).spawn()?;
+    let archive = export.stdout.take().ok_or_else(|| io::Error::other("export has no output"))?;
+
+    let mut tar = Process::new("tar");
+    tar.args(["--extract", "--preserve-permissions", "--numeric-owner", "--directory"]).arg(into);
+    tar.args(["--", member])
+        .env("LC_ALL", "C")
+        .stdin(archive)
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped());
+    let started = tar.spawn();
+    // Closes this process's end of the pipe, so that the export ends if tar does.
+    drop(tar);
+    let extracted = started.and_then(common_fs::bounded::wait_with_output);
+    let exported = export.wait()?;
+
+    let extracted =
+        extracted.map_err(|error| io::Error::other(format!("cannot run tar: {error}")))?;
+    let errors = String::from_utf8_lossy(&extracted.stderr);
+    if !extracted.status.success() && !errors.contains("Not found in archive") {
+        return Err(io::Error::other(errors.into_owned()));
+    }
+    if !exported.success() {
+        return Err(io::Error::other(format!("the export of the image failed: {exported}")));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn is_filled(directory: &Path) -> bool {
+        let mut was_called = false;
+        let fill = || {
+            was_called = true;
+            Ok(())
+        };
+        initialize(directory, fill).unwrap();
+        was_called
+    }
+
+    #[test]
+    fn a_volume_is_filled_once_and_never_over_data() {
+        let root = tempfile::tempdir().unwrap();
+        let [new, used] = ["new", "used"].map(|name| root.path().join(name));
+        fs::create_dir_all(new.join("lost+found")).unwrap();
+        fs::create_dir_all(used.join("data")).unwrap();
+
+        assert!(is_filled(&new));
+        assert!(!is_filled(&new));
+        assert!(!is_filled(&used));
+    }
+
+    #[test]
+    fn an_interrupted_copy_is_repeated() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = root.path().join("volume");
+        fs::create_dir(&directory).unwrap();
+
+        let interrupted =
+            || fs::write(directory.join("half"), "").and(Err(io::Error::other("power cut")));
+        initialize(&directory, interrupted).unwrap_err();
+
+        assert!(is_filled(&directory));
+    }
+}
