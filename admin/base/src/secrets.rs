@@ -54,15 +54,26 @@ pub fn read_in(state_dir: &Path, place: &Place) -> Result<Secret, ToolError> {
 /// If one cannot be read, or was changed.
 pub fn all() -> Result<Vec<(Place, Secret)>, ToolError> {
     check_format()?;
+    let mut all = Vec::new();
+    for (resource, parameter) in names()? {
+        let place =
+            Place::new(&resource, &parameter).map_err(|e| ToolError::new(exit::DATAERR, e))?;
+        let secret = read(&place)?;
+        all.push((place, secret));
+    }
+    Ok(all)
+}
+
+/// The names of the secrets on this node, by resource and parameter.
+///
+/// # Errors
+/// If the directory cannot be read.
+pub fn names() -> Result<Vec<(String, String)>, ToolError> {
     let directory = Path::new(SECRETS_DIR);
     let mut all = Vec::new();
     for resource in names_in(directory)? {
-        for parameter in names_in(&directory.join(&resource))? {
-            let place =
-                Place::new(&resource, &parameter).map_err(|e| ToolError::new(exit::DATAERR, e))?;
-            let secret = read(&place)?;
-            all.push((place, secret));
-        }
+        let parameters = names_in(&directory.join(&resource))?;
+        all.extend(parameters.into_iter().map(|parameter| (resource.clone(), parameter)));
     }
     Ok(all)
 }
@@ -108,12 +119,12 @@ pub fn fill_in(
     resource: &str,
     params: Vec<(String, String)>,
 ) -> Result<Vec<(String, String)>, ToolError> {
-    let resource = cib_model::container::secret_owner(resource, &params);
+    let resource = cib_model::container::secret_owner(resource, &params).to_owned();
     let fill = |(name, value): (String, String)| {
         if value != MARK {
             return Ok((name, value));
         }
-        let place = Place::new(resource, &name).map_err(|e| ToolError::new(exit::CONFIG, e))?;
+        let place = Place::new(&resource, &name).map_err(|e| ToolError::new(exit::CONFIG, e))?;
         Ok((name, read(&place)?.expose().to_string()))
     };
     params.into_iter().map(fill).collect()

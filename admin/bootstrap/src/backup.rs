@@ -4,7 +4,7 @@ use std::io::ErrorKind as IoError;
 use std::path::{Path, PathBuf};
 
 use admin_base::secrets;
-use admin_ops::backup::{Backup, Private, running_conf, secrets_in};
+use admin_ops::backup::{Backup, Private, running_conf, secrets_in, secrets_with_revisions};
 use admin_ops::settings::CONF;
 use admin_ops::{Cluster, ErrorKind};
 use anyhow::{Context, anyhow};
@@ -37,9 +37,15 @@ pub fn private_parts(backup: &Backup) -> anyhow::Result<Private> {
     let key = encoded(files::key_of(Path::new(CONF), &config_of(backup)?))?;
     let mut private =
         Private { key, remote_key: encoded(files::remote_key_file()?)?, secrets: Vec::new() };
-    for place in secrets_in(&Doc::parse(&backup.cib)?) {
-        let value = Some(secrets::read(&place).map_err(|error| anyhow!(error.text))?);
-        private.secrets.push(Change { place, value });
+    let cib = Doc::parse(&backup.cib)?;
+    let needed = secrets_in(&cib);
+    for place in secrets_with_revisions(&cib) {
+        match secrets::read(&place) {
+            Ok(value) => private.secrets.push(Change { place, value: Some(value) }),
+            Err(error) if needed.contains(&place) => return Err(anyhow!(error.text)),
+            // The operator has deleted a secret that only an earlier revision refers to.
+            Err(_) => {}
+        }
     }
     Ok(private)
 }
@@ -82,7 +88,9 @@ impl Restore {
             }
         }
         let saved = backup.private.as_ref().map_or(&[][..], |private| &private.secrets);
-        for place in secrets_in(&Doc::parse(&backup.cib)?) {
+        let cib = Doc::parse(&backup.cib)?;
+        let needed = secrets_in(&cib);
+        for place in secrets_with_revisions(&cib) {
             let present = secrets::read(&place).ok();
             match saved.iter().find(|secret| secret.place == place && secret.value.is_some()) {
                 Some(secret) if secret.value != present => {
@@ -90,7 +98,7 @@ impl Restore {
                     restore.changes.push(format!("{verb} the secret {place}"));
                     restore.requests.push(Request::KeepSecret(secret.clone()));
                 }
-                None if present.is_none() => restore.warnings.push(format!(
+                None if present.is_none() && needed.contains(&place) => restore.warnings.push(format!(
                     "the secret {place} is neither in the backup nor on this node; the resource fails until you \
                      run 'systole secret set' and 'systole resource cleanup'"
                 )),

@@ -1,24 +1,38 @@
-//! Reads a Compose file: each service becomes a bundle.
+//! Reads a Compose file: each service becomes a bundle; see [`crm_procedures::application`].
 //!
-//! Compose runs all services on one host, in a network where they resolve each other by name. The bundles are
-//! therefore colocated, in a network named after the project. They are created stopped, because the nodes
-//! must be prepared first: local volumes would be empty on other nodes.
+//! Compose runs all services on one host. Here they can run on several, so the reader also decides which must stay
+//! with their data (`storage`), and which must stay together to find each other (`names`).
 //!
 //! Source: the Compose Specification.
 
+mod bundle;
 mod env_file;
 mod environment;
+mod extends;
+mod extension;
+mod files;
 mod health;
+mod logins;
+mod mounts;
+mod names;
+mod networks;
+mod options;
+mod payload;
 mod service;
+mod storage;
 mod variables;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
+use admin_ops::application::Source;
 use admin_ops::edit::xml_id;
-use anyhow::{Context, anyhow, ensure};
-use cib_xml::{Node, NodeId};
+use anyhow::{Context, bail, ensure};
+use cib_model::container::APPLICATION;
+use cib_xml::Doc;
+use crm_procedures::application::history::History;
+use crm_procedures::application::{self, Definition};
 use service::Service;
 use variables::{Values, Variables};
 
@@ -26,20 +40,30 @@ use super::file;
 use super::state::{ImportState, REPLICAS_MAX};
 use super::yaml::{self, YamlNode};
 
-/// Private directory for container environment and command files.
-const ENVIRONMENT: &str = "/etc/systole/compose";
 /// Maximum length of a project or service name, which is repeated in many ids.
-const NAME_MAX: usize = 128;
+const NAME_MAX: usize = 100;
 /// Advice for a file that references other Compose files.
-const ONE_FILE: &str = "merge the files with 'docker compose config' and import the result";
+const ONE_FILE: &str = "merge the files with 'docker compose config' and use the result";
 
 /// Options for a Compose file.
+#[derive(Default)]
 pub struct Options {
-    pub engine: Engine,
-    /// The directory for named volumes.
-    pub volumes: PathBuf,
+    pub purpose: Purpose,
+    /// By default, the one that the application has, or else the one that is installed.
+    pub engine: Option<Engine>,
+    /// The directory for named volumes; by default, the one that the application has, or else `/srv`.
+    pub volumes: Option<PathBuf>,
     /// The prefix of all names; by default, as chosen by Compose.
     pub project: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Purpose {
+    /// A service that cannot run in a cluster is skipped.
+    #[default]
+    Import,
+    /// Such a service is an error: the application would be incomplete.
+    Deploy,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,16 +72,43 @@ pub enum Engine {
     Docker,
 }
 
+impl Engine {
+    fn name(self) -> &'static str {
+        match self {
+            Engine::Podman => "podman",
+            Engine::Docker => "docker",
+        }
+    }
+}
+
 /// Settings shared by all services.
-struct Project {
+struct Project<'a> {
     name: String,
+    root: &'a YamlNode,
     /// Directory of the Compose file; the base for relative paths.
     directory: PathBuf,
-    /// Directory for named volumes.
-    volumes: PathBuf,
+    /// Directory for named volumes, if the user has given one.
+    volumes: Option<PathBuf>,
     variables: Variables,
-    /// The files of `secrets.NAME` and `configs.NAME`.
-    files: BTreeMap<String, String>,
+    engine: Engine,
+    cib: &'a Doc,
+    /// The node on which the file is read; `None` without a cluster.
+    local_node: Option<String>,
+    nodes: Vec<String>,
+    /// The application as the cluster has it.
+    previous: Definition,
+    history: History,
+}
+
+impl Project<'_> {
+    fn id(&self, service: &str) -> String {
+        xml_id(&format!("{}-{service}", self.name))
+    }
+
+    /// The top-level definition of a network, volume, secret or config.
+    fn declared(&self, kind: &str, name: &str) -> Option<&YamlNode> {
+        self.root.get(kind)?.get(name)
+    }
 }
 
 /// An error that aborts the import. Other errors only skip the affected service.
@@ -158,84 +209,185 @@ fn read_with(
     root.replace(&mut |line, text| {
         variables.interpolate(&format!("line {line}"), text, &Values::new(), notes)
     })?;
-    let files = ["secrets", "configs"].into_iter().flat_map(|kind| {
-        let all = root.get(kind).into_iter().flat_map(YamlNode::entries);
-        all.filter_map(move |(name, part)| {
-            Some((format!("{kind}.{name}"), part.get("file")?.text()?.to_owned()))
-        })
-    });
-    let project = Project {
-        files: files.collect(),
-        volumes: options.volumes.join(&name),
-        name,
-        directory,
-        variables,
-    };
-    let services = root.get("services").context("the file defines no services")?;
-    let kept = kept(&project, services, notes)?;
-    for (service, line) in &kept {
-        let done =
-            found.whole(*line, |found| add(found, &project, service, options, kept.len() > 1));
-        done.with_context(|| format!("line {line}: the service {}", service.name))?;
+    extends::resolve(&mut root, &directory, &variables, notes)?;
+    if let Some(include) = root.get("include").filter(|_| options.purpose == Purpose::Deploy) {
+        bail!("line {}: include is not supported; {ONE_FILE}", include.line);
     }
-    let kept: Vec<Service> = kept.into_iter().map(|(service, _)| service).collect();
-    found.whole(services.line, |found| constrain(found, &project, &kept))?;
-    prepare(found, &project, &kept, options);
-    found.notes.extend(warn_skipped(&root));
+
+    let cib = found.doc.clone();
+    let listed = root.get("services").context("the file defines no services")?;
+    let ids: Vec<String> =
+        listed.entries().iter().map(|(service, _)| xml_id(&format!("{name}-{service}"))).collect();
+    let previous = Definition::of(&cib, &name, &ids);
+    let nodes = found.info.iter().flat_map(|info| &info.nodes).map(|(_, node, _)| node.clone());
+    let project = Project {
+        root: &root,
+        directory,
+        volumes: options
+            .volumes
+            .as_ref()
+            .map(|base| std::path::absolute(base.join(&name)))
+            .transpose()?,
+        variables,
+        engine: engine(options, &previous),
+        cib: &cib,
+        local_node: found
+            .info
+            .as_ref()
+            .map(|info| info.name.clone())
+            .filter(|node| !node.is_empty()),
+        nodes: nodes.collect(),
+        history: History::read(&cib, &name),
+        previous,
+        name,
+    };
+
+    let mut source = Source { name: project.name.clone(), ..Source::default() };
+    let mut services = services(&project, listed, options.purpose, notes)?;
+    service::link(&project, &mut services, notes)?;
+    storage::place(&project, &mut services, &mut source)?;
+    names::connect(&mut services, notes);
+    let definition = bundle::define(&project, &services, &mut source, notes)?;
+
+    notes.extend(services.iter().flat_map(|service| &service.notes).cloned());
+    notes.extend(warn_skipped(&root));
     // Several services can share a YAML node, which duplicates warnings.
     let mut known = BTreeSet::new();
-    found.notes.retain(|note| known.insert(note.clone()));
+    notes.retain(|note| known.insert(note.clone()));
+
+    found.whole(listed.line, |found| add(found, &project, &definition))?;
+    let new =
+        definition.services.iter().filter(|service| project.previous.get(&service.id).is_none());
+    found.steps.extend(new.map(|service| format!("systole resource enable {}", service.id)));
+    source.services = definition.ids();
+    found.application = Some(source);
     Ok(())
 }
 
-/// The services that can run in a cluster, with their lines.
-fn kept(
-    project: &Project,
-    services: &YamlNode,
+fn engine(options: &Options, previous: &Definition) -> Engine {
+    let is_installed = |name: &str| {
+        let directories = std::env::var_os("PATH").unwrap_or_default();
+        std::env::split_paths(&directories).any(|directory| directory.join(name).is_file())
+    };
+    let has_docker = match previous.services.first() {
+        Some(service) => service.runtime() == "docker",
+        None => {
+            options.purpose == Purpose::Deploy && !is_installed("podman") && is_installed("docker")
+        }
+    };
+    options.engine.unwrap_or(if has_docker { Engine::Docker } else { Engine::Podman })
+}
+
+/// Writes the services. New ones are stopped.
+fn add(
+    found: &mut ImportState,
+    project: &Project<'_>,
+    definition: &Definition,
+) -> anyhow::Result<()> {
+    for service in &definition.services {
+        let earlier = project.previous.get(&service.id);
+        if earlier.is_none() {
+            found.ensure_new(&service.id)?;
+        }
+        let address = application::address_id(&service.id);
+        if service.address().is_some() && earlier.is_none_or(|earlier| earlier.address().is_none())
+        {
+            found.ensure_new(&address)?;
+        }
+
+        let service = if earlier.is_none() { service.enabled(false) } else { service.clone() };
+        service.put(&mut found.doc, &Vec::from_iter(earlier));
+        if let Some(bundle) = found.find(&service.id).map(|bundle| bundle.id()) {
+            found.mark_changed(bundle);
+        }
+    }
+    Ok(())
+}
+
+/// The services that can run in a cluster.
+fn services(
+    project: &Project<'_>,
+    listed: &YamlNode,
+    purpose: Purpose,
     notes: &mut Vec<String>,
-) -> anyhow::Result<Vec<(Service, usize)>> {
-    let jobs = jobs(services);
+) -> anyhow::Result<Vec<Service>> {
     let profiles = project.variables.get("COMPOSE_PROFILES").unwrap_or_default();
     let profiles: BTreeSet<&str> = profiles.split(',').map(str::trim).collect();
-    let (mut kept, mut containers) = (Vec::new(), 0_u32);
-    for (name, part) in services.entries() {
+    let mut services: Vec<Service> = Vec::new();
+    let mut containers = 0_u32;
+
+    for (name, part) in listed.entries() {
         let line = part.line;
         ensure!(
             name.len() <= NAME_MAX,
             "line {line}: the service name has more than {NAME_MAX} characters"
         );
-        let service = if !is_enabled_by(part, &profiles) {
-            Err(anyhow!("it only runs if COMPOSE_PROFILES includes one of its profiles"))
-        } else if jobs.contains(name.as_str()) {
-            Err(anyhow!(
-                "it is a one-off job, which a cluster would restart repeatedly; run it manually"
-            ))
-        } else {
-            Service::read(project, name, part)
+        let mut skip = |why: &str| {
+            part.accept();
+            notes.push(format!("line {line}: the service {name} is skipped: {why}"));
         };
-        match service {
-            Ok(service) => {
-                containers = containers.saturating_add(service.replicas);
-                ensure!(
-                    containers <= REPLICAS_MAX,
-                    "line {line}: with the replicas of the service {name}, the project exceeds the limit \
-                     of {REPLICAS_MAX} containers"
-                );
-                kept.push((service, line));
-            }
-            Err(error) if error.is::<Fatal>() => return Err(error),
-            Err(why) => {
-                part.accept();
-                notes.push(format!("line {line}: the service {name} is skipped: {why:#}"));
-            }
+        if !is_enabled_by(part, &profiles) {
+            skip("it only runs if COMPOSE_PROFILES includes one of its profiles");
+            continue;
         }
+
+        let service = match ensure_available(project, name)
+            .and_then(|()| Service::read(project, name, part))
+        {
+            Ok(service) if service.replicas == 0 => {
+                skip("it has no replicas");
+                continue;
+            }
+            Ok(service) => service,
+            Err(error) if error.is::<Fatal>() || purpose == Purpose::Deploy => {
+                return Err(error.context(format!("line {line}: the service {name}")));
+            }
+            Err(why) => {
+                skip(&format!("{why:#}"));
+                continue;
+            }
+        };
+
+        containers = containers.saturating_add(service.replicas);
+        ensure!(
+            containers <= REPLICAS_MAX,
+            "line {line}: with the replicas of the service {name}, the project exceeds the limit of {REPLICAS_MAX} \
+             containers"
+        );
+        ensure!(
+            services.iter().all(|other| other.id != service.id),
+            "line {line}: two services would have the id {}; rename one",
+            service.id
+        );
+        services.push(service);
     }
+
     ensure!(
-        !kept.is_empty(),
-        "no service can be imported: {}",
+        !services.is_empty(),
+        "no service can run: {}",
         notes[..notes.len().min(20)].join("; ")
     );
-    Ok(kept)
+    Ok(services)
+}
+
+/// Fails if a service's id is that of a bundle which it cannot replace.
+fn ensure_available(project: &Project<'_>, service: &str) -> anyhow::Result<()> {
+    let id = project.id(service);
+    let Some(earlier) = project.previous.get(&id) else { return Ok(()) };
+
+    if let Some(other) = earlier.parameter(APPLICATION).filter(|other| *other != project.name) {
+        bail!("{id} belongs to the application {other}; rename the service");
+    }
+    let has_resource = earlier
+        .doc()
+        .root()
+        .child("bundle")
+        .is_some_and(|bundle| bundle.child("primitive").is_some());
+    ensure!(
+        !has_resource,
+        "the bundle {id} has a resource inside; delete that resource, or rename the service"
+    );
+    Ok(())
 }
 
 /// Whether these profiles enable a service.
@@ -252,19 +404,14 @@ fn is_enabled_by(service: &YamlNode, profiles: &BTreeSet<&str>) -> bool {
 /// Warnings about unused settings.
 fn warn_skipped(root: &YamlNode) -> Vec<String> {
     root.get("version").inspect(|version| version.accept());
-    let mut notes = Vec::new();
-    for (kind, driver) in [("networks", "bridge"), ("volumes", "local")] {
-        let all = root.get(kind).map(YamlNode::entries).unwrap_or_default();
-        for (key, value) in all.iter().flat_map(|(_, part)| part.entries()) {
-            value.expect(&[if key == "driver" { driver } else { "false" }]);
-        }
-        if let ("networks", [_, (_, second), ..]) = (kind, all) {
-            notes.push(format!(
-                "line {}: the networks are merged into one, in which all services can reach each other",
-                second.line
-            ));
+    // What no service uses has no effect in Compose either.
+    for kind in ["networks", "volumes", "secrets", "configs"] {
+        for (_, part) in root.get(kind).map(YamlNode::entries).unwrap_or_default() {
+            part.accept_if_unread();
         }
     }
+
+    let mut notes = Vec::new();
     // Maps each setting to the services that have it.
     let mut settings: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (line, keys) in root.unused() {
@@ -278,17 +425,6 @@ fn warn_skipped(root: &YamlNode) -> Vec<String> {
                     .or_default()
                     .push(format!("{service} (line {line})"));
             }
-            [kind @ ("networks" | "volumes"), name, setting @ ..] if !setting.is_empty() => {
-                let instead = if *kind == "networks" {
-                    "all services share one network"
-                } else {
-                    "the volume becomes a directory"
-                };
-                let (kind, setting) = (kind.trim_end_matches('s'), setting.join("."));
-                notes.push(format!(
-                    "line {line}: the setting {setting} of the {kind} {name} is ignored; {instead}"
-                ));
-            }
             ["include"] => notes.push(format!("line {line}: include is ignored; {ONE_FILE}")),
             _ => notes.push(format!("line {line}: {path} is ignored")),
         }
@@ -298,238 +434,6 @@ fn warn_skipped(root: &YamlNode) -> Vec<String> {
         format!("{key} is ignored in {}", places.join(", "))
     });
     settings.chain(notes).collect()
-}
-
-/// Qualifies an image name with its registry: Compose defaults to Docker Hub, Podman has no default.
-fn with_registry(image: &str) -> String {
-    match image.split_once('/') {
-        None => format!("docker.io/library/{image}"),
-        Some((first, _)) if first.contains(['.', ':']) || first == "localhost" => image.to_owned(),
-        Some(_) => format!("docker.io/{image}"),
-    }
-}
-
-/// Services whose completion other services wait for.
-fn jobs(services: &YamlNode) -> BTreeSet<&str> {
-    let all = services.entries().iter().filter_map(|(_, part)| part.get("depends_on"));
-    let ended = all.flat_map(YamlNode::entries).filter(|(_, part)| {
-        let condition = part.get("condition").and_then(YamlNode::text);
-        condition == Some("service_completed_successfully")
-    });
-    ended.map(|(name, _)| name.as_str()).collect()
-}
-
-fn id(project: &Project, service: &str) -> String {
-    xml_id(&format!("{}-{service}", project.name))
-}
-
-fn add(
-    found: &mut ImportState,
-    project: &Project,
-    service: &Service,
-    options: &Options,
-    has_others: bool,
-) -> anyhow::Result<()> {
-    let id = id(project, &service.name);
-    let old = found.find(&id).map(Node::id);
-    let bundle = found.entry("resources", "bundle", &id)?;
-    match old {
-        Some(old) => keep_own_settings(found, old, bundle),
-        None => found.pairs(bundle, "meta_attributes", &["target-role=Stopped".to_owned()])?,
-    }
-    set_health_check(found, bundle, &service.health)?;
-    let network = match &service.network {
-        Some(own) => own,
-        None if has_others => &project.name,
-        None => "",
-    };
-    let mut words = service.options.clone();
-    if has_others && service.network.is_none() {
-        words.extend(service.aliases.iter().map(|name| format!("--network-alias={name}")));
-    }
-    if !service.environment.is_empty() {
-        let file = format!("{ENVIRONMENT}/{id}.env");
-        words.push(format!("--env-file={file}"));
-        found.files.push((file.into(), service.environment.join("\n") + "\n"));
-    }
-    found
-        .files
-        .extend(service.script.iter().map(|(file, text)| (PathBuf::from(file), text.clone())));
-    let engine = if options.engine == Engine::Docker { "docker" } else { "podman" };
-    let image = match options.engine {
-        Engine::Podman if !service.is_built => with_registry(&service.image),
-        _ => service.image.clone(),
-    };
-    let replicas = service.replicas.to_string();
-    let container = [
-        ("image", &*image),
-        ("replicas", &replicas),
-        ("network", network),
-        ("options", &words.join(" ")),
-        ("run-command", &service.command),
-    ];
-    found.element(bundle, engine, &container);
-    // Compose cannot express replica addresses, so keep the existing ones.
-    let addresses =
-        old.and_then(|old| found.doc.node(old).child("network")).into_iter().flat_map(Node::attrs);
-    let addresses: Vec<String> = addresses.map(|(name, value)| format!("{name}={value}")).collect();
-    if !service.ports.is_empty() || !addresses.is_empty() {
-        let network = found.element(bundle, "network", &[]);
-        found.set_written(network, &addresses)?;
-        for (port, inner) in &service.ports {
-            let own = found.free_id(&format!("{id}-port-{port}"));
-            let mapping = match port.contains('-') {
-                true => vec![("id", &*own), ("range", port)],
-                false => vec![("id", &*own), ("port", port), ("internal-port", inner)],
-            };
-            found.element(network, "port-mapping", &mapping);
-        }
-    }
-    if !service.volumes.is_empty() {
-        let storage = found.element(bundle, "storage", &[]);
-        for (at, volume) in (0..).zip(&service.volumes) {
-            let own = found.free_id(&format!("{id}-volume-{at}"));
-            let [source, target, options] = volume.each_ref().map(String::as_str);
-            let mapping = [
-                ("id", &*own),
-                ("source-dir", source),
-                ("target-dir", target),
-                ("options", options),
-            ];
-            found.element(storage, "storage-mapping", &mapping);
-        }
-    }
-    found.notes.extend(service.notes.iter().cloned());
-    Ok(())
-}
-
-/// Carries over settings that Compose cannot express, such as the target role, from the existing bundle.
-fn keep_own_settings(found: &mut ImportState, old: NodeId, new: NodeId) {
-    let description = found.doc.node(old).attr("description").unwrap_or_default().to_owned();
-    found.set(new, &[("description", &description)]);
-    let blocks =
-        found.doc.node(old).children().filter(|child| child.name().ends_with("_attributes"));
-    for block in blocks.map(Node::id).collect::<Vec<_>>() {
-        found.move_to(new, block, None);
-    }
-}
-
-/// Replaces the health check of an earlier import. Settings that a port check still needs are kept.
-fn set_health_check(
-    found: &mut ImportState,
-    bundle: NodeId,
-    pairs: &[String],
-) -> anyhow::Result<()> {
-    let blocks = found.doc.node(bundle).children_named("instance_attributes");
-    let old: Vec<_> =
-        blocks.flat_map(Node::children).filter_map(|p| Some((p.attr("name")?, p.id()))).collect();
-    let has_port = old.iter().any(|(name, _)| *name == "health_port");
-    let names = if has_port { &health::PARAMETERS[..1] } else { &health::PARAMETERS[..] };
-    let obsolete = old.iter().filter(|(name, _)| pairs.is_empty() && names.contains(name));
-    for pair in obsolete.map(|(_, pair)| *pair).collect::<Vec<_>>() {
-        found.doc.detach(pair);
-    }
-    match found.doc.node(bundle).child("instance_attributes").map(Node::id) {
-        Some(block) => found.fill(block, pairs),
-        None => found.pairs(bundle, "instance_attributes", pairs),
-    }
-}
-
-/// Orders services after their dependencies, and colocates all of them.
-fn constrain(
-    found: &mut ImportState,
-    project: &Project,
-    services: &[Service],
-) -> anyhow::Result<()> {
-    let names: BTreeSet<&String> = services.iter().map(|service| &service.name).collect();
-    let anchor =
-        services.iter().find(|service| !service.needs.iter().any(|name| names.contains(name)));
-    for service in services {
-        let own = id(project, &service.name);
-        let (needs, missing): (Vec<&String>, Vec<&String>) =
-            service.needs.iter().partition(|name| names.contains(name));
-        for name in missing {
-            found.notes.push(format!(
-                "{} does not wait for the service {name}, which is not imported",
-                service.name
-            ));
-        }
-        let awaited = services.iter().filter(|other| service.needs_healthy.contains(&other.name));
-        for other in awaited.filter(|other| other.health.is_empty()) {
-            found.notes.push(format!(
-                "{} does not wait until {} is healthy: an image's own HEALTHCHECK is not used, so add a \
-                 healthcheck with a test to that service",
-                service.name, other.name
-            ));
-        }
-        for name in &needs {
-            let other = id(project, name);
-            relate(found, "order", [("first", &other), ("then", &own)], "")?;
-        }
-        let with = match needs.is_empty() {
-            false => needs,
-            true => anchor.iter().map(|a| &a.name).filter(|name| **name != service.name).collect(),
-        };
-        for name in with.into_iter().filter(|_| service.replicas == 1) {
-            relate(
-                found,
-                "colocation",
-                [("rsc", &own), ("with-rsc", &id(project, name))],
-                "INFINITY",
-            )?;
-        }
-    }
-    Ok(())
-}
-
-/// Adds a constraint unless an earlier import created it: the user may have adjusted it since.
-fn relate(
-    found: &mut ImportState,
-    kind: &str,
-    resources: [(&str, &str); 2],
-    score: &str,
-) -> anyhow::Result<()> {
-    let id = format!("{kind}-{}-{}", resources[0].1, resources[1].1);
-    let is_same = |known: Node<'_>| resources.iter().all(|(name, id)| known.attr(name) == Some(id));
-    if !found.find(&id).is_some_and(is_same) {
-        let id = found.free_id(&id);
-        let new = found.entry("constraints", &format!("rsc_{kind}"), &id)?;
-        found.set(new, &[resources[0], resources[1], ("score", score)]);
-    }
-    Ok(())
-}
-
-/// Lists the steps required on the nodes before the services can start.
-fn prepare(found: &mut ImportState, project: &Project, services: &[Service], options: &Options) {
-    let engine = if options.engine == Engine::Docker { "docker" } else { "podman" };
-    let uses_network = services.iter().any(|service| service.network.is_none());
-    if services.len() > 1 && uses_network {
-        found.steps.push(format!("On every node: {engine} network create {}", project.name));
-    }
-    let volumes = services.iter().flat_map(|service| &service.volumes);
-    let sources: BTreeSet<&str> = volumes.map(|[source, ..]| source.as_str()).collect();
-    let (data, files): (Vec<&str>, Vec<&str>) =
-        sources.into_iter().partition(|source| Path::new(source).starts_with(&project.volumes));
-    if !data.is_empty() {
-        found.steps.push(format!(
-            "Mount storage that moves with the services, or that all nodes share, at {}, with the \
-             directories {}, and copy the volumes' data there",
-            project.volumes.display(),
-            data.join(", ")
-        ));
-    }
-    let env_files = services.iter().flat_map(|service| &service.env_files).map(String::as_str);
-    let own = (!found.files.is_empty()).then_some(ENVIRONMENT);
-    let files = files.into_iter().filter(|file| !file.starts_with(ENVIRONMENT));
-    let files: BTreeSet<&str> = files.chain(env_files).chain(own).collect();
-    if !files.is_empty() {
-        let files: Vec<&str> = files.into_iter().collect();
-        found.steps.push(format!("Make these paths identical on every node: {}", files.join(", ")));
-    }
-    let ids: Vec<String> = services.iter().map(|service| id(project, &service.name)).collect();
-    for id in ids {
-        found.steps.push(format!("systole resource enable {id}"));
-    }
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ use std::path::Path;
 use anyhow::{Context, ensure};
 
 use crate::agents::Agents;
-pub use crate::compose::{Engine, Options as ComposeOptions};
+pub use crate::compose::{Engine, Options as ComposeOptions, Purpose};
 pub use crate::state::ImportState;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,7 +105,8 @@ pub fn read(
         Format::Pcs => pcs::read(&mut found, &repaired, &mut Agents::installed()),
         Format::PcsConfig => pcs_config::read(&mut found, &text),
     };
-    done.with_context(|| format!("cannot import {shown}"))?;
+    let verb = if compose.purpose == Purpose::Deploy { "deploy" } else { "import" };
+    done.with_context(|| format!("cannot {verb} {shown}"))?;
     Ok(found)
 }
 

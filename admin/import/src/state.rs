@@ -9,9 +9,9 @@ mod resources;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use admin_ops::application::Source;
 use admin_ops::edit::{KINDS, pair, xml_id};
 use anyhow::{Context, bail, ensure};
 use cib_xml::{Doc, Node, NodeId};
@@ -36,7 +36,7 @@ pub struct ImportState {
     /// Elements from this index on come from the file.
     first_new: usize,
     /// `None` without a cluster.
-    info: Option<Info>,
+    pub(super) info: Option<Info>,
     /// Whether a definition replaces an existing one. False for create commands.
     pub(super) replaces: bool,
     started: Instant,
@@ -54,8 +54,8 @@ pub struct ImportState {
     pub(super) nodes: Vec<String>,
     /// Warnings about skipped or altered input.
     pub notes: Vec<String>,
-    /// Files that the resources need, to be written locally with owner-only access.
-    pub files: Vec<(PathBuf, String)>,
+    /// For a Compose file: what belongs to its application beside the CIB.
+    pub application: Option<Source>,
     /// Follow-up steps for the user.
     pub steps: Vec<String>,
 }
@@ -92,7 +92,7 @@ impl ImportState {
             properties: Vec::new(),
             nodes: Vec::new(),
             notes: Vec::new(),
-            files: Vec::new(),
+            application: None,
             steps: Vec::new(),
         };
         constraints.into_iter().for_each(|constraint| found.index(constraint));

@@ -89,6 +89,14 @@ impl YamlNode {
         Some(text)
     }
 
+    /// A scalar, without marking it as used.
+    pub(super) fn peek(&self) -> Option<&str> {
+        match &self.value {
+            Value::Text(text) => Some(text),
+            _ => None,
+        }
+    }
+
     /// Reads a boolean. Any other value stays unused.
     pub(super) fn flag(&self) -> Option<bool> {
         let text = self.text()?;
@@ -108,6 +116,12 @@ impl YamlNode {
     pub(super) fn accept(&self) {
         self.is_used.set(true);
         self.inner().for_each(YamlNode::accept);
+    }
+
+    pub(super) fn accept_if_unread(&self) {
+        if !self.is_used.get() {
+            self.accept();
+        }
     }
 
     /// Marks the node as unused again: it was read, but has no effect.
@@ -162,6 +176,92 @@ impl YamlNode {
             bytes: sum.bytes + inner.bytes,
             depth: sum.depth.max(inner.depth + 1),
         })
+    }
+
+    pub(super) fn get_mut(&mut self, key: &str) -> Option<&mut YamlNode> {
+        let Value::Map(entries) = &mut self.value else { return None };
+        entries.iter_mut().find(|(name, _)| name == key).map(|(_, part)| part)
+    }
+
+    /// Removes an entry from a map.
+    pub(super) fn take(&mut self, key: &str) -> Option<YamlNode> {
+        let Value::Map(entries) = &mut self.value else { return None };
+        let at = entries.iter().position(|(name, _)| name == key)?;
+        Some(entries.remove(at).1)
+    }
+
+    /// List items, or the node itself as a single item.
+    pub(super) fn items_mut(&mut self) -> &mut [YamlNode] {
+        if !matches!(self.value, Value::List(_)) {
+            return std::slice::from_mut(self);
+        }
+        let Value::List(items) = &mut self.value else { return &mut [] };
+        items
+    }
+
+    /// Makes this a copy that nothing has read yet, and whose messages name another line.
+    pub(super) fn relocate(&mut self, line: usize) {
+        self.line = line;
+        self.is_used.set(false);
+        match &mut self.value {
+            Value::List(items) => items.iter_mut().for_each(|item| item.relocate(line)),
+            Value::Map(entries) => entries.iter_mut().for_each(|(_, part)| part.relocate(line)),
+            Value::Nothing | Value::Text(_) => {}
+        }
+    }
+
+    /// The bytes of memory, including descendants.
+    pub(super) fn weight(&self) -> usize {
+        self.size().bytes
+    }
+
+    /// Adds the settings of `base` that this node lacks. Lists are joined, unless `replaces` accepts their key.
+    pub(super) fn inherit(&mut self, mut base: YamlNode, replaces: &impl Fn(&str) -> bool) {
+        if self.is_map() != base.is_map() {
+            self.list_to_map();
+            base.list_to_map();
+        }
+
+        match (&mut self.value, base.value) {
+            (Value::Map(own), Value::Map(inherited)) => {
+                for (key, part) in inherited {
+                    match own.iter_mut().find(|(name, _)| *name == key) {
+                        Some(_) if replaces(&key) => {}
+                        Some((_, own)) => own.inherit(part, replaces),
+                        None => own.push((key, part)),
+                    }
+                }
+            }
+            (Value::List(own), Value::List(mut inherited)) => {
+                inherited.retain(|item| own.iter().all(|own| own.value != item.value));
+                own.splice(0..0, inherited);
+            }
+            (Value::List(own), text @ Value::Text(_)) => {
+                own.insert(0, YamlNode::new(base.line, text))
+            }
+            (own @ Value::Text(_), Value::List(mut inherited)) => {
+                inherited.push(YamlNode::new(self.line, own.clone()));
+                *own = Value::List(inherited);
+            }
+            _ => {}
+        }
+    }
+
+    /// Turns a list of `NAME=VALUE` into a map.
+    fn list_to_map(&mut self) {
+        let Value::List(items) = &self.value else { return };
+        let entry = |item: &YamlNode| {
+            let Value::Text(text) = &item.value else { return None };
+            Some(match text.split_once('=') {
+                Some((name, value)) => {
+                    (name.to_owned(), YamlNode::new(item.line, Value::Text(value.to_owned())))
+                }
+                None => (text.clone(), YamlNode::new(item.line, Value::Nothing)),
+            })
+        };
+        if let Some(entries) = items.iter().map(entry).collect() {
+            self.value = Value::Map(entries);
+        }
     }
 
     /// Replaces all scalars except keys.

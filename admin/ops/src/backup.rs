@@ -138,6 +138,7 @@ impl Backup {
         }
         adopt_maintained(&mut saved, live);
         let mut after = with_file(live, &saved)?;
+        adopt_applications(&mut after, &saved);
         // Unlike a file for `apply`, a backup is complete: optional sections that it lacks are deleted.
         let sections = after.root().child("configuration").into_iter().flat_map(Node::children);
         let added = sections.filter(|added| section(saved.root(), added.name()).is_none());
@@ -205,6 +206,29 @@ pub fn secrets_in(cib: &Doc) -> BTreeSet<Place> {
         marked.filter_map(move |(name, _)| Place::new(element.attr("id")?, &name).ok())
     });
     places.collect()
+}
+
+/// The secrets that a configuration needs, or that a rollback of one of its applications would.
+pub fn secrets_with_revisions(cib: &Doc) -> BTreeSet<Place> {
+    let mut places = secrets_in(cib);
+    places.extend(crm_procedures::kinds::deployment::secrets(cib));
+    places
+}
+
+/// Takes the revisions of applications from a backup. Those of other applications stay, because they tell which
+/// nodes have their data.
+fn adopt_applications(after: &mut Doc, saved: &Doc) {
+    use crm_procedures::application::history::blocks;
+
+    let Some(options) = section(after.root(), "crm_config").map(Node::id) else { return };
+    for (name, block) in blocks(saved) {
+        let live = blocks(after).find(|(own, _)| *own == name).map(|(_, live)| live.id());
+        let copy = after.copy_detached(block);
+        after.attach(options, copy, live);
+        if let Some(live) = live {
+            after.detach(live);
+        }
+    }
 }
 
 /// Replaces what the cluster maintains: some options, and the list of cluster nodes. A removed node that

@@ -11,6 +11,7 @@ use cib_model::redaction;
 use cib_xml::patch::{self, Positions};
 use cib_xml::{Doc, Node};
 use crm_history::Change;
+use crm_procedures::update;
 
 use self::place::{Place, Step, steps};
 use crate::edit::KINDS;
@@ -85,6 +86,20 @@ fn procedure(path: &str, change: Node<'_>) -> Option<&'static str> {
     }
 }
 
+/// Describes the rolling update that a change begins, with its images.
+fn begun_update(change: Node<'_>) -> Option<String> {
+    let progress =
+        result(change)?.descendants().find(|pair| pair.attr("name") == Some("update-progress"))?;
+    let record: update::Record = serde_json::from_str(progress.attr("value")?).ok()?;
+    if record.state != update::State::Pending {
+        return None;
+    }
+
+    let images: Vec<&str> = record.images.iter().map(|image| image.name.as_str()).collect();
+    let goal = if images.is_empty() { String::new() } else { format!(" to {}", images.join(", ")) };
+    Some(format!("+ rolling update of {}{goal}", record.subject()))
+}
+
 fn parse(xml: Option<&str>) -> Option<Doc> {
     Doc::parse(xml?).ok()
 }
@@ -117,7 +132,7 @@ fn describe(patch: &Doc, reverse: Option<&Doc>, cib: Option<&Doc>) -> Vec<String
     let mut lines = Vec::new();
     for (operation, path, change) in changes(patch) {
         if let Some(name) = procedure(path, change) {
-            let line = format!("~ state of the {name}");
+            let line = begun_update(change).unwrap_or_else(|| format!("~ state of the {name}"));
             lines.extend((!lines.contains(&line)).then_some(line));
             continue;
         }

@@ -53,14 +53,14 @@ fn state_name(state: &State) -> &'static str {
     }
 }
 
-/// Warns about a node that could not be powered on after fencing, unless it has rejoined since.
+/// Warns about a node that could not be powered on after fencing, unless it has rejoined or been removed since.
 pub(crate) fn left_off(failure: &Record, view: &Overview, away: &[Outage]) -> Option<String> {
-    let is_online = view.nodes.iter().any(|node| node.online && *node.name == *failure.target);
+    let node = view.nodes.iter().find(|node| *node.name == *failure.target)?;
     let at_ms = failure.at_s.saturating_mul(1000);
     // A node fenced while still a member is recorded as absent slightly later.
     let has_left_again = |away: &Outage| {
         away.timeline.node == failure.target
             && away.timeline.since_ms > at_ms.saturating_add(10_000)
     };
-    failure.left_off().filter(|_| !is_online && !away.iter().any(has_left_again))
+    failure.left_off().filter(|_| !node.online && !away.iter().any(has_left_again))
 }

@@ -10,6 +10,7 @@ pub mod addition;
 pub mod advice;
 pub mod agent_state;
 pub mod agents;
+pub mod application;
 pub mod audit;
 pub mod backup;
 pub mod change;

@@ -31,7 +31,7 @@ pub struct Logs {
 }
 
 /// A line of a resource's logs.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[schema(as = ResourceLogLine)]
 pub struct Line {
     /// Milliseconds since the epoch, by the node's clock.
@@ -48,6 +48,23 @@ pub struct Line {
 /// # Errors
 /// If the resource or the node does not exist, or `count` is out of range; and as [`Cluster::ask`].
 pub fn of(cluster: &mut Cluster, id: &str, node: Option<&str>, count: u32) -> anyhow::Result<Logs> {
+    of_all(cluster, id, &[id.to_owned()], node, count)
+}
+
+/// The output of a bundle's last failure, even if the bundle has been deleted since.
+pub(crate) fn last_failure_of(cluster: &mut Cluster, bundle: &str) -> Option<LogExcerpt> {
+    let events = incident::events(cluster).ok()?;
+    last_failure(&events, |_, id| cib_model::container::bundle_of(id) == Some(bundle))
+}
+
+/// As [`of`], for several resources that together have a name.
+pub(crate) fn of_all(
+    cluster: &mut Cluster,
+    name: &str,
+    resources: &[String],
+    node: Option<&str>,
+    count: u32,
+) -> anyhow::Result<Logs> {
     let max = LogSelection::LINES_MAX;
     if !(1..=max).contains(&count) {
         return Err(ErrorKind::Usage
@@ -55,10 +72,11 @@ pub fn of(cluster: &mut Cluster, id: &str, node: Option<&str>, count: u32) -> an
     }
     let events = incident::events(cluster)?;
     let cib = cluster.cib()?;
-    let configured = resource::find(&cib, id).map(drop);
+    let configured = resources.iter().try_for_each(|id| resource::find(&cib, id).map(drop));
     let view = status::view_of(cib);
-    let parts =
-        status::primitives(&view, view.resources.iter().filter(|rsc| base_name(&rsc.id) == id));
+    let named =
+        view.resources.iter().filter(|rsc| resources.iter().any(|id| id == base_name(&rsc.id)));
+    let parts = status::primitives(&view, named);
     if parts.is_empty() {
         configured?;
     }
@@ -100,7 +118,7 @@ pub fn of(cluster: &mut Cluster, id: &str, node: Option<&str>, count: u32) -> an
     let last_failure =
         last_failure(&events, |node, id| is_wanted(node) && ids.contains(base_name(id)));
     Ok(Logs {
-        resource: id.to_owned(),
+        resource: name.to_owned(),
         lines,
         last_failure,
         missing: missing.into_iter().collect(),

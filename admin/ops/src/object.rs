@@ -1,6 +1,7 @@
 //! Configuration objects by kind and id: resources, constraints, tags, alerts and so on.
 
 use anyhow::Context;
+use cib_model::container;
 use cib_store::Operation;
 use cib_xml::{Doc, Node, NodeId, quoted};
 
@@ -65,7 +66,37 @@ fn edited(
 /// # Errors
 /// If a token is invalid.
 pub fn update(cib: &Doc, object: Node<'_>, words: &[String]) -> anyhow::Result<Operation> {
+    if object.name() == "bundle" {
+        return edited(cib, object, &with_keywords(object, words), entry::update);
+    }
     edited(cib, object, words, entry::update)
+}
+
+/// Lets a bundle take leading `NAME=VALUE` tokens as a primitive does: each gets the keyword of its part.
+fn with_keywords(bundle: Node<'_>, words: &[String]) -> Vec<String> {
+    const OF_RUNTIME: [&str; 6] =
+        ["image", "network", "options", "replicas", "replicas-per-host", "run-command"];
+    let runtime = if bundle.child("docker").is_some() { "docker" } else { "podman" };
+
+    let (leading, rest) =
+        words.split_at(words.iter().take_while(|word| word.contains('=')).count());
+    let keyword_of = |word: &String| match word.split('=').next().unwrap_or_default() {
+        name if OF_RUNTIME.contains(&name) => Some(runtime),
+        name if container::is_bundle_parameter(name) || name == container::STOP_TIMEOUT => {
+            Some("params")
+        }
+        _ => None,
+    };
+
+    let mut all = Vec::new();
+    for keyword in [None, Some("params"), Some(runtime)] {
+        let own: Vec<String> =
+            leading.iter().filter(|word| keyword_of(word) == keyword).cloned().collect();
+        all.extend(keyword.filter(|_| !own.is_empty()).map(str::to_owned));
+        all.extend(own);
+    }
+    all.extend_from_slice(rest);
+    all
 }
 
 /// Like [`update`], but an operation with a different interval is added as a new one.

@@ -14,7 +14,7 @@ use crate::edit::no_such;
 pub struct Procedure {
     /// `update`, `reboot`, `takeover`, or the configuration version at which the procedure began.
     pub id: String,
-    /// Such as `restart`, `switchover`, `settings`, `adoption`, `drill`, `restore`, `update` or `reboot`.
+    /// Such as `restart`, `switchover`, `settings`, `adoption`, `deployment`, `drill`, `restore`, `update` or `reboot`.
     pub kind: String,
     pub state: ProcedureState,
     /// The procedure and its present step or outcome, as a sentence.

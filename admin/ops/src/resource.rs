@@ -19,6 +19,7 @@ use crate::edit::{self, add_pairs, merge, pair, unknown};
 use crate::{Cluster, entry, status};
 pub(crate) use arrange::forget;
 pub use arrange::{ungroup, unwrap};
+pub(crate) use restart::restart_to_the_end;
 pub use restart::{restart, restart_rolling};
 
 /// The `resources` section.

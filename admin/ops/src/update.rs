@@ -73,7 +73,13 @@ impl Settings {
                 seconds(healthy_ms)
             )));
         }
-        Ok(Policy { healthy_ms, deadline_ms, pause_after_first: self.pause_after_first, force })
+        Ok(Policy {
+            healthy_ms,
+            deadline_ms,
+            pause_after_first: self.pause_after_first,
+            force,
+            refresh: None,
+        })
     }
 }
 
@@ -110,6 +116,12 @@ pub fn with_words(cib: &Doc, id: &str, words: &[String]) -> anyhow::Result<Doc> 
     let mut after = change::after(cib, &object::update(cib, element, words)?).map_err(refused)?;
     cib_store::Version::of(cib).write(&mut after);
     Ok(after)
+}
+
+/// The clone or bundle around a resource, if these tokens name an image by a tag, which may have moved.
+pub fn refreshed_by(cib: &Doc, id: &str, words: &[String]) -> Option<String> {
+    let names_tag = words.iter().any(|word| word.starts_with("image=") && !word.contains('@'));
+    names_tag.then(|| crm_procedures::edit::outermost(cib, id).to_owned())
 }
 
 /// Lets the actions of an earlier change finish, such as the restart or reload after `secret set`. While they
@@ -311,7 +323,7 @@ pub fn apply(
     let before = transaction.read(cluster)?;
     let after = wanted(&before)?;
     let mut changed = transaction.predict(&before, &difference(&before, &after))?;
-    if !changed.changes.is_empty() {
+    if !changed.changes.is_empty() || policy.refresh.is_some() {
         let planned = plan(&before, &after, policy)?;
         changed.effects = Some(planned.effects);
         changed.warnings.extend(planned.warnings);

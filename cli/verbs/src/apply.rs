@@ -4,6 +4,7 @@ use std::io::IsTerminal;
 use std::path::PathBuf;
 
 use admin_base::exit;
+use admin_ops::application::{Source, Stored};
 use admin_ops::edit::{delete, difference};
 use admin_ops::replace::with_file;
 use admin_ops::resource::placement::end_of;
@@ -42,7 +43,7 @@ pub(crate) struct Args {
 pub(crate) struct ConfirmOptions {
     /// Apply without asking for confirmation
     #[arg(long, conflicts_with = "dry_run")]
-    yes: bool,
+    pub(crate) yes: bool,
     /// Only show what would change
     #[arg(long)]
     pub(crate) dry_run: bool,
@@ -111,9 +112,11 @@ pub(crate) fn change_cib(
 #[derive(Default)]
 pub(crate) struct Notes {
     pub(crate) left_alone: Vec<String>,
-    /// Changes outside the CIB, which the caller makes afterwards.
+    /// Changes outside the CIB.
     pub(crate) changes: Vec<String>,
     pub(crate) warnings: Vec<String>,
+    /// An application whose secrets must be stored first.
+    pub(crate) application: Option<Source>,
 }
 
 pub(crate) fn preview_and_change(
@@ -157,15 +160,8 @@ pub(crate) fn preview_and_change(
     if session.is_live() && !session.force && rolling.is_none() {
         disruption::ensure_none(before, after)?;
     }
-    if !asking.yes {
-        if session.json || !std::io::stdin().is_terminal() {
-            bail!("not a terminal: use --yes to apply or --dry-run to preview");
-        }
-        preview.print();
-        if !prompt_yes_no("\nApply this?")? {
-            outln!("Nothing was changed.");
-            return Ok(DECLINED);
-        }
+    if !asking.yes && !is_confirmed(session, &preview)? {
+        return Ok(DECLINED);
     }
     if let Some(rolling) = rolling {
         if asking.yes && !session.json {
@@ -185,13 +181,20 @@ pub(crate) fn preview_and_change(
     }
     let until = asking.confirm_within.as_deref().map(end_of).transpose()?;
     let cib = session.cib()?;
-    session.change_with_consent(cib, &mut |_, cib| {
+    let stored =
+        notes.application.as_ref().map(|source| Stored::store(session, source)).transpose()?;
+    let result = session.change_with_consent(cib, &mut |_, cib| {
         ensure_unchanged(before, cib)?;
         match &until {
             Some(until) => unconfirmed::change(before, after, until).map_err(Error::msg),
             None => Ok(difference(before, after)),
         }
-    })?;
+    });
+    if let Some(stored) = stored {
+        stored.conclude(session, result.is_ok());
+    }
+    result?;
+
     preview.outcome = Outcome::Applied;
     if asking.yes {
         preview.tell(session.json);
@@ -205,6 +208,20 @@ pub(crate) fn preview_and_change(
         );
     }
     Ok(0)
+}
+
+/// Shows a preview, and asks whether to go on.
+pub(crate) fn is_confirmed(session: &Session, preview: &Preview) -> anyhow::Result<bool> {
+    if session.json || !std::io::stdin().is_terminal() {
+        bail!("not a terminal: use --yes to apply or --dry-run to preview");
+    }
+    preview.print();
+
+    let is_confirmed = prompt_yes_no("\nApply this?")?;
+    if !is_confirmed {
+        outln!("Nothing was changed.");
+    }
+    Ok(is_confirmed)
 }
 
 fn ensure_unchanged(before: &Doc, cib: &Doc) -> anyhow::Result<()> {

@@ -1,12 +1,11 @@
 //! `systole import`: imports another program's configuration.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use admin_import::{ComposeOptions, ImportState};
-use anyhow::Context;
-use cib_xml::Style;
+use admin_import::{ComposeOptions, ImportState, Purpose};
+use admin_ops::application::{self, Source};
+use cib_xml::{Doc, Style};
 use clap::ValueEnum;
-use common_fs::durable::{self, Access};
 
 use crate::apply::{ConfirmOptions, Notes, preview_and_change};
 use crate::cib::as_json;
@@ -24,20 +23,42 @@ pub(crate) struct Args {
     /// Input format (default: detected from the content)
     #[arg(long, value_enum)]
     format: Option<Format>,
-    /// For a Compose file: the container engine
-    #[arg(long, value_enum, default_value_t = Engine::Podman)]
-    engine: Engine,
-    /// For a Compose file: the directory for named volumes, on storage that moves with the services
-    #[arg(long, value_name = "DIRECTORY", default_value = "/srv")]
-    volumes: PathBuf,
-    /// For a Compose file: the prefix of all names (default: as chosen by Compose)
-    #[arg(long, value_name = "NAME")]
-    project: Option<String>,
+    #[command(flatten)]
+    compose: Compose,
     /// Only print the result as XML, without a cluster
     #[arg(long, conflicts_with_all = ["yes", "dry_run", "confirm_within"])]
     print: bool,
     #[command(flatten)]
     asking: ConfirmOptions,
+}
+
+/// The options for a Compose file.
+#[derive(clap::Args)]
+pub(crate) struct Compose {
+    /// For a Compose file: the container engine (default: the application's, or else podman)
+    #[arg(long, value_enum)]
+    engine: Option<Engine>,
+    /// For a Compose file: the directory for named volumes (default: the application's, or else /srv)
+    #[arg(long, value_name = "DIRECTORY")]
+    volumes: Option<PathBuf>,
+    /// For a Compose file: the name of the application (default: as chosen by Compose)
+    #[arg(long, value_name = "NAME")]
+    project: Option<String>,
+}
+
+impl Compose {
+    pub(crate) fn options(&self, purpose: Purpose) -> ComposeOptions {
+        let engine = self.engine.map(|engine| match engine {
+            Engine::Podman => admin_import::Engine::Podman,
+            Engine::Docker => admin_import::Engine::Docker,
+        });
+        ComposeOptions {
+            purpose,
+            engine,
+            volumes: self.volumes.clone(),
+            project: self.project.clone(),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -71,13 +92,7 @@ fn read(args: &Args, found: ImportState) -> anyhow::Result<ImportState> {
         Format::Pcs => admin_import::Format::Pcs,
         Format::PcsConfig => admin_import::Format::PcsConfig,
     });
-    let engine = match args.engine {
-        Engine::Podman => admin_import::Engine::Podman,
-        Engine::Docker => admin_import::Engine::Docker,
-    };
-    let compose =
-        ComposeOptions { engine, volumes: args.volumes.clone(), project: args.project.clone() };
-    admin_import::read(found, &args.file, format, &compose)
+    admin_import::read(found, &args.file, format, &args.compose.options(Purpose::Import))
 }
 
 /// Prints the imported configuration.
@@ -85,9 +100,11 @@ pub(crate) fn print(args: &Args, json: bool) -> anyhow::Result<()> {
     let mut found = read(args, ImportState::without_cluster())?;
     let cib = found.finish(None)?;
     found.notes.iter().for_each(|note| warn(json, note));
-    for (path, _) in &found.files {
-        let path = path.display();
-        warn(json, &format!("a resource needs {path}, which is not written with --print"));
+    if found.application.as_ref().is_some_and(|source| !source.secrets.is_empty()) {
+        warn(
+            json,
+            "the environment and files of the services are secrets, which only an import without --print stores",
+        );
     }
     if json {
         found.steps.iter().for_each(|step| progress!(json, "next step: {step}"));
@@ -102,17 +119,14 @@ pub(crate) fn print(args: &Args, json: bool) -> anyhow::Result<()> {
 pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
     let before = session.cib()?;
     let mut found = read(args, ImportState::in_cluster(&before, session.info()?))?;
-    let after = found.finish(Some(&before))?;
+    let mut after = found.finish(Some(&before))?;
     found.notes.iter().for_each(|note| session.warn(note));
 
-    found.files.retain(|(path, text)| !common_fs::read(path).is_ok_and(|old| old == *text));
-    let notes = notes_on_files(&found.files);
+    let notes = match found.application.take() {
+        Some(source) => notes_on_application(session, source, &before, &mut after)?,
+        None => Notes::default(),
+    };
     let status = preview_and_change(session, &before, &after, &args.asking, notes, None)?;
-    if status == 0 && !args.asking.dry_run {
-        for (path, text) in &found.files {
-            write(path, text)?;
-        }
-    }
 
     if !found.steps.is_empty() {
         progress!(session.json, "Next steps:\n  {}", found.steps.join("\n  "));
@@ -120,31 +134,24 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
     Ok(status)
 }
 
-/// Names the files that will change, but not their contents, which may be passwords.
-fn notes_on_files(files: &[(PathBuf, String)]) -> Notes {
-    let mut notes = Notes::default();
-    for (path, _) in files {
-        let shown = path.display();
-        if path.exists() {
-            notes.changes.push(format!("replace {shown} on this node"));
-            notes.warnings.push(format!(
-                "running containers and other nodes keep the old {shown}: copy the new file to all nodes, then \
-                 restart its service with 'systole resource restart'. A rollback or undo does not restore the file"
-            ));
-        } else {
-            notes.changes.push(format!("create {shown} on this node"));
-        }
-    }
-    notes
-}
+fn notes_on_application(
+    session: &mut Session,
+    source: Source,
+    before: &Doc,
+    after: &mut Doc,
+) -> anyhow::Result<Notes> {
+    application::ensure_supported(session)?;
+    let warnings = application::data_left_behind(before, after, &source);
+    let mut notes = Notes { changes: source.changes.clone(), warnings, ..Notes::default() };
 
-/// Writes an owner-only file. Scripts are world-readable for the container's user, who does not need to
-/// traverse the private directory.
-fn write(path: &Path, text: &str) -> anyhow::Result<()> {
-    let mode = if path.extension().is_some_and(|end| end == "sh") { 0o644 } else { 0o600 };
-    let directory = path.parent().unwrap_or(Path::new("/"));
-    let created = durable::create_directories(directory, 0o700);
-    created.and_then(|()| durable::replace(path, text.as_bytes(), Access::Mode(mode))).with_context(
-        || format!("the configuration was changed, but {} cannot be written", path.display()),
-    )
+    if application::can_store_secrets(session)? {
+        notes.application = Some(source);
+    } else if !source.secrets.is_empty() {
+        application::put_into_cib(after, &source);
+        let reason = "secrets need a running cluster with an encrypted ring";
+        notes.warnings.push(format!(
+            "the environment and files of the services are in the CIB itself, because {reason}"
+        ));
+    }
+    Ok(notes)
 }

@@ -37,6 +37,7 @@ macro_rules! progress {
 mod acl;
 mod agent_state;
 mod agents;
+mod app;
 mod apply;
 mod audit;
 mod backup;
@@ -241,6 +242,9 @@ enum Noun {
     /// List, follow, resume or cancel planned work, such as restarts and switchovers
     #[command(subcommand)]
     Procedure(procedure::Verb),
+    /// Deploy and operate applications from Compose files
+    #[command(subcommand)]
+    App(app::Verb),
     /// Import resources from a Compose file, or from a crm or pcs configuration
     Import(import::Args),
     /// Show configuration changes and their effects; undo them
@@ -462,6 +466,7 @@ pub fn run(
             open().and_then(|mut s| drill::run(&mut s, &args))
         }
         Noun::Stonith(verb) => finish(verb.run_offline(cli.json).map_err(Noun::Stonith)),
+        Noun::App(verb) => open().and_then(|mut s| app::run(&mut s, verb)),
         Noun::Database(verb) => open().and_then(|mut s| database::run(&mut s, verb)),
         Noun::Readiness(args) => open().and_then(|mut s| readiness::run(&mut s, &args)),
         Noun::Verify(args) => open().and_then(|mut s| verify::run(&mut s, &args)),
@@ -525,6 +530,7 @@ fn execute(noun: Noun, session: &mut Session) -> anyhow::Result<()> {
         Noun::Membership => membership::run(session),
         Noun::Cluster(verb) => cluster::run(session, verb),
         Noun::Resource(verb) => resource::run(session, verb),
+        Noun::App(verb) => app::run(session, verb).map(|_| ()),
         Noun::Database(verb) => database::run(session, verb).map(|_| ()),
         Noun::Constraint(verb) => constraint::run(session, verb),
         Noun::Stonith(verb) => stonith::run(session, verb),

@@ -1,6 +1,6 @@
 //! `systole resource`: resources, groups and clones.
 
-mod logs;
+pub(crate) mod logs;
 mod show;
 
 use std::time::Duration;

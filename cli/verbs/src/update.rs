@@ -14,7 +14,7 @@ use crate::preview::{Outcome, Preview};
 use crate::session::Session;
 use crate::{objects, print_json};
 
-#[derive(Args, Default)]
+#[derive(Args, Clone, Default)]
 pub(crate) struct Rolling {
     /// Change one instance of a clone or bundle at a time, and roll back if one fails
     #[arg(long)]
@@ -31,13 +31,17 @@ pub(crate) struct Rolling {
     /// Return once the update has begun
     #[arg(long, requires = "rolling")]
     detach: bool,
+    /// See [`Policy::refresh`].
+    #[arg(skip)]
+    refresh: Option<String>,
 }
 
 impl Rolling {
     fn policy(&self, session: &Session) -> anyhow::Result<Policy> {
         let (healthy_time, deadline) = (self.healthy_time.clone(), self.deadline.clone());
-        Settings { healthy_time, deadline, pause_after_first: self.pause_after_first }
-            .policy(session.force)
+        let settings =
+            Settings { healthy_time, deadline, pause_after_first: self.pause_after_first };
+        Ok(Policy { refresh: self.refresh.clone(), ..settings.policy(session.force)? })
     }
 
     /// Previews a change as a rolling update.
@@ -49,6 +53,9 @@ impl Rolling {
     ) -> anyhow::Result<Preview> {
         let policy = self.policy(session)?;
         let mut preview = Preview::of(before, after);
+        if self.refresh.is_some() {
+            preview.outcome = Outcome::Outstanding;
+        }
         if preview.outcome != Outcome::NothingToDo {
             let wrong = change::schema_problems(after);
             if !wrong.is_empty() {
@@ -105,7 +112,8 @@ impl Rolling {
         let before = session.cib()?;
         let after = update::with_words(&before, id, words)?;
         session.check(&before, Some(&after))?;
-        let preview = self.preview(session, &before, &after)?;
+        let rolling = Rolling { refresh: update::refreshed_by(&before, id, words), ..self.clone() };
+        let preview = rolling.preview(session, &before, &after)?;
         if session.previews(&preview) {
             return Ok(());
         }
@@ -114,7 +122,7 @@ impl Rolling {
             return Ok(());
         }
         preview.warnings.iter().for_each(|text| session.warn(text));
-        self.run(session, &|cib| update::with_words(cib, id, words))
+        rolling.run(session, &|cib| update::with_words(cib, id, words))
     }
 }
 

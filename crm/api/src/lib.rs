@@ -194,6 +194,8 @@ pub enum ProcedureOrder {
     Cancel(String),
     /// The client has done the work for which it took the claim with this id.
     Complete(String),
+    /// Changes nothing, but fails as `Begin` would if a member runs an earlier release.
+    Check,
 }
 
 impl ProcedureOrder {
@@ -205,6 +207,7 @@ impl fmt::Debug for ProcedureOrder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             ProcedureOrder::Begin(_) => f.write_str("Begin(..)"),
+            ProcedureOrder::Check => write!(f, "Check"),
             ProcedureOrder::Cancel(id) => write!(f, "Cancel({id:?})"),
             ProcedureOrder::Complete(id) => write!(f, "Complete({id:?})"),
         }
@@ -346,6 +349,15 @@ pub struct LogSelection {
 impl LogSelection {
     pub const LINES_MAX: u32 = 1000;
     pub const RESOURCES_MAX: usize = 256;
+
+    /// Asks for no log, but for a line of the level [`LogLine::USAGE`] about each running container.
+    pub fn usage(resources: Vec<String>) -> LogSelection {
+        LogSelection { resources, lines: 0 }
+    }
+
+    pub fn is_usage(&self) -> bool {
+        self.lines == 0
+    }
 }
 
 /// One node's log messages in a time range.
@@ -370,6 +382,8 @@ pub struct LogLine {
 impl LogLine {
     /// The level of a line that a container or a systemd unit has written.
     pub const OUTPUT: &str = "output";
+    /// The level of a line such as `web-podman-0 1.5% 20MB / 1GB`: a container's processor and memory use.
+    pub const USAGE: &str = "usage";
 }
 
 /// The state of a node and its cluster.

@@ -140,6 +140,10 @@ impl Place {
         &self.resource
     }
 
+    pub fn parameter(&self) -> &str {
+        &self.parameter
+    }
+
     /// Returns the path of the file with the [`Versions`] under the secrets directory.
     pub fn versions_file(&self, directory: &Path) -> PathBuf {
         directory.join(&self.resource).join(format!(".{}.versions", self.parameter))

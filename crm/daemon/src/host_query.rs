@@ -30,6 +30,10 @@ pub(crate) async fn read_logs(
     services: &ServiceLogs,
     selection: &LogSelection,
 ) -> NodeLog {
+    if selection.is_usage() {
+        return NodeLog { lines: services.usage(&selection.resources).await, ..NodeLog::default() };
+    }
+
     let count = selection.lines.min(LogSelection::LINES_MAX);
     let mut lines = log.about(&selection.resources, count as usize);
     let (output, errors) = services.read(&selection.resources, count).await;

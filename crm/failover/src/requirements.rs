@@ -116,7 +116,16 @@ fn named_in((provider, name): (&str, &str), params: &Attrs) -> Vec<Requirement> 
             program.and_then(absolute).map(Requirement::Program)
         }
         (NATIVE_PROVIDER, "container") => image(get("runtime").unwrap_or("auto")),
-        ("heartbeat", "docker" | "podman") => image(name),
+        ("heartbeat", "docker" | "podman") => {
+            let options: Vec<&str> =
+                get("run_opts").unwrap_or_default().split_whitespace().collect();
+            let created: Vec<&str> = get("mount_points").unwrap_or_default().split(',').collect();
+            let mut paths = cib_model::container::host_paths(&options);
+            paths.retain(|path| !created.contains(path));
+
+            let paths = paths.into_iter().map(|path| Requirement::Path(path.to_owned()));
+            return image(name).into_iter().chain(paths).collect();
+        }
         ("heartbeat", "Filesystem") => get("device").and_then(device_path).map(Requirement::Path),
         ("heartbeat", "IPaddr" | "IPaddr2" | "IPv6addr") if get("network_namespace").is_none() => {
             let nic = get("nic").and_then(|nic| nic.split(':').next());

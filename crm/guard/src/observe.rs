@@ -95,6 +95,7 @@ fn failures(view: &Overview, lineages: &Lineages<'_>) -> Vec<FailedOperation> {
             id: format!("{key} {node} {}", failure.op.call_id),
             lineage: lineages.get(base_name(resource)).cloned().unwrap_or_default(),
             resource: resource.to_owned(),
+            action: action.to_owned(),
             node: node.to_string(),
             is_fatal: action == "start" && failure.op.rc == Some(cib_model::exit::NOT_CONFIGURED),
             description: format!("{key} on {node} failed: {}", reason.unwrap_or("no reason given")),

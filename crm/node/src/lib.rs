@@ -18,6 +18,7 @@ mod driver;
 mod history;
 mod host_waits;
 mod node;
+mod preparations;
 mod protocol;
 mod query;
 mod secret_job;

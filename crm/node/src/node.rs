@@ -7,6 +7,7 @@ mod disk_faults;
 mod edits;
 mod effects;
 mod emergency_stop;
+mod images;
 mod incidents;
 mod log;
 mod lost_state;
@@ -134,6 +135,7 @@ pub struct Node {
     pings: Pings,
     observations: Observations,
     host_waits: HostWaits,
+    images: images::Images,
     /// See [`Node::end_inherited_waits`].
     may_inherit_waits: bool,
     /// See [`Node::with_readiness_checks`].
@@ -210,6 +212,7 @@ impl Node {
             pings: Pings::default(),
             observations: Observations::default(),
             host_waits: HostWaits::default(),
+            images: images::Images::default(),
             may_inherit_waits: true,
             readiness: None,
             emergency: false,
@@ -331,6 +334,7 @@ impl Node {
             }
             Input::Observed(observed) => self.observed(observed),
             Input::ChecksListed(checks) => {
+                self.images.preparations.set_checks(now, &checks);
                 self.readiness_input(now, crm_readiness::Input::Listed(checks))
             }
             Input::Checked(id, verdict) => {
@@ -367,6 +371,7 @@ impl Node {
         self.executor.handle_timeout(now);
         self.remotes.handle_timeout(now);
         self.host_waits.handle_timeout(now);
+        self.images.preparations.handle_timeout(now);
         self.controller.handle_timeout(now);
         self.with_secrets(now, Secrets::handle_timeout);
         self.readiness_timeout(now);
@@ -399,6 +404,7 @@ impl Node {
             self.executor.poll_timeout(),
             self.remotes.poll_timeout(),
             self.host_waits.poll_timeout(),
+            self.images.preparations.poll_timeout(),
             self.controller.poll_timeout(),
             self.secrets.poll_timeout(),
             self.readiness.as_ref().and_then(crm_readiness::Checker::poll_timeout),
@@ -464,7 +470,7 @@ impl Node {
     pub fn pending_operations(&self) -> impl Iterator<Item = &crm_executor::Operation> {
         self.executor
             .pending()
-            .filter(|operation| !update::is_pull(operation) && !host_waits::is_check(operation))
+            .filter(|operation| !images::is_own(operation) && !host_waits::is_check(operation))
     }
 
     /// Number of queued and in-flight alert agent calls.
@@ -736,6 +742,8 @@ impl Node {
                 self.executor_effect(now, effect);
             } else if let Some((node, effect)) = self.remotes.poll_effect() {
                 self.remote_effect(now, node, effect);
+            } else if let Some((host, operation)) = self.images.preparations.poll_effect() {
+                self.prepare_host(now, host, operation);
             } else if let Some((place, effect)) = self.host_waits.poll_effect() {
                 self.host_wait_effect(now, place, effect);
             } else if let Some(effect) = self.controller.poll_effect() {

@@ -108,12 +108,12 @@ pub fn fill_in_secrets(
     resource: &str,
     params: Vec<(String, String)>,
 ) -> Result<Vec<(String, String)>, String> {
-    let resource = cib_model::container::secret_owner(resource, &params);
+    let resource = cib_model::container::secret_owner(resource, &params).to_owned();
     let fill = |(name, value): (String, String)| {
         if value != MARK {
             return Ok((name, value));
         }
-        let (_, secret) = files.read(&Place::new(resource, &name)?)?;
+        let (_, secret) = files.read(&Place::new(&resource, &name)?)?;
         Ok((name, secret.expose().to_owned()))
     };
     params.into_iter().map(fill).collect()

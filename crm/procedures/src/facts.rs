@@ -8,6 +8,9 @@ use cib_xml::Doc;
 use crm_api::Membership;
 use database_replication::Reports;
 
+/// The results of the pulls of container images, by node and key.
+pub type Pulls = BTreeMap<(String, String), String>;
+
 /// What one node knows about the cluster at one time.
 #[derive(Clone, Debug)]
 pub struct Facts {
@@ -29,6 +32,7 @@ pub struct Facts {
     /// The fencing history, oldest first.
     pub fences: Vec<crm_fencer::Record>,
     pub fence_readiness: Vec<crm_fencer::Readiness>,
+    pub pulls: Pulls,
 }
 
 impl Facts {
@@ -45,6 +49,7 @@ impl Facts {
             checks: crm_readiness::Results::new(),
             fences: Vec::new(),
             fence_readiness: Vec::new(),
+            pulls: Pulls::new(),
         }
     }
 

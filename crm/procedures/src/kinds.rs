@@ -2,6 +2,7 @@
 
 mod adoption;
 mod database_restore;
+pub mod deployment;
 pub mod drill;
 mod refusals;
 mod restart;
@@ -16,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::adoption::Adoption;
 pub use self::database_restore::DatabaseRestore;
+pub use self::deployment::Deployment;
 pub use self::drill::Drill;
 pub use self::restart::Restart;
 pub use self::restore::Restore;
@@ -28,12 +30,12 @@ use crate::observation::Observation;
 use crate::step::{Cause, Failure, Kind};
 
 macro_rules! kinds {
-    ($($kind:ident),*) => {
+    ($($kind:ident($state:ty)),*) => {
         /// The parameters and the phase of a procedure.
         #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
         #[serde(rename_all = "kebab-case")]
         pub enum Work {
-            $($kind($kind),)*
+            $($kind($state),)*
         }
 
         impl Work {
@@ -52,7 +54,16 @@ macro_rules! kinds {
     };
 }
 
-kinds!(Adoption, DatabaseRestore, Drill, Restart, Restore, Settings, Switchover);
+kinds!(
+    Adoption(Adoption),
+    DatabaseRestore(DatabaseRestore),
+    Deployment(Box<Deployment>),
+    Drill(Drill),
+    Restart(Restart),
+    Restore(Restore),
+    Settings(Settings),
+    Switchover(Switchover)
+);
 
 impl Work {
     pub fn claims(&self) -> Claims {

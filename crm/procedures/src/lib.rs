@@ -16,6 +16,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod application;
 pub mod claims;
 pub mod database;
 pub mod edit;

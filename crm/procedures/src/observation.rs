@@ -49,6 +49,7 @@ pub struct FailedOperation {
     pub description: String,
     /// The resource, as its executor knows it.
     pub resource: String,
+    pub action: String,
     pub node: String,
     /// A start that failed as "not configured", which keeps the resource off all nodes.
     pub is_fatal: bool,
@@ -74,7 +75,7 @@ impl Observation<'_> {
         !self.is_in_flux && self.busy.is_empty()
     }
 
-    fn failures_of(&self, id: &str) -> impl Iterator<Item = &FailedOperation> {
+    pub(crate) fn failures_of(&self, id: &str) -> impl Iterator<Item = &FailedOperation> {
         self.failures.iter().filter(move |failure| failure.lineage.iter().any(|own| own == id))
     }
 

@@ -12,7 +12,7 @@ use crate::step::Cause;
 use crate::{edit, registry};
 
 /// Maximum size of an intent, in bytes of JSON. The record is rewritten with each step.
-const INTENT_MAX: usize = 256 << 10;
+const INTENT_MAX: usize = 1 << 20;
 
 /// An exit status and a reason.
 pub type Refusal = (i32, String);
@@ -57,6 +57,7 @@ pub fn rights(cib: &Doc, user: &str, order: &ProcedureOrder) -> Result<Vec<Reque
         ProcedureOrder::Begin(json) => {
             parse(json)?.work.kind().rights(cib).map_err(|_| denied("begin this procedure"))
         }
+        ProcedureOrder::Check => Ok(Vec::new()),
         ProcedureOrder::Cancel(id) | ProcedureOrder::Complete(id) => match find(cib, id)? {
             Some(record) if record.user == user => Ok(Vec::new()),
             _ => Err(denied("end another user's procedure")),
@@ -83,6 +84,7 @@ pub fn execute(
                 Some(record.progress()),
             ));
         }
+        ProcedureOrder::Check => return Ok((edit::NOTHING, None)),
         ProcedureOrder::Cancel(id) => {
             let Some(mut record) = find(cib, id)? else { return Ok((record::delete(id), None)) };
             record.failure.get_or_insert(Cause::Cancelled.because(format!("{user} cancelled it")));

@@ -10,7 +10,7 @@ use membership_base::mutant::{Mutant, mutant};
 use crate::claims::Claims;
 use crate::guard::{Objection, Rule};
 use crate::progress::{Progress, State};
-use crate::{reboot, record, takeover, update};
+use crate::{application, reboot, record, takeover, update};
 
 /// The ids and kinds of the procedures of which there is at most one.
 pub const UPDATE: &str = "update";
@@ -23,6 +23,7 @@ pub fn recorded_in(block: &str) -> Option<&'static str> {
         cib_model::update::BLOCK => Some("rolling update"),
         reboot::record::BLOCK => Some("rolling reboot"),
         _ if block.starts_with(PROCEDURE_PREFIX) => Some("procedure"),
+        _ if block.starts_with(application::history::PREFIX) => Some("application"),
         _ => None,
     }
 }

@@ -10,7 +10,7 @@
 //! - no instance gets a new image before every eligible node has it;
 //! - every wait ends at the deadline, with a rollback or a pause.
 
-mod definition;
+pub(crate) mod definition;
 pub mod image;
 mod machine;
 mod record;

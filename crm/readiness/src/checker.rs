@@ -35,6 +35,8 @@ pub enum Input {
     CibChanged {
         configuration: bool,
     },
+    /// Something was installed on a host that this node checks.
+    HostChanged,
     /// The result of [`Effect::List`].
     Listed(Vec<Check>),
     /// The result of [`Effect::Run`], also after [`Effect::Cancel`].
@@ -108,6 +110,7 @@ impl Checker {
                 self.is_reconfigured |= configuration;
                 no_later_than(&mut self.list_at, (now + SETTLE).max(self.list_after));
             }
+            Input::HostChanged => self.handle(now, Input::CibChanged { configuration: true }),
             Input::Listed(checks) => {
                 let took = now.since(self.listing_since.take().unwrap_or(now));
                 self.list_after = now + (took * LIST_PAUSE).min(PAUSE_MAX);

@@ -8,12 +8,14 @@ use std::io::ErrorKind;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use cib_model::container::{COMPLETION, JOB};
 use cib_model::{Time, base_name};
 use common_text::{shortened, single_line};
 use crm_api::LogLine;
 use crm_executor::environment::{INHERITED, NATIVE_PROVIDER};
 use crm_executor::{Operation, Outcome, code};
 use tokio::process::Command;
+use tokio::task::JoinSet;
 
 use crate::{bundles, process, stderr};
 
@@ -71,7 +73,9 @@ impl ServiceLogs {
             ("stop", code::OK) => {
                 self.services().entry(resource.clone()).and_modify(|known| known.is_stopped = true);
             }
-            ("start" | "monitor" | "stop", status) if status != code::OK => {
+            ("start" | "monitor" | "stop", status)
+                if status != code::OK || has_run_job(operation) =>
+            {
                 let service = self.services().get(resource).filter(|s| !s.is_stopped).cloned();
                 let Some(service) = service else { return };
                 let saved = service.read(SAVED_LINES, SAVE_TIMEOUT).await.unwrap_or_default();
@@ -121,6 +125,53 @@ impl ServiceLogs {
         }
         (lines, errors)
     }
+
+    /// The answer to [`crm_api::LogSelection::usage`]. Containers whose runtime does not answer are left out.
+    pub async fn usage(&self, resources: &[String]) -> Vec<LogLine> {
+        let mut reads = JoinSet::new();
+        for (id, service) in self.services().iter() {
+            if service.is_stopped || !resources.iter().any(|wanted| wanted == base_name(id)) {
+                continue;
+            }
+            let (id, commands) = (id.clone(), service.source.usage_commands());
+            reads.spawn(async move {
+                let ended = run_first(commands, READ_TIMEOUT).await.ok()?;
+                let text = format!("{id} {}", single_line(ended.stdout.trim()));
+                ended.status.success().then(|| LogLine {
+                    at_ms: 0,
+                    level: LogLine::USAGE.to_owned(),
+                    text,
+                })
+            });
+        }
+        reads.join_all().await.into_iter().flatten().collect()
+    }
+}
+
+/// A job's container is removed soon after it has completed.
+fn has_run_job(operation: &Operation) -> bool {
+    operation.action == "start"
+        && operation.params.iter().any(|(name, value)| name == COMPLETION && value == JOB)
+}
+
+fn command(program: &str, arguments: &[&str]) -> Command {
+    let mut command = Command::new(program);
+    command.args(arguments).envs(INHERITED).current_dir("/");
+    command
+}
+
+/// Runs the first of these commands that is installed.
+async fn run_first(commands: Vec<Command>, timeout: Duration) -> Result<process::Ended, String> {
+    for command in commands {
+        // Unlike `run_within`, this does not wait for a process that cannot be killed.
+        let run = tokio::spawn(process::run_within(timeout, command, Vec::new()));
+        match tokio::time::timeout(timeout, run).await {
+            Ok(Ok(Some(Err(error)))) if error.kind() == ErrorKind::NotFound => {}
+            Ok(Ok(Some(ended))) => return ended.map_err(|error| error.to_string()),
+            _ => return Err("the command timed out".to_owned()),
+        }
+    }
+    Err("the command that reads it is not installed".to_owned())
 }
 
 impl Source {
@@ -147,14 +198,15 @@ impl Source {
         (!name.starts_with('-')).then_some(Source::Container { runtimes, name })
     }
 
+    fn usage_commands(&self) -> Vec<Command> {
+        let Source::Container { runtimes, name } = self else { return Vec::new() };
+        let arguments = ["stats", "--no-stream", "--format", "{{.CPUPerc}} {{.MemUsage}}", name];
+        runtimes.iter().map(|runtime| command(runtime, &arguments)).collect()
+    }
+
     /// Alternative commands that print the last lines, each after a timestamp.
     fn commands(&self, count: u32) -> Vec<Command> {
         let count = count.to_string();
-        let command = |program: &str, arguments: &[&str]| {
-            let mut command = Command::new(program);
-            command.args(arguments).envs(INHERITED).current_dir("/");
-            command
-        };
         match self {
             Source::Container { runtimes, name } => {
                 let arguments = ["logs", "--timestamps", "--tail", &count, name];
@@ -176,7 +228,8 @@ impl Service {
     async fn read(&self, mut count: u32, timeout: Duration) -> Result<Vec<LogLine>, String> {
         let began = tokio::time::Instant::now();
         loop {
-            let ended = self.run(count, timeout.saturating_sub(began.elapsed())).await?;
+            let left = timeout.saturating_sub(began.elapsed());
+            let ended = run_first(self.source.commands(count), left).await?;
             if count > 1 && ended.stdout.len().max(ended.stderr.len()) >= process::OUTPUT_MAX {
                 count /= 2;
                 continue;
@@ -188,19 +241,6 @@ impl Service {
             lines.drain(..lines.len().saturating_sub(count as usize));
             return Ok(lines);
         }
-    }
-
-    async fn run(&self, count: u32, timeout: Duration) -> Result<process::Ended, String> {
-        for command in self.source.commands(count) {
-            // Unlike `run_within`, this does not wait for a process that cannot be killed.
-            let run = tokio::spawn(process::run_within(timeout, command, Vec::new()));
-            match tokio::time::timeout(timeout, run).await {
-                Ok(Ok(Some(Err(error)))) if error.kind() == ErrorKind::NotFound => {}
-                Ok(Ok(Some(ended))) => return ended.map_err(|error| error.to_string()),
-                _ => return Err("the command timed out".to_owned()),
-            }
-        }
-        Err("the command that reads it is not installed".to_owned())
     }
 }
 

@@ -2,6 +2,7 @@
 
 use cib_model::redaction;
 use crm_api::secret::MARK;
+use crm_executor::environment::NATIVE_PROVIDER;
 use crm_executor::{Operation, code};
 use crm_fencer::complaint;
 use tracing::{debug, info, warn};
@@ -17,12 +18,16 @@ pub(crate) fn log(operation: &Operation, status: Option<i32>, stderr: &str) {
     let expected = [code::NOT_RUNNING, code::PROMOTED];
     let is_fine = |code| code == code::OK || (is_monitor && expected.contains(&code));
     let (resource, action) = (&*operation.resource, &*operation.action);
+    let is_native = operation.agent.provider.as_deref() == Some(NATIVE_PROVIDER);
     for line in lines(stderr) {
         let text = format!("{resource} {action}: {line}");
         match status.filter(|code| is_fine(*code)) {
             // Readiness checks recur, and report their failures in the status.
             _ if action == "validate-all" => {
                 debug!(about.resource = resource, about.operation = action, "{text}")
+            }
+            Some(_) if is_native && line.starts_with("WARNING: ") => {
+                warn!(about.resource = resource, about.operation = action, "{text}")
             }
             Some(_) if is_monitor => {
                 debug!(about.resource = resource, about.operation = action, "{text}")

@@ -3,6 +3,7 @@
 mod agents;
 mod alerts;
 mod corosync;
+mod deployments;
 mod disks;
 mod dumps;
 mod effects;
@@ -53,6 +54,7 @@ use membership_totem as totem;
 use crate::check::{Checker, Mark};
 
 pub(crate) use agents::Run;
+pub use deployments::deployment;
 use event::{Event, What};
 pub use failover::run_with_readiness;
 pub(crate) use fault::duration;

@@ -1,14 +1,23 @@
 //! Rolling updates with random faults. `scenarios/a-rolling-update-*` have fixed ones.
 
-use tests_sim::{Scenario, rolling_update};
+use tests_sim::{Scenario, Script, deployment, rolling_update};
 
 #[test]
 fn an_update_completes_or_is_rolled_back_despite_faults() {
-    let all = || {
+    assert_no_violation(rolling_update);
+}
+
+#[test]
+fn a_deployment_completes_or_is_rolled_back_despite_faults() {
+    assert_no_violation(deployment);
+}
+
+fn assert_no_violation(script: Script) {
+    let all = move || {
         let wrong = (1..=12).filter_map(|seed| {
             let nodes = if seed % 6 == 0 { 5 } else { 3 };
             let violation =
-                rolling_update(&Scenario { nodes, seed, chaos_ms: 0, trace: false }).violation?;
+                script(&Scenario { nodes, seed, chaos_ms: 0, trace: false }).violation?;
             Some(format!("seed {seed} on {nodes} nodes: {violation}"))
         });
         wrong.collect::<Vec<_>>()

@@ -1,6 +1,6 @@
 //! Checks a bundle's parameters for health checks and secrets.
 
-use cib_model::container::{INTERVAL, OF_BUNDLE, START_TIMEOUT, is_bundle_parameter};
+use cib_model::container::{INTERVAL, OF_BUNDLE, START_TIMEOUT, STOP_TIMEOUT, is_bundle_parameter};
 use cib_model::text::parse_ms;
 use cib_xml::Node;
 
@@ -36,6 +36,14 @@ pub(super) fn check(bundle: Node<'_>, agents: &dyn Agents) -> Vec<String> {
     }
 
     let is_native = pairs(bundle, "instance_attributes").any(|(name, _)| is_bundle_parameter(name));
+    if !is_native
+        && !has_resource
+        && pairs(bundle, "instance_attributes").any(|(name, _)| name == STOP_TIMEOUT)
+    {
+        found.push(format!(
+            "{STOP_TIMEOUT} has no effect in a bundle without a health check or secret; add one"
+        ));
+    }
     if found.is_empty() && is_native && !has_resource {
         found.extend(super::params::objection(agents, &native_agent(), &of_containers(bundle)));
     }

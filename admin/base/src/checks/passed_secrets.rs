@@ -1,6 +1,6 @@
 //! Secrets that a container is to receive, and that its agent would only miss or reject after stopping it.
 
-use cib_model::container::SECRET_PREFIX;
+use cib_model::container::{REGISTRY_CREDENTIALS, SECRET_PREFIX};
 use cib_xml::{Doc, Node};
 use crm_api::secret::{MARK, Place};
 
@@ -24,6 +24,12 @@ fn check(resource: Node<'_>, found: &mut Vec<String>) {
     params.extend(pairs(resource, "instance_attributes"));
     let value_of =
         |wanted: &str| params.iter().rfind(|(name, _)| *name == wanted).map(|pair| pair.1);
+
+    if value_of(REGISTRY_CREDENTIALS).is_some_and(|value| value != MARK) {
+        found.push(format!(
+            "resource {id}: {REGISTRY_CREDENTIALS} must be a secret; run 'systole secret set {id} {REGISTRY_CREDENTIALS}'"
+        ));
+    }
 
     for list in ["pass_env", "pass_files"] {
         let names = value_of(list).unwrap_or_default().split([',', ' ']);

@@ -5,39 +5,81 @@ use cib_model::container::{INTERVAL, START_TIMEOUT, TIMEOUT};
 
 use crate::yaml::YamlNode;
 
-/// The parameters that an import replaces.
-pub(super) const PARAMETERS: [&str; 5] =
-    ["health_cmd", INTERVAL, TIMEOUT, "health_retries", START_TIMEOUT];
 /// The part of the start timeout for pulling the image and creating the container.
 const CREATION_S: u64 = 60;
 /// The longest duration, which keeps the start timeout within what the cluster supports.
 const DURATION_MAX_S: u64 = 86_400;
 
-/// `NAME=VALUE` for each parameter. Settings without a test are left unread, which causes a warning.
-pub(super) fn read(check: &YamlNode) -> anyhow::Result<Vec<String>> {
-    if check.get("disable").and_then(YamlNode::flag) == Some(true) {
-        check.accept();
-        return Ok(Vec::new());
-    }
-    let Some(test) = check.get("test") else { return Ok(Vec::new()) };
-    let words: Vec<&str> = match test.text() {
-        Some(script) => vec!["CMD-SHELL", script],
-        None => test.items().iter().filter_map(YamlNode::text).collect(),
-    };
-    let command = match words[..] {
-        ["NONE"] => {
-            check.accept();
-            return Ok(Vec::new());
+#[derive(Clone, Debug)]
+pub(super) struct Check {
+    pub(super) is_disabled: bool,
+    /// Empty for the command of the image.
+    pub(super) command: Vec<String>,
+    interval_s: u64,
+    timeout_s: u64,
+    retries: u64,
+    start_period_s: u64,
+}
+
+/// Docker's defaults.
+impl Default for Check {
+    fn default() -> Check {
+        Check {
+            is_disabled: false,
+            command: Vec::new(),
+            interval_s: 30,
+            timeout_s: 30,
+            retries: 3,
+            start_period_s: 0,
         }
+    }
+}
+
+impl Check {
+    pub(super) fn parameters(&self) -> Vec<(&'static str, String)> {
+        if self.is_disabled {
+            return Vec::new();
+        }
+
+        let command = match self.command[..] {
+            [] => ("health_from_image", "true".to_owned()),
+            _ => ("health_cmd", common_text::words::joined(&self.command)),
+        };
+        let start_s =
+            self.start_period_s + self.retries * (self.interval_s + self.timeout_s) + CREATION_S;
+        vec![
+            command,
+            (INTERVAL, format!("{}s", self.interval_s)),
+            (TIMEOUT, format!("{}s", self.timeout_s)),
+            ("health_retries", self.retries.to_string()),
+            (START_TIMEOUT, format!("{}s", start_s.min(DURATION_MAX_S))),
+        ]
+    }
+}
+
+pub(super) fn read(check: &YamlNode) -> anyhow::Result<Check> {
+    let test = check.get("test");
+    let words: Vec<&str> = match test.and_then(YamlNode::text) {
+        Some(script) => vec!["CMD-SHELL", script],
+        None => test.into_iter().flat_map(YamlNode::items).filter_map(YamlNode::text).collect(),
+    };
+    if words == ["NONE"] || check.get("disable").and_then(YamlNode::flag) == Some(true) {
+        check.accept();
+        return Ok(Check { is_disabled: true, ..Check::default() });
+    }
+
+    let command = match words[..] {
+        [] => Vec::new(),
         ["CMD", _, ..] => words[1..].to_vec(),
         ["CMD-SHELL", script, ..] if !script.is_empty() => {
             [&["/bin/sh", "-c"], &words[1..]].concat()
         }
         _ => bail!(
             "line {}: its healthcheck's test needs CMD or CMD-SHELL and a command, or NONE",
-            test.line
+            test.unwrap_or(check).line
         ),
     };
+
     // As in Docker, 0 selects the default.
     let setting = |key: &str, default: u64, parse: fn(&str) -> Option<u64>, example: &str| {
         let Some(part) = check.get(key) else { return anyhow::Ok(default) };
@@ -49,31 +91,27 @@ pub(super) fn read(check: &YamlNode) -> anyhow::Result<Vec<String>> {
         })?;
         Ok(if value == 0 { default } else { value })
     };
-    let interval = setting("interval", 30, seconds, "1m30s")?;
-    let timeout = setting("timeout", 30, seconds, "10s")?;
-    let retries = setting("retries", 3, |text| text.parse::<u32>().ok().map(u64::from), "3")?;
-    let start =
-        setting("start_period", 0, seconds, "40s")? + retries * (interval + timeout) + CREATION_S;
-    let values = [
-        command.into_iter().map(quoted).collect::<Vec<_>>().join(" "),
-        format!("{interval}s"),
-        format!("{timeout}s"),
-        retries.to_string(),
-        format!("{}s", start.min(DURATION_MAX_S)),
-    ];
-    Ok(PARAMETERS.iter().zip(values).map(|(name, value)| format!("{name}={value}")).collect())
-}
+    // A start checks several times a second anyway.
+    setting("start_interval", 0, seconds, "5s")?;
 
-/// Quotes a word for the agent, which splits its parameter again.
-fn quoted(word: &str) -> String {
-    match word.is_empty() || word.contains(|c: char| c.is_whitespace() || "'\"\\".contains(c)) {
-        true => format!("'{}'", word.replace('\'', r"'\''")),
-        false => word.to_owned(),
-    }
+    let default = Check::default();
+    Ok(Check {
+        is_disabled: false,
+        command: command.into_iter().map(str::to_owned).collect(),
+        interval_s: setting("interval", default.interval_s, seconds, "1m30s")?,
+        timeout_s: setting("timeout", default.timeout_s, seconds, "10s")?,
+        retries: setting(
+            "retries",
+            default.retries,
+            |text| text.parse::<u32>().ok().map(u64::from),
+            "3",
+        )?,
+        start_period_s: setting("start_period", 0, seconds, "40s")?,
+    })
 }
 
 /// Parses a duration such as `1m30s` or `2.5s`, rounded up to seconds.
-fn seconds(text: &str) -> Option<u64> {
+pub(super) fn seconds(text: &str) -> Option<u64> {
     const UNITS: [(&str, f64); 5] =
         [("us", 1e-6), ("ms", 1e-3), ("s", 1.0), ("m", 60.0), ("h", 3600.0)];
     let (mut rest, mut total) = (if text == "0" { "" } else { text }, 0.0);
@@ -91,7 +129,8 @@ mod tests {
     use super::*;
 
     fn parameters(text: &str) -> anyhow::Result<Vec<String>> {
-        read(&crate::yaml::read(text, &mut Vec::new())?)
+        let parameters = read(&crate::yaml::read(text, &mut Vec::new())?)?.parameters();
+        Ok(parameters.iter().map(|(name, value)| format!("{name}={value}")).collect())
     }
 
     #[test]

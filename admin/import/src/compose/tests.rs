@@ -1,244 +1,434 @@
 use cib_xml::Style;
+use crm_api::Info;
+use crm_procedures::application::Service;
+use resource_agents_agents::container_spec::Payload;
 
 use super::*;
 use crate::testing::Imported;
 
-fn with_variables(
-    text: &str,
-    directory: PathBuf,
-    variables: Variables,
-    options: &Options,
-) -> anyhow::Result<ImportState> {
-    let mut found = ImportState::without_cluster();
-    read_with(&mut found, text, directory, variables, options).map(|()| found)
-}
+const CLUSTER: &str = r#"<cib validate-with="pacemaker-3.9" admin_epoch="0" epoch="1" num_updates="0"><configuration>
+<crm_config/><nodes><node id="1" uname="alpha"/><node id="2" uname="beta"/></nodes><resources>
+<primitive id="disk" class="ocf" provider="heartbeat" type="Filesystem"><instance_attributes id="disk-p">
+<nvpair id="disk-d" name="directory" value="/mnt/disk"/></instance_attributes></primitive>
+</resources><constraints/></configuration><status/></cib>"#;
 
 fn read(found: &mut ImportState, text: &str) -> anyhow::Result<()> {
-    read_with(found, text, "/home/ann/Shop".into(), Variables::default(), &options())
+    read_with(found, text, "/home/ann/Shop".into(), Variables::default(), &Options::default())
 }
 
-const TEXT: &str = r#"
+/// The directory of a Compose file that is deployed on alpha, as the project `shop`.
+struct Directory {
+    path: tempfile::TempDir,
+    variables: Values,
+}
+
+struct Deployed {
+    cib: Doc,
+    source: Source,
+    notes: String,
+}
+
+impl Directory {
+    fn with(files: &[(&str, &str)]) -> Directory {
+        let path = tempfile::tempdir().unwrap();
+        for (name, text) in files {
+            let file = path.path().join(name);
+            std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+            std::fs::write(file, text).unwrap();
+        }
+        Directory {
+            path,
+            variables: [("COMPOSE_PROJECT_NAME".to_owned(), "shop".to_owned())].into(),
+        }
+    }
+
+    fn deploy_onto(&self, before: &Doc, text: &str) -> Result<Deployed, String> {
+        let mut info = Info { name: "alpha".to_owned(), ..Info::default() };
+        info.nodes = ["alpha", "beta"].map(|name| (info.local, name.to_owned(), true)).into();
+        let mut found = ImportState::in_cluster(before, info);
+
+        let options = Options {
+            purpose: Purpose::Deploy,
+            engine: Some(Engine::Podman),
+            ..Options::default()
+        };
+        let variables = Variables::new(self.variables.clone());
+        read_with(&mut found, text, self.path.path().into(), variables, &options)
+            .map_err(|why| format!("{why:#}"))?;
+
+        let cib = found.finish(Some(before)).unwrap();
+        assert_eq!(admin_ops::change::schema_problems(&cib), [""; 0]);
+        Ok(Deployed { cib, source: found.application.unwrap(), notes: found.notes.join("\n") })
+    }
+
+    fn deploy(&self, text: &str) -> Result<Deployed, String> {
+        self.deploy_onto(&Doc::parse(CLUSTER).unwrap(), text)
+    }
+}
+
+#[track_caller]
+fn deployed(text: &str) -> Deployed {
+    Directory::with(&[]).deploy(text).unwrap()
+}
+
+#[track_caller]
+fn assert_refused(text: &str, reason: &str) {
+    let error =
+        Directory::with(&[]).deploy(text).err().unwrap_or_else(|| panic!("accepted: {text}"));
+    assert!(error.contains(reason), "no '{reason}' in: {error}");
+}
+
+impl Deployed {
+    fn service(&self, name: &str) -> Service {
+        Definition::of(&self.cib, "shop", &[]).get(&format!("shop-{name}")).unwrap().clone()
+    }
+
+    /// The words that the agent makes of a setting.
+    fn words(&self, service: &str, setting: &str) -> Vec<String> {
+        let text = self.service(service).setting(setting).unwrap_or_default();
+        common_text::words::split(&text, common_text::words::Dialect::Parameter).unwrap()
+    }
+
+    fn payload(&self, service: &str) -> Payload {
+        let service = self.service(service);
+        let value_of = |name: &str| {
+            let mut own =
+                self.source.secrets.iter().filter(|secret| secret.place.resource() == service.id);
+            Some(
+                own.find(|secret| secret.place.parameter() == name)?
+                    .value
+                    .as_ref()?
+                    .expose()
+                    .to_owned(),
+            )
+        };
+        Payload::from_secrets(&service.parameter("payload").unwrap(), value_of).unwrap()
+    }
+
+    fn xml(&self) -> String {
+        self.cib.root().to_xml(Style::Compact).replace('"', "'")
+    }
+
+    /// The words of each part must be in one element.
+    #[track_caller]
+    fn has(&self, parts: &[&str]) -> &Deployed {
+        let xml = self.xml();
+        for part in parts {
+            let has_part = |element: &str| part.split(' ').all(|word| element.contains(word));
+            assert!(xml.split('<').any(has_part), "no {part} in {xml}");
+        }
+        self
+    }
+
+    #[track_caller]
+    fn warns(&self, parts: &[&str]) -> &Deployed {
+        assert_eq!(self.notes.lines().count(), parts.len(), "{}", self.notes);
+        for part in parts {
+            assert!(self.notes.contains(part), "no {part} in {}", self.notes);
+        }
+        self
+    }
+}
+
+#[test]
+fn services_become_bundles_that_start_in_order_on_one_node() {
+    let shop = deployed(
+        r#"
 x-common: &common
   restart: always
-  logging: {driver: none}
 services:
   web:
     <<: *common
     image: shop:${TAG:-3}
-    command: ["serve", "--port", "80"]
     ports: ["8080:80", "127.0.0.1:9000:9000", "53:53/udp"]
-    environment:
-      MODE: production
-      GREETING: hello world
-      DB_PASS: geheim
-      TLS_KEY: "geheim\ngeheim"
-    volumes: ["./site:/site:ro", "media:/media"]
     depends_on:
       db: {condition: service_healthy}
       migrate: {condition: service_completed_successfully}
-  db:
-    image: postgres:17
-    container_name: shop_db
-    volumes: [{type: volume, source: data, target: /var/lib/postgresql}]
+      cache: {restart: true}
+  db: {image: "postgres:17", container_name: shop_db}
   cache: {image: redis, user: "5"}
   migrate: {image: shop}
   tools: {image: shop, profiles: [debug]}
-  own: {build: .}
-"#;
-
-fn options() -> Options {
-    Options { engine: Engine::Podman, volumes: "/srv".into(), project: None }
-}
-
-fn found(text: &str) -> anyhow::Result<ImportState> {
-    with_variables(text, "/home/ann/Shop".into(), Variables::default(), &options())
-}
-
-#[test]
-fn services_become_bundles_on_one_node() {
-    let found = found(TEXT).unwrap();
-    let xml = found.with_properties().unwrap().root().to_xml(Style::Compact);
-    for part in [
-        "<bundle id=\"shop-web\"><meta_attributes",
-        "image=\"docker.io/library/shop:3\" replicas=\"1\" network=\"shop\"",
-        "--publish=127.0.0.1:9000:9000 --publish=53:53/udp --network-alias=web \
-             --env-file=/etc/systole/compose/shop-web.env\"",
-        "run-command=\"serve --port 80\"",
-        "port=\"8080\" internal-port=\"80\"",
-        "source-dir=\"/home/ann/Shop/site\" target-dir=\"/site\" options=\"ro\"",
-        "source-dir=\"/srv/shop/data\" target-dir=\"/var/lib/postgresql\"",
-        "--network-alias=db --network-alias=shop_db",
-        "first=\"shop-db\" then=\"shop-web\"",
-        "rsc=\"shop-web\" with-rsc=\"shop-db\" score=\"INFINITY\"",
-        "rsc=\"shop-cache\" with-rsc=\"shop-db\" score=\"INFINITY\"",
-        "--user=5",
-    ] {
-        assert!(xml.contains(part), "no {part} in {xml}");
-    }
-    assert!(!xml.contains("geheim") && !xml.contains("migrate"), "{xml}");
-    let environment = "MODE=production\nGREETING=hello world\nDB_PASS=geheim\n";
-    assert_eq!(found.files[0].1, environment);
-    let notes = found.notes.join("\n");
-    for part in [
-        "the service migrate is skipped: it is a one-off job",
-        "the service tools is skipped: it only runs if",
-        "the service own is skipped: it has no image",
-        "logging",
-        "web does not wait until db is healthy",
-        "the variable TLS_KEY of the service web is skipped",
-    ] {
-        assert!(notes.contains(part), "no {part} in {notes}");
-    }
-    assert!(!notes.contains("geheim") && found.steps[0].ends_with("podman network create shop"));
-}
-
-#[test]
-fn values_match_compose_semantics() {
-    let file = std::env::temp_dir().join(format!("systole-compose-{}.env", std::process::id()));
-    std::fs::write(&file, "QUOTED=\"a b\"\nPLAIN=c # d\n").unwrap();
-    let text = format!(
-        "services:\n  a:\n    image: x\n    environment: {{HERE: , EMPTY: ''}}\n    read_only: True\n    \
-             extra_hosts: {{db: 192.0.2.1}}\n    env_file: {}\n  b: {{image: x, network_mode: 'service:a'}}\n  \
-             c: {{image: 'x # y'}}\n",
-        file.display()
+"#,
     );
-    let known = BTreeMap::from([("HERE".to_owned(), "1".to_owned())]);
-    let variables = Variables::new(known);
-    let found = with_variables(&text, "/home/ann/Shop".into(), variables, &options()).unwrap();
-    std::fs::remove_file(&file).unwrap();
-    let xml = found.with_properties().unwrap().root().to_xml(Style::Compact);
-    assert!(xml.contains("--read-only --add-host=db:192.0.2.1"), "{xml}");
-    assert_eq!(found.files[0].1, "QUOTED=a b\nPLAIN=c\nHERE=1\nEMPTY=\n");
-    let notes = found.notes.join("\n");
-    for part in ["the service b is skipped", "the service c is skipped", "are copied"] {
-        assert!(notes.contains(part), "no {part} in {notes}");
-    }
+
+    shop.warns(&["the service tools is skipped: it only runs if"]).has(&[
+        "image='docker.io/library/shop:3' replicas='1'",
+        "--publish=127.0.0.1:9000:9000 --publish=53:53/udp",
+        "port='8080' internal-port='80'",
+        "first='shop-db' then='shop-web' kind='Optional'",
+        "first='shop-cache' then='shop-web' kind='Mandatory'",
+        "rsc='shop-web' with-rsc='shop-cache'",
+        "--user=5",
+    ]);
+    assert_eq!(shop.source.services.last().unwrap(), "shop-web");
+    assert!(shop.service("migrate").is_job() && !shop.service("cache").is_job());
+    assert!(shop.service("db").parameter("networks").unwrap().contains(r#"["db","shop_db"]"#));
+    assert!(shop.service("db").parameter("health_from_image").is_some());
 }
 
 #[test]
-fn warns_about_differences_from_compose() {
-    let found = found(
-        "include: [more.yaml]
-services:
-  web:
-    image: example.org/web
-    env_file: [nowhere.env]
-    networks: {front: {aliases: [shop], ipv4_address: 192.0.2.7}, back: {ipv4_address: 192.0.3.7}}
-    volumes: [/cache]
-  own: {image: own, build: .}
-  queue: {image: ann/queue, profiles: [full]}
-  broken: {image: x, volumes: [':/data']}
-networks:
-  front: {internal: true}
-  back: {driver: bridge}
-volumes:
-  data: {driver_opts: {type: nfs}}
-",
-    )
-    .unwrap();
-    let notes = found.notes.join("\n");
-    for part in [
-        "line 1: include is ignored",
-        "line 5: /home/ann/Shop/nowhere.env does not exist",
-        "networks.front.ipv4_address is ignored in web (line 6)\n",
-        "line 13: the networks are merged into one",
-        "line 7: the volume /cache of web has no name",
-        "line 8: the image own is built locally",
-        "line 9: the service queue is skipped: it only runs if",
-        "line 10: the service broken is skipped: the mount at /data has no source",
-        "line 12: the setting internal of the network front is ignored",
-        "line 15: the setting driver_opts of the volume data is ignored",
-    ] {
-        assert!(notes.contains(part), "no {part} in {notes}");
-    }
-    assert_eq!(found.notes.len(), 11, "{notes}");
-    let xml = found.with_properties().unwrap().root().to_xml(Style::Compact);
-    assert!(xml.contains("--network-alias=shop --network-alias=web"), "{xml}");
-    assert!(xml.contains("image=\"own\"") && xml.contains("image=\"example.org/web\""), "{xml}");
+fn arguments_arrive_unchanged() {
+    let shop = deployed(
+        r#"services:
+  a: {image: x, command: sh -ec 'one && "two"', labels: {rule: "Host(`a b`)"}}
+  b: {image: x, entrypoint: [/bin/serve, --all], command: ["", "it's", "$$HOME", "a\nb", 'c\d', "*"]}
+  c: {image: x, command: 'run --tag #1 x'}
+"#,
+    );
+
+    assert_eq!(shop.words("a", "run-command"), ["sh", "-ec", "one && \"two\""]);
+    assert_eq!(shop.words("a", "options"), ["--label=rule=Host(`a b`)"]);
+    assert_eq!(shop.words("b", "run-command"), ["--all", "", "it's", "$HOME", "a\nb", "c\\d", "*"]);
+    assert_eq!(shop.words("b", "options"), ["--entrypoint=/bin/serve"]);
+    assert_eq!(shop.words("c", "run-command"), ["run", "--tag", "#1", "x"]);
 }
 
 #[test]
-fn preserves_command_spaces_and_entrypoint_arguments() {
-    let found = found(
+fn the_environment_and_files_are_stored_as_secrets() {
+    let mut directory = Directory::with(&[
+        ("a.env", "QUOTED=\"a b\"\nPLAIN=c # d\n"),
+        ("key", "geheim"),
+        ("site/x/index", "hi"),
+    ]);
+    directory.variables.insert("HERE".to_owned(), "1".to_owned());
+    let shop = directory
+        .deploy(
+            r#"services:
+  a:
+    image: x
+    env_file: a.env
+    environment: {HERE: , EMPTY: '', KEY: "geheim\ngeheim"}
+    volumes: ["./site:/site:ro"]
+    secrets: [{source: key, mode: 0440, uid: "7"}]
+    configs: [{source: motd, target: /etc/motd}]
+secrets: {key: {file: ./key}}
+configs: {motd: {content: hello}}
+"#,
+        )
+        .unwrap();
+
+    let Payload { environment, mounts } = shop.warns(&[]).payload("a");
+    let environment: Vec<String> =
+        environment.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    assert_eq!(environment, ["EMPTY=", "HERE=1", "KEY=geheim\ngeheim", "PLAIN=c", "QUOTED=a b"]);
+    assert_eq!(Vec::from_iter(mounts.keys()), ["/etc/motd", "/run/secrets/key", "/site"]);
+
+    let key = &mounts["/run/secrets/key"][0];
+    assert_eq!(
+        (key.mode, key.uid, key.content.as_ref().unwrap().bytes().unwrap()),
+        (0o440, 7, b"geheim".to_vec())
+    );
+    assert_eq!(mounts["/site"].last().unwrap().path, "x/index");
+    assert!(!shop.xml().contains("geheim") && shop.service("a").nodes().is_empty());
+}
+
+#[test]
+fn files_beyond_the_limit_stay_on_their_node_or_are_refused() {
+    let directory = Directory::with(&[("large", &"x".repeat(300 << 10))]);
+
+    let shop =
+        directory.deploy("services: {a: {image: x, volumes: ['./large:/large:ro']}}").unwrap();
+    shop.warns(&["the cluster does not store", "a cannot fail over"]);
+    assert_eq!(shop.service("a").nodes(), ["alpha"]);
+
+    let error =
+        directory.deploy("services: {a: {image: x, configs: [c]}}\nconfigs: {c: {file: large}}");
+    assert!(error.err().unwrap().contains("at most 256 KiB"));
+}
+
+#[test]
+fn a_service_stays_with_its_data() {
+    let shop = deployed(
         "services:
-  a: {image: x, command: sh -ec 'one && two'}
-  b: {image: x, entrypoint: [/bin/serve, --all], command: '--match=*.html'}
+  local: {image: x, volumes: ['local:/data']}
+  moving: {image: x, volumes: ['moving:/data']}
+  below: {image: x, volumes: ['/mnt/disk/below:/data']}
+  free: {image: x, volumes: ['shared:/data', 'cache:/cache', '/etc/localtime:/etc/localtime:ro']}
+  far: {image: x, volumes: ['far:/data']}
+volumes:
+  local:
+  moving: {x-systole: {storage: disk}}
+  shared: {x-systole: {shared: true, path: /nfs/shop}}
+  cache: {x-systole: {per_node: true}}
+  far: {x-systole: {node: beta}}
 ",
-    )
-    .unwrap();
-    let xml = found.with_properties().unwrap().root().to_xml(Style::Compact);
-    let file = "/etc/systole/compose/shop-a.sh";
-    assert!(xml.contains(&format!("run-command=\"sh -e {file}\"")), "{xml}");
-    assert!(xml.contains(&format!("source-dir=\"{file}\" target-dir=\"{file}\"")), "{xml}");
-    assert_eq!(found.files, [(PathBuf::from(file), "one && two\n".to_owned())]);
-    assert!(xml.contains("options=\"--entrypoint=/bin/serve "), "{xml}");
-    assert!(xml.contains("run-command=\"--all --match=*.html\""), "{xml}");
+    );
+
+    shop.warns(&["local cannot fail over, because /srv/shop/local is on the disk of alpha"]).has(
+        &[
+            "source-dir='/mnt/disk/shop/moving'",
+            "rsc='shop-moving' with-rsc='disk' score='INFINITY'",
+            "first='disk' then='shop-below' kind='Mandatory'",
+        ],
+    );
+    let nodes =
+        ["local", "far", "moving", "below", "free"].map(|name| shop.service(name).nodes().concat());
+    assert_eq!(nodes, ["alpha", "beta", "", "", ""]);
+    assert_eq!(Vec::from_iter(&shop.source.shared_directories), ["/nfs/shop"]);
 }
 
 #[test]
-fn profiles_and_the_name_can_come_from_variables() {
-    let known = [("COMPOSE_PROFILES", "x, full"), ("COMPOSE_PROJECT_NAME", "blog")];
-    let known = known.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    let text = "services:\n  queue: {image: ann/queue, profiles: [full]}\n";
-    let variables = Variables::new(BTreeMap::from(known));
-    let found = with_variables(text, "/home/ann/Shop".into(), variables, &options()).unwrap();
-    let xml = found.with_properties().unwrap().root().to_xml(Style::Compact);
-    assert!(xml.contains("id=\"blog-queue\"") && found.notes.is_empty(), "{xml}");
-    assert!(xml.contains("image=\"docker.io/ann/queue\""), "{xml}");
+fn data_that_a_replica_could_not_reach_is_refused() {
+    let with = |volume: &str| {
+        format!(
+            "services: {{a: {{image: x, scale: 2, volumes: ['v:/v']}}}}\nvolumes: {{v: {volume}}}"
+        )
+    };
+    assert_refused(&with("{}"), "is on one node's disk, but the service has several replicas");
+    assert_refused(&with("{x-systole: {storage: disk}}"), "disk is on one node at a time");
+    assert_refused(&with("{x-systole: {storage: dsik}}"), "the storage dsik does not exist");
+    assert_refused(
+        &with("{x-systole: {storage: disk, path: /srv/v}}"),
+        "/srv/v is not on the storage disk",
+    );
+    assert_refused(&with("{x-systole: {shared: true, per_node: true}}"), "one place only");
+    assert_refused(&with("{x-systole: {node: gamma}}"), "the node gamma does not exist");
+    assert_refused(&with("{x-systole: {share: true}}"), "line 2: x-systole has no setting share");
 }
 
 #[test]
-fn a_file_without_services_is_refused() {
-    assert!(found("volumes: {}").is_err());
-    assert!(found("services: {a: {build: .}}").err().unwrap().to_string().contains("no image"));
-    assert!(found("a: [").is_err());
+fn a_name_resolves_to_an_address_or_is_reported() {
+    let with = |db: &str| {
+        deployed(&format!(
+            "services:\n  web: {{image: x, scale: 2, environment: {{URL: 'pg://db/shop'}}}}\n  db: {{image: x, {db}}}"
+        ))
+    };
+    with("").warns(&["line 2: the replicas of web cannot resolve db"]);
+    with("x-systole: {address: 10.0.0.5}").warns(&["offers none of the container's own ports"]);
+    with("expose: [5432], x-systole: {address: 10.0.0.5/24}").warns(&[]).has(&[
+        "--add-host=db:10.0.0.5",
+        "port='5432' internal-port='5432'",
+        "rsc='shop-db-address' with-rsc='shop-db' score='INFINITY'",
+        "name='health_port' value='5432'",
+    ]);
+}
+
+#[test]
+fn networks_stay_separate() {
+    let shop = deployed(
+        "services:
+  a: {image: x, networks: {front: {aliases: [www], ipv4_address: 192.0.2.7}}}
+  b: {image: x, networks: [back]}
+  c: {image: x, network_mode: 'service:b'}
+networks:
+  front: {ipam: {config: [{subnet: 192.0.2.0/24}]}}
+  back: {internal: true}
+",
+    );
+
+    let networks = |name: &str| shop.service(name).parameter("networks").unwrap_or_default();
+    for part in ["shop_front", "www", "192.0.2.7", "--subnet=192.0.2.0/24"] {
+        assert!(networks("a").contains(part), "{}", networks("a"));
+    }
+    assert!(
+        networks("b").contains("--internal")
+            && !networks("b").contains("front")
+            && networks("c").is_empty()
+    );
+    shop.warns(&[]).has(&[
+        "--network=container:shop-b-podman-0",
+        "rsc='shop-c' with-rsc='shop-b' score='INFINITY'",
+    ]);
+}
+
+#[test]
+fn a_service_extends_another_also_in_another_file() {
+    let base = "services: {base: {image: x, env_file: base.env, environment: {A: 1, B: 1}, cap_add: [CHOWN]}}";
+    let directory = Directory::with(&[("common/base.yaml", base), ("common/base.env", "C=1")]);
+    let shop = directory
+        .deploy(
+            "services:
+  a: {extends: {file: common/base.yaml, service: base}, environment: [B=2], cap_add: [KILL]}
+  b: {extends: a, deploy: {resources: {limits: {cpus: '0.5', memory: 64M}}}, stop_grace_period: 1m30s}
+",
+        )
+        .unwrap();
+
+    assert_eq!(
+        Vec::from_iter(shop.warns(&[]).payload("b").environment.into_values()),
+        ["1", "2", "1"]
+    );
+    assert_eq!(
+        shop.words("b", "options"),
+        ["--cap-add=CHOWN", "--cap-add=KILL", "--cpus=0.5", "--memory=64M"]
+    );
+    assert_eq!(shop.service("b").parameter("stop_timeout").unwrap(), "90");
+    assert_refused("services: {a: {extends: b}, b: {extends: a}}", "extends itself");
+}
+
+#[test]
+fn an_incomplete_application_is_not_deployed() {
+    for (services, reason) in [
+        ("{a: {image: x}, b: {build: .}}", "the service b: it has no image"),
+        ("{a: {image: x, env_file: nowhere.env}}", "nowhere.env"),
+        ("{a: {image: x, depends_on: [b]}}", "a depends on b, which the file does not define"),
+        ("{a: {image: x, depends_on: [b]}, b: {image: x, depends_on: [a]}}", "depend"),
+        ("{a: {image: x, networks: [n]}}", "the network n, which the file does not define"),
+        ("{a: {image: x, secrets: [s]}}", "not defined under secrets"),
+        ("{a: {image: x, volumes: [':/data']}}", "the mount at /data has no source"),
+        ("{a: {image: x, command: [\"\\e\"]}}", "control character"),
+        ("{a: {image: x, x-systole: {address: shop}}}", "x-systole.address is not valid"),
+        ("{a: {image: x}}\ninclude: [more.yaml]", "line 2: include is not supported"),
+    ] {
+        assert_refused(&format!("services: {services}"), reason);
+    }
+}
+
+#[test]
+fn an_import_skips_the_services_that_cannot_run() {
+    let text = "include: [more.yaml]\nservices:\n  a: {image: own, build: .}\n  b: {build: .}\n  c: {image: 'x # y'}";
+    Imported::alone(read, text).has(&["image='own'", "value='Stopped'"]).warns(&[
+        (4, "the service b is skipped: it has no image"),
+        (5, "the service c is skipped"),
+        (3, "the cluster does not build the image own"),
+        (1, "include is ignored"),
+    ]);
+
+    for text in ["volumes: {}", "services: {a: {build: .}}", "a: ["] {
+        assert!(read(&mut ImportState::without_cluster(), text).is_err(), "{text}");
+    }
+}
+
+#[test]
+fn profiles_can_come_from_a_variable() {
+    let mut directory = Directory::with(&[]);
+    directory.variables.insert("COMPOSE_PROFILES".to_owned(), "x, full".to_owned());
+    let shop = directory.deploy("services: {queue: {image: ann/queue, profiles: [full]}}").unwrap();
+    shop.warns(&[]).has(&["image='docker.io/ann/queue'"]);
 }
 
 #[test]
 fn every_setting_is_used_or_reported() {
-    let text = "services:
+    let shop = deployed(
+        "services:
   a:
     image: x
-    deploy: {mode: global, restart_policy: {condition: any, delay: 5s}}
-    volumes: [{type: volume, source: v, target: /v, volume: {subpath: db, nocopy: true}}]
-    command: 'run --tag #1 x'
+    deploy: {placement: {constraints: [a]}, restart_policy: {condition: any, delay: 5s}}
+    volumes: [{type: volume, source: v, target: /v, volume: {subpath: db, nocopy: true}, other: 1}]
     user: !reset null
     ports: [{target: 80, published: 8080, name: web}, “81:81”]
-    secrets: [{source: s, mode: 256}]
     read_only: maybe
     cap_add: [{NET_ADMIN: yes}]
-    labels: {a: b c, d: e}
-    restart: 'no'
-secrets: {s: {file: /s, name: other}}
-volumes: {v: {external: true}}
+    restart: sometimes
+volumes: {v: {x-systole: {storage: disk}, unknown: 1}}
 ---
 services: {b: {image: y}}
-";
-    let imported = Imported::alone(read, text);
-    imported.has(&[
-        "run-command='run --tag #1 x'",
-        "source-dir='/srv/shop/v/db'",
-        "port='81'",
-        "options='--label=d=e'",
-    ]);
-    let expected = [
-        "line 7: the value with the tag !reset is omitted, as in Compose",
-        "line 8: typographic quotes are read as ordinary quotes",
-        "line 17: the YAML documents after the first are ignored; merge them with 'docker compose config'",
-        "line 5: volume.subpath of a becomes the directory /srv/shop/v/db",
-        "cap_add is ignored in a (line 11)",
-        "deploy.mode is ignored in a (line 4)",
+",
+    );
+
+    shop.has(&["source-dir='/mnt/disk/shop/v/db'", "port='81'"]).warns(&[
+        "line 6: the value with the tag !reset is omitted, as in Compose",
+        "line 7: typographic quotes are read as ordinary quotes",
+        "line 13: the YAML documents after the first are ignored",
+        "cap_add is ignored in a (line 9)",
+        "deploy.placement is ignored in a (line 4)",
         "deploy.restart_policy.delay is ignored in a (line 4)",
-        "labels.a is ignored in a (line 12)",
-        "ports.name is ignored in a (line 8)",
-        "read_only is ignored in a (line 10)",
-        "restart is ignored in a (line 13)",
-        "secrets.mode is ignored in a (line 9)",
-        "volumes.volume.nocopy is ignored in a (line 5)",
-        "line 14: secrets.s.name is ignored",
-        "line 15: the setting external of the volume v is ignored; the volume becomes a directory",
-    ];
-    assert_eq!(imported.notes, expected);
+        "read_only is ignored in a (line 8)",
+        "restart is ignored in a (line 10)",
+        "volumes.other is ignored in a (line 5)",
+        "line 11: volumes.v.unknown is ignored",
+    ]);
 }
 
 #[test]
@@ -247,28 +437,35 @@ fn json_is_a_compose_file_too() {
     Imported::alone(read, text).warns(&[]).has(&["image='docker.io/x/shop'", "port='80'"]);
 }
 
+fn pcs(found: &mut ImportState, text: &str) -> anyhow::Result<()> {
+    crate::pcs::read(found, text, &mut crate::agents::Agents::default())
+}
+
 #[test]
 fn importing_again_keeps_what_the_file_cannot_express() {
-    let pcs = |found: &mut ImportState, text: &str| {
-        crate::pcs::read(found, text, &mut crate::agents::Agents::default())
-    };
-    let script = "pcs resource bundle create shop-a container podman image=x network control-port=3121 \
-                      meta priority=5\npcs resource create inner ocf:x:y op monitor interval=9s bundle shop-a";
+    let script = "pcs resource bundle create shop-a container podman image=x network control-port=3121 meta priority=5";
     let imported = Imported::in_cluster(pcs, script).then(read, "services: {a: {image: y}}");
     imported
         .warns(&[])
         .has(&["name='priority'", "control-port='3121'", "library/y"])
         .lacks(&["Stopped"]);
+}
+
+#[test]
+fn a_bundle_with_a_resource_inside_is_left_alone() {
+    let script = "pcs resource bundle create shop-a container podman image=x network control-port=3121\n\
+                  pcs resource create inner ocf:x:y op monitor interval=9s bundle shop-a";
+    let imported =
+        Imported::in_cluster(pcs, script).then(read, "services: {a: {image: y}, b: {image: z}}");
+    imported.warns(&[(1, "has a resource inside")]).lacks(&["library/y"]);
     assert_eq!(imported.members(Some("shop-a")), ["inner"]);
 }
 
 #[test]
 fn too_many_containers_are_refused() {
     for count in ["1001", "1000000", "99999999999999"] {
-        let error = found(&format!("services: {{a: {{image: x, deploy: {{replicas: {count}}}}}}}"))
-            .err()
-            .unwrap();
-        assert!(error.to_string().contains("limit of 1000 containers"), "{error}");
+        let text = format!("services: {{a: {{image: x, deploy: {{replicas: {count}}}}}}}");
+        assert_refused(&text, "limit of 1000 containers");
     }
 }
 
@@ -276,7 +473,9 @@ fn too_many_containers_are_refused() {
 fn a_port_keeps_its_address() {
     let text = "services: {x-a: {image: x, other: 1, ports: [{host_ip: '::1', published: 81, target: 80}, \
                 {host_ip: 192.0.2.1, target: 82}, {target: 83}]}}";
-    let imported = Imported::alone(read, text);
-    imported.has(&["--publish=[::1]:81:80 --publish=192.0.2.1::82", "port='83'"]);
-    assert_eq!(imported.notes, ["other is ignored in x-a (line 1)"]);
+    deployed(text).has(&["port='83'"]).warns(&["other is ignored in x-a (line 1)"]);
+    assert_eq!(
+        deployed(text).words("x-a", "options"),
+        ["--publish=[::1]:81:80", "--publish=192.0.2.1::82"]
+    );
 }

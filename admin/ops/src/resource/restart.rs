@@ -33,6 +33,19 @@ pub fn restart(
     procedure::run(cluster, work, policy, follower).map(drop)
 }
 
+/// As [`restart`], but returns only once the resource runs again.
+pub(crate) fn restart_to_the_end(
+    cluster: &mut Cluster,
+    id: &str,
+    timeout: Duration,
+    policy: DisruptionPolicy,
+) -> anyhow::Result<()> {
+    let mut ignore = |_: &str| {};
+    let follower = Follower { timeout, ..Follower::to_the_end(&mut ignore) };
+    let work = Work::Restart(Restart::new(id, false, timeout.as_secs()));
+    procedure::run(cluster, work, policy, follower).map(drop)
+}
+
 /// Restarts the instances of a clone or bundle node by node, promoted ones last. Each stop and each start times
 /// out after `timeout`.
 ///

@@ -116,6 +116,10 @@ fn is_eligible(view: &Overview, clone: &RscView, at: usize, is_symmetric: bool) 
 impl fmt::Display for Instances {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let promoted = if self.lacks_promoted { ", none promoted" } else { "" };
-        write!(f, "{} of {} running{promoted}", self.running, self.expected)
+        write!(f, "{} of {} running", self.running - self.starting, self.expected)?;
+        if self.starting > 0 {
+            write!(f, ", {} starting", self.starting)?;
+        }
+        f.write_str(promoted)
     }
 }

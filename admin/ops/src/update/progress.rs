@@ -130,6 +130,21 @@ pub fn latest(cib: &Doc) -> Option<Progress> {
     let waiting =
         if is_between { crm_procedures::update::obstacle(&record, &services) } else { None };
 
+    let mut instances: Vec<InstanceProgress> =
+        instances.filter_map(|one| instance(&record, one)).collect();
+    // The summary also counts those that were lost with their nodes.
+    let expected: usize = record.targets.iter().map(|target| target.instances).sum();
+    if !record.state.has_ended() && instances.len() < expected {
+        let missing = InstanceProgress {
+            name: format!("another instance of {}", record.subject()),
+            node: None,
+            state: "not updated".to_owned(),
+            promoted: false,
+            problem: Some("not running".to_owned()),
+        };
+        instances.resize(expected, missing);
+    }
+
     Some(Progress {
         resources: record.targets.iter().map(|target| target.id.clone()).collect(),
         state: match record.state {
@@ -146,7 +161,7 @@ pub fn latest(cib: &Doc) -> Option<Progress> {
         healthy_time_ms: record.policy.healthy_ms,
         deadline_ms: record.policy.deadline_ms,
         images: record.images.iter().map(Image::reference).collect(),
-        instances: instances.filter_map(|one| instance(&record, one)).collect(),
+        instances,
         id: record.id,
         paused: record.paused,
         failure: record.failure,

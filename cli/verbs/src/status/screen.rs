@@ -19,16 +19,19 @@ pub(super) enum Effect {
 }
 
 /// Keys that act on the selected line, each with its hint label and description.
-pub(super) const ACTIONS: [(char, &str, &str); 6] = [
+pub(super) const ACTIONS: [(char, &str, &str); 7] = [
     ('e', "explain", "Explain a resource's placement or a node's state"),
     ('m', "move", "Move a resource, or clear its move and ban constraints"),
     ('r', "restart", "Restart a resource"),
     ('c', "clean up", "Clear failures, and probe again"),
+    ('l', "logs", "Show the last log lines of a resource"),
     ('s', "standby", "Toggle standby for a node"),
     ('M', "maintenance", "Toggle maintenance for a node"),
 ];
 
-const OTHERS: [(&str, &str); 5] = [
+const OTHERS: [(&str, &str); 7] = [
+    ("i", "List the latest incidents"),
+    ("u", "List updates, deployments and other procedures"),
     ("Up, Down, PgUp, PgDn, Home, End", "Select a line, or scroll"),
     ("Enter", "The same as 'e'"),
     ("/", "Filter lines by text; Esc clears the filter"),
@@ -190,6 +193,8 @@ impl Screen {
             KeyCode::Char('q') => return Some(Effect::Quit),
             KeyCode::Char('/') => self.over = Overlay::Filter,
             KeyCode::Char('?') => self.over = help(),
+            KeyCode::Char('i') => return self.ask(UiRequest::Incidents),
+            KeyCode::Char('u') => return self.ask(UiRequest::Procedures),
             KeyCode::Esc => self.keep_subject(String::clear),
             KeyCode::Enter => return self.act('e'),
             KeyCode::Char(key) => return self.act(key),
@@ -292,6 +297,9 @@ impl Screen {
             ('e', Subject::Resource(resource) | Subject::Failure { resource, .. }) => {
                 return self.ask(UiRequest::Explain(resource));
             }
+            ('l', Subject::Resource(resource) | Subject::Failure { resource, .. }) => {
+                return self.ask(UiRequest::Logs(resource));
+            }
             ('e', Subject::Node(node)) => {
                 let text = self.status.as_ref().map(|status| node_text(status, &node));
                 let (title, text) = (format!("Node {node}"), text.unwrap_or_default());
@@ -373,9 +381,9 @@ impl Screen {
 /// The keys of [`ACTIONS`] that apply to this subject.
 pub(super) fn keys(subject: &Subject) -> &'static [char] {
     match subject {
-        Subject::Resource(_) => &['e', 'm', 'r', 'c'],
+        Subject::Resource(_) => &['e', 'm', 'r', 'c', 'l'],
         Subject::Node(_) => &['e', 's', 'M', 'c'],
-        Subject::Failure { .. } => &['e', 'c'],
+        Subject::Failure { .. } => &['e', 'c', 'l'],
         Subject::Nothing | Subject::Attention => &[],
     }
 }

@@ -312,8 +312,8 @@ impl Node {
             // `AllStopped` occurs only during an emergency stop, which handles it itself.
             E::AllStopped { .. } | E::Unchanged(_) => {}
             E::Retired(report) => self.alert_result(now, self.name().to_owned(), &report),
-            E::Report(report) if super::update::is_pull(&report.operation) => {
-                self.image_pulled(&report)
+            E::Report(report) if super::images::is_own(&report.operation) => {
+                self.image_operation_ended(now, None, &report)
             }
             E::Report(mut report) => {
                 let node = self.name().to_owned();
@@ -359,11 +359,13 @@ impl Node {
             }
             E::Connected { node, started, calls } => {
                 self.host_waits.abandon(&node);
+                self.images.preparations.abandon(now, &node);
                 self.may_inherit_waits = true;
                 self.remotes.connect(node, started, calls);
             }
             E::Disconnected { node } => {
                 self.host_waits.abandon(&node);
+                self.images.preparations.abandon(now, &node);
                 self.remotes.disconnect(&node);
             }
             E::RemoteReturned { node } => {

@@ -48,6 +48,7 @@ impl Node {
     /// Call when the cluster options may have changed.
     pub(super) fn note_procedures(&mut self, now: Instant) {
         self.note_update(now);
+        self.note_images(now);
         if record::blocks(self.cib()).next().is_some() {
             self.procedures.tick_at.get_or_insert(now);
         } else {
@@ -70,6 +71,7 @@ impl Node {
             return;
         }
         self.procedures.tick_at = Some(now + TICK);
+        self.pull_images(now);
 
         if !self.drives_procedures() {
             // The timers outlast the election after each change of the membership, so that a flapping node
@@ -118,6 +120,7 @@ impl Node {
             checks: self.readiness_results(),
             fences: self.fencer.history().cloned().collect(),
             fence_readiness: self.fencer.readiness(),
+            pulls: self.pull_results(),
             ..Facts::new(cib, self.local_time(now))
         }
     }
@@ -223,8 +226,13 @@ impl Node {
                 "this partition has no quorum; see 'systole quorum status'",
             );
         }
-        if self.view.version < SINCE && matches!(order, ProcedureOrder::Begin(_)) {
+        if self.view.version < SINCE
+            && matches!(order, ProcedureOrder::Begin(_) | ProcedureOrder::Check)
+        {
             return self.fail(client, exit::PROTOCOL, "a node runs a release without procedures");
+        }
+        if *order == ProcedureOrder::Check {
+            return self.reply(client, Response::Procedures(Vec::new()));
         }
 
         match orders::execute(self.cib(), self.local_time(now), &who.user, order) {

@@ -101,6 +101,9 @@ impl Node {
                 self.effects.push_back(Effect::RunRemotely { node, run, operation });
             }
             E::Kill { run } => self.effects.push_back(Effect::KillRemotely { node, run }),
+            E::Report(report) if super::images::is_own(&report.operation) => {
+                self.image_operation_ended(now, Some(node), &report)
+            }
             E::Report(report) if host_waits::is_check(&report.operation) => {
                 self.host_checked(now, &node, &report)
             }

@@ -55,7 +55,7 @@ fn configured(model: &Model, action: &str) -> Timeouts {
     while let Some(def) = open.pop() {
         open.extend(&def.children);
         if action == "stop" && container::needs_native_agent(def) {
-            found.insert(def.id.to_string(), container::STOP_TIMEOUT_MS);
+            found.insert(def.id.to_string(), container::stop_timeout_ms(def));
             continue;
         }
 

@@ -1,19 +1,17 @@
-//! Rolling updates. While one is in progress, every node pulls its images and monitors its current instance, and
+//! Rolling updates. While one is in progress, every node monitors its current instance, and
 //! the DC feeds [`crm_procedures::update::Machine`] with observations.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cib_model::update::Service;
 use cib_store::{ErrorKind, Requester, StoreError, Version};
 use crm_controller::Level;
-use crm_executor::environment::NATIVE_PROVIDER;
-use crm_executor::{Agent, Operation, Report, Status, Suspect, code};
-use crm_procedures::update::{Machine, Observation, Record, image, stored};
+use crm_executor::Suspect;
+use crm_procedures::update::{Machine, Observation, Record, stored};
 use membership_base::Instant;
 
 use super::{Node, Originator};
-use crate::{Observed, cib};
+use crate::cib;
 
 const TICK: Duration = Duration::from_millis(250);
 /// How long the scheduler's report is reused for an unchanged CIB. Holds and rules depend on the time.
@@ -22,10 +20,6 @@ const REPORT_AGE_MAX: Duration = Duration::from_secs(5);
 const CHECK_EVERY: Duration = Duration::from_secs(3);
 /// The first node protocol whose schedulers know rolling updates.
 const SINCE: u8 = 12;
-/// Prefix of the resource names and tags of pulls, which no configured resource can have.
-const PULL: &str = "#pull-";
-/// Maximum length of a pull's result, in characters.
-const RESULT_MAX: usize = 1024;
 
 #[derive(Default)]
 pub(super) struct Updates {
@@ -48,18 +42,15 @@ struct Active {
     tick_at: Instant,
     check_at: Instant,
     report: Option<(Basis, Vec<Service>)>,
-    /// This node's pulls by key, with their results once they have ended.
-    pulls: BTreeMap<String, Option<String>>,
     /// Why the store has rejected a step.
     refusal: Option<String>,
 }
 
-/// Whether an operation is a pull, which is not part of any transition.
-pub(super) fn is_pull(operation: &Operation) -> bool {
-    operation.tag.starts_with(PULL)
-}
-
 impl Node {
+    pub(super) fn active_update(&self) -> Option<&Record> {
+        self.updates.active.as_ref().map(|active| &active.record)
+    }
+
     /// Call when the cluster options may have changed.
     pub(super) fn note_update(&mut self, now: Instant) {
         let record = stored::read(self.cib());
@@ -70,7 +61,7 @@ impl Node {
             self.log(level, format!("rolling update of {}: {}", record.subject(), record.step()));
         }
         let record = record.filter(|record| !record.state.has_ended());
-        let ended = known.take_if(|known| record.as_ref().is_none_or(|r| r.id != known.record.id));
+        known.take_if(|known| record.as_ref().is_none_or(|r| r.id != known.record.id));
         if let (Some(record), Some(known)) = (&record, &known) {
             // A start with the previous definition is only requested after this change, so a start that is in
             // flight has the new one.
@@ -86,13 +77,9 @@ impl Node {
                 tick_at: now,
                 check_at: now,
                 report: None,
-                pulls: BTreeMap::new(),
                 refusal: None,
             },
         });
-        if ended.is_some_and(|ended| !ended.pulls.is_empty()) {
-            self.publish_pulls();
-        }
     }
 
     pub(super) fn update_deadline(&self) -> Option<Instant> {
@@ -198,17 +185,13 @@ impl Node {
             service.eligible.retain(|node| !absent.contains(node));
             service.instances.retain(|one| one.node.as_ref().is_none_or(|n| !absent.contains(n)));
         }
-        let pulls = self.attributes.all().filter_map(|(name, node, value)| {
-            let key = name.strip_prefix(image::ATTRIBUTE)?;
-            Some(((node.to_owned(), key.to_owned()), value.to_owned()))
-        });
         let too_old = (self.view.version < SINCE)
             .then(|| "a node runs a release without rolling updates; upgrade it first".to_owned());
         let conflict = too_old.or(active.refusal.clone()).or_else(|| stored::conflict(self.cib()));
         Some(Observation {
             record: basis.record.clone(),
             services,
-            pulls: pulls.collect(),
+            pulls: self.pull_results(),
             conflict,
         })
     }
@@ -242,52 +225,5 @@ impl Node {
                 self.remotes.handle(now, node, check(id));
             }
         }
-    }
-
-    fn pull_images(&mut self, now: Instant) {
-        let Some(Active { record, pulls, .. }) = &mut self.updates.active else { return };
-        let local = &self.setup.nodes[&self.setup.local];
-        for (index, image) in record.images.iter().enumerate() {
-            let key = image::key(&record.id, index);
-            if record.state.has_failed() || !image.nodes.contains(local) || pulls.contains_key(&key)
-            {
-                continue;
-            }
-            let (tag, provider) = (format!("{PULL}{key}"), Some(NATIVE_PROVIDER.to_owned()));
-            pulls.insert(key, None);
-            let params = [("image", image.reference()), ("runtime", image.runtime.clone())];
-            let operation = Operation {
-                resource: tag.clone(),
-                action: "pull".to_owned(),
-                interval_ms: 0,
-                timeout_ms: record.policy.deadline_ms.into(),
-                start_delay_ms: 0,
-                agent: Agent { class: "ocf".to_owned(), provider, name: "container".to_owned() },
-                params: params.map(|(name, value)| (name.to_owned(), value)).into(),
-                tag,
-            };
-            self.executor.handle(now, crm_executor::Input::Execute(operation));
-        }
-    }
-
-    pub(super) fn image_pulled(&mut self, report: &Report) {
-        let (key, outcome) = (report.operation.tag.trim_start_matches(PULL), &report.outcome);
-        let Some(pull) = self.updates.active.as_mut().and_then(|a| a.pulls.get_mut(key)) else {
-            return;
-        };
-        let result = match (outcome.status, outcome.code) {
-            (Status::Done, code::OK) => outcome.output.trim().to_owned(),
-            (Status::TimedOut, _) => format!("{}the deadline has passed", image::FAILED),
-            _ => format!("{}{}", image::FAILED, outcome.reason),
-        };
-        *pull = Some(result.chars().filter(|c| !c.is_control()).take(RESULT_MAX).collect());
-        self.publish_pulls();
-    }
-
-    fn publish_pulls(&mut self) {
-        let pulls = self.updates.active.iter().flat_map(|active| &active.pulls);
-        let values =
-            pulls.filter_map(|(key, result)| Some((key.clone(), result.clone()?))).collect();
-        self.observed(vec![Observed { prefix: image::ATTRIBUTE, private: true, values }]);
     }
 }

@@ -1,21 +1,25 @@
-//! The container images of an update. Each eligible node pulls them, and reports the result in a private node
-//! attribute.
+//! The container images of an update or deployment. Each eligible node pulls them, and reports the result in a
+//! private node attribute.
 
 use std::collections::BTreeMap;
 
+use cib_model::container::{APPLICATION, BUNDLE, REGISTRY_CREDENTIALS};
 use cib_xml::{Doc, Node};
+use crm_api::secret::MARK;
 use serde::{Deserialize, Serialize};
+
+pub use crate::facts::Pulls;
 
 /// Prefix of the node attributes with the results; a [`key`] follows.
 pub const ATTRIBUTE: &str = "#update-image-";
 /// Prefix of the result of a failed pull; the reason follows. Any other result is the output of the container
-/// agent's `pull` action: the image's id, and its digests if it is from a registry.
+/// agent's `pull` action: the image's id, its digests if it is from a registry, and warnings.
 pub const FAILED: &str = "failed: ";
 
-/// The results of pulls, by node and [`key`].
-pub type Pulls = BTreeMap<(String, String), String>;
+/// Precedes each warning in a result.
+const WARNING: &str = " ; ";
 
-/// Identifies the `index`th image of an update.
+/// Identifies the `index`th image of an update or deployment.
 pub fn key(update: &str, index: usize) -> String {
     format!("{update}-{index}")
 }
@@ -33,6 +37,19 @@ pub struct Image {
     pub digest: Option<String>,
     /// The nodes that have to pull the image.
     pub nodes: Vec<String>,
+    /// The name is the one in use, so only the registry can tell what it stands for now.
+    pub is_repeated: bool,
+    /// Nothing else changes, so an update without a digest would restart nothing.
+    pub is_only_change: bool,
+    /// The nodes must have the image already.
+    pub is_local: bool,
+    /// More parameters for the agent: the registry's login, or all those of an application's service.
+    pub params: Vec<(String, String)>,
+}
+
+/// An image's name and tag.
+pub fn without_digest(image: &str) -> &str {
+    image.split_once('@').map_or(image, |(name, _)| name)
 }
 
 /// The progress of an image's pulls.
@@ -54,6 +71,36 @@ impl Image {
         }
     }
 
+    /// The parameters of the agent's `pull` action.
+    pub fn pull_params(&self) -> Vec<(String, String)> {
+        let mut own = vec![("image", self.reference()), ("runtime", self.runtime.clone())];
+        for (name, is_set) in
+            [("CRM_meta_repeated", self.is_repeated), ("CRM_meta_local", self.is_local)]
+        {
+            own.extend(is_set.then(|| (name, "true".to_owned())));
+        }
+
+        let mut params = self.params.clone();
+        params.retain(|(name, _)| own.iter().all(|(own, _)| own != name));
+        params.extend(own.into_iter().map(|(name, value)| (name.to_owned(), value)));
+        params
+    }
+
+    /// The warnings in the nodes' results, each with the nodes that have it.
+    pub(crate) fn warnings(&self, key: &str, pulls: &Pulls) -> Vec<String> {
+        let mut nodes: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        for node in &self.nodes {
+            let Some(result) = pulls.get(&(node.clone(), key.to_owned())) else { continue };
+            for warning in result.split(WARNING).skip(1) {
+                nodes.entry(warning).or_default().push(node);
+            }
+        }
+        nodes
+            .iter()
+            .map(|(text, nodes)| format!("{} on {}: {text}", self.target, nodes.join(", ")))
+            .collect()
+    }
+
     pub(crate) fn progress(&self, key: &str, pulls: &Pulls) -> Progress {
         let (name, mut found, mut missing) = (&self.name, Vec::new(), None);
         for node in &self.nodes {
@@ -62,9 +109,16 @@ impl Image {
                 continue;
             };
             if let Some(reason) = result.strip_prefix(FAILED) {
-                return Progress::Failed(format!("{node} cannot pull {name}: {reason}"));
+                let is_service = self.params.iter().any(|(name, _)| name == APPLICATION);
+                let what = if is_service {
+                    format!("run {}", self.target)
+                } else {
+                    format!("pull {name}")
+                };
+                return Progress::Failed(format!("{node} cannot {what}: {reason}"));
             }
-            found.push((node, result.split_whitespace().collect::<Vec<_>>()));
+            let identity = result.split(WARNING).next().unwrap_or_default();
+            found.push((node, identity.split_whitespace().collect::<Vec<_>>()));
         }
         if let Some(node) = missing {
             return Progress::Waiting(node.clone());
@@ -114,10 +168,28 @@ pub(crate) fn used_by(target: Node<'_>) -> Vec<Image> {
             target: target.attr("id")?.to_owned(),
             name: element.attr(attribute)?.to_owned(),
             runtime: runtime.to_owned(),
+            params: login(element),
             ..Image::default()
         })
     };
     target.descendants().filter_map(image).collect()
+}
+
+/// The parameters with which a pull gets the login of the bundle or primitive around an element.
+fn login(element: Node<'_>) -> Vec<(String, String)> {
+    let mut ancestors = std::iter::successors(element.parent(), |inner| inner.parent());
+    let Some(owner) = ancestors.find(|outer| matches!(outer.name(), "bundle" | "primitive")) else {
+        return Vec::new();
+    };
+
+    let mut pairs = owner.children_named("instance_attributes").flat_map(Node::children);
+    if !pairs.any(|pair| {
+        pair.attr("name") == Some(REGISTRY_CREDENTIALS) && pair.attr("value") == Some(MARK)
+    }) {
+        return Vec::new();
+    }
+    let params = [(BUNDLE, owner.attr("id").unwrap_or_default()), (REGISTRY_CREDENTIALS, MARK)];
+    params.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
 }
 
 /// Adds the digest to the image's name in the definitions.

@@ -83,11 +83,12 @@ fn missing_promotion(record: &Record, service: &Service) -> Option<String> {
     (promoted < expected).then(|| format!("{} lacks a promoted instance", service.id))
 }
 
-/// The instance to update next: resource by resource, promoted ones last, and held ones as late as possible.
+/// The instance to update next: resource by resource, promoted ones last, and held ones as late as possible. The
+/// one with the address comes late too: the address then moves once, and not at all if the first instance fails.
 fn next_instance<'a>(record: &Record, all: &'a [Service]) -> Option<(&'a Service, &'a Instance)> {
     all.chunks(1).find_map(|service| {
         let left = present(service).filter(|(_, one)| !record.verified.contains(&one.name));
-        left.min_by_key(|(_, one)| (one.promoted, one.hold.is_some()))
+        left.min_by_key(|(_, one)| (one.promoted, one.hold.is_some(), one.has_address))
     })
 }
 
@@ -346,6 +347,13 @@ fn pull(record: &mut Record, seen: &Observation, is_late: bool) -> Result<bool, 
                 return Err(format!("{node} has not pulled {} within {limit}", image.name));
             }
             Progress::Waiting(_) => is_done = false,
+            Progress::Done(None) if image.is_only_change && !image.nodes.is_empty() => {
+                return Err(format!(
+                    "{} is not from a registry, so a new version cannot be told from the running one: give it a \
+                     new tag, or run 'systole resource restart {} --rolling'",
+                    image.name, image.target
+                ));
+            }
             // A later change of the name would restart all switched instances.
             Progress::Done(digest) if record.touched.is_empty() => image.digest = digest,
             Progress::Done(_) => {}

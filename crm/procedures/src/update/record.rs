@@ -22,11 +22,20 @@ pub struct Policy {
     pub pause_after_first: bool,
     /// Ignore holds and `disruption-min-running`.
     pub force: bool,
+    /// The clone or bundle for whose image the registry is asked even if its name is unchanged.
+    #[serde(skip)]
+    pub refresh: Option<String>,
 }
 
 impl Default for Policy {
     fn default() -> Policy {
-        Policy { healthy_ms: 10_000, deadline_ms: 300_000, pause_after_first: false, force: false }
+        Policy {
+            healthy_ms: 10_000,
+            deadline_ms: 300_000,
+            pause_after_first: false,
+            force: false,
+            refresh: None,
+        }
     }
 }
 

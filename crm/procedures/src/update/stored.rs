@@ -3,7 +3,7 @@
 //! Three versions of each resource are kept while the update is in progress: the previous one, the new one, and
 //! the interim one in `<resources>`, which is the new one with the previous parameters.
 
-use cib_model::update::{self, BLOCK, DEFINITIONS, SWITCHED, TOUCHED, holder, value};
+use cib_model::update::{self, BLOCK, DEFINITIONS, SWITCHED, TOUCHED, UNPROVEN, holder, value};
 use cib_store::{Operation, Version, unconfirmed};
 use cib_xml::patch::{self, Positions};
 use cib_xml::{Doc, Node};
@@ -61,7 +61,11 @@ fn set(cib: &mut Doc, name: &str, text: Option<&str>) {
 fn set_record(cib: &mut Doc, record: &Record) {
     let json = serde_json::to_string(record).expect("all keys of a record are strings");
     set(cib, PROGRESS, Some(&json));
-    for (name, list) in [(SWITCHED, &record.switched), (TOUCHED, &record.touched)] {
+    let mut unproven = record.switched.clone();
+    unproven.retain(|name| !record.verified.contains(name));
+    for (name, list) in
+        [(SWITCHED, &record.switched), (TOUCHED, &record.touched), (UNPROVEN, &unproven)]
+    {
         set(cib, name, Some(list.join(" ")).filter(|text| !text.is_empty()).as_deref());
     }
 }
@@ -78,7 +82,10 @@ pub fn stage(
     now_s: i64,
 ) -> Result<Option<(Doc, Record)>, String> {
     let pairs = targets(after).filter_map(|new| Some((counterpart(before, new)?, new)));
-    let pairs: Vec<_> = pairs.filter(|(old, new)| differ(*old, *new)).collect();
+    let refresh = policy.refresh.clone();
+    let is_refreshed = |target: Node<'_>| target.attr("id") == refresh.as_deref();
+    let pairs: Vec<_> =
+        pairs.filter(|(old, new)| differ(*old, *new) || is_refreshed(*new)).collect();
     if pairs.is_empty() {
         return Ok(None);
     }
@@ -114,8 +121,19 @@ pub fn stage(
     for (old, new) in pairs {
         let id = new.attr("id").unwrap_or_default().to_owned();
         record.targets.push(Target { id, ..Target::default() });
+
         let known = image::used_by(old);
-        record.images.extend(image::used_by(new).into_iter().filter(|i| !known.contains(i)));
+        for mut image in image::used_by(new) {
+            let is_known =
+                known.iter().any(|old| (&old.name, &old.runtime) == (&image.name, &image.runtime));
+            if is_known && !is_refreshed(new) {
+                continue;
+            }
+            image.is_repeated =
+                known.iter().any(|old| image::without_digest(&old.name) == image.name);
+            image.is_only_change = !differ(old, new);
+            record.images.push(image);
+        }
     }
     set_record(&mut staged, &record);
     Ok(Some((staged, record)))

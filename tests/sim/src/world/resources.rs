@@ -9,8 +9,8 @@ use membership_base::{NodeId, Rng};
 
 use super::dumps::LISTENER;
 use super::fencing::FABRIC;
-use super::orders;
 use super::remote_host::FAR;
+use super::{deployments, orders};
 
 /// Single-instance resources. `db` is live-migrated; `web` is started after it; `shop` is a group with a
 /// colocated address; `temp` is created and deleted; `vm` is the virtual machine of a guest node, or the
@@ -222,7 +222,7 @@ pub(super) fn base(id: &str) -> &str {
 
 /// Whether the resource may be active on only one host.
 pub(super) fn runs_once(id: &str) -> bool {
-    ONCE.contains(&id) || NUMBERED.contains(&id)
+    ONCE.contains(&id) || NUMBERED.contains(&id) || deployments::is_part(id)
 }
 
 /// An operator's change of the target role of the `nth` resource.
@@ -256,7 +256,8 @@ pub(super) fn move_to(workload: Workload, nth: usize, node: u64) -> (&'static st
 
 /// Whether a resource's agent only finds and stops it if called with the same parameter.
 pub(super) fn has_parameter(id: &str) -> bool {
-    runs_once(id) || CLONED.contains(&id)
+    // A container is identified by its name alone.
+    (runs_once(id) && !deployments::is_part(id)) || CLONED.contains(&id)
 }
 
 /// An operator's change of the parameter of the `nth` resource.

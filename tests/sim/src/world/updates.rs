@@ -45,15 +45,7 @@ pub fn rolling_update(scenario: &Scenario) -> Report {
     }
     for _ in 0..2 {
         world.watch_update(resource, rng.below(6000));
-        let dc = world.hosts.values().find_map(|host| host.daemon.as_ref()?.node.dc());
-        let any = NodeId(1 + rng.below(scenario.nodes.into()) as u32);
-        let victim = dc.filter(|_| rng.chance(600)).unwrap_or(any);
-        let (fault, repair) = match rng.below(4) {
-            0 => (Fault::PowerOff(vec![victim]), Fault::PowerOn(vec![victim])),
-            1 => (Fault::KillDaemon(victim), Fault::StartDaemon(victim)),
-            2 => (Fault::Pause(victim, ms(rng.below(5000))), Fault::Heal),
-            _ => (Fault::Partition(vec![vec![victim]]), Fault::Heal),
-        };
+        let (fault, repair) = world.draw_outage(&mut rng);
         world.strike(&fault);
         world.watch_update(resource, rng.below(8000));
         world.strike(&repair);
@@ -83,6 +75,19 @@ pub fn rolling_update(scenario: &Scenario) -> Report {
 }
 
 impl World {
+    /// A fault of one node, most often the DC, and its repair.
+    pub(super) fn draw_outage(&self, rng: &mut Rng) -> (Fault, Fault) {
+        let dc = self.hosts.values().find_map(|host| host.daemon.as_ref()?.node.dc());
+        let any = NodeId(1 + rng.below(self.names.len() as u64) as u32);
+        let victim = dc.filter(|_| rng.chance(600)).unwrap_or(any);
+        match rng.below(4) {
+            0 => (Fault::PowerOff(vec![victim]), Fault::PowerOn(vec![victim])),
+            1 => (Fault::KillDaemon(victim), Fault::StartDaemon(victim)),
+            2 => (Fault::Pause(victim, ms(rng.below(5000))), Fault::Heal),
+            _ => (Fault::Partition(vec![vec![victim]]), Fault::Heal),
+        }
+    }
+
     /// The node with the newest configuration, preferably a quorate one.
     pub(super) fn informed(&self) -> Option<(NodeId, &Doc)> {
         let daemons = self.hosts.values().filter_map(|host| Some((host.id, host.daemon.as_ref()?)));
@@ -148,7 +153,7 @@ impl World {
             let pause_after_first = more == ["pausing"];
             let (healthy_ms, deadline_ms) =
                 if more == ["quickly"] { (500, 10_000) } else { (4000, 40_000) };
-            let policy = Policy { healthy_ms, deadline_ms, pause_after_first, force: false };
+            let policy = Policy { healthy_ms, deadline_ms, pause_after_first, ..Policy::default() };
             let staged = stored::stage(cib, &after, policy, now.seconds).expect("it is possible");
             let (staged, mut record) = staged.expect("it is a change");
             record.expect(&observe(&staged));

@@ -1,0 +1,125 @@
+//! The networks that a service joins.
+
+use anyhow::ensure;
+use resource_agents_agents::container_spec::Network;
+
+use super::Project;
+use super::options::{is_true, text, texts};
+use super::service::{Service, as_options};
+use crate::yaml::YamlNode;
+
+const DEFAULT: &str = "default";
+const INTERNAL: &str = "--internal";
+
+pub(super) fn is_internal(network: &Network) -> bool {
+    network.options.iter().any(|option| option == INTERNAL)
+}
+
+/// The name of a network or volume that must exist already; `None` if the project creates it.
+pub(super) fn external_name<'a>(key: &'a str, declared: &'a YamlNode) -> Option<&'a str> {
+    let external = declared.get("external")?;
+    let name = text(declared, "name").or_else(|| text(external, "name")).unwrap_or(key);
+    (external.is_map() || external.flag() == Some(true)).then_some(name)
+}
+
+impl Service {
+    pub(super) fn read_networks(
+        &mut self,
+        project: &Project<'_>,
+        service: &YamlNode,
+    ) -> anyhow::Result<()> {
+        let listed = service.get("networks");
+        let mut joined: Vec<(String, Option<&YamlNode>)> = match listed {
+            Some(map) if map.is_map() => {
+                map.entries().iter().map(|(key, how)| (key.clone(), Some(how))).collect()
+            }
+            list => texts(list).into_iter().map(|key| (key, None)).collect(),
+        };
+
+        if self.network_mode.is_some() || self.joins.iter().any(|(option, _)| *option == "network")
+        {
+            ensure!(joined.is_empty(), "it has both network_mode and networks; remove one");
+            return Ok(());
+        }
+        if joined.is_empty() {
+            joined.push((DEFAULT.to_owned(), None));
+        }
+
+        for (key, how) in joined {
+            let mut network = declared(project, &key)?;
+            network.aliases.push(self.name.clone());
+            network.aliases.extend(self.container_name.clone());
+            if let Some(how) = how {
+                network.aliases.extend(texts(how.get("aliases")));
+                network.addresses.extend(
+                    ["ipv4_address", "ipv6_address"]
+                        .iter()
+                        .filter_map(|key| text(how, key))
+                        .map(str::to_owned),
+                );
+            }
+            network.aliases.sort();
+            network.aliases.dedup();
+            self.networks.push(network);
+        }
+
+        // Ports are published through the first network.
+        self.networks.sort_by_key(is_internal);
+        Ok(())
+    }
+}
+
+fn declared(project: &Project<'_>, key: &str) -> anyhow::Result<Network> {
+    // The default network keeps the name that it had in the imports of earlier releases.
+    let name =
+        if key == DEFAULT { project.name.clone() } else { format!("{}_{key}", project.name) };
+    let mut network = Network { name, ..Network::default() };
+
+    let Some(declared) = project.declared("networks", key) else {
+        ensure!(
+            key == DEFAULT,
+            "it joins the network {key}, which the file does not define; add it under networks"
+        );
+        return Ok(network);
+    };
+    if let Some(name) = external_name(key, declared) {
+        return Ok(Network { name: name.to_owned(), external: true, ..network });
+    }
+    if let Some(name) = text(declared, "name") {
+        network.name = name.to_owned();
+    }
+    ensure!(
+        network.name.starts_with(|c: char| c.is_ascii_alphanumeric()),
+        "'{}' is not the name of a network",
+        network.name
+    );
+
+    let options = &mut network.options;
+    match text(declared, "driver") {
+        None | Some("bridge") => {}
+        Some("overlay") => anyhow::bail!(
+            "line {}: the network {key} is an overlay, which the cluster does not build; remove its driver, and give \
+             the services that other nodes must reach an x-systole.address",
+            declared.line
+        ),
+        Some(driver) => options.push(format!("--driver={driver}")),
+    }
+    options.extend(is_true(declared, "internal").then(|| INTERNAL.to_owned()));
+    options.extend(is_true(declared, "enable_ipv6").then(|| "--ipv6".to_owned()));
+    options.extend(as_options("opt", declared.get("driver_opts")));
+    options.extend(as_options("label", declared.get("labels")));
+    // Any container can join a network of one host.
+    declared.get("attachable").and_then(YamlNode::flag);
+
+    if let Some(ipam) = declared.get("ipam") {
+        ipam.get("driver").inspect(|driver| driver.expect(&["default"]));
+        for range in ipam.get("config").map(YamlNode::items).unwrap_or_default() {
+            for (key, option) in
+                [("subnet", "subnet"), ("gateway", "gateway"), ("ip_range", "ip-range")]
+            {
+                options.extend(text(range, key).map(|value| format!("--{option}={value}")));
+            }
+        }
+    }
+    Ok(network)
+}

@@ -1,0 +1,96 @@
+//! Names the secrets that hold a service's environment and files. A new content gets a new name, so the cluster
+//! sees a changed parameter, and an earlier revision keeps its own.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use admin_ops::application::{Source, payload_name, stored_secret};
+use cib_model::container::{PAYLOAD, SECRET_PREFIX};
+use cib_model::redaction;
+use crm_api::secret::{Change, MARK, Place, Secret};
+use resource_agents_agents::container_spec::Payload;
+
+use super::Project;
+use super::service::Service;
+
+/// The most values of a service that logs mask.
+const MASKS_MAX: usize = 32;
+
+/// The bundle's parameters for its payload. New secrets are added to `source`.
+pub(super) fn parameters(
+    project: &Project<'_>,
+    service: &Service,
+    source: &mut Source,
+) -> anyhow::Result<Vec<(String, String)>> {
+    let earlier = project.previous.get(&service.id);
+    let earlier_name = earlier.and_then(|earlier| earlier.parameter(PAYLOAD));
+    let value_of = |name: &str| match earlier?.parameter(name)? {
+        value if value == MARK => stored_secret(&service.id, name),
+        value => Some(value),
+    };
+    let stored = earlier_name.as_ref().and_then(|name| Payload::from_secrets(name, value_of));
+
+    if let Some(stored) = &stored {
+        source.changes.extend(differences(&service.id, stored, &service.payload));
+    }
+    if service.payload.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let kept_name = earlier_name.filter(|_| stored.as_ref() == Some(&service.payload));
+    let name = kept_name.clone().unwrap_or_else(|| payload_name(project.local_node.is_some()));
+    let mut parameters = vec![(PAYLOAD.to_owned(), name.clone())];
+
+    for (parameter, value) in
+        service.payload.to_secrets(&name).into_iter().chain(masks(service, &name))
+    {
+        let kept = kept_name.as_ref().and_then(|_| earlier?.parameter(&parameter));
+        if kept.is_none() || value_of(&parameter).is_none() {
+            let place = Place::new(&service.id, &parameter).map_err(anyhow::Error::msg)?;
+            source.secrets.push(Change {
+                place,
+                value: Some(Secret::new(value).map_err(anyhow::Error::msg)?),
+            });
+        }
+        parameters.push((parameter, kept.unwrap_or_else(|| MARK.to_owned())));
+    }
+    Ok(parameters)
+}
+
+/// The passwords in a payload, as further secrets. The agent does not read them, but logs then mask them.
+fn masks(service: &Service, payload: &str) -> Vec<(String, String)> {
+    let variables = service
+        .payload
+        .environment
+        .iter()
+        .flat_map(|(name, value)| redaction::secrets_in(name, value));
+    let files =
+        service.secrets.iter().flat_map(|text| redaction::secrets_in("secret", text.trim()));
+    let values: BTreeSet<String> =
+        variables.chain(files).filter(|value| Secret::new(value.clone()).is_ok()).collect();
+
+    let numbered = values.into_iter().take(MASKS_MAX).enumerate();
+    numbered
+        .map(|(number, value)| (format!("{SECRET_PREFIX}{payload}.mask{number}"), value))
+        .collect()
+}
+
+/// Names what changes, but no value.
+fn differences(id: &str, old: &Payload, new: &Payload) -> Vec<String> {
+    let mut lines = changed_keys(&old.environment, &new.environment, &format!("{id}: variable"));
+    lines.extend(changed_keys(&old.mounts, &new.mounts, &format!("{id}: file")));
+    lines
+}
+
+fn changed_keys<T: PartialEq>(
+    old: &BTreeMap<String, T>,
+    new: &BTreeMap<String, T>,
+    label: &str,
+) -> Vec<String> {
+    let keys: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
+    let line = |key: &String| match (old.get(key), new.get(key)) {
+        (None, _) => Some(format!("+ {label} {key}")),
+        (_, None) => Some(format!("- {label} {key}")),
+        (old, new) => (old != new).then(|| format!("~ {label} {key}")),
+    };
+    keys.into_iter().filter_map(line).collect()
+}

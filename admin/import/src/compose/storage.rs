@@ -1,0 +1,434 @@
+//! Decides where the data of each mount is, so that no service fails over to an empty or stale directory.
+//!
+//! Unless the file or the cluster shows that a path moves or is shared, it is on one node's disk, and the service
+//! stays on that node.
+
+use std::path::Path;
+
+use admin_ops::application::Source;
+use anyhow::{Context, bail, ensure};
+use cib_xml::Node;
+use crm_procedures::application::parameter;
+use resource_agents_agents::container_spec::Volume;
+
+use super::extension::{self, Home};
+use super::mounts::{Mount, Origin};
+use super::networks::external_name;
+use super::options::text;
+use super::service::{Service, as_options};
+use super::{Engine, Project, files};
+use crate::yaml::YamlNode;
+
+/// Paths that describe a host or lead to its services. Every node has its own.
+const OF_HOST: [&str; 14] = [
+    "/dev",
+    "/etc/localtime",
+    "/etc/timezone",
+    "/lib/modules",
+    "/proc",
+    "/run/dbus",
+    "/run/systemd",
+    "/run/udev",
+    "/sys",
+    "/usr",
+    "/var/lib/containers",
+    "/var/lib/docker",
+    "/var/run/dbus",
+    "/tmp/.X11-unix",
+];
+/// The same, but only these paths themselves, and what is below them if it is mounted read-only.
+const OF_HOST_IF_READ: [&str; 4] = ["/etc", "/run", "/var/log", "/var/run"];
+/// File systems that all nodes which mount them see alike.
+const SHARED: [&str; 9] =
+    ["ceph", "cifs", "fuse.ceph-fuse", "fuse.glusterfs", "gfs2", "nfs", "nfs4", "ocfs2", "smb3"];
+
+/// A mount's data.
+struct Data {
+    /// A path on the host, or the name of a volume of the runtime.
+    source: String,
+    volume: Volume,
+    home: Option<Home>,
+}
+
+pub(super) fn place(
+    project: &Project<'_>,
+    services: &mut [Service],
+    source: &mut Source,
+) -> anyhow::Result<()> {
+    let mounts =
+        services.iter().flat_map(|service| &service.mounts).filter(|mount| !mount.is_read_only());
+    let written: Vec<String> = mounts
+        .filter_map(|mount| match &mount.origin {
+            Origin::Path { path, .. } if !is_of_host(path, mount) => Some(path.clone()),
+            _ => None,
+        })
+        .collect();
+
+    for service in services {
+        let mut node_of_data: Option<String> = None;
+        for mount in std::mem::take(&mut service.mounts) {
+            let place =
+                format!("line {}: the mount at {} of {}", mount.line, mount.target, service.name);
+            let Some(data) = data_of(project, service, &mount, &written).context(place.clone())?
+            else {
+                continue;
+            };
+            add(project, service, &mount, data, source, &mut node_of_data).context(place)?;
+        }
+
+        if let Some(node) = node_of_data {
+            let allowed = &mut service.extension.nodes;
+            ensure!(
+                allowed.is_empty() || allowed.contains(&node),
+                "line {}: {} has data on {node}, which is not among its x-systole.nodes",
+                service.line,
+                service.name
+            );
+            *allowed = vec![node];
+            service.is_pinned = true;
+        }
+    }
+    Ok(())
+}
+
+fn is_of_host(path: &str, mount: &Mount) -> bool {
+    let is_below = |roots: &[&str]| roots.iter().any(|root| Path::new(path).starts_with(root));
+    let is_socket = path.ends_with(".sock") && is_below(&["/run", "/var/run"]);
+    let is_root = ["/", "/tmp"].contains(&path) || OF_HOST_IF_READ.contains(&path);
+    is_socket
+        || is_root
+        || is_below(&OF_HOST)
+        || (mount.is_read_only() && is_below(&OF_HOST_IF_READ))
+}
+
+/// `None` if the mount has no data; it is then added to the service. `written` are the paths that any service
+/// writes to.
+fn data_of(
+    project: &Project<'_>,
+    service: &mut Service,
+    mount: &Mount,
+    written: &[String],
+) -> anyhow::Result<Option<Data>> {
+    let (path, is_relative) = match &mount.origin {
+        Origin::Path { path, is_relative } => (path, *is_relative),
+        Origin::Volume { name, subpath, is_seeded } => {
+            return named_volume(project, service, mount, name, subpath.as_deref(), *is_seeded)
+                .map(Some);
+        }
+        Origin::Anonymous if service.is_single() => {
+            let name = format!("{}{}", service.name, mount.target.replace('/', "_"));
+            let path = volume_path(project, &name);
+            return Ok(Some(host_data(
+                path,
+                Some(mount.target.clone()),
+                mount.extension.home.clone(),
+            )));
+        }
+        Origin::Anonymous => {
+            service.options.push(format!("--volume={}", mount.target));
+            service.notes.push(format!(
+                "line {}: the volume {} of {} has no name, so a replica loses its contents whenever it stops",
+                mount.line, mount.target, service.name
+            ));
+            return Ok(None);
+        }
+    };
+
+    if mount.extension.home.is_none() && !is_relative && is_of_host(path, mount) {
+        if path.ends_with("/docker.sock") && project.engine == Engine::Podman {
+            service.notes.push(format!(
+                "line {}: {} uses Docker's socket; enable podman.socket and install podman-docker on every node, or \
+                 use --engine docker",
+                mount.line, service.name
+            ));
+        }
+        service.binds.push([path.clone(), mount.target.clone(), mount.options.join(",")]);
+        return Ok(None);
+    }
+
+    let overlaps =
+        |other: &String| Path::new(other).starts_with(path) || Path::new(path).starts_with(other);
+    let is_constant = mount.is_read_only() && !written.iter().any(overlaps);
+    if is_relative
+        && is_constant
+        && mount.extension.home.is_none()
+        && detected_home(project, path).is_none()
+    {
+        match files::read_tree(Path::new(path), service.room()) {
+            Ok(files) => {
+                service.payload.mounts.insert(mount.target.clone(), files);
+                return Ok(None);
+            }
+            Err(why) => service
+                .notes
+                .push(format!("line {}: the cluster does not store {path}: {why:#}", mount.line)),
+        }
+    }
+    Ok(Some(host_data(path.clone(), None, mount.extension.home.clone())))
+}
+
+fn host_data(path: String, seed: Option<String>, home: Option<Home>) -> Data {
+    Data { source: path.clone(), volume: Volume::Host { path, shared: false, seed }, home }
+}
+
+/// The directory of a named volume without a `path` or `storage`. It stays where it is unless `--volumes` is given.
+fn volume_path(project: &Project<'_>, name: &str) -> String {
+    if let Some(directory) = &project.volumes {
+        return directory.join(name).display().to_string();
+    }
+
+    let earlier = project.previous.services.iter().flat_map(|service| service.mounts());
+    let mut sources =
+        earlier.map(|[source, ..]| source).chain(project.history.data.keys().cloned());
+    let ending = format!("/{}/{name}", project.name);
+    // A directory beside the Compose file can have the same ending.
+    let is_own =
+        |path: &String| path.ends_with(&ending) && !Path::new(path).starts_with(&project.directory);
+    sources.find(is_own).unwrap_or(format!("/srv{ending}"))
+}
+
+fn named_volume(
+    project: &Project<'_>,
+    service: &mut Service,
+    mount: &Mount,
+    name: &str,
+    subpath: Option<&str>,
+    is_seeded: bool,
+) -> anyhow::Result<Data> {
+    let declared = project.declared("volumes", name);
+    let extension =
+        declared.map(|part| extension::of_volume(project, part)).transpose()?.unwrap_or_default();
+    let runtime_name = declared
+        .and_then(|part| text(part, "name"))
+        .map_or_else(|| format!("{}_{name}", project.name), str::to_owned);
+
+    let mut path = extension.path;
+    if let Some(declared) = declared {
+        let settings = declared.get("driver_opts");
+        let setting = |key: &str| settings.and_then(|all| all.get(key)?.peek());
+        if let Some(device) = setting("device").filter(|_| {
+            setting("o").is_some_and(|options| options.split(',').any(|one| one == "bind"))
+        }) {
+            settings.inspect(|all| all.accept());
+            declared.get("driver").inspect(|driver| driver.expect(&["local"]));
+            path = Some(super::mounts::absolute(&project.directory, device));
+        } else if let Some(data) =
+            runtime_volume(name, &runtime_name, declared, extension.home.clone())
+        {
+            ensure!(
+                path.is_none() && subpath.is_none(),
+                "the runtime manages the volume {name}, so it can have no path or subpath"
+            );
+            return Ok(data);
+        }
+    }
+
+    let path = match (path, &extension.home) {
+        (Some(path), _) => path,
+        (None, Some(Home::Storage(id))) => {
+            let directory = storage(project, id)?
+                .into_iter()
+                .flat_map(file_systems)
+                .map(|(_, directory)| directory)
+                .last();
+            let directory = directory.with_context(|| {
+                format!(
+                    "{id} is no Filesystem of the cluster; add x-systole.path to the volume {name}"
+                )
+            })?;
+            Path::new(directory).join(&project.name).join(name).display().to_string()
+        }
+        (None, _) => volume_path(project, name),
+    };
+    service.notes.extend(earlier_data(&runtime_name, name, &path));
+
+    let path = path + subpath.unwrap_or_default().trim_end_matches('/');
+    Ok(host_data(path, is_seeded.then(|| mount.target.clone()), extension.home))
+}
+
+/// A volume that is external, or that has a driver or options.
+fn runtime_volume(key: &str, name: &str, declared: &YamlNode, home: Option<Home>) -> Option<Data> {
+    if let Some(name) = external_name(key, declared) {
+        let volume = Volume::Runtime { name: name.to_owned(), options: Vec::new(), external: true };
+        return Some(Data { source: name.to_owned(), volume, home });
+    }
+
+    let driver = text(declared, "driver").filter(|driver| *driver != "local");
+    let mut options = Vec::from_iter(driver.map(|driver| format!("--driver={driver}")));
+    options.extend(as_options("opt", declared.get("driver_opts")));
+    if options.is_empty() {
+        return None;
+    }
+
+    let implied = match options.iter().find_map(|option| option.strip_prefix("--opt=type=")) {
+        Some("tmpfs") => Some(Home::PerNode),
+        Some(kind) if SHARED.contains(&kind) => Some(Home::Shared),
+        _ => None,
+    };
+    let volume = Volume::Runtime { name: name.to_owned(), options, external: false };
+    Some(Data { source: name.to_owned(), volume, home: home.or(implied) })
+}
+
+/// Warns if Compose has run the project on this host, so that the new volume would begin without its data.
+fn earlier_data(runtime_name: &str, name: &str, path: &str) -> Option<String> {
+    let mut directories = ["/var/lib/docker", "/var/lib/containers/storage"]
+        .iter()
+        .map(|root| format!("{root}/volumes/{runtime_name}/_data"));
+    let old = directories
+        .find(|directory| Path::new(directory).is_dir())
+        .filter(|_| !Path::new(path).exists())?;
+    Some(format!(
+        "the volume {name} begins empty, but this host has data in {old}; to keep that, first copy it to {path}"
+    ))
+}
+
+/// The resource with this id; `None` without a cluster.
+fn storage<'a>(project: &Project<'a>, id: &str) -> anyhow::Result<Option<Node<'a>>> {
+    let resources = cib_model::section(project.cib.root(), "resources");
+    let found = resources
+        .and_then(|all| all.find_id(id))
+        .filter(|found| admin_ops::edit::KINDS.contains(&found.name()));
+    ensure!(
+        found.is_some() || project.nodes.is_empty(),
+        "the storage {id} does not exist; create that resource first"
+    );
+    Ok(found)
+}
+
+/// The `Filesystem` resources in an element, with their directories.
+fn file_systems(within: Node<'_>) -> impl Iterator<Item = (Node<'_>, &str)> {
+    let primitives =
+        within.descendants().filter(|element| element.attr("type") == Some("Filesystem"));
+    primitives.filter_map(|primitive| Some((primitive, parameter(primitive, "directory")?)))
+}
+
+fn enclosing_clone(resource: Node<'_>) -> Option<Node<'_>> {
+    std::iter::successors(Some(resource), |inner| inner.parent())
+        .find(|outer| matches!(outer.name(), "clone" | "master"))
+}
+
+/// Where a path is, as far as the cluster's resources or this host's mounts show it.
+fn detected_home(project: &Project<'_>, path: &str) -> Option<Home> {
+    let resources = cib_model::section(project.cib.root(), "resources").into_iter();
+    let managed = resources
+        .flat_map(file_systems)
+        .filter(|(_, directory)| Path::new(path).starts_with(directory));
+    if let Some((primitive, _)) = managed.max_by_key(|(_, directory)| directory.len()) {
+        return Some(Home::Storage(primitive.attr("id")?.to_owned()));
+    }
+
+    project.local_node.as_ref()?;
+    let table = common_fs::bounded::read_to_string("/proc/self/mounts", 16 << 20).ok()?;
+    let mounts = table.lines().filter_map(|line| {
+        let mut fields = line.split(' ').skip(1);
+        Some((fields.next()?, fields.next()?))
+    });
+    let (_, kind) = mounts
+        .filter(|(directory, _)| Path::new(path).starts_with(directory))
+        .max_by_key(|(directory, _)| directory.len())?;
+    SHARED.contains(&kind).then_some(Home::Shared)
+}
+
+/// The node whose disk has the data in a path, or will have it. `None` if that cannot be known.
+fn node_with(
+    project: &Project<'_>,
+    service: &Service,
+    path: &str,
+    source: &Source,
+) -> Option<String> {
+    let only = |mut nodes: Vec<String>| nodes.pop().filter(|_| nodes.is_empty());
+    let known = source.data.get(path).or(project.history.data.get(path));
+    if let Some(node) = known {
+        return Some(node.clone());
+    }
+
+    let mut users = project.previous.services.iter();
+    if let Some(user) = users.find(|user| user.mounts().iter().any(|[own, ..]| own == path)) {
+        return only(user.nodes())
+            .or_else(|| only(admin_ops::application::nodes_running(project.cib, &user.id)));
+    }
+
+    // New data joins the rest of the application's.
+    let own = project.previous.get(&service.id).and_then(|earlier| only(earlier.nodes()));
+    let of_others = source.data.values().next().cloned();
+    let of_files = project.local_node.clone().filter(|_| Path::new(path).exists());
+    only(service.extension.nodes.clone())
+        .or(of_files)
+        .or(own)
+        .or(of_others)
+        .or(project.local_node.clone())
+}
+
+fn add(
+    project: &Project<'_>,
+    service: &mut Service,
+    mount: &Mount,
+    data: Data,
+    source: &mut Source,
+    node_of_data: &mut Option<String>,
+) -> anyhow::Result<()> {
+    let Data { source: path, mut volume, home } = data;
+    let is_path = path.starts_with('/');
+    let home = home.or_else(|| detected_home(project, &path).filter(|_| is_path));
+    let is_chosen = home.is_some();
+    let home = home.or_else(|| node_with(project, service, &path, source).map(Home::Node));
+
+    let for_replicas = "mark it as x-systole.shared or per_node, or make it read-only";
+    match home {
+        Some(Home::Storage(id)) => {
+            let resource = storage(project, &id)?;
+            let directories: Vec<&str> = resource.into_iter().flat_map(file_systems).map(|(_, directory)| directory).collect();
+            ensure!(
+                directories.is_empty() || directories.iter().any(|directory| Path::new(&path).starts_with(directory)),
+                "{path} is not on the storage {id}, which is mounted at {}",
+                directories.join(" and ")
+            );
+
+            let clone = resource.and_then(enclosing_clone).and_then(|clone| clone.attr("id"));
+            ensure!(service.is_single() || clone.is_some(), "{id} is on one node at a time, but the service has several replicas");
+            service.storage.insert(clone.map_or(id, str::to_owned));
+        }
+        Some(Home::Shared) => {
+            if let Volume::Host { shared, .. } = &mut volume {
+                *shared = true;
+                source.shared_directories.insert(path.clone());
+            }
+        }
+        Some(Home::PerNode) => {}
+        Some(Home::Node(node)) => {
+            ensure!(service.is_single(), "{path} is on one node's disk, but the service has several replicas; {for_replicas}");
+            if let Some(other) = node_of_data.as_ref().filter(|other| **other != node) {
+                bail!("{path} is on {node}, but the service has other data on {other}; name one node in x-systole.node");
+            }
+            if !is_chosen {
+                service.notes.push(pinned(service, mount, &path, &node));
+            }
+            source.data.insert(path.clone(), node.clone());
+            *node_of_data = Some(node);
+        }
+        None => service.notes.push(format!(
+            "line {}: it is not known which node has {path}, so {} could start with an empty or stale directory; \
+             say in x-systole whether it is on a node, on storage, or shared",
+            mount.line, service.name
+        )),
+    }
+
+    service.volumes.push(volume);
+    service.binds.push([path, mount.target.clone(), mount.options.join(",")]);
+    Ok(())
+}
+
+fn pinned(service: &Service, mount: &Mount, path: &str, node: &str) -> String {
+    let is_own_file =
+        matches!(mount.origin, Origin::Path { is_relative: true, .. }) && !mount.is_read_only();
+    let for_files = if is_own_file && Path::new(path).exists() {
+        "add :ro to have the cluster store it, or "
+    } else {
+        ""
+    };
+    format!(
+        "line {}: {} cannot fail over, because {path} is on the disk of {node}; {for_files}name storage that moves in \
+         x-systole.storage",
+        mount.line, service.name
+    )
+}

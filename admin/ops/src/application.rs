@@ -1,0 +1,307 @@
+//! Applications: deploys, rolls back and removes them, and describes their state. The DC makes the changes; see
+//! [`crm_procedures::kinds::deployment`].
+
+mod plan;
+mod preview;
+mod state;
+mod values;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::Context;
+use cib_xml::Doc;
+use crm_api::ProcedureOrder;
+use crm_api::secret::Change;
+use crm_procedures::application::{self, Definition};
+use crm_procedures::kinds::{Deployment, Work};
+use crm_procedures::{Progress, State};
+
+pub use self::plan::{Plan, Settings};
+pub use self::state::{
+    Application, Replica, Revision, ServiceState, Volume, add_usage, list, of_bundle, show,
+};
+pub use self::values::{
+    Stored, is_payload_part, payload_name, put_into_cib, remove_unused, stored_secret,
+};
+use crate::change::Changed;
+use crate::disruption::DisruptionPolicy;
+use crate::procedure::{self, Follower};
+use crate::transaction::{Transaction, version};
+use crate::{Cluster, ErrorKind, edit, logs, now_ms, resource, status};
+
+/// What a Compose file means beside its resources and constraints.
+#[derive(Clone, Debug, Default)]
+pub struct Source {
+    pub name: String,
+    /// The ids of the bundles.
+    pub services: Vec<String>,
+    /// The secrets that the cluster does not have yet.
+    pub secrets: Vec<Change>,
+    /// The changes in those secrets, one per line and without values.
+    pub changes: Vec<String>,
+    /// The services for whose images the registry is asked even if the name is unchanged.
+    pub refreshed: BTreeSet<String>,
+    /// The services whose images the file names with a digest.
+    pub pinned: BTreeSet<String>,
+    /// The node whose disk has the data in each path.
+    pub data: BTreeMap<String, String>,
+    /// The directories on shared storage. The agent does not create those, because a node may lack the storage.
+    pub shared_directories: BTreeSet<String>,
+}
+
+/// The names of the applications.
+pub fn names(cib: &Doc) -> Vec<String> {
+    let names: BTreeSet<&str> = application::bundles(cib).map(|(name, _)| name).collect();
+    names.into_iter().map(str::to_owned).collect()
+}
+
+/// The application that a bundle is a service of.
+pub fn containing<'a>(cib: &'a Doc, id: &str) -> Option<&'a str> {
+    application::bundles(cib)
+        .find(|(_, bundle)| bundle.attr("id") == Some(id))
+        .map(|(name, _)| name)
+}
+
+fn find(cib: &Doc, name: &str) -> anyhow::Result<Definition> {
+    let definition = Definition::of(cib, name, &[]);
+    if definition.services.is_empty() {
+        let known = names(cib);
+        return Err(edit::unknown(
+            "application",
+            name,
+            &Vec::from_iter(known.iter().map(String::as_str)),
+        ));
+    }
+    Ok(definition)
+}
+
+/// The services of an application, or those with these names.
+fn select(cib: &Doc, name: &str, services: &[String]) -> anyhow::Result<Vec<application::Service>> {
+    let mut all = find(cib, name)?.services;
+    let known: Vec<&str> = all.iter().map(|service| short_name(name, &service.id)).collect();
+    if let Some(unknown) = services.iter().find(|service| {
+        !known.contains(&short_name(name, service)) && !known.contains(&service.as_str())
+    }) {
+        return Err(edit::unknown("service", unknown, &known));
+    }
+
+    let is_named =
+        |id: &str| services.iter().any(|wanted| wanted == id || wanted == short_name(name, id));
+    all.retain(|service| services.is_empty() || is_named(&service.id));
+    Ok(all)
+}
+
+/// A service's name in the Compose file.
+fn short_name<'a>(application: &str, id: &'a str) -> &'a str {
+    id.strip_prefix(application).and_then(|rest| rest.strip_prefix('-')).unwrap_or(id)
+}
+
+/// The nodes on which a bundle has a container.
+pub fn nodes_running(cib: &Doc, id: &str) -> Vec<String> {
+    let view = status::view_of(cib.clone());
+    let containers =
+        view.resources.iter().filter(|rsc| cib_model::container::bundle_of(&rsc.id) == Some(id));
+    containers.flat_map(|rsc| &rsc.nodes).map(|node| view.nodes[*node].name.to_string()).collect()
+}
+
+/// # Errors
+/// If a member runs a release whose agent would ignore a service's environment, files and networks.
+pub fn ensure_supported(cluster: &mut Cluster) -> anyhow::Result<()> {
+    if !cluster.is_live() {
+        return Ok(());
+    }
+
+    let is_old = cluster.procedures()?.is_none()
+        || procedure::order(cluster, &ProcedureOrder::Check)
+            .is_err_and(|error| ErrorKind::of(&error) == Some(ErrorKind::Incompatible));
+    if is_old {
+        let reason = "a node runs a release that cannot run the services of a Compose file; finish the upgrade first";
+        return Err(ErrorKind::Incompatible.error(reason));
+    }
+    Ok(())
+}
+
+/// False for a CIB in a file, and for a cluster whose ring is known not to be encrypted.
+///
+/// # Errors
+/// As [`Cluster::ask`].
+pub fn can_store_secrets(cluster: &mut Cluster) -> anyhow::Result<bool> {
+    if !cluster.is_live() {
+        return Ok(false);
+    }
+    let conf = crate::backup::running_conf(&cluster.info()?);
+    Ok(!conf.is_ok_and(|(_, config)| !config.totem.encrypted))
+}
+
+/// Describes the services that would no longer find their data after an import.
+pub fn data_left_behind(before: &Doc, after: &Doc, source: &Source) -> Vec<String> {
+    let [previous, wanted] =
+        [before, after].map(|cib| Definition::of(cib, &source.name, &source.services));
+    preview::data_left_behind(&previous, &wanted)
+}
+
+/// The outcome of a deployment, rollback or removal.
+pub struct Deployed {
+    pub summary: String,
+    /// Containers that had to be killed.
+    pub warnings: Vec<String>,
+}
+
+/// Carries out a plan. With `detach`, returns once the cluster has accepted it.
+///
+/// # Errors
+/// If it is refused, or fails and is undone. The error has the last lines of the container that failed.
+pub fn run(
+    cluster: &mut Cluster,
+    plan: &Plan,
+    policy: DisruptionPolicy,
+    detach: bool,
+    on_step: &mut dyn FnMut(&str),
+) -> anyhow::Result<Deployed> {
+    cluster.ensure_live()?;
+    ensure_supported(cluster)?;
+    let work = Work::Deployment(Box::new(Deployment::new(plan.order.clone())));
+    let began_ms = now_ms();
+
+    let stored = Stored::store(cluster, &plan.source)?;
+    let is_enough = |progress: &Progress| detach && progress.state == State::Running;
+    let follower = Follower { on_step, is_enough: &is_enough, timeout: plan.longest_step() };
+    let result = procedure::run(cluster, work, policy, follower);
+    stored.conclude(cluster, result.is_ok());
+
+    match result {
+        Ok(progress) if detach => Ok(Deployed {
+            summary: format!("the {} has begun", progress.title),
+            warnings: Vec::new(),
+        }),
+        Ok(progress) => {
+            Ok(Deployed { summary: progress.summary, warnings: kills(cluster, plan, began_ms) })
+        }
+        Err(error) => Err(with_last_lines(cluster, plan, began_ms, error)),
+    }
+}
+
+/// Begins a rollback, or only previews it. `revision` is as for [`Plan::rollback`].
+///
+/// # Errors
+/// As [`Plan::rollback`] and [`run`].
+pub fn begin_rollback(
+    cluster: &mut Cluster,
+    transaction: &Transaction,
+    name: &str,
+    revision: Option<u64>,
+) -> anyhow::Result<Changed> {
+    let before = transaction.read(cluster)?;
+    let plan = Plan::rollback(&before, name, revision, &Settings::default())?;
+
+    let applied = plan.has_work() && !transaction.dry_run;
+    if applied {
+        run(cluster, &plan, transaction.policy, true, &mut |_| {})?;
+    }
+    let version = if applied { version(&cluster.cib_root()?) } else { version(&before) };
+    Ok(Changed {
+        applied,
+        changes: plan.changes,
+        effects: Some(plan.effects),
+        warnings: plan.warnings,
+        version,
+        ..Changed::default()
+    })
+}
+
+fn kills(cluster: &mut Cluster, plan: &Plan, since_ms: u64) -> Vec<String> {
+    let ids = plan.order.wanted.ids();
+    let Ok(logs) = logs::of_all(cluster, &plan.order.application, &ids, None, logs::LINES * 10)
+    else {
+        return Vec::new();
+    };
+
+    let recent =
+        logs.lines.into_iter().filter(|line| line.level == "warning" && line.at_ms >= since_ms);
+    recent
+        .filter_map(|line| {
+            Some(format!("{}: {}", line.node, line.text.split_once(" stop: WARNING: ")?.1))
+        })
+        .collect()
+}
+
+fn with_last_lines(
+    cluster: &mut Cluster,
+    plan: &Plan,
+    since_ms: u64,
+    error: anyhow::Error,
+) -> anyhow::Error {
+    /// The clocks of the nodes may differ.
+    const MARGIN_MS: u64 = 2000;
+
+    let reason = error.to_string();
+    let ids = plan.order.wanted.ids();
+    // One id may be the beginning of another.
+    let named = ids
+        .iter()
+        .filter_map(|id| Some((reason.find(id.as_str())?, std::cmp::Reverse(id.len()), id)))
+        .min();
+    let excerpt = named.and_then(|(.., id)| logs::last_failure_of(cluster, id));
+    let Some(excerpt) = excerpt.filter(|excerpt| excerpt.at_ms + MARGIN_MS >= since_ms) else {
+        return error;
+    };
+
+    let text =
+        format!("{reason}\nLast lines of {}:\n  {}", excerpt.source(), excerpt.lines.join("\n  "));
+    edit::refusal(crate::error::exit_status(&error).unwrap_or(crm_api::exit::ERROR), text)
+}
+
+/// Restarts the services of an application, or the named ones, in the order of their dependencies. Replicas restart
+/// one at a time, and jobs do not run.
+///
+/// # Errors
+/// If a restart is refused or fails. The remaining services are left running.
+pub fn restart(
+    cluster: &mut Cluster,
+    name: &str,
+    services: &[String],
+    timeout: Duration,
+    policy: DisruptionPolicy,
+    on_step: &mut dyn FnMut(&str),
+) -> anyhow::Result<Vec<String>> {
+    let mut selected = select(&cluster.cib()?, name, services)?;
+    if let Some(job) = selected.iter().find(|service| service.is_job() && !services.is_empty()) {
+        return Err(ErrorKind::Usage
+            .error(format!("{} is a job, which runs only during a deployment", job.id)));
+    }
+    selected.retain(|service| !services.is_empty() || !service.is_disabled());
+    if selected.is_empty() {
+        return Err(ErrorKind::Refused.error(format!(
+            "no service of {name} is running; start them with 'systole app deploy'"
+        )));
+    }
+
+    for service in &selected {
+        let id = &service.id;
+        if service.replicas() > 1 {
+            resource::restart_rolling(cluster, id, timeout, policy, on_step)
+        } else {
+            on_step(&format!("Restarting {id}"));
+            resource::restart_to_the_end(cluster, id, timeout, policy)
+        }
+        .with_context(|| format!("the restart of {name} stopped at {id}"))?;
+    }
+    Ok(selected.into_iter().map(|service| service.id).collect())
+}
+
+/// The last lines of an application's services, or of the named ones.
+///
+/// # Errors
+/// As [`logs::of`].
+pub fn logs(
+    cluster: &mut Cluster,
+    name: &str,
+    services: &[String],
+    node: Option<&str>,
+    count: u32,
+) -> anyhow::Result<logs::Logs> {
+    let ids: Vec<String> =
+        select(&cluster.cib()?, name, services)?.into_iter().map(|service| service.id).collect();
+    logs::of_all(cluster, name, &ids, node, count)
+}

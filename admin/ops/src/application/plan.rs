@@ -1,0 +1,292 @@
+//! Turns a Compose file, an earlier revision or a removal into the order for the DC.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use cib_model::INFINITY;
+use cib_model::container::{START_TIMEOUT, bundle_of};
+use cib_xml::Doc;
+use crm_procedures::application::history::History;
+use crm_procedures::application::{self, Definition, Service, address_id};
+use crm_procedures::kinds::deployment::{self, Order, Purpose};
+use crm_procedures::update::Policy;
+use crm_procedures::update::image::{Image, without_digest};
+use crm_scheduler::overview::{NodeSort, Overview};
+
+use super::{Source, find, preview, stored_secret};
+use crate::edit::no_such;
+use crate::{ErrorKind, status, update};
+
+/// The operator's settings for a deployment.
+#[derive(Clone, Debug, Default)]
+pub struct Settings {
+    pub rolling: update::Settings,
+    /// Ask the registry for all images, not only for those with new names.
+    pub pull: bool,
+    /// Ignore holds and limits, and accept that a service leaves its data behind.
+    pub force: bool,
+}
+
+pub struct Plan {
+    pub(super) order: Order,
+    pub(super) source: Source,
+    /// The CIB after a successful deployment.
+    pub after: Doc,
+    pub changes: Vec<String>,
+    pub effects: Vec<String>,
+    pub warnings: Vec<String>,
+}
+
+impl Plan {
+    /// `imported` is the CIB with the file's services.
+    ///
+    /// # Errors
+    /// If a setting is invalid, or a service would leave its data behind.
+    pub fn deployment(
+        before: &Doc,
+        imported: &Doc,
+        source: Source,
+        settings: &Settings,
+    ) -> anyhow::Result<Plan> {
+        let previous = Definition::of(before, &source.name, &source.services);
+        let mut wanted = Definition::of(imported, &source.name, &[]);
+        wanted.services.retain(|service| source.services.contains(&service.id));
+        Plan::new(before, previous, wanted, Purpose::Deploy, source, settings)
+    }
+
+    /// By default, to the latest revision that differs from what is configured.
+    ///
+    /// # Errors
+    /// As [`Plan::deployment`], and if there is no such revision.
+    pub fn rollback(
+        before: &Doc,
+        name: &str,
+        number: Option<u64>,
+        settings: &Settings,
+    ) -> anyhow::Result<Plan> {
+        let present = find(before, name)?;
+        let revisions = History::read(before, name).revisions;
+        let found = match number {
+            Some(number) => revisions.iter().find(|revision| revision.number == number),
+            None => revisions
+                .iter()
+                .rfind(|revision| running(&revision.definition) != running(&present)),
+        };
+        let Some(revision) = found else {
+            let which =
+                number.map_or("earlier revision".to_owned(), |number| format!("revision {number}"));
+            return Err(no_such(format!("{name} has no {which}; see 'systole app status {name}'")));
+        };
+
+        let mut secrets = revision.definition.services.iter().flat_map(Service::secrets);
+        // Only root can tell, and a missing value also fails the start.
+        let can_read = admin_base::secrets::names().is_ok();
+        if let Some(place) = secrets
+            .find(|place| can_read && stored_secret(place.resource(), place.parameter()).is_none())
+        {
+            let number = revision.number;
+            return Err(ErrorKind::Refused.error(format!(
+                "revision {number} needs the secret {place}, which this node does not have; deploy its Compose file instead"
+            )));
+        }
+
+        let previous = Definition::of(before, name, &revision.definition.ids());
+        let source = Source { name: name.to_owned(), ..Source::default() };
+        Plan::new(
+            before,
+            previous,
+            revision.definition.clone(),
+            Purpose::RollBack(revision.number),
+            source,
+            settings,
+        )
+    }
+
+    /// # Errors
+    /// If there is no such application.
+    pub fn removal(before: &Doc, name: &str, settings: &Settings) -> anyhow::Result<Plan> {
+        let previous = find(before, name)?;
+        // An application that was only imported has no record of its data yet.
+        let mut data = BTreeMap::new();
+        for service in previous.services.iter().filter(|service| service.nodes().len() == 1) {
+            data.extend(
+                preview::data_mounts(service)
+                    .into_values()
+                    .map(|path| (path, service.nodes().concat())),
+            );
+        }
+        data.extend(History::read(before, name).data);
+
+        let source = Source { name: name.to_owned(), data, ..Source::default() };
+        Plan::new(before, previous, Definition::default(), Purpose::Remove, source, settings)
+    }
+
+    fn new(
+        before: &Doc,
+        previous: Definition,
+        wanted: Definition,
+        purpose: Purpose,
+        source: Source,
+        settings: &Settings,
+    ) -> anyhow::Result<Plan> {
+        if before.root().attr("epoch").is_none() {
+            return Err(ErrorKind::Denied.error("users with ACLs cannot change applications"));
+        }
+        let wanted = running(&wanted);
+        let after = with_definition(before, &previous, &wanted);
+
+        let mut warnings = preview::data_left_behind(&previous, &wanted);
+        if !warnings.is_empty() && !settings.force {
+            let reasons = warnings.join("; ");
+            return Err(ErrorKind::Refused.error(format!(
+                "nothing was changed: {reasons}. Once the data is there, use --force"
+            )));
+        }
+
+        let tasks = deployment::plan(&previous, &wanted, purpose);
+        warnings.extend(preview::interruptions(&previous, &wanted, &tasks));
+        let order = Order {
+            application: source.name.clone(),
+            purpose,
+            images: images(&after, &previous, &wanted, &source, settings),
+            data: source.data.clone(),
+            policy: policy(&wanted, settings)?,
+            previous,
+            wanted,
+        };
+
+        let mut changes = preview::changes(&order.previous, &order.wanted, &source);
+        changes.extend_from_slice(&source.changes);
+        Ok(Plan {
+            effects: preview::effects(&order, &tasks),
+            changes,
+            warnings,
+            after,
+            order,
+            source,
+        })
+    }
+
+    /// Whether there is anything to do. An unchanged application may still have a tag to look up.
+    pub fn has_work(&self) -> bool {
+        !self.changes.is_empty() || !self.order.images.is_empty()
+    }
+
+    pub(super) fn longest_step(&self) -> Duration {
+        let longest_ms = self.order.wanted.services.iter().map(start_timeout_ms).max().unwrap_or(0);
+        Duration::from_millis(u64::from(longest_ms) + u64::from(self.order.policy.deadline_ms) * 2)
+    }
+}
+
+/// A definition as a deployment leaves it: jobs are stopped, and all other services run.
+fn running(definition: &Definition) -> Definition {
+    let services = definition.services.iter().map(|service| service.enabled(!service.is_job()));
+    Definition { services: services.collect() }
+}
+
+fn with_definition(before: &Doc, previous: &Definition, wanted: &Definition) -> Doc {
+    let mut after = before.clone();
+    for service in previous.services.iter().filter(|service| wanted.get(&service.id).is_none()) {
+        if service.address().is_some() {
+            application::delete(&mut after, &address_id(&service.id));
+        }
+        application::delete(&mut after, &service.id);
+    }
+    for service in &wanted.services {
+        service.put(&mut after, &Vec::from_iter(previous.get(&service.id)));
+    }
+    after
+}
+
+fn start_timeout_ms(service: &Service) -> u32 {
+    let ms = service.parameter(START_TIMEOUT).and_then(|text| cib_model::parse_ms(&text));
+    ms.and_then(|ms| u32::try_from(ms).ok()).unwrap_or(0)
+}
+
+/// The default deadline leaves each service the time that its health check allows.
+fn policy(wanted: &Definition, settings: &Settings) -> anyhow::Result<Policy> {
+    let mut policy = settings.rolling.policy(settings.force)?;
+    if settings.rolling.deadline.is_none() {
+        let starts =
+            wanted.services.iter().filter(|service| !service.is_job()).map(start_timeout_ms);
+        policy.deadline_ms = policy
+            .deadline_ms
+            .max(starts.max().unwrap_or(0).saturating_add(policy.healthy_ms + 60_000));
+    }
+    Ok(policy)
+}
+
+fn images(
+    after: &Doc,
+    previous: &Definition,
+    wanted: &Definition,
+    source: &Source,
+    settings: &Settings,
+) -> Vec<Image> {
+    let view = status::view_of(after.clone());
+    let mut images = Vec::new();
+
+    for service in &wanted.services {
+        let earlier = previous.get(&service.id);
+        let name = service.image();
+        let is_local = service.parameter("allow_pull").as_deref() == Some("false");
+        let is_refreshed = !is_local
+            && (source.refreshed.contains(&service.id)
+                || (settings.pull && !source.pinned.contains(&service.id)));
+        let has_new_secret =
+            source.secrets.iter().any(|secret| secret.place.resource() == service.id);
+        if earlier == Some(service) && !is_refreshed && !has_new_secret {
+            continue;
+        }
+
+        images.push(Image {
+            target: service.id.clone(),
+            name: if is_refreshed { without_digest(&name).to_owned() } else { name.clone() },
+            runtime: service.runtime(),
+            nodes: eligible_nodes(&view, &service.id),
+            is_repeated: is_refreshed
+                && earlier.is_some_and(|earlier| earlier.image() == name && name.contains('@')),
+            is_local,
+            params: container_params(&view, &service.id),
+            ..Image::default()
+        });
+    }
+    images
+}
+
+/// The cluster nodes that the location constraints allow. Remote nodes pull once the service is configured.
+fn eligible_nodes(view: &Overview, id: &str) -> Vec<String> {
+    let Some(bundle) = view.resources.iter().find(|rsc| *rsc.id == *id) else { return Vec::new() };
+    let is_symmetric = view.model().options.flag("symmetric-cluster");
+
+    let is_allowed = |node: usize| {
+        let scores = bundle.locations.iter().flat_map(|at| &view.locations[*at].nodes);
+        let lowest = scores.filter(|(own, _)| *own == node).map(|(_, score)| *score).min();
+        lowest.map_or(is_symmetric, |score| score > -INFINITY)
+    };
+    let nodes = view
+        .nodes
+        .iter()
+        .enumerate()
+        .filter(|(at, node)| node.sort == NodeSort::Cluster && is_allowed(*at));
+    nodes.map(|(_, node)| node.name.to_string()).collect()
+}
+
+/// The parameters that the agent gets for a bundle's first replica.
+fn container_params(view: &Overview, id: &str) -> Vec<(String, String)> {
+    let Some(container) =
+        view.resources.iter().find(|rsc| bundle_of(&rsc.id) == Some(id) && !rsc.removed)
+    else {
+        return Vec::new();
+    };
+
+    let mut params = BTreeMap::new();
+    for owner in [container].into_iter().chain(container.parent.map(|at| &view.resources[at])) {
+        for pair in owner.def.params.0.iter().flat_map(|block| &block.pairs) {
+            params.entry(pair.name.to_string()).or_insert_with(|| pair.value.to_string());
+        }
+    }
+    // A container that is not started needs no payload.
+    params.retain(|name, _| !name.starts_with(cib_model::container::SECRET_PREFIX));
+    params.into_iter().collect()
+}

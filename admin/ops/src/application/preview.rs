@@ -1,0 +1,243 @@
+//! Describes a deployment in terms of services.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cib_model::container::{PAYLOAD, SECRET_PREFIX, VOLUMES};
+use cib_model::redaction;
+use cib_xml::Node;
+use common_text::words::{Dialect, split};
+use crm_procedures::application::{Definition, Service};
+use crm_procedures::kinds::deployment::{Goal, Order, Task};
+use crm_procedures::update::image::without_digest;
+
+use super::Source;
+
+/// One line for each difference.
+pub(super) fn changes(previous: &Definition, wanted: &Definition, source: &Source) -> Vec<String> {
+    let mut lines = Vec::new();
+    for service in &wanted.services {
+        let id = &service.id;
+        match previous.get(id) {
+            None if service.is_job() => {
+                lines.push(format!("+ {id}: a job with {}", service.image()))
+            }
+            None => lines.push(format!("+ {id}: {} of {}", replicas(service), service.image())),
+            Some(earlier) if earlier == service => {}
+            Some(earlier) => {
+                let has_details =
+                    source.changes.iter().any(|line| line[2..].starts_with(&format!("{id}: ")));
+                lines.extend(
+                    differences(earlier, service, has_details)
+                        .iter()
+                        .map(|text| format!("~ {id}: {text}")),
+                );
+            }
+        }
+    }
+
+    let removed = previous.services.iter().filter(|service| wanted.get(&service.id).is_none());
+    lines.extend(removed.map(|service| format!("- {}", service.id)));
+    lines
+        .iter()
+        .map(|line| common_text::single_line(&redaction::output(&[], line)).to_string())
+        .collect()
+}
+
+fn replicas(service: &Service) -> String {
+    match service.replicas() {
+        1 => "1 replica".to_owned(),
+        count => format!("{count} replicas"),
+    }
+}
+
+/// The settings that have one value, by name.
+fn values(service: &Service) -> BTreeMap<String, String> {
+    let mut values = BTreeMap::new();
+    for (name, label) in [
+        ("image", "image"),
+        ("replicas", "replicas"),
+        ("network", "network"),
+        ("run-command", "command"),
+    ] {
+        values.extend(service.setting(name).map(|value| (label.to_owned(), value)));
+    }
+    values.insert("runtime".to_owned(), service.runtime());
+    values.extend(service.address().map(|address| ("address".to_owned(), address)));
+    values.extend(
+        Some(service.nodes().join(", "))
+            .filter(|nodes| !nodes.is_empty())
+            .map(|nodes| ("nodes".to_owned(), nodes)),
+    );
+
+    let doc = service.doc();
+    let pairs = doc.root().child("bundle").into_iter().flat_map(Node::descendants);
+    for (name, value) in pairs.filter_map(|pair| pair.attr("name").zip(pair.attr("value"))) {
+        if !name.starts_with(SECRET_PREFIX) && ![PAYLOAD, VOLUMES].contains(&name) {
+            values.insert(name.to_owned(), value.to_owned());
+        }
+    }
+    values
+}
+
+/// The settings that are elements of lists.
+fn items(service: &Service) -> BTreeSet<String> {
+    let options = split(&service.setting("options").unwrap_or_default(), Dialect::Parameter)
+        .unwrap_or_default();
+    let is_listed_otherwise =
+        |option: &String| option.starts_with("--publish=") || option.starts_with("--volume=/");
+    let mut items: BTreeSet<String> =
+        options.into_iter().filter(|option| !is_listed_otherwise(option)).collect();
+
+    items.extend(service.ports().iter().map(|port| format!("port {port}")));
+    items.extend(
+        service
+            .mounts()
+            .iter()
+            .map(|mount| format!("mount {}", mount.join(":").trim_end_matches(':'))),
+    );
+    items.extend(service.needs().iter().map(|first| format!("order after {first}")));
+
+    let doc = service.doc();
+    let colocations = doc
+        .root()
+        .children_named("rsc_colocation")
+        .filter(|one| one.attr("rsc") == Some(&service.id));
+    items.extend(
+        colocations.filter_map(|one| Some(format!("colocation with {}", one.attr("with-rsc")?))),
+    );
+    items
+}
+
+fn differences(old: &Service, new: &Service, has_payload_details: bool) -> Vec<String> {
+    let mut found = Vec::new();
+    let (old_values, new_values) = (values(old), values(new));
+    for name in old_values.keys().chain(new_values.keys()).collect::<BTreeSet<_>>() {
+        match (old_values.get(name), new_values.get(name)) {
+            (Some(old), Some(new)) if old != new => found.push(format!("{name} {old} -> {new}")),
+            (None, Some(new)) => found.push(format!("add {name} {new}")),
+            (Some(old), None) => found.push(format!("remove {name} {old}")),
+            _ => {}
+        }
+    }
+
+    let (old_items, new_items) = (items(old), items(new));
+    found.extend(new_items.difference(&old_items).map(|item| format!("add {item}")));
+    found.extend(old_items.difference(&new_items).map(|item| format!("remove {item}")));
+
+    let has_new_payload = old.parameter(PAYLOAD) != new.parameter(PAYLOAD);
+    if has_new_payload && !has_payload_details {
+        found.push("environment or files".to_owned());
+    }
+    if found.is_empty() && !has_new_payload {
+        found.push("other settings".to_owned());
+    }
+    found
+}
+
+pub(super) fn effects(order: &Order, tasks: &[Task]) -> Vec<String> {
+    let mut lines = Vec::new();
+    for image in &order.images {
+        let name = without_digest(&image.name);
+        let is_unchanged = order
+            .previous
+            .get(&image.target)
+            .is_some_and(|old| without_digest(&old.image()) == name);
+        let line = match (is_unchanged, image.name.contains('@')) {
+            (false, _) => format!("Pull {name} on every eligible node"),
+            (true, false) => {
+                format!("Pull {name} again, and update {} if that is a new image", image.target)
+            }
+            (true, true) => continue,
+        };
+        if !lines.contains(&line) {
+            lines.push(line);
+        }
+    }
+
+    for Task { service: id, goal } in tasks {
+        let earlier = order.previous.get(id).filter(|earlier| !earlier.is_disabled());
+        lines.push(match (goal, earlier, order.wanted.get(id)) {
+            (Goal::Complete, ..) => format!("Run {id} until it completes"),
+            (Goal::Stop, _, None) => format!("Stop and delete {id}; its data is kept"),
+            (Goal::Stop, ..) => format!("Configure {id}, without running it"),
+            (Goal::Run, None, _) => format!("Start {id}, and wait until it is healthy"),
+            (Goal::Run, Some(earlier), Some(new)) if !earlier.restarts_for(new) => {
+                format!("Reconfigure {id}")
+            }
+            (Goal::Run, Some(earlier), _) if earlier.replicas() > 1 => {
+                format!("Update {id}, one replica at a time")
+            }
+            (Goal::Run, ..) => format!("Restart {id}, and wait until it is healthy"),
+        });
+    }
+    lines
+}
+
+pub(super) fn interruptions(
+    previous: &Definition,
+    wanted: &Definition,
+    tasks: &[Task],
+) -> Vec<String> {
+    let is_interrupted = |task: &&Task| {
+        let (Some(old), Some(new)) = (previous.get(&task.service), wanted.get(&task.service))
+        else {
+            return false;
+        };
+        task.goal == Goal::Run && !old.is_disabled() && old.replicas() == 1 && old.restarts_for(new)
+    };
+    let ids = tasks.iter().filter(is_interrupted).map(|task| &task.service);
+    ids.map(|id| format!("{id} has one replica, so it is unavailable while that restarts"))
+        .collect()
+}
+
+/// The paths on the host that hold a service's data, by their targets.
+pub(super) fn data_mounts(service: &Service) -> BTreeMap<String, String> {
+    let volumes = service.parameter(VOLUMES);
+    // The import of an earlier release has not listed them.
+    let is_from_import = service.parameter(cib_model::container::APPLICATION).is_none();
+    let is_data = |[source, _, options]: &[String; 3]| match &volumes {
+        Some(volumes) => {
+            serde_json::to_string(source).is_ok_and(|quoted| volumes.contains(&quoted))
+        }
+        None => is_from_import && options.split(',').all(|option| option != "ro"),
+    };
+    service
+        .mounts()
+        .into_iter()
+        .filter(is_data)
+        .map(|[source, target, _]| (target, source))
+        .collect()
+}
+
+/// Describes the services that would no longer find their data.
+pub(super) fn data_left_behind(previous: &Definition, wanted: &Definition) -> Vec<String> {
+    let mut found = Vec::new();
+    for new in &wanted.services {
+        let Some(old) = previous.get(&new.id) else { continue };
+        let id = &new.id;
+        let new_mounts = data_mounts(new);
+
+        let mut kept = data_mounts(old);
+        kept.retain(|target, _| new_mounts.contains_key(target));
+        for (target, old_path) in kept.iter().filter(|(target, path)| new_mounts[*target] != **path)
+        {
+            found.push(format!(
+                "{id} has its data for {target} in {old_path}, but would use {}",
+                new_mounts[target]
+            ));
+        }
+
+        let (old_nodes, new_nodes) = (old.nodes(), new.nodes());
+        if let Some(path) =
+            kept.values().next().filter(|_| old_nodes.len() == 1 && old_nodes != new_nodes)
+        {
+            let elsewhere =
+                if new_nodes.is_empty() { "other nodes".to_owned() } else { new_nodes.join(", ") };
+            found.push(format!(
+                "{id} has its data in {path} on {}, but could run on {elsewhere}",
+                old_nodes[0]
+            ));
+        }
+    }
+    found
+}

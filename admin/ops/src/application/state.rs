@@ -1,0 +1,270 @@
+//! The state of applications and bundles, for all front ends.
+
+use cib_model::redaction;
+use cib_xml::Doc;
+use crm_api::{LogLine, LogSelection, Request, Response};
+use crm_procedures::application::history::{self, History};
+use crm_procedures::application::{Definition, Service, address_id};
+use crm_procedures::update::image::without_digest;
+use crm_scheduler::overview::{Overview, RscView};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::{find, names, short_name};
+use crate::procedure::Procedure;
+use crate::{Cluster, status};
+
+/// An application and its services.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct Application {
+    pub name: String,
+    /// Whether each service that should run has all its replicas and its address.
+    pub healthy: bool,
+    /// The latest revision; `null` if the application was imported, and never deployed.
+    pub revision: Option<u64>,
+    /// Whether the resources have been changed since that revision.
+    pub modified: bool,
+    /// In the order in which they start.
+    pub services: Vec<ServiceState>,
+    /// Oldest first.
+    pub revisions: Vec<Revision>,
+    /// The deployment, rollback or removal in progress, or else the latest one if it has failed.
+    pub procedure: Option<Procedure>,
+}
+
+impl Application {
+    /// `healthy`, `degraded`, `down` or `stopped`: the worst state of a service.
+    pub fn condition(&self) -> &'static str {
+        let has = |state: &&str| self.services.iter().any(|service| service.state == *state);
+        ["down", "degraded", "healthy"].into_iter().find(has).unwrap_or("stopped")
+    }
+}
+
+/// A service of an application, or another bundle.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[schema(as = ApplicationService)]
+pub struct ServiceState {
+    /// The name in the Compose file.
+    pub name: String,
+    /// The id of the bundle.
+    pub id: String,
+    pub image: String,
+    /// `healthy`, `degraded`, `down`, `stopped`, or `job` for one that runs only during deployments.
+    pub state: String,
+    /// The number of replicas that are running, and of those that should be.
+    pub running: usize,
+    pub wanted: usize,
+    pub replicas: Vec<Replica>,
+    /// The published ports, as `[ADDRESS:]HOST:CONTAINER[/PROTOCOL]`.
+    pub ports: Vec<String>,
+    pub volumes: Vec<Volume>,
+    /// The floating address, and the node that has it.
+    pub address: Option<String>,
+    pub address_node: Option<String>,
+    /// The only nodes that it may run on; empty if there is no such limit.
+    pub nodes: Vec<String>,
+}
+
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[schema(as = ApplicationReplica)]
+pub struct Replica {
+    /// The id of its container.
+    pub id: String,
+    pub node: Option<String>,
+    /// `running`, `starting`, `stopping`, `failed` or `stopped`.
+    pub state: String,
+    /// The processor and memory use as the runtime reports them, such as `1.5%` and `20MB`; `null` if unknown.
+    pub cpu: Option<String>,
+    pub memory: Option<String>,
+}
+
+/// A path of the host that is mounted in a container.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[schema(as = ApplicationVolume)]
+pub struct Volume {
+    pub source: String,
+    pub target: String,
+    pub read_only: bool,
+}
+
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[schema(as = ApplicationRevision)]
+pub struct Revision {
+    pub number: u64,
+    /// In seconds since the epoch.
+    pub at_s: i64,
+    /// `deployed`, `rolled back to N`, or `as found` for changes that were made by other commands.
+    pub origin: String,
+    /// Without their digests.
+    pub images: Vec<String>,
+}
+
+/// All applications, without their processor and memory use.
+///
+/// # Errors
+/// As [`Cluster::ask`].
+pub fn list(cluster: &mut Cluster) -> anyhow::Result<Vec<Application>> {
+    let cib = cluster.cib()?;
+    let view = status::view_of(cib.clone());
+    let procedures = crate::procedure_list::all(cluster)?;
+    Ok(names(&cib).iter().map(|name| describe(&cib, &view, &procedures, name)).collect())
+}
+
+/// One application, without its processor and memory use.
+///
+/// # Errors
+/// If it does not exist, and as [`Cluster::ask`].
+pub fn show(cluster: &mut Cluster, name: &str) -> anyhow::Result<Application> {
+    let cib = cluster.cib()?;
+    find(&cib, name)?;
+    let procedures = crate::procedure_list::all(cluster)?;
+    Ok(describe(&cib, &status::view_of(cib.clone()), &procedures, name))
+}
+
+/// `None` if the resource is no bundle.
+pub fn of_bundle(cib: &Doc, view: &Overview, id: &str) -> Option<ServiceState> {
+    let definition = Definition::of(cib, "", &[id.to_owned()]);
+    Some(service_state(view, super::containing(cib, id).unwrap_or_default(), definition.get(id)?))
+}
+
+fn describe(
+    cib: &Doc,
+    view: &Overview,
+    procedures: &[crm_procedures::Progress],
+    name: &str,
+) -> Application {
+    let definition = Definition::of(cib, name, &[]);
+    let history = History::read(cib, name);
+    let services: Vec<ServiceState> =
+        definition.services.iter().map(|service| service_state(view, name, service)).collect();
+
+    let mut own = procedures
+        .iter()
+        .filter(|one| one.kind == "deployment" && one.title.ends_with(&format!(" of {name}")));
+    let procedure =
+        own.next_back().filter(|latest| latest.state != crm_procedures::State::Succeeded);
+    let latest = history.revisions.last();
+
+    Application {
+        name: name.to_owned(),
+        healthy: services
+            .iter()
+            .all(|service| !matches!(service.state.as_str(), "degraded" | "down")),
+        revision: latest.map(|revision| revision.number),
+        modified: latest.is_some_and(|revision| revision.definition != definition),
+        services,
+        revisions: history.revisions.iter().map(revision).collect(),
+        procedure: procedure.cloned().map(Procedure::from),
+    }
+}
+
+fn revision(revision: &history::Revision) -> Revision {
+    let mut images: Vec<String> = revision
+        .definition
+        .services
+        .iter()
+        .map(|one| without_digest(&one.image()).to_owned())
+        .collect();
+    images.sort();
+    images.dedup();
+    Revision {
+        number: revision.number,
+        at_s: revision.at_s,
+        origin: revision.origin.clone(),
+        images,
+    }
+}
+
+fn service_state(view: &Overview, application: &str, service: &Service) -> ServiceState {
+    let find = |id: &str| view.resources.iter().find(|rsc| *rsc.id == *id);
+    let containers = find(&service.id).into_iter().flat_map(|bundle| &bundle.replicas);
+    let replicas: Vec<Replica> =
+        containers.map(|one| replica(view, &view.resources[one.container])).collect();
+    let running = replicas.iter().filter(|replica| replica.state == "running").count();
+
+    let address = service.address();
+    let holder =
+        find(&address_id(&service.id)).filter(|_| address.is_some()).map(|rsc| replica(view, rsc));
+    let address_node =
+        holder.filter(|holder| holder.state == "running").and_then(|holder| holder.node);
+
+    let wanted = if service.is_disabled() || service.is_job() { 0 } else { replicas.len() };
+    let state = if service.is_job() {
+        "job"
+    } else if wanted == 0 {
+        "stopped"
+    } else if running == 0 || (address.is_some() && address_node.is_none()) {
+        "down"
+    } else if running < wanted {
+        "degraded"
+    } else {
+        "healthy"
+    };
+
+    let volume = |[source, target, options]: [String; 3]| Volume {
+        source,
+        target,
+        read_only: options.split(',').any(|option| option == "ro"),
+    };
+    ServiceState {
+        name: short_name(application, &service.id).to_owned(),
+        id: service.id.clone(),
+        image: redaction::output(&[], &service.image()),
+        state: state.to_owned(),
+        running,
+        wanted,
+        replicas,
+        ports: service.ports(),
+        volumes: service.mounts().into_iter().map(volume).collect(),
+        address,
+        address_node,
+        nodes: service.nodes(),
+    }
+}
+
+fn replica(view: &Overview, rsc: &RscView) -> Replica {
+    let node = rsc.nodes.first().map(|node| &view.nodes[*node]);
+    let state = match (node, rsc.pending.as_deref()) {
+        (_, Some("start")) => "starting",
+        (_, Some("stop")) => "stopping",
+        (None, _) => "stopped",
+        (Some(node), _) if rsc.failed || node.unclean || !node.online => "failed",
+        _ => "running",
+    };
+    Replica {
+        id: rsc.id.to_string(),
+        node: node.map(|node| node.name.to_string()),
+        state: state.to_owned(),
+        cpu: None,
+        memory: None,
+    }
+}
+
+/// Asks the nodes for the processor and memory use of running replicas. That can take a few seconds. If it fails,
+/// the figures stay unknown.
+pub fn add_usage(cluster: &mut Cluster, services: &mut [ServiceState]) {
+    let replicas = services.iter_mut().flat_map(|service| &mut service.replicas);
+    let mut running: Vec<&mut Replica> =
+        replicas.filter(|replica| replica.state == "running").collect();
+    running.truncate(LogSelection::RESOURCES_MAX);
+    if running.is_empty() || !cluster.is_live() {
+        return;
+    }
+
+    let selection = LogSelection::usage(running.iter().map(|replica| replica.id.clone()).collect());
+    let Ok(Response::Log(logs)) = cluster.ask(Request::ResourceLog(selection)) else { return };
+    for log in &logs {
+        for line in log.lines.iter().filter(|line| line.level == LogLine::USAGE) {
+            let [id, cpu, memory, ..] = line.text.split_whitespace().collect::<Vec<_>>()[..] else {
+                continue;
+            };
+            let is_meant = |replica: &&mut &mut Replica| {
+                replica.id == id && replica.node.as_ref() == Some(&log.node)
+            };
+            if let Some(replica) = running.iter_mut().find(is_meant) {
+                replica.cpu = Some(cpu.to_owned());
+                replica.memory = Some(memory.to_owned());
+            }
+        }
+    }
+}

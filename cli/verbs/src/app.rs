@@ -1,0 +1,240 @@
+//! `systole app`: applications from Compose files.
+
+mod status;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use admin_import::{Format, ImportState, Purpose};
+use admin_ops::application::{self, Plan, Settings};
+use admin_ops::{ErrorKind, change, update};
+use anyhow::Context;
+use cib_xml::Doc;
+use clap::{Args, Subcommand};
+use common_text::single_line;
+
+use crate::apply::is_confirmed;
+use crate::import::Compose;
+use crate::outcome::{CHANGES_PENDING, DECLINED};
+use crate::preview::{Outcome, Preview};
+use crate::print_done;
+use crate::resource::logs::Selection;
+use crate::session::Session;
+
+/// The files that Compose looks for, in its order.
+const USUAL_FILES: [&str; 4] =
+    ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"];
+/// The time limit for each stop and each start of a restart.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(600);
+
+#[derive(Subcommand)]
+pub(crate) enum Verb {
+    /// Make the cluster run a Compose file, and roll back if a service does not become healthy
+    ///
+    /// Exit status: 0 deployed or already up to date, 10 changes pending (dry run), 11 declined.
+    Deploy {
+        /// The Compose file; `-` for standard input (default: compose.yaml or docker-compose.yml in this directory)
+        file: Option<PathBuf>,
+        #[command(flatten)]
+        compose: Compose,
+        /// Ask the registry for all images, also if their names are unchanged
+        #[arg(long)]
+        pull: bool,
+        #[command(flatten)]
+        options: Options,
+    },
+    /// List the applications
+    List,
+    /// Show the services, replicas and revisions of an application; fail if a service lacks a replica
+    Status {
+        /// Name of the application
+        name: String,
+    },
+    /// Show the output of an application's containers on all nodes
+    Logs {
+        /// Name of the application
+        name: String,
+        /// Only these services
+        services: Vec<String>,
+        #[command(flatten)]
+        selection: Selection,
+    },
+    /// Restart the services of an application, one replica at a time
+    Restart {
+        /// Name of the application
+        name: String,
+        /// Only these services
+        services: Vec<String>,
+    },
+    /// Return to an earlier revision, with its environment and files; jobs do not run
+    Rollback {
+        /// Name of the application
+        name: String,
+        /// The revision (default: the latest one that differs from what runs)
+        #[arg(long, value_name = "NUMBER")]
+        to: Option<u64>,
+        #[command(flatten)]
+        options: Options,
+    },
+    /// Stop and delete the services of an application; their data is kept
+    Remove {
+        /// Name of the application
+        name: String,
+        #[command(flatten)]
+        options: Options,
+    },
+}
+
+#[derive(Args)]
+pub(crate) struct Options {
+    /// Go on without asking for confirmation
+    #[arg(long, conflicts_with = "dry_run")]
+    yes: bool,
+    /// Only show what would change
+    #[arg(long)]
+    dry_run: bool,
+    /// How long each replica must stay healthy (default: 10s)
+    #[arg(long, value_name = "TIME")]
+    healthy_time: Option<String>,
+    /// Time limit for pulling images, and for each replica (default: 5min, or what its health check allows)
+    #[arg(long, value_name = "TIME")]
+    deadline: Option<String>,
+    /// Return once the cluster has begun
+    #[arg(long)]
+    detach: bool,
+}
+
+impl Options {
+    fn settings(&self, session: &Session) -> Settings {
+        let rolling = update::Settings {
+            healthy_time: self.healthy_time.clone(),
+            deadline: self.deadline.clone(),
+            pause_after_first: false,
+        };
+        Settings { rolling, pull: false, force: session.force }
+    }
+}
+
+pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
+    match verb {
+        Verb::Deploy { file, compose, pull, options } => {
+            let settings = Settings { pull, ..options.settings(session) };
+            deploy(session, file, &compose, &settings, &options)
+        }
+        Verb::List => status::list(session),
+        Verb::Status { name } => status::show(session, &name),
+        Verb::Logs { name, services, selection } => {
+            let node = selection.node.as_deref();
+            selection.print(session, &|session, count| {
+                application::logs(session, &name, &services, node, count)
+            })?;
+            Ok(0)
+        }
+        Verb::Restart { name, services } => restart(session, &name, &services),
+        Verb::Rollback { name, to, options } => {
+            let before = session.cib()?;
+            let plan = Plan::rollback(&before, &name, to, &options.settings(session))?;
+            carry_out(session, &before, &plan, &options)
+        }
+        Verb::Remove { name, options } => {
+            let before = session.cib()?;
+            let plan = Plan::removal(&before, &name, &options.settings(session))?;
+            carry_out(session, &before, &plan, &options)
+        }
+    }
+}
+
+fn deploy(
+    session: &mut Session,
+    file: Option<PathBuf>,
+    compose: &Compose,
+    settings: &Settings,
+    options: &Options,
+) -> anyhow::Result<i32> {
+    let file = file.or_else(|| USUAL_FILES.iter().map(PathBuf::from).find(|path| path.exists()));
+    let file = file.ok_or_else(|| {
+        ErrorKind::Usage.error("this directory has no compose.yaml; name the Compose file")
+    })?;
+
+    let before = session.cib()?;
+    let found = ImportState::in_cluster(&before, session.info()?);
+    let mut found =
+        admin_import::read(found, &file, Some(Format::Compose), &compose.options(Purpose::Deploy))?;
+    let imported = found.finish(Some(&before))?;
+    for note in &found.notes {
+        session.warn(note);
+    }
+
+    let source = found.application.take().context("the file defines no application")?;
+    let plan = Plan::deployment(&before, &imported, source, settings)?;
+    carry_out(session, &before, &plan, options)
+}
+
+fn carry_out(
+    session: &mut Session,
+    before: &Doc,
+    plan: &Plan,
+    options: &Options,
+) -> anyhow::Result<i32> {
+    let mut preview = Preview {
+        changes: plan.changes.clone(),
+        effects: plan.effects.clone(),
+        warnings: plan.warnings.clone(),
+        ..Preview::default()
+    };
+    if !plan.has_work() || (options.dry_run && plan.changes.is_empty()) {
+        preview.tell(session.json);
+        return Ok(0);
+    }
+
+    let problems = change::schema_problems(&plan.after);
+    if !problems.is_empty() {
+        return Err(
+            ErrorKind::Invalid.error(format!("nothing was changed: {}", problems.join("; ")))
+        );
+    }
+    session.check(before, Some(&plan.after))?;
+
+    preview.outcome = Outcome::Outstanding;
+    if options.dry_run {
+        preview.tell(session.json);
+        return Ok(CHANGES_PENDING);
+    }
+    if !options.yes && !is_confirmed(session, &preview)? {
+        return Ok(DECLINED);
+    }
+    if options.yes && !session.json {
+        preview.print();
+    }
+
+    let json = session.json;
+    let policy = session.consent(Duration::ZERO);
+    let result = application::run(session, plan, policy, options.detach, &mut |step| {
+        progress!(json, "{}", single_line(step))
+    });
+    application::remove_unused(session, before);
+    let deployed = result?;
+
+    if json {
+        preview.warnings.extend(deployed.warnings);
+        preview.outcome = Outcome::Applied;
+        preview.tell(true);
+    } else {
+        for warning in &deployed.warnings {
+            session.warn(warning);
+        }
+        outln!("{}.", single_line(&deployed.summary));
+    }
+    Ok(0)
+}
+
+fn restart(session: &mut Session, name: &str, services: &[String]) -> anyhow::Result<i32> {
+    let json = session.json;
+    let policy = session.consent(Duration::ZERO);
+    let mut on_step = |step: &str| progress!(json, "{}", single_line(step));
+    let ids = application::restart(session, name, services, RESTART_TIMEOUT, policy, &mut on_step)?;
+
+    let ids: Vec<&str> = ids.iter().map(String::as_str).collect();
+    print_done(json, "restarted", &ids, &format!("Restarted {}.", ids.join(", ")));
+    Ok(0)
+}

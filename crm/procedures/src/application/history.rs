@@ -1,0 +1,110 @@
+//! The revisions of an application. They are in a block of cluster options, so backups include them.
+
+use std::collections::BTreeMap;
+
+use cib_xml::{Doc, Node};
+use serde::{Deserialize, Serialize};
+
+use super::Definition;
+
+/// The beginning of a block's id; the application's name follows.
+pub const PREFIX: &str = "systole-application-";
+/// How many revisions are kept, including the present one.
+pub const REVISIONS_MAX: usize = 5;
+/// Older revisions are dropped while a history has more bytes of JSON.
+const SIZE_MAX: usize = 512 << 10;
+/// The most paths whose nodes are remembered.
+const PATHS_MAX: usize = 1000;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct History {
+    /// Oldest first.
+    pub revisions: Vec<Revision>,
+    /// The node whose disk has the data in each path. This outlasts the application, as the data does.
+    pub data: BTreeMap<String, String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Revision {
+    pub number: u64,
+    /// In seconds since the epoch.
+    pub at_s: i64,
+    /// How it came about, such as `deployed`.
+    pub origin: String,
+    pub definition: Definition,
+}
+
+/// The blocks, each with the name of its application.
+pub fn blocks(cib: &Doc) -> impl Iterator<Item = (&str, Node<'_>)> {
+    let all = cib_model::section(cib.root(), "crm_config").into_iter().flat_map(Node::children);
+    all.filter_map(|block| Some((block.attr("id")?.strip_prefix(PREFIX)?, block)))
+}
+
+impl History {
+    /// Empty if the application has never been deployed, or if its block is damaged.
+    pub fn read(cib: &Doc, application: &str) -> History {
+        let block = blocks(cib).find(|(name, _)| *name == application);
+        let json = block.and_then(|(_, block)| block.child("nvpair")?.attr("value"));
+        json.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
+    }
+
+    /// Adds a revision, unless the latest one has the same definition.
+    pub(crate) fn add(&mut self, definition: &Definition, origin: &str, at_s: i64) {
+        let latest = self.revisions.last();
+        if definition.services.is_empty()
+            || latest.is_some_and(|latest| latest.definition == *definition)
+        {
+            return;
+        }
+
+        let number = latest.map_or(1, |latest| latest.number.saturating_add(1));
+        self.revisions.push(Revision {
+            number,
+            at_s,
+            origin: origin.to_owned(),
+            definition: definition.clone(),
+        });
+        while self.revisions.len() > REVISIONS_MAX
+            || (self.revisions.len() > 2 && self.to_json().len() > SIZE_MAX)
+        {
+            self.revisions.remove(0);
+        }
+    }
+
+    pub(crate) fn remember(&mut self, data: &BTreeMap<String, String>) {
+        for (path, node) in data {
+            if self.data.len() < PATHS_MAX || self.data.contains_key(path) {
+                self.data.insert(path.clone(), node.clone());
+            }
+        }
+    }
+
+    fn to_json(&self) -> String {
+        serde_json::to_string(self).expect("all keys are strings")
+    }
+
+    pub(crate) fn write(&self, cib: &mut Doc, application: &str) {
+        let Some(options) = cib_model::section(cib.root(), "crm_config").map(Node::id) else {
+            return;
+        };
+        let old = blocks(cib).find(|(name, _)| *name == application).map(|(_, block)| block.id());
+        if let Some(old) = old {
+            cib.detach(old);
+        }
+        if *self == History::default() {
+            return;
+        }
+
+        let id = format!("{PREFIX}{application}");
+        let block = cib.append_with(options, "cluster_property_set", &[("id", &id)]);
+        // Commands may contain passwords. All releases mask a value with "secret" in its name.
+        let name = format!("{id}.secret-revisions");
+        cib.append_with(
+            block,
+            "nvpair",
+            &[("id", &name), ("name", &name), ("value", &self.to_json())],
+        );
+    }
+}

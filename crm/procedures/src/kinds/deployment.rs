@@ -1,0 +1,470 @@
+//! Takes an application from one definition to another, service by service, and back if one fails.
+//!
+//! Invariants:
+//! - nothing is stopped before every eligible node has the images and has accepted the containers;
+//! - a service is changed only after those that it depends on are healthy and its jobs have completed;
+//! - no resource is deleted before the whole new definition is healthy, and no data ever is;
+//! - an undo runs no job.
+
+mod plan;
+mod task;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cib_xml::Doc;
+use crm_api::Request;
+use crm_api::secret::Place;
+use serde::{Deserialize, Serialize};
+
+pub use self::plan::{Goal, Task, plan};
+use self::task::{Context, Outcome, Work};
+use crate::application::history::{self, History};
+use crate::application::{self, Definition, Service};
+use crate::claims::Claims;
+use crate::observation::Observation;
+use crate::step::{Action, Age, Cause, Failure, Kind, Step};
+use crate::update::image::{self, Image};
+use crate::update::{Policy, stored};
+
+/// The limit of a wait that a task ends by itself.
+const UNLIMITED_S: u64 = u64::MAX;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Deployment {
+    order: Order,
+    phase: Phase,
+    tasks: Vec<Task>,
+    /// The index of the current task.
+    position: usize,
+    work: Work,
+    /// What an undo could not restore.
+    problems: Vec<String>,
+}
+
+/// What the operator asks for.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Order {
+    pub application: String,
+    pub purpose: Purpose,
+    /// The definition that the operator has compared the new one with.
+    pub previous: Definition,
+    pub wanted: Definition,
+    /// The images to pull first, each with the nodes that may run its service.
+    pub images: Vec<Image>,
+    /// See [`History::data`].
+    pub data: BTreeMap<String, String>,
+    pub policy: Policy,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Purpose {
+    #[default]
+    Deploy,
+    /// With the number of the revision.
+    RollBack(u64),
+    Remove,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Phase {
+    New,
+    /// With the id in the keys of the pulls.
+    Pulling(String),
+    /// With the warnings that have yet to be shown.
+    Pulled(Vec<String>),
+    Changing,
+    Watching,
+    Committed,
+    Undoing,
+    Undone,
+}
+
+/// Applies a change of a copy of the CIB.
+fn edit(cib: &Doc, change: impl FnOnce(&mut Doc)) -> cib_store::Operation {
+    let mut next = cib.clone();
+    change(&mut next);
+    if next.root().is_written_as(cib.root()) {
+        crate::edit::NOTHING
+    } else {
+        stored::operation(cib, &next)
+    }
+}
+
+fn in_progress(cib: &Doc) -> impl Iterator<Item = Deployment> {
+    let records = crate::record::read(cib).filter_map(|(_, record)| record);
+    records.filter_map(|record| match record.intent.work {
+        super::Work::Deployment(deployment) => Some(*deployment),
+        _ => None,
+    })
+}
+
+/// What the deployments in a CIB ask of the nodes.
+#[derive(Debug, Default)]
+pub struct Requests {
+    /// By key, each with its timeout in milliseconds.
+    pub pulls: BTreeMap<String, (Image, u32)>,
+    /// The bundles whose starts are no longer wanted.
+    pub withdrawn: BTreeSet<String>,
+}
+
+pub fn requests(cib: &Doc) -> Requests {
+    let mut requests = Requests::default();
+    for deployment in in_progress(cib) {
+        if let Phase::Pulling(id) = &deployment.phase {
+            for (index, image) in deployment.order.images.iter().enumerate() {
+                requests.pulls.insert(
+                    image::key(id, index),
+                    (image.clone(), deployment.order.policy.deadline_ms),
+                );
+            }
+        }
+        if deployment.work.is_stopping() {
+            requests
+                .withdrawn
+                .extend(deployment.tasks.get(deployment.position).map(|task| task.service.clone()));
+        }
+    }
+    requests
+}
+
+/// The secrets that revisions and deployments refer to. The resources may no longer, or not yet.
+pub fn secrets(cib: &Doc) -> BTreeSet<Place> {
+    let mut definitions = Vec::new();
+    for (application, _) in history::blocks(cib) {
+        definitions.extend(
+            History::read(cib, application).revisions.into_iter().map(|one| one.definition),
+        );
+    }
+    for deployment in in_progress(cib) {
+        definitions.extend([deployment.order.previous, deployment.order.wanted]);
+    }
+    definitions
+        .iter()
+        .flat_map(|definition| &definition.services)
+        .flat_map(Service::secrets)
+        .collect()
+}
+
+impl Deployment {
+    pub fn new(order: Order) -> Deployment {
+        Deployment {
+            order,
+            phase: Phase::New,
+            tasks: Vec::new(),
+            position: 0,
+            work: Work::default(),
+            problems: Vec::new(),
+        }
+    }
+
+    fn ensure_unchanged(&self, cib: &Doc) -> Result<(), Failure> {
+        let Order { application, previous, wanted, .. } = &self.order;
+        if Definition::of(cib, application, &[previous.ids(), wanted.ids()].concat()) == *previous {
+            return Ok(());
+        }
+        Err(Cause::Refused.because(format!("another command has changed {application}; try again")))
+    }
+
+    fn begin(&mut self, seen: &Observation<'_>) -> Result<Step, Failure> {
+        self.ensure_unchanged(&seen.facts.cib)?;
+        if self.order.images.is_empty() {
+            return self.create(seen);
+        }
+
+        for image in &mut self.order.images {
+            image.nodes.retain(|node| seen.online.contains(node));
+        }
+        let (admin_epoch, epoch) = cib_store::Version::of(&seen.facts.cib).config();
+        self.phase = Phase::Pulling(format!("app-{admin_epoch}.{epoch}"));
+
+        let names: BTreeSet<&str> =
+            self.order.images.iter().map(|image| image::without_digest(&image.name)).collect();
+        Ok(Action::new(format!("Pulling {}", Vec::from_iter(names).join(", "))).into())
+    }
+
+    fn await_pulls(&mut self, seen: &Observation<'_>, id: &str) -> Result<Step, Failure> {
+        let Order { images, wanted, policy, .. } = &mut self.order;
+        let mut warnings = Vec::new();
+        let mut awaited = None;
+
+        for (index, image) in images.iter_mut().enumerate() {
+            let key = image::key(id, index);
+            image.nodes.retain(|node| seen.online.contains(node));
+            match image.progress(&key, &seen.facts.pulls) {
+                image::Progress::Failed(reason) => return Err(Cause::Invalid.because(reason)),
+                image::Progress::Waiting(node) => {
+                    awaited = Some(format!("{node} has not pulled {}", image.name))
+                }
+                image::Progress::Done(digest) => image.digest = digest,
+            }
+            warnings.extend(image.warnings(&key, &seen.facts.pulls));
+
+            if let Some(service) =
+                wanted.services.iter_mut().find(|service| service.id == image.target)
+            {
+                *service = service.with_image(&image.reference());
+            }
+        }
+        if let Some(awaited) = awaited {
+            return Ok(Step::wait(u64::from(policy.deadline_ms).div_ceil(1000), &awaited));
+        }
+
+        images.clear();
+        self.phase = Phase::Pulled(warnings);
+        Ok(Action::new("The nodes have the images, and accept the containers").into())
+    }
+
+    /// Adds the new services, stopped, so that the constraints between services can all be written.
+    fn create(&mut self, seen: &Observation<'_>) -> Result<Step, Failure> {
+        self.ensure_unchanged(&seen.facts.cib)?;
+        let Order { application, purpose, previous, wanted, data, .. } = &self.order;
+        self.tasks = plan(previous, wanted, *purpose);
+        self.phase = Phase::Changing;
+        self.work = Work::default();
+
+        let is_service = |other: Option<&str>| {
+            other.is_some_and(|id| wanted.get(id).or(previous.get(id)).is_some())
+        };
+        let change = edit(&seen.facts.cib, |cib| {
+            for service in &wanted.services {
+                match previous.get(&service.id) {
+                    // A renamed service's address still belongs to the old one.
+                    None => service.enabled(false).add(cib, |element| element.name() == "bundle"),
+                    earlier => service.put_constraints(cib, earlier, is_service),
+                }
+            }
+            // A new service is probed wherever it may run.
+            for service in
+                wanted.services.iter().filter(|service| previous.get(&service.id).is_none())
+            {
+                service.put_constraints(cib, None, |_| true);
+            }
+
+            let mut history = History::read(cib, application);
+            history.remember(data);
+            history.write(cib, application);
+        });
+
+        let note = match self.tasks.len() {
+            0 => "No service has to change".to_owned(),
+            1 => "Changing 1 service".to_owned(),
+            _ => format!(
+                "Changing {} services",
+                BTreeSet::from_iter(self.tasks.iter().map(|task| &task.service)).len()
+            ),
+        };
+        Ok(Action::new(note).disruptive_edit(change).into())
+    }
+
+    /// Advances the current task.
+    fn advance(&mut self, seen: &Observation<'_>, age: Age, task: &Task) -> Result<Step, String> {
+        let Order { previous, wanted, policy, .. } = &self.order;
+        let is_undo = self.phase == Phase::Undoing;
+        let [goal, other] = if is_undo { [previous, wanted] } else { [wanted, previous] };
+        let context = Context {
+            seen,
+            age,
+            policy,
+            task,
+            service: goal.get(&task.service),
+            other: other.get(&task.service),
+            is_undo,
+        };
+
+        match self.work.advance(&context)? {
+            Outcome::Act(action) => Ok(Step::Act(action)),
+            Outcome::Wait => Ok(Step::wait(UNLIMITED_S, "")),
+            Outcome::Done(note) => {
+                self.position += 1;
+                self.work.next_task();
+                Ok(Action::new(note).into())
+            }
+        }
+    }
+
+    /// Fails if a service has failed after its task had made it healthy.
+    fn ensure_still_healthy(&self, seen: &Observation<'_>) -> Result<(), Failure> {
+        let done = self.tasks.iter().take(self.position).filter(|task| task.goal == Goal::Run);
+        let mut failures = done.filter_map(|task| self.work.new_failure(seen, &task.service));
+        failures.next().map_or(Ok(()), |reason| Err(Cause::Failed.because(reason)))
+    }
+
+    fn change(&mut self, seen: &Observation<'_>, age: Age) -> Result<Step, Failure> {
+        self.ensure_still_healthy(seen)?;
+        if let Some(task) = self.tasks.get(self.position).cloned() {
+            return self.advance(seen, age, &task).map_err(|reason| Cause::Failed.because(reason));
+        }
+
+        // A rolling update has waited for each replica already.
+        if !self.work.has_started_any() {
+            return Ok(self.commit(seen));
+        }
+        self.phase = Phase::Watching;
+        let seconds = f64::from(self.order.policy.healthy_ms) / 1000.0;
+        Ok(Action::new(format!("Checking that the services stay healthy for {seconds} s")).into())
+    }
+
+    fn commit(&mut self, seen: &Observation<'_>) -> Step {
+        let Order { application, purpose, previous, wanted, .. } = &self.order;
+        let now_s = seen.facts.now.seconds;
+
+        let change = edit(&seen.facts.cib, |cib| {
+            delete_surplus(cib, previous, wanted);
+
+            let mut history = History::read(cib, application);
+            history.add(previous, "as found", now_s);
+            match purpose {
+                Purpose::Deploy => history.add(wanted, "deployed", now_s),
+                Purpose::RollBack(number) => {
+                    history.add(wanted, &format!("rolled back to {number}"), now_s)
+                }
+                Purpose::Remove => history.revisions.clear(),
+            }
+            history.write(cib, application);
+        });
+
+        self.phase = Phase::Committed;
+        let note = if *purpose == Purpose::Remove {
+            "Deleting the resources"
+        } else {
+            "Recording the revision"
+        };
+        Action::new(note).edit(change).into()
+    }
+
+    fn result(&self, cib: &Doc) -> String {
+        let application = &self.order.application;
+        match History::read(cib, application).revisions.last() {
+            Some(revision) if self.tasks.is_empty() => {
+                format!("{application} is up to date, at revision {}", revision.number)
+            }
+            Some(revision) => format!("{application} is healthy at revision {}", revision.number),
+            None => format!("{application} was removed, and its data was kept"),
+        }
+    }
+}
+
+/// Deletes the services that `kept` lacks. They have been stopped.
+fn delete_surplus(cib: &mut Doc, all: &Definition, kept: &Definition) {
+    for service in all.services.iter().filter(|service| kept.get(&service.id).is_none()) {
+        if service.address().is_some() {
+            application::delete(cib, &application::address_id(&service.id));
+        }
+        application::delete(cib, &service.id);
+    }
+}
+
+impl Kind for Box<Deployment> {
+    fn name(&self) -> &'static str {
+        "deployment"
+    }
+
+    fn title(&self) -> String {
+        let noun = match self.order.purpose {
+            Purpose::Deploy => "deployment",
+            Purpose::RollBack(_) => "rollback",
+            Purpose::Remove => "removal",
+        };
+        format!("{noun} of {}", self.order.application)
+    }
+
+    /// The name keeps two deployments apart that have no service in common.
+    fn claims(&self) -> Claims {
+        let name = format!("{}{}", history::PREFIX, self.order.application);
+        Claims::on_resources(
+            &[self.order.previous.ids(), self.order.wanted.ids(), vec![name]].concat(),
+        )
+    }
+
+    fn rights(&self, _: &Doc) -> Result<Vec<Request>, Failure> {
+        Err(Cause::Refused.because("no ACL permits a deployment"))
+    }
+
+    fn is_new(&self) -> bool {
+        self.phase == Phase::New
+    }
+
+    fn step(&mut self, seen: &Observation<'_>, age: Age) -> Result<Step, Failure> {
+        match &mut self.phase {
+            Phase::New => self.begin(seen),
+            Phase::Pulling(id) => {
+                let id = id.clone();
+                self.await_pulls(seen, &id)
+            }
+            Phase::Pulled(warnings) => match warnings.pop() {
+                Some(warning) => Ok(Action::new(format!("Warning: {warning}")).into()),
+                None => self.create(seen),
+            },
+            Phase::Changing => self.change(seen, age),
+            Phase::Watching => {
+                self.ensure_still_healthy(seen)?;
+                if age.elapsed.as_millis() < self.order.policy.healthy_ms.into() {
+                    return Ok(Step::wait(UNLIMITED_S, ""));
+                }
+                Ok(self.commit(seen))
+            }
+            Phase::Committed | Phase::Undoing | Phase::Undone => {
+                Ok(Step::Done(self.result(&seen.facts.cib)))
+            }
+        }
+    }
+
+    fn undo(&mut self, seen: &Observation<'_>, age: Age, _: &Failure) -> Result<Step, Failure> {
+        let application = self.order.application.clone();
+        match self.phase {
+            Phase::New | Phase::Pulling(_) | Phase::Pulled(_) => {
+                Ok(Step::Done("nothing was changed".to_owned()))
+            }
+            Phase::Committed => {
+                Ok(Step::Done(format!("too late: {}", self.result(&seen.facts.cib))))
+            }
+            Phase::Changing | Phase::Watching => {
+                let begun = self.tasks.len().min(self.position + 1);
+                self.tasks = plan::reverse(&self.tasks[..begun], &self.order.previous);
+                self.position = 0;
+                self.work = Work::default();
+                self.phase = Phase::Undoing;
+                Ok(Action::new(format!("Returning {application} to its previous state")).into())
+            }
+            Phase::Undoing => {
+                let Some(task) = self.tasks.get(self.position).cloned() else {
+                    return Ok(self.finish_undo(seen));
+                };
+                // The other services must still be restored.
+                self.advance(seen, age, &task).or_else(|problem| {
+                    self.position += 1;
+                    self.work = Work::default();
+                    self.problems.push(problem.clone());
+                    Ok(Action::new(format!("Warning: {problem}")).into())
+                })
+            }
+            Phase::Undone if !self.problems.is_empty() => Ok(Step::Done(format!(
+                "the previous definition is not healthy either: {}",
+                self.problems.join("; ")
+            ))),
+            Phase::Undone if self.order.previous.services.is_empty() => {
+                Ok(Step::Done(format!("{application} was removed again, and its data was kept")))
+            }
+            Phase::Undone => Ok(Step::Done(format!("{application} was rolled back"))),
+        }
+    }
+
+    fn is_applied(&self) -> bool {
+        self.phase == Phase::Committed
+    }
+}
+
+impl Deployment {
+    fn finish_undo(&mut self, seen: &Observation<'_>) -> Step {
+        let Order { previous, wanted, .. } = &self.order;
+        let change = edit(&seen.facts.cib, |cib| {
+            delete_surplus(cib, wanted, previous);
+            for service in &previous.services {
+                service.put_constraints(cib, wanted.get(&service.id), |_| true);
+            }
+        });
+
+        self.phase = Phase::Undone;
+        Action::new("Restoring the constraints").edit(change).into()
+    }
+}

@@ -1,0 +1,397 @@
+//! Brings one service to the goal of its task. A service that runs gets new parameters by a rolling update. Any
+//! other is stopped first, so that no failure of its old definition is blamed on the new one.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use cib_model::container::START_TIMEOUT;
+use cib_xml::Doc;
+use crm_api::Request;
+use serde::{Deserialize, Serialize};
+
+use super::edit;
+use super::plan::{Goal, Task};
+use crate::application::{self, Service, address_id};
+use crate::edit::{resource, set_in_resource};
+use crate::observation::Observation;
+use crate::step::{Action, Age};
+use crate::update::{self, Policy, stored};
+
+/// How long the cluster may be at rest without the result. A cleanup may be on its way.
+const AT_REST_MAX: Duration = Duration::from_secs(15);
+/// How much longer than its deadline a rolling update may take for a step: it waits for operations in flight.
+const UPDATE_MARGIN: Duration = Duration::from_secs(1900);
+
+pub(super) struct Context<'a> {
+    pub(super) seen: &'a Observation<'a>,
+    pub(super) age: Age,
+    pub(super) policy: &'a Policy,
+    pub(super) task: &'a Task,
+    /// The definition to reach, and the one to leave.
+    pub(super) service: Option<&'a Service>,
+    pub(super) other: Option<&'a Service>,
+    pub(super) is_undo: bool,
+}
+
+pub(super) enum Outcome {
+    Act(Box<Action>),
+    Wait,
+    /// With a note for the user.
+    Done(String),
+}
+
+/// The progress of the tasks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Work {
+    stage: Stage,
+    /// The ids of the failures that a definition had before it was replaced.
+    earlier_failures: BTreeSet<String>,
+    /// Those among them whose cleanup has been requested.
+    cleaned: BTreeSet<String>,
+    has_started_any: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+enum Stage {
+    #[default]
+    New,
+    Stopping,
+    /// With the id of the rolling update, and its step that was reported last.
+    Updating {
+        id: String,
+        step: String,
+    },
+    Starting,
+    /// A job has completed, and its container is being removed.
+    Finishing,
+}
+
+impl From<Action> for Outcome {
+    fn from(action: Action) -> Outcome {
+        Outcome::Act(Box::new(action))
+    }
+}
+
+impl Context<'_> {
+    fn id(&self) -> &str {
+        &self.task.service
+    }
+
+    fn cib(&self) -> &Doc {
+        &self.seen.facts.cib
+    }
+
+    fn running(&self, id: &str) -> usize {
+        self.seen.instances_of(id).filter(|one| one.is_up && is_main_part(one, id)).count()
+    }
+
+    fn is_at_rest(&self) -> bool {
+        self.seen.is_at_rest(self.id()) && self.seen.is_at_rest(&address_id(self.id()))
+    }
+
+    fn deadline(&self) -> Duration {
+        Duration::from_millis(self.policy.deadline_ms.into())
+    }
+
+    fn wait(&self, limit: Duration, what: &str) -> Result<Outcome, String> {
+        if self.age.elapsed < limit {
+            return Ok(Outcome::Wait);
+        }
+        Err(format!("{} {what} within {} s", self.id(), limit.as_secs()))
+    }
+
+    /// Waits while the cluster is at work.
+    fn await_effect(&self, limit: Duration, what: &str) -> Result<Outcome, String> {
+        if self.is_at_rest() && self.age.elapsed >= AT_REST_MAX {
+            return Err(format!("{0} {what}; see 'systole explain {0}'", self.id()));
+        }
+        self.wait(limit, what)
+    }
+
+    /// An undo ignores holds and limits, as the rollback of an update does.
+    fn action(&self, note: String, change: cib_store::Operation) -> Outcome {
+        let action = Action::new(note);
+        if self.is_undo {
+            action.edit(change).into()
+        } else {
+            action.disruptive_edit(change).into()
+        }
+    }
+
+    fn put(&self, service: &Service) -> cib_store::Operation {
+        edit(self.cib(), |cib| service.put(cib, &Vec::from_iter(self.other)))
+    }
+
+    fn disable(&self) -> cib_store::Operation {
+        let bundle = resource(self.cib(), self.id());
+        bundle.map_or(crate::edit::NOTHING, |bundle| {
+            set_in_resource(bundle, "meta_attributes", "target-role", "Stopped")
+        })
+    }
+}
+
+/// A replica of a bundle may also have an address.
+fn is_main_part(instance: &crate::observation::Instance, id: &str) -> bool {
+    let own = instance.lineage.first().map(String::as_str).unwrap_or_default();
+    own == id || cib_model::container::bundle_of(own) == Some(id)
+}
+
+impl Work {
+    pub(super) fn is_stopping(&self) -> bool {
+        self.stage == Stage::Stopping
+    }
+
+    pub(super) fn has_started_any(&self) -> bool {
+        self.has_started_any
+    }
+
+    pub(super) fn next_task(&mut self) {
+        self.stage = Stage::New;
+    }
+
+    /// Describes a failure of a service or its address with the present definition.
+    pub(super) fn new_failure(&self, seen: &Observation<'_>, id: &str) -> Option<String> {
+        let failure_of = |id: &str| seen.new_failure(id, &self.earlier_failures);
+        failure_of(id).or_else(|| failure_of(&address_id(id)))
+    }
+
+    fn forgive_failures(&mut self, cx: &Context<'_>) {
+        self.earlier_failures.extend(cx.seen.failure_ids(cx.id()));
+        self.earlier_failures.extend(cx.seen.failure_ids(&address_id(cx.id())));
+    }
+
+    /// An error says why the goal cannot be reached.
+    pub(super) fn advance(&mut self, cx: &Context<'_>) -> Result<Outcome, String> {
+        match self.stage.clone() {
+            Stage::New => self.begin(cx),
+            Stage::Stopping => self.await_stop(cx),
+            Stage::Updating { id, step } => self.await_update(cx, &id, &step),
+            Stage::Starting => self.await_start(cx),
+            Stage::Finishing if cx.is_at_rest() => {
+                Ok(Outcome::Done(format!("{} has completed", cx.id())))
+            }
+            Stage::Finishing => cx.wait(cx.deadline(), "was not cleaned up"),
+        }
+    }
+
+    fn begin(&mut self, cx: &Context<'_>) -> Result<Outcome, String> {
+        let id = cx.id();
+        let update = stored::read(cx.cib()).filter(|record| !record.state.has_ended());
+        if let Some(record) =
+            update.clone().filter(|record| record.targets.iter().any(|target| target.id == id))
+        {
+            return end_update(cx, record);
+        }
+
+        let present = Service::of(cx.cib(), id, &[]);
+        let runs =
+            cx.running(id) > 0 && present.as_ref().is_some_and(|present| !present.is_disabled());
+        let (Some(service), Some(present), Goal::Run, true) =
+            (cx.service, present, cx.task.goal, runs)
+        else {
+            return Ok(self.stop(cx));
+        };
+        // The containers of two runtimes have different ids, so nothing would order them.
+        if present.runtime() != service.runtime() || present.is_job() {
+            return Ok(self.stop(cx));
+        }
+
+        if !cx.is_at_rest() {
+            return cx.wait(cx.deadline(), "did not settle");
+        }
+        if update.is_some() {
+            return cx.wait(cx.deadline(), "did not get its turn after another rolling update");
+        }
+        self.update(cx, service)
+    }
+
+    fn stop(&mut self, cx: &Context<'_>) -> Outcome {
+        let id = cx.id();
+        if cx.seen.instances_of(id).next().is_none() && cx.is_at_rest() && cx.service.is_some() {
+            return self.put(cx);
+        }
+
+        self.stage = Stage::Stopping;
+        let is_active = cx.seen.instances_of(id).next().is_some();
+        cx.action(
+            format!("{} {id}", if is_active { "Stopping" } else { "Preparing" }),
+            cx.disable(),
+        )
+    }
+
+    fn await_stop(&mut self, cx: &Context<'_>) -> Result<Outcome, String> {
+        let id = cx.id();
+        let is_active = |id: &str| cx.seen.instances_of(id).next().is_some();
+        if is_active(id) || !cx.is_at_rest() {
+            return cx.await_effect(
+                start_timeout(cx.other).max(cx.deadline()) + cx.deadline(),
+                "did not stop",
+            );
+        }
+        if cx.service.is_some() {
+            return Ok(self.put(cx));
+        }
+
+        self.forgive_failures(cx);
+        Ok(self.clean_up(cx).unwrap_or_else(|| Outcome::Done(format!("{id} is stopped"))))
+    }
+
+    /// Writes the whole definition of a service that is stopped.
+    fn put(&mut self, cx: &Context<'_>) -> Outcome {
+        let id = cx.id();
+        let Some(service) = cx.service else { return Outcome::Done(format!("{id} is stopped")) };
+        self.forgive_failures(cx);
+        self.stage = Stage::Starting;
+        self.has_started_any |= cx.task.goal == Goal::Run;
+
+        let (note, is_enabled) = match cx.task.goal {
+            Goal::Run => (format!("Starting {id}"), true),
+            Goal::Complete => (format!("Running {id}"), true),
+            Goal::Stop => (format!("Configuring {id}"), false),
+        };
+        cx.action(note, cx.put(&service.enabled(is_enabled)))
+    }
+
+    fn update(&mut self, cx: &Context<'_>, service: &Service) -> Result<Outcome, String> {
+        let id = cx.id();
+        self.forgive_failures(cx);
+
+        // Storage must be there before the first replica needs it, and stay until the last one is gone.
+        let mut after = cx.cib().clone();
+        service.put_constraints(&mut after, None, |_| true);
+        let mut source = cib_store::empty_cib();
+        service.put(&mut source, &[]);
+        update::definition::adopt(&mut after, &source);
+
+        let staged = stored::stage(cx.cib(), &after, cx.policy.clone(), cx.seen.facts.now.seconds)?;
+        let Some((staged, mut record)) = staged else {
+            self.stage = Stage::Starting;
+            return Ok(cx.action(format!("Configuring {id}"), cx.put(service)));
+        };
+
+        // The deployment has pulled them.
+        record.images.clear();
+        for target in &mut record.targets {
+            target.instances = cx.running(id);
+        }
+        self.stage = Stage::Updating { id: record.id.clone(), step: record.step() };
+        let change = stored::operation(cx.cib(), &stored::with_record(&staged, &record));
+        Ok(cx.action(format!("Updating {id}"), change))
+    }
+
+    fn await_update(
+        &mut self,
+        cx: &Context<'_>,
+        update: &str,
+        reported: &str,
+    ) -> Result<Outcome, String> {
+        let id = cx.id();
+        let record = stored::read(cx.cib()).filter(|record| record.id == update);
+        let (Some(record), Some(service)) = (record, cx.service) else {
+            // Another update can begin as soon as this one has ended. The next attempt shows how it ended.
+            self.stage = Stage::New;
+            return Ok(Action::new(format!("Checking {id}")).into());
+        };
+
+        if let Some(reason) = record.failure.as_ref().or(record.paused.as_ref()) {
+            return Err(reason.clone());
+        }
+        if record.state == update::State::Complete {
+            self.stage = Stage::Starting;
+            self.forgive_failures(cx);
+            return Ok(cx.action(format!("{id}: all replicas are updated"), cx.put(service)));
+        }
+
+        let step = record.step();
+        if step != reported && record.current.is_some() {
+            self.stage = Stage::Updating { id: record.id, step: step.clone() };
+            return Ok(Action::new(format!("{id}: {step}")).into());
+        }
+        cx.wait(cx.deadline() + UPDATE_MARGIN, "was not updated")
+    }
+
+    /// A failed start keeps a service off its node, and any failure keeps a job from running.
+    fn clean_up(&mut self, cx: &Context<'_>) -> Option<Outcome> {
+        let address = address_id(cx.id());
+        let is_job = cx.service.is_some_and(Service::is_job);
+        let failure =
+            cx.seen.failures_of(cx.id()).chain(cx.seen.failures_of(&address)).find(|failure| {
+                (failure.action == "start" || (is_job && failure.action != "stop"))
+                    && self.earlier_failures.contains(&failure.id)
+                    && !self.cleaned.contains(&failure.id)
+            })?;
+
+        self.cleaned.insert(failure.id.clone());
+        let request = Request::ForgetResource {
+            node: Some(failure.node.clone()),
+            resource: Some(failure.resource.clone()),
+        };
+        let note = format!("Clearing the failure of {} on {}", failure.resource, failure.node);
+        Some(Action::new(note).request(request).into())
+    }
+
+    fn await_start(&mut self, cx: &Context<'_>) -> Result<Outcome, String> {
+        let id = cx.id();
+        if let Some(reason) = self.new_failure(cx.seen, id) {
+            return Err(reason);
+        }
+        if let Some(cleanup) = self.clean_up(cx) {
+            return Ok(cleanup);
+        }
+        if cx.task.goal == Goal::Stop {
+            return Ok(Outcome::Done(format!("{id} is stopped")));
+        }
+
+        let running = cx.running(id);
+        if cx.task.goal == Goal::Complete {
+            if running == 0 {
+                return cx
+                    .await_effect(start_timeout(cx.service) + cx.deadline(), "did not complete");
+            }
+            self.stage = Stage::Finishing;
+            return Ok(Action::new(format!("Removing the container of {id}"))
+                .edit(cx.disable())
+                .into());
+        }
+
+        if running == 0 || !cx.is_at_rest() {
+            return cx.await_effect(cx.deadline(), "did not become healthy");
+        }
+        if cx.service.and_then(Service::address).is_some()
+            && cx.running(&application::address_id(id)) == 0
+        {
+            return cx.await_effect(cx.deadline(), "did not get its address");
+        }
+
+        let wanted = cx.service.map_or(0, Service::replicas);
+        Ok(Outcome::Done(if running < wanted {
+            format!(
+                "Warning: {id} is healthy, but has nodes for only {running} of its {wanted} replicas"
+            )
+        } else {
+            format!("{id} is healthy")
+        }))
+    }
+}
+
+fn start_timeout(service: Option<&Service>) -> Duration {
+    let text = service.and_then(|service| service.parameter(START_TIMEOUT));
+    let ms = text.and_then(|text| cib_model::parse_ms(&text)).and_then(|ms| u32::try_from(ms).ok());
+    Duration::from_millis(ms.unwrap_or(0).into())
+}
+
+/// Has a rolling update of the service roll back, and waits for that.
+fn end_update(cx: &Context<'_>, mut record: update::Record) -> Result<Outcome, String> {
+    let id = cx.id();
+    match (record.state.has_failed(), &record.paused) {
+        (true, None) => cx.wait((cx.deadline() + UPDATE_MARGIN) * 2, "was not rolled back"),
+        (true, Some(reason)) => Err(format!(
+            "the rollback of {id} is paused because {reason}; see 'systole update show'"
+        )),
+        (false, _) => {
+            record.fail("its deployment has ended".to_owned());
+            let change = stored::operation(cx.cib(), &stored::with_record(cx.cib(), &record));
+            Ok(Action::new(format!("Rolling back the replicas of {id}")).edit(change).into())
+        }
+    }
+}
