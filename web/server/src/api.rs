@@ -5,6 +5,7 @@
 //! directly too. Each is described by a type in this module, and a test checks that both have the same JSON.
 
 mod agents;
+pub(crate) mod applications;
 mod attributes;
 pub(crate) mod backup;
 mod configuration;
@@ -82,6 +83,9 @@ pub(crate) fn routes() -> Router<App> {
         .route("/entries/{kind}/{id}", patch(entries::update).delete(entries::delete))
         .route("/backup", get(backup::download))
         .route("/restore", post(backup::restore))
+        .route("/applications", get(applications::list))
+        .route("/applications/{name}", get(applications::show))
+        .route("/applications/{name}/rollback", post(applications::roll_back))
         .route("/procedures", get(procedures::list))
         .route("/procedures/{id}/actions", post(procedures::act))
         .route("/reboot", get(reboot::show).post(reboot::begin).delete(reboot::cancel))
@@ -171,6 +175,9 @@ pub(crate) fn login<T: 'static>(handler: impl Handler<T, App>) -> MethodRouter<A
         entries::delete,
         backup::download,
         backup::restore,
+        applications::list,
+        applications::show,
+        applications::roll_back,
         procedures::list,
         procedures::act,
         reboot::show,

@@ -4,6 +4,7 @@
 //! changes without a reload. See the top of `main.rs` for how to add a page.
 
 mod action;
+mod applications;
 mod backup;
 mod clusters;
 mod constraint;
@@ -51,6 +52,12 @@ pub(crate) fn routes() -> Router<App> {
         .route("/nodes/{name}/change", get(action::node).post(action::node))
         .route("/resources/{id}", get(resource::show))
         .route("/resources/{id}/change", get(action::resource).post(action::resource))
+        .route("/applications", get(applications::list))
+        .route("/applications/{name}", get(applications::show))
+        .route(
+            "/applications/{name}/rollback",
+            get(applications::preview_rollback).post(applications::begin_rollback),
+        )
         .route("/graph", get(graph::show))
         .route("/readiness", get(readiness::show).post(readiness::check))
         .route("/readiness/faults", get(readiness::simulate))

@@ -70,7 +70,12 @@ pub(crate) async fn latest(caller: Caller) -> Reply<Progress> {
 pub(crate) async fn begin(writer: Writer, Body(new): Body<New>) -> ChangeResponse {
     writer.caller.ensure_full_access().await?;
     let begun = writer.run(move |cluster, transaction| {
-        update::apply(cluster, transaction, &new.settings.policy(false)?, &|cib| new.wanted(cib))
+        let mut policy = new.settings.policy(false)?;
+        if let Some((id, set)) = new.resource.as_ref().zip(new.set.as_ref()) {
+            policy.refresh =
+                update::refreshed_by(&cluster.cib()?, id, &super::entries::words_of(set)?);
+        }
+        update::apply(cluster, transaction, &policy, &|cib| new.wanted(cib))
     });
     begun.await
 }

@@ -4,7 +4,7 @@ mod databases;
 mod nodes;
 mod rows;
 
-use admin_ops::status::health::Problem;
+use admin_ops::status::health::{Code, Problem};
 use askama::Template;
 use axum::extract::{Query, State as Shared};
 
@@ -33,6 +33,13 @@ struct Page {
     services: Vec<rows::Row>,
     devices: Vec<rows::Row>,
     at: String,
+}
+
+/// The path and title of the page that has the buttons for a problem's remedy.
+fn page_of(problem: &Problem) -> Option<(&'static str, &'static str)> {
+    let is_about_procedure =
+        matches!(problem.code, Code::ProcedureInterrupted | Code::ProcedureRunning);
+    is_about_procedure.then_some(("/procedures", "Show procedures"))
 }
 
 pub(super) async fn show(

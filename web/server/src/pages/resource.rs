@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use admin_ops::application::{self, ServiceState};
 use admin_ops::edit::{KINDS, shown_pairs_of};
 use admin_ops::resource::{self, find};
 use admin_ops::{entry, explain};
@@ -35,6 +36,11 @@ struct Page {
     health: Option<(Severity, String)>,
     /// The resources that a group, clone or bundle contains.
     members: Vec<String>,
+    /// For a bundle: its image, ports, volumes and replicas, and the application that it belongs to.
+    containers: Option<ServiceState>,
+    application: Option<String>,
+    /// The step of a rolling update of the resource that has not ended.
+    update: Option<String>,
     done: Option<String>,
     /// The user's permissions on the resource.
     may: Permissions,
@@ -87,9 +93,13 @@ pub(super) async fn show(
     let read = app.daemon.run(&user.name, move |cluster| {
         let state = State::read(cluster)?;
         let why = explain::of(state.cib.clone(), &asked, None)?;
-        Ok((state, record::newest(cluster, RECENT)?.unwrap_or_default(), why))
+        let mut containers = application::of_bundle(&state.cib, &state.view, &asked);
+        application::add_usage(cluster, containers.as_mut_slice());
+        Ok((state, record::newest(cluster, RECENT)?.unwrap_or_default(), why, containers))
     });
-    let (state, record, why) = read.await?;
+    let (state, record, why, containers) = read.await?;
+    let update = admin_ops::update::latest(&state.cib)
+        .filter(|update| !update.has_ended() && update.resources.contains(&id));
     let element = find(&state.cib, &id).ok();
     let kind = element.map_or("resource", |element| element.name());
     let above =
@@ -117,6 +127,9 @@ pub(super) async fn show(
         kind: element.and_then(entry::agent).unwrap_or_else(|| kind.to_owned()),
         part_of: above.and_then(|above| above.attr("id")).map(str::to_owned),
         why,
+        containers,
+        application: application::containing(&state.cib, &id).map(str::to_owned),
+        update: update.map(|update| update.summary),
         done: after.done,
         health: state
             .status
@@ -130,7 +143,10 @@ pub(super) async fn show(
         is_unmanaged: says("is-managed", "false"),
         is_bound: resource::clear(&state.cib, &id).is_ok(),
         others: others.collect(),
-        parameters: of("instance_attributes"),
+        parameters: of("instance_attributes")
+            .into_iter()
+            .filter(|(name, _)| !application::is_payload_part(name))
+            .collect(),
         options,
         constraints: constraint::on(&state.cib, &ids),
         recovery: definition.and_then(|definition| recovery(&record, definition)),
@@ -162,6 +178,15 @@ fn operations(State { view, model, .. }: &State, record: &[Entry], id: &str) -> 
         let own =
             known.resources.iter().filter(|entry| belongs(view, &view.resources[entry.rsc], id));
         for (entry, op) in own.flat_map(|entry| view.ops(entry).iter().map(move |op| (entry, op))) {
+            // Each replica is probed on every node, and those results would bury the others.
+            let parent = view.resources[entry.rsc].parent.map(|at| &view.resources[at]);
+            if op.is_probe()
+                && op.rc == Some(cib_model::exit::NOT_RUNNING)
+                && parent.is_some_and(|bundle| !bundle.replicas.is_empty())
+            {
+                continue;
+            }
+
             let action = op.operation().unwrap_or("operation");
             let name = match op.interval_ms {
                 0 if op.is_probe() => "probe".to_owned(),

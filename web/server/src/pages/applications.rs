@@ -1,0 +1,163 @@
+//! The pages of applications: their list, one application with its services and revisions, and its rollback.
+
+use admin_ops::application::{self, Application, Replica, ServiceState};
+use admin_ops::change::Changed;
+use admin_ops::logs::Logs;
+use admin_ops::procedure::ProcedureState;
+use askama::Template;
+use axum::extract::{Form, Path, Query, State as Shared};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Redirect, Response};
+use serde::Deserialize;
+
+use super::frame::{ConsoleUser, Frame, PageError, PageResult, render};
+use super::severity::Severity;
+use super::time::Timestamp;
+use crate::app::App;
+use crate::caller::{Caller, Writer};
+
+const LOG_LINES: u32 = 20;
+
+/// The severity of the state of an application, a service or a replica.
+pub(super) fn tone(state: &str) -> Severity {
+    match state {
+        "healthy" | "running" => Severity::Good,
+        "starting" | "stopping" => Severity::Busy,
+        "degraded" => Severity::Warning,
+        "down" | "failed" => Severity::Bad,
+        _ => Severity::Off,
+    }
+}
+
+/// The replicas worth a row: a job has one only while it runs.
+pub(super) fn shown_replicas(service: &ServiceState) -> Vec<&Replica> {
+    service.replicas.iter().filter(|replica| service.wanted > 0 || replica.node.is_some()).collect()
+}
+
+/// An image's name and tag, and the beginning of its digest.
+pub(super) fn short_image(image: &str) -> String {
+    match image.split_once("@sha256:") {
+        Some((name, digest)) => format!("{name} ({})", digest.get(..12).unwrap_or(digest)),
+        None => image.to_owned(),
+    }
+}
+
+#[derive(Template)]
+#[template(path = "applications.html")]
+struct ListPage {
+    frame: Frame,
+    applications: Vec<Application>,
+}
+
+pub(super) async fn list(Shared(app): Shared<App>, ConsoleUser(user): ConsoleUser) -> PageResult {
+    let frame = Frame::new(&app, &user, "applications");
+    let applications = crate::api::applications::list(Caller::new(&app, user)).await?.0;
+    render(&ListPage { frame, applications })
+}
+
+#[derive(Template)]
+#[template(path = "application.html")]
+struct Page {
+    frame: Frame,
+    application: Application,
+    /// Whether a deployment, rollback or removal is in progress.
+    is_changing: bool,
+    logs: Option<Logs>,
+    at: String,
+}
+
+pub(super) async fn show(
+    Shared(app): Shared<App>,
+    ConsoleUser(user): ConsoleUser,
+    Path(name): Path<String>,
+) -> PageResult {
+    let frame = Frame::new(&app, &user, "applications");
+    let caller = Caller::new(&app, user);
+    caller.ensure_full_access().await?;
+
+    let read = caller.reply(move |cluster| {
+        let mut application = application::show(cluster, &name)?;
+        let is_changing =
+            application.procedure.as_ref().is_some_and(|one| one.state != ProcedureState::Failed);
+
+        // Each step of a deployment refreshes the page, and these queries run a command for every container.
+        let mut logs = None;
+        if !is_changing {
+            application::add_usage(cluster, &mut application.services);
+            logs = application::logs(cluster, &name, &[], None, LOG_LINES).ok();
+        }
+        Ok((application, is_changing, logs))
+    });
+    let (application, is_changing, logs) = read.await?.0;
+    render(&Page { frame, application, is_changing, logs, at: Timestamp::now() })
+}
+
+#[derive(Deserialize)]
+pub(super) struct Choice {
+    revision: u64,
+    /// The configuration version whose preview the user has confirmed.
+    version: Option<String>,
+}
+
+#[derive(Template)]
+#[template(path = "rollback.html")]
+struct RollbackPage {
+    frame: Frame,
+    name: String,
+    revision: u64,
+    change: Changed,
+    is_outdated: bool,
+}
+
+async fn roll_back(writer: Writer, name: &str, revision: u64) -> crate::caller::ChangeResponse {
+    writer.caller.ensure_full_access().await?;
+    let name = name.to_owned();
+    writer
+        .run(move |cluster, transaction| {
+            application::begin_rollback(cluster, transaction, &name, Some(revision))
+        })
+        .await
+}
+
+async fn preview(
+    frame: Frame,
+    caller: Caller,
+    name: String,
+    revision: u64,
+    is_outdated: bool,
+) -> PageResult {
+    let change =
+        roll_back(Writer { caller, dry_run: true, version: None }, &name, revision).await?.0;
+    render(&RollbackPage { frame, name, revision, change, is_outdated })
+}
+
+pub(super) async fn preview_rollback(
+    Shared(app): Shared<App>,
+    ConsoleUser(user): ConsoleUser,
+    Path(name): Path<String>,
+    Query(choice): Query<Choice>,
+) -> PageResult {
+    let frame = Frame::new(&app, &user, "applications");
+    preview(frame, Caller::new(&app, user), name, choice.revision, false).await
+}
+
+pub(super) async fn begin_rollback(
+    Shared(app): Shared<App>,
+    ConsoleUser(user): ConsoleUser,
+    Path(name): Path<String>,
+    Form(Choice { revision, version }): Form<Choice>,
+) -> Result<Response, PageError> {
+    let frame = Frame::new(&app, &user, "applications");
+    let caller = Caller::new(&app, user);
+
+    match roll_back(Writer { caller: caller.clone(), dry_run: false, version }, &name, revision)
+        .await
+    {
+        Ok(_) => Ok(Redirect::to(&format!("/applications/{name}")).into_response()),
+        Err(problem) if problem.code() == StatusCode::PRECONDITION_FAILED => {
+            Ok((problem.code(), preview(frame, caller, name, revision, true).await?)
+                .into_response())
+        }
+        Err(problem) => Err(problem.into()),
+    }
+}
