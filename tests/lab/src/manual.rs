@@ -5,6 +5,11 @@
 /// # Panics
 /// If the page has no such block.
 pub fn commands(page: &str, number: usize) -> String {
+    block(page, "sh", number)
+}
+
+/// Like [`commands`], for a block in any language.
+pub(crate) fn block(page: &str, language: &str, number: usize) -> String {
     const HERE: [(&str, &str); 5] = [
         ("alpha", "node1"),
         ("beta", "node2"),
@@ -13,7 +18,7 @@ pub fn commands(page: &str, number: usize) -> String {
         ("10.0.0.", "10.77.0."),
     ];
     let blocks = page.split("```").skip(1).step_by(2);
-    let mut blocks = blocks.filter_map(|block| block.strip_prefix("sh\n"));
+    let mut blocks = blocks.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n'));
     let block = blocks.nth(number).expect("a block of commands");
     HERE.iter().fold(block.to_owned(), |text, (there, here)| text.replace(there, here))
 }

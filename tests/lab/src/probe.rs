@@ -1,6 +1,6 @@
 //! Clients that send periodic requests and record which host responds when.
 
-use std::io::Read;
+use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -187,6 +187,51 @@ impl TcpProbe {
     /// The first response after `since` other than `text`.
     pub fn first_other_after(&self, since: Instant, text: &str) -> Option<Sample<String>> {
         self.0.first_after(since, |said| said != text)
+    }
+
+    /// The longest time without a response since `since`.
+    pub fn longest_gap(&self, since: Instant) -> Duration {
+        self.0.longest_gap(since)
+    }
+}
+
+/// Sends HTTP requests, each on a new connection. Only status 200 counts as an answer.
+pub struct HttpProbe(Probe<String>);
+
+impl HttpProbe {
+    pub(crate) fn start(
+        hosts: &Hosts,
+        to: SocketAddr,
+        interval: Duration,
+        timeout: Duration,
+    ) -> anyhow::Result<Self> {
+        let network = hosts.network(CLIENT)?;
+        let mut entered = false;
+        let ask = move || {
+            if !entered {
+                network.enter().ok()?;
+                entered = true;
+            }
+            let mut stream = TcpStream::connect_timeout(&to, timeout).ok()?;
+            stream.set_read_timeout(Some(timeout)).ok()?;
+            stream.write_all(b"GET / HTTP/1.0\r\n\r\n").ok()?;
+
+            let mut response = String::new();
+            stream.take(4096).read_to_string(&mut response).ok()?;
+            let (head, body) = response.split_once("\r\n\r\n")?;
+            (head.split(' ').nth(1) == Some("200")).then(|| body.trim().to_owned())
+        };
+        Ok(Self(Probe::start(interval, ask)?))
+    }
+
+    /// All samples so far.
+    pub fn samples(&self) -> Vec<Sample<String>> {
+        self.0.samples()
+    }
+
+    /// The number of requests without an answer.
+    pub fn failures(&self) -> usize {
+        lock(&self.0.shared.samples).iter().filter(|sample| sample.answer.is_none()).count()
     }
 
     /// The longest time without a response since `since`.

@@ -1,15 +1,15 @@
 //! Failover of containers and their addresses, with the commands of the manual where it has them.
 //! Needs podman, runc and busybox-static.
 
-mod updates;
-
+mod applications;
 mod logs;
+mod updates;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use tests_lab::{Bmc, CLIENT, CONTAINERS, Cluster, Lab, commands};
+use tests_lab::{Bmc, CLIENT, Cluster, ControlGroups, Lab, commands};
 
 const PAGE: &str = include_str!("../../../manual/src/containers.md");
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
@@ -60,41 +60,11 @@ fn start_with(directory: &Path, services: &str, make_image: &str) -> Cluster {
     cluster
 }
 
-/// The subdirectories in which Podman and Docker store containers.
-const DIRECTORIES: [&str; 2] = ["storage/vfs-containers", "docker/containers"];
-
-/// Removes the containers' empty control groups from the machine.
-struct Groups(Vec<String>);
-
-impl Groups {
-    fn note(&mut self, cluster: &Cluster) {
-        // The engines have a directory per container, and listing through them is much slower.
-        for (node, directory) in cluster.nodes().iter().flat_map(|n| DIRECTORIES.map(|f| (n, f))) {
-            let directory = cluster.disk(node, &Path::new(CONTAINERS).join(directory)).unwrap();
-            let all = std::fs::read_dir(directory).into_iter().flatten().flatten();
-            self.0.extend(all.map(|entry| entry.file_name().to_string_lossy().into_owned()));
-        }
-    }
-}
-
-impl Drop for Groups {
-    fn drop(&mut self) {
-        for controller in std::fs::read_dir("/sys/fs/cgroup").into_iter().flatten().flatten() {
-            let parent = controller.path().join("libpod_parent");
-            for id in &self.0 {
-                let _ = std::fs::remove_dir(parent.join(format!("libpod-{id}")));
-                let _ = std::fs::remove_dir(parent.join(format!("libpod-conmon-{id}")));
-                let _ = std::fs::remove_dir(controller.path().join("docker").join(id));
-            }
-        }
-    }
-}
-
 #[test]
 fn a_container_is_failed_over_with_its_address() {
     let directory = tempfile::tempdir().unwrap();
     // Removed after the hosts have exited.
-    let mut groups = Groups(Vec::new());
+    let groups = ControlGroups::default();
     let cluster = start(directory.path());
     let create = commands(PAGE, 0).replace("docker.io/library/nginx:1.27", "web:1");
     cluster.follow("node1", &create.replace("interval=5s", "interval=1h"));
@@ -184,7 +154,7 @@ const COMPOSE: &str = "services:
 fn the_replicas_of_a_bundle_run_on_different_nodes_and_move_with_their_addresses() {
     let directory = tempfile::tempdir().unwrap();
     // Removed after the hosts have exited.
-    let mut groups = Groups(Vec::new());
+    let groups = ControlGroups::default();
     let cluster = start(directory.path());
     cluster.follow("node1", &commands(PAGE, 1));
 
@@ -233,7 +203,7 @@ const INHABITED: &str = r#"<bundle id="site">
 fn a_resource_inside_of_a_bundle_is_recovered_with_or_without_its_container() {
     let directory = tempfile::tempdir().unwrap();
     // Removed after the hosts have exited.
-    let mut groups = Groups(Vec::new());
+    let groups = ControlGroups::default();
     let cluster = start(directory.path());
     // On a busy machine, podman may need more than the usual 20 s.
     cluster.sh("node1", "crm_attribute -t op_defaults -n timeout -v 80s").unwrap();
@@ -295,7 +265,7 @@ fn a_resource_inside_of_a_bundle_is_recovered_with_or_without_its_container() {
     groups.note(&cluster);
 
     let node = cluster.another(&[&home]).to_owned();
-    two_replicas_share_a_node(&cluster, &node, &mut groups);
+    two_replicas_share_a_node(&cluster, &node, &groups);
 
     // A nonexistent image.
     let missing = INHABITED.replace("site", "lost").replace("server", "other");
@@ -309,7 +279,7 @@ fn a_resource_inside_of_a_bundle_is_recovered_with_or_without_its_container() {
 
 /// Each replica has its own address and its own log on the host. The runtime gets the options and the
 /// command.
-fn two_replicas_share_a_node(cluster: &Cluster, node: &str, groups: &mut Groups) {
+fn two_replicas_share_a_node(cluster: &Cluster, node: &str, groups: &ControlGroups) {
     let more = "replicas=\"2\" replicas-per-host=\"2\" options=\"--env COLOUR=green\" \
                 run-command=\"/opt/systole/bin/start\"";
     let pair = INHABITED.replace("site", "pair").replace("server", "twin");
@@ -395,7 +365,7 @@ const WRITE: &str = "n=0; while sleep 0.01; do n=$((n+1))\n\
 fn acknowledged_writes_of_a_bundled_database_survive_a_power_cut() {
     let directory = tempfile::tempdir().unwrap();
     // Removed after the hosts have exited.
-    let mut groups = Groups(Vec::new());
+    let groups = ControlGroups::default();
     let cluster = start_with(directory.path(), "", MAKE_EMPTY_IMAGE);
     cluster.sh("node1", &format!("cibadmin -C -o resources -X '{REDIS}'")).unwrap();
     cluster.make_vip("vip", VIP, "");
@@ -423,7 +393,7 @@ fn acknowledged_writes_of_a_bundled_database_survive_a_power_cut() {
 fn a_bundle_runs_in_docker_and_survives_the_exit_of_its_daemon() {
     let directory = tempfile::tempdir().unwrap();
     // Removed after the hosts have exited.
-    let mut groups = Groups(Vec::new());
+    let groups = ControlGroups::default();
     let make_image = MAKE_IMAGE.replace("podman import", "docker import");
     let make_image =
         format!("until docker version; do sleep 0.2; done >/dev/null 2>&1; {make_image}");
@@ -493,7 +463,7 @@ const EQUIPPED: &str = r#"<bundle id="box">
 fn an_image_uses_its_own_remote_daemon() {
     let directory = tempfile::tempdir().unwrap();
     // Removed after the hosts have exited.
-    let mut groups = Groups(Vec::new());
+    let groups = ControlGroups::default();
     let archive = directory.path().join("debian.tar");
     make_debian(&archive);
     let import = format!("podman import {} debian:1", archive.display());
@@ -523,7 +493,7 @@ fn an_image_uses_its_own_remote_daemon() {
 #[test]
 fn a_bundle_has_health_checks_and_secrets() {
     let directory = tempfile::tempdir().unwrap();
-    let mut groups = Groups(Vec::new());
+    let groups = ControlGroups::default();
     let cluster = start(directory.path());
     let follow = |commands: &str| {
         cluster.follow("node1", commands);
@@ -573,7 +543,7 @@ END
 systole import compose.yaml --yes; systole import compose.yaml --dry-run
 systole resource enable shop-app; systole resource enable shop-db";
     let directory = tempfile::tempdir().unwrap();
-    let mut groups = Groups(Vec::new());
+    let groups = ControlGroups::default();
     let cluster = start(directory.path());
     cluster.follow("node1", IMPORT);
     let succeeds = |service: &str, command: &str| {

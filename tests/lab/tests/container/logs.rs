@@ -1,12 +1,14 @@
 //! `systole resource logs`.
 
-use super::{Groups, start};
+use tests_lab::ControlGroups;
+
+use super::start;
 use crate::operator::schema::Schema;
 
 #[test]
 fn logs_are_read_from_any_node_and_outlast_the_container_and_its_node() {
     let directory = tempfile::tempdir().unwrap();
-    let mut groups = Groups(Vec::new());
+    let groups = ControlGroups::default();
     let cluster = start(directory.path());
     cluster.must("node1", "property set stonith-action=off");
     let script = "run_cmd=sh -c 'echo listening; until [ -e /die ]; do sleep 1; done; echo out of memory >&2; exit 3'";

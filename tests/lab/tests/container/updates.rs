@@ -4,9 +4,7 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use tests_lab::{CLIENT, Cluster, HttpWatch, commands};
-
-use super::Groups;
+use tests_lab::{CLIENT, Cluster, ControlGroups, HttpWatch, commands};
 
 const PAGE: &str = include_str!("../../../../manual/src/updates.md");
 const REGISTRY: &str = "10.77.0.99:5000";
@@ -16,7 +14,7 @@ struct Service {
     replicas: [HttpWatch; 3],
     cluster: Cluster,
     /// Dropped after the hosts have exited.
-    groups: Groups,
+    groups: ControlGroups,
     _directory: tempfile::TempDir,
 }
 
@@ -43,8 +41,8 @@ impl Service {
         cluster.follow("node1", create);
         let replicas =
             addresses.map(|last| cluster.watch_http(SocketAddr::from(([10, 77, 0, last], 80))));
-        let mut service =
-            Service { replicas, cluster, groups: Groups(Vec::new()), _directory: directory };
+        let service =
+            Service { replicas, cluster, groups: ControlGroups::default(), _directory: directory };
         service.wait_versions(["1"; 3]);
         service.cluster.settle();
         service
@@ -78,7 +76,7 @@ impl Service {
     }
 
     #[track_caller]
-    fn wait_versions(&mut self, versions: [&str; 3]) {
+    fn wait_versions(&self, versions: [&str; 3]) {
         let since = Instant::now();
         self.cluster.wait_for(TIME_LIMIT, &format!("the replicas serve {versions:?}"), || {
             self.replicas.iter().zip(versions).all(|(replica, version)| {
@@ -125,7 +123,7 @@ fn update(tag: &str, options: &str) -> String {
 
 #[test]
 fn a_clone_is_updated_under_load_and_a_broken_image_is_rolled_back() {
-    let mut service = Service::cloned();
+    let service = Service::cloned();
     service.expect("node2", &update("typo", ""), false, "cannot pull");
     assert_eq!(service.starts(), [1; 3]);
 
@@ -154,7 +152,7 @@ fn a_clone_is_updated_under_load_and_a_broken_image_is_rolled_back() {
 
 #[test]
 fn an_update_and_a_rollback_continue_when_the_dc_loses_power() {
-    let mut service = Service::cloned();
+    let service = Service::cloned();
     let (dc, other) = service.dc();
     service.expect(&dc, &update("2", "--detach"), true, "has begun");
     service.wait_versions(["2", "2", "1"]);
@@ -182,7 +180,7 @@ fn a_bundle_is_updated_after_approval_and_a_broken_file_is_rolled_back() {
         "systole resource bundle create site meta disruption-min-running=2 podman image={REGISTRY}/web:1 \
          replicas=3 network ip-range-start=10.77.0.110 port port=80"
     );
-    let mut service = Service::start(&create, [110, 111, 112]);
+    let service = Service::start(&create, [110, 111, 112]);
     service.expect("node1", &commands(PAGE, 1), true, "awaits approval");
     service.wait_versions(["2", "1", "1"]);
     service.expect("node2", "systole status", true, "Rolling update of site: 1 of 3");
@@ -206,7 +204,7 @@ fn a_bundle_is_updated_after_approval_and_a_broken_file_is_rolled_back() {
 /// The clone has the native agent, and the bundle the stock one.
 #[test]
 fn containers_start_once_their_registry_is_back() {
-    let mut service = Service::cloned();
+    let service = Service::cloned();
     let cluster = &service.cluster;
     let refuse = "nft add table inet outage
         nft add chain inet outage input '{ type filter hook input priority 0; }'
