@@ -48,7 +48,7 @@ pub struct Line {
 /// # Errors
 /// If the resource or the node does not exist, or `count` is out of range; and as [`Cluster::ask`].
 pub fn of(cluster: &mut Cluster, id: &str, node: Option<&str>, count: u32) -> anyhow::Result<Logs> {
-    of_all(cluster, id, &[id.to_owned()], node, count)
+    collect(cluster, id, &[id.to_owned()], node, count, |_| true)
 }
 
 /// The output of a bundle's last failure, even if the bundle has been deleted since.
@@ -57,13 +57,24 @@ pub(crate) fn last_failure_of(cluster: &mut Cluster, bundle: &str) -> Option<Log
     last_failure(&events, |_, id| cib_model::container::bundle_of(id) == Some(bundle))
 }
 
-/// As [`of`], for several resources that together have a name.
+/// As [`of`], for the services of an application, and without the cluster's routine messages.
 pub(crate) fn of_all(
     cluster: &mut Cluster,
     name: &str,
     resources: &[String],
     node: Option<&str>,
     count: u32,
+) -> anyhow::Result<Logs> {
+    collect(cluster, name, resources, node, count, |line| line.level != "info")
+}
+
+fn collect(
+    cluster: &mut Cluster,
+    name: &str,
+    resources: &[String],
+    node: Option<&str>,
+    count: u32,
+    is_shown: fn(&Line) -> bool,
 ) -> anyhow::Result<Logs> {
     let max = LogSelection::LINES_MAX;
     if !(1..=max).contains(&count) {
@@ -100,7 +111,7 @@ pub(crate) fn of_all(
         missing.extend(log.lacks.map(|reason| format!("{}: {reason}", log.node)));
         let line =
             |LogLine { at_ms, level, text }| Line { at_ms, node: log.node.clone(), level, text };
-        lines.extend(log.lines.into_iter().map(line));
+        lines.extend(log.lines.into_iter().map(line).filter(is_shown));
     }
     let hosts = parts.iter().flat_map(|rsc| &rsc.nodes).map(|ix| &view.nodes[*ix]);
     let remote = hosts.filter(|host| !answered.contains(&*host.name) && is_wanted(&host.name));

@@ -50,11 +50,17 @@ fn replicas(service: &Service) -> String {
     }
 }
 
+/// Keeps as much of a digest as the runtimes show.
+fn with_short_digest(image: &str) -> &str {
+    let end = image.find("@sha256:").map(|at| at + "@sha256:".len() + 12);
+    end.and_then(|end| image.get(..end)).unwrap_or(image)
+}
+
 /// The settings that have one value, by name.
 fn values(service: &Service) -> BTreeMap<String, String> {
     let mut values = BTreeMap::new();
+    values.insert("image".to_owned(), with_short_digest(&service.image()).to_owned());
     for (name, label) in [
-        ("image", "image"),
         ("replicas", "replicas"),
         ("network", "network"),
         ("run-command", "command"),
