@@ -41,7 +41,9 @@ use super::state::{ImportState, REPLICAS_MAX};
 use super::yaml::{self, YamlNode};
 
 /// Maximum length of a project or service name, which is repeated in many ids.
-const NAME_MAX: usize = 100;
+const NAME_MAX: usize = 128;
+/// Maximum length of both together, which is part of file names.
+const ID_MAX: usize = 200;
 /// Advice for a file that references other Compose files.
 const ONE_FILE: &str = "merge the files with 'docker compose config' and use the result";
 
@@ -84,6 +86,7 @@ impl Engine {
 /// Settings shared by all services.
 struct Project<'a> {
     name: String,
+    purpose: Purpose,
     root: &'a YamlNode,
     /// Directory of the Compose file; the base for relative paths.
     directory: PathBuf,
@@ -215,12 +218,17 @@ fn read_with(
     }
 
     let cib = found.doc.clone();
-    let listed = root.get("services").context("the file defines no services")?;
+    let listed = root.get("services").filter(|all| !all.entries().is_empty());
+    let listed = listed.context("the file defines no services")?;
     let ids: Vec<String> =
         listed.entries().iter().map(|(service, _)| xml_id(&format!("{name}-{service}"))).collect();
     let previous = Definition::of(&cib, &name, &ids);
+    let mut history = History::read(&cib, &name);
+    history.remember(&previous);
+
     let nodes = found.info.iter().flat_map(|info| &info.nodes).map(|(_, node, _)| node.clone());
     let project = Project {
+        purpose: options.purpose,
         root: &root,
         directory,
         volumes: options
@@ -237,13 +245,13 @@ fn read_with(
             .map(|info| info.name.clone())
             .filter(|node| !node.is_empty()),
         nodes: nodes.collect(),
-        history: History::read(&cib, &name),
+        history,
         previous,
         name,
     };
 
     let mut source = Source { name: project.name.clone(), ..Source::default() };
-    let mut services = services(&project, listed, options.purpose, notes)?;
+    let mut services = services(&project, listed, notes)?;
     service::link(&project, &mut services, notes)?;
     storage::place(&project, &mut services, &mut source)?;
     names::connect(&mut services, notes);
@@ -308,7 +316,6 @@ fn add(
 fn services(
     project: &Project<'_>,
     listed: &YamlNode,
-    purpose: Purpose,
     notes: &mut Vec<String>,
 ) -> anyhow::Result<Vec<Service>> {
     let profiles = project.variables.get("COMPOSE_PROFILES").unwrap_or_default();
@@ -339,8 +346,10 @@ fn services(
                 continue;
             }
             Ok(service) => service,
-            Err(error) if error.is::<Fatal>() || purpose == Purpose::Deploy => {
-                return Err(error.context(format!("line {line}: the service {name}")));
+            Err(error) if error.is::<Fatal>() || project.purpose == Purpose::Deploy => {
+                let has_line = error.to_string().starts_with("line ");
+                let place = if has_line { String::new() } else { format!("line {line}: ") };
+                return Err(error.context(format!("{place}the service {name}")));
             }
             Err(why) => {
                 skip(&format!("{why:#}"));
@@ -370,9 +379,13 @@ fn services(
     Ok(services)
 }
 
-/// Fails if a service's id is that of a bundle which it cannot replace.
+/// Fails if a service's id is too long, or that of a bundle which it cannot replace.
 fn ensure_available(project: &Project<'_>, service: &str) -> anyhow::Result<()> {
     let id = project.id(service);
+    ensure!(
+        id.len() <= ID_MAX,
+        "its name and the project's have more than {ID_MAX} characters together"
+    );
     let Some(earlier) = project.previous.get(&id) else { return Ok(()) };
 
     if let Some(other) = earlier.parameter(APPLICATION).filter(|other| *other != project.name) {

@@ -10,9 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Context;
+use cib_model::container::{COMPLETION, MAY_COMPLETE};
 use cib_xml::Doc;
-use crm_api::ProcedureOrder;
 use crm_api::secret::Change;
+use crm_api::{LogLine, ProcedureOrder};
+use crm_procedures::application::history::History;
 use crm_procedures::application::{self, Definition};
 use crm_procedures::kinds::{Deployment, Work};
 use crm_procedures::{Progress, State};
@@ -136,15 +138,16 @@ pub fn can_store_secrets(cluster: &mut Cluster) -> anyhow::Result<bool> {
 
 /// Describes the services that would no longer find their data after an import.
 pub fn data_left_behind(before: &Doc, after: &Doc, source: &Source) -> Vec<String> {
-    let [previous, wanted] =
+    let [previous, mut wanted] =
         [before, after].map(|cib| Definition::of(cib, &source.name, &source.services));
-    preview::data_left_behind(&previous, &wanted)
+    wanted.services.retain(|service| source.services.contains(&service.id));
+    preview::data_left_behind(History::read(before, &source.name), &previous, &wanted)
 }
 
 /// The outcome of a deployment, rollback or removal.
 pub struct Deployed {
     pub summary: String,
-    /// Containers that had to be killed.
+    /// Containers that had to be killed, or that have exited.
     pub warnings: Vec<String>,
 }
 
@@ -176,7 +179,8 @@ pub fn run(
             warnings: Vec::new(),
         }),
         Ok(progress) => {
-            Ok(Deployed { summary: progress.summary, warnings: kills(cluster, plan, began_ms) })
+            let warnings = [kills(cluster, plan, began_ms), exits(cluster, plan)].concat();
+            Ok(Deployed { summary: progress.summary, warnings })
         }
         Err(error) => Err(with_last_lines(cluster, plan, began_ms, error)),
     }
@@ -224,6 +228,29 @@ fn kills(cluster: &mut Cluster, plan: &Plan, since_ms: u64) -> Vec<String> {
             Some(format!("{}: {}", line.node, line.text.split_once(" stop: WARNING: ")?.1))
         })
         .collect()
+}
+
+/// A service that may exit counts as healthy afterwards, but its command may just have printed a usage message.
+fn exits(cluster: &mut Cluster, plan: &Plan) -> Vec<String> {
+    let may_exit = |id: &str| {
+        let completion =
+            plan.order.wanted.get(id).and_then(|service| service.parameter(COMPLETION));
+        completion.as_deref() == Some(MAY_COMPLETE)
+    };
+    let name = &plan.order.application;
+    let mut services = show(cluster, name).map(|found| found.services).unwrap_or_default();
+    services.retain(|service| may_exit(&service.id));
+    add_usage(cluster, &mut services);
+
+    services
+        .retain(|service| service.replicas.iter().any(|replica| replica.state == LogLine::EXITED));
+    let describe = |service: &ServiceState| {
+        format!(
+            "{} has exited with status 0, and is not restarted; see 'systole app logs {name}'",
+            service.id
+        )
+    };
+    services.iter().map(describe).collect()
 }
 
 fn with_last_lines(

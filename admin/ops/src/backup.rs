@@ -211,7 +211,7 @@ pub fn secrets_in(cib: &Doc) -> BTreeSet<Place> {
 /// The secrets that a configuration needs, or that a rollback of one of its applications would.
 pub fn secrets_with_revisions(cib: &Doc) -> BTreeSet<Place> {
     let mut places = secrets_in(cib);
-    places.extend(crm_procedures::kinds::deployment::secrets(cib));
+    places.extend(crm_procedures::deployments::secrets(cib));
     places
 }
 

@@ -384,6 +384,8 @@ impl LogLine {
     pub const OUTPUT: &str = "output";
     /// The level of a line such as `web-podman-0 1.5% 20MB / 1GB`: a container's processor and memory use.
     pub const USAGE: &str = "usage";
+    /// Replaces the figures in such a line if the container has exited.
+    pub const EXITED: &str = "exited";
 }
 
 /// The state of a node and its cluster.

@@ -242,7 +242,7 @@ impl Secrets {
         self.synced = Some(seen);
 
         let mut places = marked(cx.store.doc(), cx.time);
-        places.extend(crm_procedures::kinds::deployment::secrets(cx.store.doc()));
+        places.extend(crm_procedures::deployments::secrets(cx.store.doc()));
         self.recent.retain(|_, until| *until > cx.now);
         places.extend(self.recent.keys().cloned());
         places.sort();

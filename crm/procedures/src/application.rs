@@ -11,7 +11,7 @@ use cib_model::container::APPLICATION;
 use cib_xml::{Doc, Node};
 use serde::{Deserialize, Serialize};
 
-pub use self::service::{CONSTRAINT_PREFIX, Service, address_id, delete, parameter};
+pub use self::service::{CONSTRAINT_PREFIX, Service, address_id, delete, host_port, parameter};
 
 /// The services of an application, in the order in which they start.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,8 +49,31 @@ impl Definition {
         Definition { services }
     }
 
+    /// The import of an earlier release has tied no service to its data. So a return to such a definition keeps the
+    /// ties of the one that is left.
+    #[must_use]
+    pub fn staying_with_data_of(&self, left: &Definition) -> Definition {
+        let stay = |service: &Service| match left.get(&service.id) {
+            Some(other)
+                if service.parameter(APPLICATION).is_none() && !other.data_nodes().is_empty() =>
+            {
+                service.on_nodes_of(other)
+            }
+            _ => service.clone(),
+        };
+        Definition { services: self.services.iter().map(stay).collect() }
+    }
+
     pub fn get(&self, id: &str) -> Option<&Service> {
         self.services.iter().find(|service| service.id == id)
+    }
+
+    /// The other services that publish one of a service's ports.
+    pub fn port_conflicts<'a>(&'a self, service: &'a Service) -> impl Iterator<Item = &'a Service> {
+        let ports = service.host_ports();
+        self.services
+            .iter()
+            .filter(move |other| other.id != service.id && !other.host_ports().is_disjoint(&ports))
     }
 
     pub fn ids(&self) -> Vec<String> {

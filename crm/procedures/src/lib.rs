@@ -19,6 +19,7 @@
 pub mod application;
 pub mod claims;
 pub mod database;
+pub mod deployments;
 pub mod edit;
 pub mod engine;
 mod facts;

@@ -133,15 +133,10 @@ impl ServiceLogs {
             if service.is_stopped || !resources.iter().any(|wanted| wanted == base_name(id)) {
                 continue;
             }
-            let (id, commands) = (id.clone(), service.source.usage_commands());
+            let (id, source) = (id.clone(), service.source.clone());
             reads.spawn(async move {
-                let ended = run_first(commands, READ_TIMEOUT).await.ok()?;
-                let text = format!("{id} {}", single_line(ended.stdout.trim()));
-                ended.status.success().then(|| LogLine {
-                    at_ms: 0,
-                    level: LogLine::USAGE.to_owned(),
-                    text,
-                })
+                let text = format!("{id} {}", source.usage().await?);
+                Some(LogLine { at_ms: 0, level: LogLine::USAGE.to_owned(), text })
             });
         }
         reads.join_all().await.into_iter().flatten().collect()
@@ -198,10 +193,20 @@ impl Source {
         (!name.starts_with('-')).then_some(Source::Container { runtimes, name })
     }
 
-    fn usage_commands(&self) -> Vec<Command> {
-        let Source::Container { runtimes, name } = self else { return Vec::new() };
-        let arguments = ["stats", "--no-stream", "--format", "{{.CPUPerc}} {{.MemUsage}}", name];
-        runtimes.iter().map(|runtime| command(runtime, &arguments)).collect()
+    /// See [`LogLine::USAGE`].
+    async fn usage(&self) -> Option<String> {
+        let Source::Container { runtimes, name } = self else { return None };
+        let ask = async |arguments: &[&str]| {
+            let commands = runtimes.iter().map(|runtime| command(runtime, arguments)).collect();
+            let ended = run_first(commands, READ_TIMEOUT / 2).await.ok()?;
+            ended.status.success().then(|| single_line(ended.stdout.trim()).into_owned())
+        };
+
+        if ask(&["container", "inspect", "--format", "{{.State.Running}}", name]).await? == "false"
+        {
+            return Some(LogLine::EXITED.to_owned());
+        }
+        ask(&["stats", "--no-stream", "--format", "{{.CPUPerc}} {{.MemUsage}}", name]).await
     }
 
     /// Alternative commands that print the last lines, each after a timestamp.

@@ -6,6 +6,7 @@
 
 mod config;
 mod database;
+mod deployments;
 mod failover;
 mod faults;
 mod fences;
@@ -39,6 +40,9 @@ use clap::Parser;
 enum Verb {
     /// PostgreSQL write downtime after four faults, compared with Patroni. Needs root and postgresql-15
     Database(database::Args),
+    /// What clients see during deployments of an application, compared with Docker Swarm. Needs root, podman,
+    /// docker.io, docker-registry, haproxy and busybox-static
+    Deployments(deployments::Args),
     /// Outages of an address, a container and a database after faults of one node. Needs root, nftables,
     /// podman, busybox-static and postgresql-15
     Faults(faults::Args),
@@ -75,6 +79,7 @@ fn main() -> anyhow::Result<()> {
     build_systole()?;
     match verb {
         Verb::Database(args) => database::run(&args),
+        Verb::Deployments(args) => deployments::run(&args),
         Verb::Faults(args) => faults::run(&args),
         Verb::Fences(args) => fences::run(&args),
         Verb::Figures(args) => figures::run(&args),
@@ -97,7 +102,7 @@ fn build_systole() -> anyhow::Result<()> {
     let (None, Some(cargo)) = (std::env::var_os("SYSTOLE_BIN"), cargo) else { return Ok(()) };
     let mut build = Command::new(cargo);
     build.args(["build", "--quiet", "-p", "cli-systole", "-p", "membership-libraries"]);
-    build.args(["-p", "tests-xtask"]);
+    build.args(["-p", "tests-xtask", "-p", "web-server"]);
     // `target/PROFILE/tests-bench`; the directory of the `dev` profile is `debug`.
     let program = std::env::current_exe().context("cannot find this program")?;
     let directory = program.parent().and_then(|directory| directory.file_name());

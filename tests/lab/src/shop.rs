@@ -189,13 +189,19 @@ impl Shop {
         Ok(body.split_whitespace().collect::<Vec<_>>().join(" "))
     }
 
-    /// Starts HAProxy with the manual's configuration, and waits until it passes requests on.
-    pub fn start_balancer(&self) -> anyhow::Result<()> {
-        self.write(
-            CLIENT,
-            "/run/haproxy.cfg",
-            &format!("global\n    maxconn 400\n{}", block(PAGE, "haproxy", 0)),
-        )?;
+    /// What the replica on each node serves.
+    pub fn replicas(&self) -> [String; 3] {
+        [1, 2, 3].map(|node| self.get(address(node, 8080)).unwrap_or_default())
+    }
+
+    /// The manual's configuration of HAProxy.
+    pub fn balancer_settings() -> String {
+        format!("global\n    maxconn 400\n{}", block(PAGE, "haproxy", 0))
+    }
+
+    /// Starts HAProxy, and waits until it passes requests on.
+    pub fn start_balancer(&self, settings: &str) -> anyhow::Result<()> {
+        self.write(CLIENT, "/run/haproxy.cfg", settings)?;
         self.spawn(
             CLIENT,
             &["sh", "-c", "exec haproxy -db -f /run/haproxy.cfg >/run/haproxy.log 2>&1"],
@@ -221,7 +227,7 @@ const fn address(last: u8, port: u16) -> SocketAddr {
     SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::new(10, 77, 0, last)), port)
 }
 
-/// The daemon does not start while `/srv/hold` exists.
+/// The daemon does not start while `/srv/hold` exists. The host `far` is a remote node.
 fn boot(runtime: Runtime) -> String {
     let docker = format!(
         "dockerd --data-root {CONTAINERS}/docker --exec-root /run/docker --pidfile /run/docker.pid \
@@ -232,7 +238,8 @@ fn boot(runtime: Runtime) -> String {
     format!(
         "await-recovery; mkdir -p /run/home /run/web
         {}
-        systole-web --state-dir /run/web >/run/web.log 2>&1 &
+        [ $(hostname) != far ] || exec systole remote
+        systole-web --state-dir /run/web $WEB_OPTIONS >/run/web.log 2>&1 &
         while :; do [ -e /srv/hold ] || systole daemon; sleep 0.2; done",
         if runtime == Runtime::Docker { docker.as_str() } else { "" }
     )

@@ -9,14 +9,16 @@ import gzip
 import hashlib
 import io
 import json
+import platform
 import sys
 import tarfile
 import urllib.request
 
 TYPE = "application/vnd.docker."
 DATA = "var/lib/postgresql/data"
-PROGRAMS = ["sh", "httpd", "sleep", "cat", "wget", "mkdir", "ls", "id", "env"]
+PROGRAMS = ["sh", "httpd", "sleep", "cat", "wget", "mkdir", "ls", "true"]
 LAST_VERSION = 40
+ARCHITECTURE = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine())
 
 WAIT = "trap 'echo stopping; exit' TERM; while :; do sleep 9 & wait; done"
 SERVE = """{defect}; echo "version {version} starts"; mkdir -p /www
@@ -83,7 +85,8 @@ def push(repository: str, files: bytes, configs: dict[str, dict[str, object]]) -
     kind = TYPE + "distribution.manifest.v2+json"
 
     for tag, config in configs.items():
-        image = {"os": "linux", "config": config, "rootfs": {"type": "layers", "diff_ids": [digest(files)]}}
+        rootfs = {"type": "layers", "diff_ids": [digest(files)]}
+        image = {"os": "linux", "architecture": ARCHITECTURE, "config": config, "rootfs": rootfs}
         blob = push_blob(repository, "container.image.v1+json", json.dumps(image).encode())
         manifest = {"schemaVersion": 2, "mediaType": kind, "config": blob, "layers": layers}
         send("PUT", f"http://127.0.0.1:5000/v2/{repository}/manifests/{tag}", json.dumps(manifest).encode(), kind)

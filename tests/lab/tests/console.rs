@@ -1,6 +1,7 @@
 //! The console in a browser (Chromium, driven through WebDriver) on a running cluster. With
 //! `SYSTOLE_PICTURES=DIRECTORY` the test also saves the screenshots of `manual/src/screenshots`.
 
+mod applications;
 mod forms;
 mod overview;
 mod routine;

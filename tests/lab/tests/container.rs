@@ -2,6 +2,7 @@
 //! Needs podman, runc and busybox-static.
 
 mod applications;
+mod compose;
 mod logs;
 mod updates;
 

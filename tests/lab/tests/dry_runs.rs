@@ -33,6 +33,8 @@ fn no_dry_run_writes_anything() {
 
     for (words, expected) in [
         ("import compose.yaml --format compose", PENDING),
+        ("app deploy compose.yaml", PENDING),
+        ("app remove shop", PENDING),
         ("apply old.xml", PENDING),
         ("cluster restore site.backup", PENDING),
         ("resource delete one", PENDING),
@@ -58,10 +60,6 @@ fn no_dry_run_writes_anything() {
     let applied = cluster
         .sh("node1", "systole import /run/work/compose.yaml --format compose --yes 2>&1")
         .unwrap();
-    assert!(
-        applied.contains("replace /etc/systole/compose/shop-web.env")
-            && applied.contains("restart"),
-        "{applied}"
-    );
-    cluster.sh("node1", "grep MODE=new /etc/systole/compose/shop-web.env").unwrap();
+    assert!(applied.contains("shop-web: variable MODE"), "{applied}");
+    assert_ne!(cluster.sh("node1", STATE).unwrap(), before);
 }

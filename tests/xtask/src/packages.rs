@@ -56,6 +56,7 @@ const FOR_GATE: &[(&str, &str)] = &[
 ];
 
 const FOR_FULL: &[(&str, &str)] = &[
+    ("aardvark-dns", "/usr/lib/podman/aardvark-dns"),
     ("apache2-bin", "/usr/sbin/apache2"),
     ("bind9", "/usr/sbin/named"),
     ("bind9-host", "/usr/bin/host"),
@@ -71,6 +72,7 @@ const FOR_FULL: &[(&str, &str)] = &[
     ("dbus", "/usr/bin/dbus-daemon"),
     ("dmsetup", "/usr/sbin/dmsetup"),
     ("dnf", "/usr/bin/dnf"),
+    ("docker-registry", "/usr/bin/docker-registry"),
     ("docker.io", "/usr/sbin/dockerd"),
     ("dpkg-dev", "/usr/bin/dpkg-shlibdeps"),
     ("fish", "/usr/bin/fish"),
@@ -79,6 +81,7 @@ const FOR_FULL: &[(&str, &str)] = &[
     ("gcc-aarch64-linux-gnu", "/usr/bin/aarch64-linux-gnu-gcc"),
     ("gcc-s390x-linux-gnu", "/usr/bin/s390x-linux-gnu-gcc"),
     ("groff-base", "/usr/bin/groff"),
+    ("haproxy", "/usr/sbin/haproxy"),
     ("iputils-ping", "/usr/bin/ping"),
     ("kmod", "/usr/sbin/modprobe"),
     ("ldap-utils", "/usr/bin/ldapsearch"),
@@ -238,10 +241,11 @@ pub(crate) fn install(packages: &Packages) -> anyhow::Result<()> {
     packages.fetched.iter().copied().filter(|(package, _)| is_new(package)).try_for_each(fetch)
 }
 
-/// Installs PostgreSQL 16 to 18 and RHEL 9's glibc, which Debian 12 lacks, from conda-forge.
+/// Installs a current Docker Compose, PostgreSQL 16 to 18 and RHEL 9's glibc, which Debian 12 lacks, from conda-forge.
 pub(crate) fn install_from_conda() -> anyhow::Result<()> {
     for (directory, file, packages) in [
         ("postgresql-16", "bin/postgres", &["postgresql=16"][..]),
+        ("docker-compose", "bin/docker-compose", &["docker-compose"]),
         ("postgresql-17", "bin/postgres", &["postgresql=17"]),
         ("postgresql-18", "bin/postgres", &["postgresql=18"]),
         (

@@ -18,7 +18,7 @@ struct Search {
     command: fn(u64) -> String,
 }
 
-const SEARCHES: [Search; 8] = [
+const SEARCHES: [Search; 9] = [
     Search {
         name: "cluster",
         needs_root: false,
@@ -31,6 +31,14 @@ const SEARCHES: [Search; 8] = [
         needs_root: false,
         command: |seed| {
             let runs = format!("--script procedures --nodes 2,3,5 --from {seed} --seeds 100");
+            format!("{} {runs} --record {}", program("tests-sim"), gate::SEEDS)
+        },
+    },
+    Search {
+        name: "deployments",
+        needs_root: false,
+        command: |seed| {
+            let runs = format!("--script deployment --nodes 3,5 --from {seed} --seeds 25");
             format!("{} {runs} --record {}", program("tests-sim"), gate::SEEDS)
         },
     },

@@ -1,5 +1,7 @@
 //! Writes the bundle, the address and the constraints of each service.
 
+use std::collections::BTreeSet;
+
 use admin_ops::application::{Source, stored_secret};
 use admin_ops::edit::xml_id;
 use anyhow::Context;
@@ -10,7 +12,7 @@ use cib_model::container::{
 use cib_xml::{Doc, Node, NodeId};
 use common_text::words::joined;
 use crm_api::secret::{Change, MARK, Place, Secret};
-use crm_procedures::application::{CONSTRAINT_PREFIX, Definition, address_id};
+use crm_procedures::application::{CONSTRAINT_PREFIX, Definition, address_id, host_port};
 use crm_procedures::update::image::without_digest;
 use resource_agents_agents::container_spec::registry_of;
 
@@ -56,6 +58,7 @@ pub(super) fn define(
 
         writer.bundle(service, &image, &parameters);
         writer.address(service);
+        writer.separate_ports(service, services);
         writer.constraints(service);
     }
     Ok(Definition::of(&writer.cib, &project.name, &[]))
@@ -428,6 +431,19 @@ impl Writer<'_> {
                 ];
                 self.append(rule, "expression", &test);
             }
+        }
+    }
+
+    /// Services with their own addresses can have the same port, but each publishes it on the whole host.
+    fn separate_ports(&mut self, service: &Service, all: &[Service]) {
+        let ports_of = |one: &Service| {
+            BTreeSet::from_iter(one.ports.iter().filter_map(|port| host_port(port)))
+        };
+        let ports = ports_of(service);
+        for other in
+            all.iter().filter(|other| other.id < service.id && !ports_of(other).is_disjoint(&ports))
+        {
+            self.colocate(&service.id, &other.id, "-INFINITY");
         }
     }
 

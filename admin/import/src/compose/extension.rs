@@ -65,6 +65,14 @@ struct Settings<'a>(Option<&'a YamlNode>);
 
 impl<'a> Settings<'a> {
     fn of(owner: &'a YamlNode, known: &[&str]) -> anyhow::Result<Settings<'a>> {
+        // Other extensions are ignored, as in Compose.
+        let is_typo = |key: &str| {
+            key != KEY && key.starts_with("x-") && strsim::damerau_levenshtein(key, KEY) <= 2
+        };
+        if let Some((key, part)) = owner.entries().iter().find(|(key, _)| is_typo(key)) {
+            bail!("line {}: {key} would be ignored; write {KEY}", part.line);
+        }
+
         let Some(part) = owner.get(KEY) else { return Ok(Settings(None)) };
         ensure!(part.is_map() || part.is_null(), "line {}: {KEY} must be a map", part.line);
 

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use admin_ops::application::Source;
 use anyhow::{Context, bail, ensure};
+use cib_model::container::VOLUMES;
 use cib_xml::Node;
 use crm_procedures::application::parameter;
 use resource_agents_agents::container_spec::Volume;
@@ -16,11 +17,11 @@ use super::mounts::{Mount, Origin};
 use super::networks::external_name;
 use super::options::text;
 use super::service::{Service, as_options};
-use super::{Engine, Project, files};
+use super::{Engine, Project, Purpose, files};
 use crate::yaml::YamlNode;
 
 /// Paths that describe a host or lead to its services. Every node has its own.
-const OF_HOST: [&str; 14] = [
+const OF_HOST: [&str; 13] = [
     "/dev",
     "/etc/localtime",
     "/etc/timezone",
@@ -30,14 +31,16 @@ const OF_HOST: [&str; 14] = [
     "/run/systemd",
     "/run/udev",
     "/sys",
-    "/usr",
     "/var/lib/containers",
     "/var/lib/docker",
     "/var/run/dbus",
     "/tmp/.X11-unix",
 ];
 /// The same, but only these paths themselves, and what is below them if it is mounted read-only.
-const OF_HOST_IF_READ: [&str; 4] = ["/etc", "/run", "/var/log", "/var/run"];
+const OF_HOST_IF_READ: [&str; 5] = ["/etc", "/run", "/usr", "/var/log", "/var/run"];
+/// The runtimes' own volumes, which have data although they are below paths of the host.
+const RUNTIME_VOLUMES: [&str; 2] =
+    ["/var/lib/docker/volumes", "/var/lib/containers/storage/volumes"];
 /// File systems that all nodes which mount them see alike.
 const SHARED: [&str; 9] =
     ["ceph", "cifs", "fuse.ceph-fuse", "fuse.glusterfs", "gfs2", "nfs", "nfs4", "ocfs2", "smb3"];
@@ -93,6 +96,10 @@ pub(super) fn place(
 
 fn is_of_host(path: &str, mount: &Mount) -> bool {
     let is_below = |roots: &[&str]| roots.iter().any(|root| Path::new(path).starts_with(root));
+    if is_below(&RUNTIME_VOLUMES) && !RUNTIME_VOLUMES.contains(&path) {
+        return false;
+    }
+
     let is_socket = path.ends_with(".sock") && is_below(&["/run", "/var/run"]);
     let is_root = ["/", "/tmp"].contains(&path) || OF_HOST_IF_READ.contains(&path);
     is_socket
@@ -168,7 +175,11 @@ fn data_of(
 }
 
 fn host_data(path: String, seed: Option<String>, home: Option<Home>) -> Data {
-    Data { source: path.clone(), volume: Volume::Host { path, shared: false, seed }, home }
+    Data {
+        source: path.clone(),
+        volume: Volume::Host { path, shared: false, seed, node: None, since: None },
+        home,
+    }
 }
 
 /// The directory of a named volume without a `path` or `storage`. It stays where it is unless `--volumes` is given.
@@ -196,6 +207,11 @@ fn named_volume(
     is_seeded: bool,
 ) -> anyhow::Result<Data> {
     let declared = project.declared("volumes", name);
+    // Earlier releases have imported such files.
+    ensure!(
+        declared.is_some() || project.purpose == Purpose::Import,
+        "the file does not define the volume {name}; add it under volumes"
+    );
     let extension =
         declared.map(|part| extension::of_volume(project, part)).transpose()?.unwrap_or_default();
     let runtime_name = declared
@@ -249,7 +265,12 @@ fn named_volume(
 /// A volume that is external, or that has a driver or options.
 fn runtime_volume(key: &str, name: &str, declared: &YamlNode, home: Option<Home>) -> Option<Data> {
     if let Some(name) = external_name(key, declared) {
-        let volume = Volume::Runtime { name: name.to_owned(), options: Vec::new(), external: true };
+        let volume = Volume::Runtime {
+            name: name.to_owned(),
+            options: Vec::new(),
+            external: true,
+            node: None,
+        };
         return Some(Data { source: name.to_owned(), volume, home });
     }
 
@@ -265,15 +286,13 @@ fn runtime_volume(key: &str, name: &str, declared: &YamlNode, home: Option<Home>
         Some(kind) if SHARED.contains(&kind) => Some(Home::Shared),
         _ => None,
     };
-    let volume = Volume::Runtime { name: name.to_owned(), options, external: false };
+    let volume = Volume::Runtime { name: name.to_owned(), options, external: false, node: None };
     Some(Data { source: name.to_owned(), volume, home: home.or(implied) })
 }
 
 /// Warns if Compose has run the project on this host, so that the new volume would begin without its data.
 fn earlier_data(runtime_name: &str, name: &str, path: &str) -> Option<String> {
-    let mut directories = ["/var/lib/docker", "/var/lib/containers/storage"]
-        .iter()
-        .map(|root| format!("{root}/volumes/{runtime_name}/_data"));
+    let mut directories = RUNTIME_VOLUMES.iter().map(|root| format!("{root}/{runtime_name}/_data"));
     let old = directories
         .find(|directory| Path::new(directory).is_dir())
         .filter(|_| !Path::new(path).exists())?;
@@ -369,25 +388,18 @@ fn add(
 ) -> anyhow::Result<()> {
     let Data { source: path, mut volume, home } = data;
     let is_path = path.starts_with('/');
-    let home = home.or_else(|| detected_home(project, &path).filter(|_| is_path));
+    let detected = detected_home(project, &path).filter(|_| is_path);
+    if let (Some(Home::Storage(id)), Some(Home::Node(_) | Home::PerNode)) = (&detected, &home) {
+        bail!(
+            "{path} is on the storage {id}; name that in x-systole.storage, or choose another x-systole.path"
+        );
+    }
+    let home = home.or(detected);
     let is_chosen = home.is_some();
     let home = home.or_else(|| node_with(project, service, &path, source).map(Home::Node));
 
-    let for_replicas = "mark it as x-systole.shared or per_node, or make it read-only";
     match home {
-        Some(Home::Storage(id)) => {
-            let resource = storage(project, &id)?;
-            let directories: Vec<&str> = resource.into_iter().flat_map(file_systems).map(|(_, directory)| directory).collect();
-            ensure!(
-                directories.is_empty() || directories.iter().any(|directory| Path::new(&path).starts_with(directory)),
-                "{path} is not on the storage {id}, which is mounted at {}",
-                directories.join(" and ")
-            );
-
-            let clone = resource.and_then(enclosing_clone).and_then(|clone| clone.attr("id"));
-            ensure!(service.is_single() || clone.is_some(), "{id} is on one node at a time, but the service has several replicas");
-            service.storage.insert(clone.map_or(id, str::to_owned));
-        }
+        Some(Home::Storage(id)) => use_storage(project, service, &path, &id)?,
         Some(Home::Shared) => {
             if let Volume::Host { shared, .. } = &mut volume {
                 *shared = true;
@@ -396,13 +408,18 @@ fn add(
         }
         Some(Home::PerNode) => {}
         Some(Home::Node(node)) => {
-            ensure!(service.is_single(), "{path} is on one node's disk, but the service has several replicas; {for_replicas}");
+            ensure!(
+                service.is_single(),
+                "{path} is on one node's disk, but the service has several replicas; mark it as x-systole.shared or \
+                 per_node, or make it read-only"
+            );
             if let Some(other) = node_of_data.as_ref().filter(|other| **other != node) {
                 bail!("{path} is on {node}, but the service has other data on {other}; name one node in x-systole.node");
             }
             if !is_chosen {
                 service.notes.push(pinned(service, mount, &path, &node));
             }
+            set_node(project, &mut volume, &node);
             source.data.insert(path.clone(), node.clone());
             *node_of_data = Some(node);
         }
@@ -416,6 +433,68 @@ fn add(
     service.volumes.push(volume);
     service.binds.push([path, mount.target.clone(), mount.options.join(",")]);
     Ok(())
+}
+
+fn use_storage(
+    project: &Project<'_>,
+    service: &mut Service,
+    path: &str,
+    id: &str,
+) -> anyhow::Result<()> {
+    let resource = storage(project, id)?;
+    let directories: Vec<&str> =
+        resource.into_iter().flat_map(file_systems).map(|(_, directory)| directory).collect();
+    ensure!(
+        directories.is_empty()
+            || directories.iter().any(|directory| Path::new(path).starts_with(directory)),
+        "{path} is not on the storage {id}, which is mounted at {}",
+        directories.join(" and ")
+    );
+
+    let clone = resource.and_then(enclosing_clone).and_then(|clone| clone.attr("id"));
+    ensure!(
+        service.is_single() || clone.is_some(),
+        "{id} is on one node at a time, but the service has several replicas"
+    );
+    if clone.is_none() && resource.is_some_and(|resource| !is_sticky(project, resource)) {
+        service.notes.push(format!(
+            "{id} has no stickiness, so it may move with {} whenever a node leaves or joins; run 'systole resource \
+             meta {id} resource-stickiness=100'",
+            service.name
+        ));
+    }
+
+    service.storage.insert(clone.unwrap_or(id).to_owned());
+    Ok(())
+}
+
+/// Whether the operator has chosen a stickiness for a resource, whatever its value.
+fn is_sticky(project: &Project<'_>, resource: Node<'_>) -> bool {
+    let group = resource.parent().filter(|parent| parent.name() == "group");
+    let owners = [Some(resource), group, cib_model::section(project.cib.root(), "rsc_defaults")];
+    let mut pairs = owners.into_iter().flatten().flat_map(Node::descendants);
+    pairs.any(|pair| pair.attr("name") == Some("resource-stickiness"))
+}
+
+fn set_node(project: &Project<'_>, volume: &mut Volume, name: &str) {
+    match volume {
+        Volume::Runtime { node, .. } => *node = Some(name.to_owned()),
+        Volume::Host { path, node, since, .. } => {
+            *node = Some(name.to_owned());
+            *since = used_since(project, path)
+                .or_else(|| project.cib.root().attr("epoch")?.parse().ok());
+        }
+    }
+}
+
+fn used_since(project: &Project<'_>, wanted: &str) -> Option<u64> {
+    let lists = project.previous.services.iter().filter_map(|service| service.parameter(VOLUMES));
+    let mut volumes =
+        lists.flat_map(|json| serde_json::from_str::<Vec<Volume>>(&json).unwrap_or_default());
+    volumes.find_map(|volume| match volume {
+        Volume::Host { path, since, .. } if path == wanted => since,
+        _ => None,
+    })
 }
 
 fn pinned(service: &Service, mount: &Mount, path: &str, node: &str) -> String {

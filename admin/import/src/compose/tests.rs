@@ -9,7 +9,8 @@ use crate::testing::Imported;
 const CLUSTER: &str = r#"<cib validate-with="pacemaker-3.9" admin_epoch="0" epoch="1" num_updates="0"><configuration>
 <crm_config/><nodes><node id="1" uname="alpha"/><node id="2" uname="beta"/></nodes><resources>
 <primitive id="disk" class="ocf" provider="heartbeat" type="Filesystem"><instance_attributes id="disk-p">
-<nvpair id="disk-d" name="directory" value="/mnt/disk"/></instance_attributes></primitive>
+<nvpair id="disk-d" name="directory" value="/mnt/disk"/></instance_attributes>
+<meta_attributes id="disk-m"><nvpair id="disk-s" name="resource-stickiness" value="1"/></meta_attributes></primitive>
 </resources><constraints/></configuration><status/></cib>"#;
 
 fn read(found: &mut ImportState, text: &str) -> anyhow::Result<()> {
@@ -269,6 +270,59 @@ volumes:
 }
 
 #[test]
+fn a_writable_path_has_data_unless_it_belongs_to_the_host() {
+    for (mount, is_pinned) in [
+        ("/usr/local/pgdata:/a", true),
+        ("/var/lib/docker/volumes/old/_data:/a", true),
+        ("/var/lib/docker/volumes:/a", false),
+        ("/usr/share/fonts:/a:ro", false),
+    ] {
+        let shop = deployed(&format!("services: {{a: {{image: x, volumes: ['{mount}']}}}}"));
+        assert_eq!(shop.service("a").nodes() == ["alpha"], is_pinned, "{mount}");
+    }
+}
+
+#[test]
+fn storage_without_stickiness_is_reported() {
+    let cib = Doc::parse(&CLUSTER.replace("resource-stickiness", "priority")).unwrap();
+    let shop = Directory::with(&[])
+        .deploy_onto(&cib, "services: {a: {image: x, volumes: ['/mnt/disk/a:/a']}}");
+    shop.unwrap().warns(&["disk has no stickiness"]);
+}
+
+#[test]
+fn a_change_that_leaves_data_behind_is_noticed() {
+    let directory = Directory::with(&[]);
+    let first = directory
+        .deploy("services: {db: {image: x, volumes: ['v:/v', /anonymous]}}\nvolumes: {v: }")
+        .unwrap();
+    let left_behind = |text: &str| {
+        let next = directory.deploy_onto(&first.cib, text).unwrap();
+        admin_ops::application::data_left_behind(&first.cib, &next.cib, &next.source).join("\n")
+    };
+
+    assert_eq!(left_behind("services: {pg: {image: y, volumes: ['v:/v']}}\nvolumes: {v: }"), "");
+    for (text, reason) in [
+        (
+            "{db: {image: x, volumes: ['w:/v']}}\nvolumes: {w: }",
+            "in /srv/shop/v, but shop-db would use /srv/shop/w",
+        ),
+        ("{pg: {image: x, volumes: [/anonymous]}}", "but shop-pg would use /srv/shop/pg_anonymous"),
+        (
+            "{pg: {image: x, volumes: ['v:/v']}}\nvolumes: {v: {x-systole: {node: beta}}}",
+            "on alpha, but could run on beta",
+        ),
+        (
+            "{db: {image: x, volumes: ['v:/v']}}\nvolumes: {v: {x-systole: {shared: true}}}",
+            "could run on other nodes",
+        ),
+    ] {
+        let found = left_behind(&format!("services: {text}"));
+        assert!(found.contains(reason), "{text}: {found}");
+    }
+}
+
+#[test]
 fn data_that_a_replica_could_not_reach_is_refused() {
     let with = |volume: &str| {
         format!(
@@ -283,6 +337,10 @@ fn data_that_a_replica_could_not_reach_is_refused() {
         "/srv/v is not on the storage disk",
     );
     assert_refused(&with("{x-systole: {shared: true, per_node: true}}"), "one place only");
+    assert_refused(
+        &with("{x-systole: {per_node: true, path: /mnt/disk/v}}"),
+        "is on the storage disk",
+    );
     assert_refused(&with("{x-systole: {node: gamma}}"), "the node gamma does not exist");
     assert_refused(&with("{x-systole: {share: true}}"), "line 2: x-systole has no setting share");
 }
@@ -302,6 +360,19 @@ fn a_name_resolves_to_an_address_or_is_reported() {
         "rsc='shop-db-address' with-rsc='shop-db' score='INFINITY'",
         "name='health_port' value='5432'",
     ]);
+}
+
+#[test]
+fn services_with_the_same_port_run_on_different_nodes() {
+    let shop = deployed(
+        "services:
+  a: {image: x, expose: [53], x-systole: {address: 10.0.0.5}}
+  b: {image: x, expose: [53], x-systole: {address: 10.0.0.6}}
+  c: {image: x, ports: ['53:53/udp']}
+",
+    );
+    shop.has(&["rsc='shop-b' with-rsc='shop-a' score='-INFINITY'"]);
+    assert_eq!(shop.xml().matches("-INFINITY").count(), 1);
 }
 
 #[test]
@@ -365,6 +436,8 @@ fn an_incomplete_application_is_not_deployed() {
         ("{a: {image: x, depends_on: [b]}}", "a depends on b, which the file does not define"),
         ("{a: {image: x, depends_on: [b]}, b: {image: x, depends_on: [a]}}", "depend"),
         ("{a: {image: x, networks: [n]}}", "the network n, which the file does not define"),
+        ("{a: {image: x, volumes: ['v:/v']}}", "does not define the volume v"),
+        ("{a: {image: x, x-sytole: {}}}", "write x-systole"),
         ("{a: {image: x, secrets: [s]}}", "not defined under secrets"),
         ("{a: {image: x, volumes: [':/data']}}", "the mount at /data has no source"),
         ("{a: {image: x, command: [\"\\e\"]}}", "control character"),

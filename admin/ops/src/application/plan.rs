@@ -92,32 +92,15 @@ impl Plan {
 
         let previous = Definition::of(before, name, &revision.definition.ids());
         let source = Source { name: name.to_owned(), ..Source::default() };
-        Plan::new(
-            before,
-            previous,
-            revision.definition.clone(),
-            Purpose::RollBack(revision.number),
-            source,
-            settings,
-        )
+        let wanted = revision.definition.staying_with_data_of(&previous);
+        Plan::new(before, previous, wanted, Purpose::RollBack(revision.number), source, settings)
     }
 
     /// # Errors
     /// If there is no such application.
     pub fn removal(before: &Doc, name: &str, settings: &Settings) -> anyhow::Result<Plan> {
         let previous = find(before, name)?;
-        // An application that was only imported has no record of its data yet.
-        let mut data = BTreeMap::new();
-        for service in previous.services.iter().filter(|service| service.nodes().len() == 1) {
-            data.extend(
-                preview::data_mounts(service)
-                    .into_values()
-                    .map(|path| (path, service.nodes().concat())),
-            );
-        }
-        data.extend(History::read(before, name).data);
-
-        let source = Source { name: name.to_owned(), data, ..Source::default() };
+        let source = Source { name: name.to_owned(), ..Source::default() };
         Plan::new(before, previous, Definition::default(), Purpose::Remove, source, settings)
     }
 
@@ -135,7 +118,8 @@ impl Plan {
         let wanted = running(&wanted);
         let after = with_definition(before, &previous, &wanted);
 
-        let mut warnings = preview::data_left_behind(&previous, &wanted);
+        let mut warnings =
+            preview::data_left_behind(History::read(before, &source.name), &previous, &wanted);
         if !warnings.is_empty() && !settings.force {
             let reasons = warnings.join("; ");
             return Err(ErrorKind::Refused.error(format!(
@@ -145,11 +129,11 @@ impl Plan {
 
         let tasks = deployment::plan(&previous, &wanted, purpose);
         warnings.extend(preview::interruptions(&previous, &wanted, &tasks));
+        warnings.extend(preview::port_conflicts(before, &source.name, &wanted));
         let order = Order {
             application: source.name.clone(),
             purpose,
             images: images(&after, &previous, &wanted, &source, settings),
-            data: source.data.clone(),
             policy: policy(&wanted, settings)?,
             previous,
             wanted,

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::container::{PAYLOAD, SECRET_PREFIX, VOLUMES};
 use cib_model::redaction;
-use cib_xml::Node;
+use cib_xml::{Doc, Node};
 use common_text::words::{Dialect, split};
+use crm_procedures::application::history::History;
 use crm_procedures::application::{Definition, Service};
 use crm_procedures::kinds::deployment::{Goal, Order, Task};
 use crm_procedures::update::image::without_digest;
@@ -60,11 +61,9 @@ fn with_short_digest(image: &str) -> &str {
 fn values(service: &Service) -> BTreeMap<String, String> {
     let mut values = BTreeMap::new();
     values.insert("image".to_owned(), with_short_digest(&service.image()).to_owned());
-    for (name, label) in [
-        ("replicas", "replicas"),
-        ("network", "network"),
-        ("run-command", "command"),
-    ] {
+    for (name, label) in
+        [("replicas", "replicas"), ("network", "network"), ("run-command", "command")]
+    {
         values.extend(service.setting(name).map(|value| (label.to_owned(), value)));
     }
     values.insert("runtime".to_owned(), service.runtime());
@@ -196,16 +195,32 @@ pub(super) fn interruptions(
         .collect()
 }
 
+/// The reader keeps the services of one application apart, but not those of several.
+pub(super) fn port_conflicts(cib: &Doc, name: &str, wanted: &Definition) -> Vec<String> {
+    let mut found = Vec::new();
+    for other_name in super::names(cib).iter().filter(|other| *other != name) {
+        let others = Definition::of(cib, other_name, &[]);
+        for service in &wanted.services {
+            let describe = |other: &Service| {
+                format!(
+                    "{} and {} publish the same port, so they cannot run on one node",
+                    service.id, other.id
+                )
+            };
+            found.extend(others.port_conflicts(service).map(describe));
+        }
+    }
+    found
+}
+
 /// The paths on the host that hold a service's data, by their targets.
-pub(super) fn data_mounts(service: &Service) -> BTreeMap<String, String> {
-    let volumes = service.parameter(VOLUMES);
+fn data_mounts(service: &Service) -> BTreeMap<String, String> {
+    let sources = service.data_sources();
     // The import of an earlier release has not listed them.
     let is_from_import = service.parameter(cib_model::container::APPLICATION).is_none();
-    let is_data = |[source, _, options]: &[String; 3]| match &volumes {
-        Some(volumes) => {
-            serde_json::to_string(source).is_ok_and(|quoted| volumes.contains(&quoted))
-        }
-        None => is_from_import && options.split(',').all(|option| option != "ro"),
+    let is_data = |[source, _, options]: &[String; 3]| {
+        sources.contains(source)
+            || (is_from_import && options.split(',').all(|option| option != "ro"))
     };
     service
         .mounts()
@@ -216,34 +231,53 @@ pub(super) fn data_mounts(service: &Service) -> BTreeMap<String, String> {
 }
 
 /// Describes the services that would no longer find their data.
-pub(super) fn data_left_behind(previous: &Definition, wanted: &Definition) -> Vec<String> {
+pub(super) fn data_left_behind(
+    mut history: History,
+    previous: &Definition,
+    wanted: &Definition,
+) -> Vec<String> {
+    history.remember(previous);
     let mut found = Vec::new();
-    for new in &wanted.services {
-        let Some(old) = previous.get(&new.id) else { continue };
-        let id = &new.id;
-        let new_mounts = data_mounts(new);
-
-        let mut kept = data_mounts(old);
-        kept.retain(|target, _| new_mounts.contains_key(target));
-        for (target, old_path) in kept.iter().filter(|(target, path)| new_mounts[*target] != **path)
-        {
-            found.push(format!(
-                "{id} has its data for {target} in {old_path}, but would use {}",
-                new_mounts[target]
-            ));
-        }
-
-        let (old_nodes, new_nodes) = (old.nodes(), new.nodes());
-        if let Some(path) =
-            kept.values().next().filter(|_| old_nodes.len() == 1 && old_nodes != new_nodes)
-        {
-            let elsewhere =
-                if new_nodes.is_empty() { "other nodes".to_owned() } else { new_nodes.join(", ") };
-            found.push(format!(
-                "{id} has its data in {path} on {}, but could run on {elsewhere}",
-                old_nodes[0]
-            ));
-        }
+    for service in &wanted.services {
+        found.extend(changed_paths(service, previous, wanted));
+        found.extend(changed_node(service, &history));
     }
     found
+}
+
+/// A new service may be a removed one with another name.
+fn changed_paths(new: &Service, previous: &Definition, wanted: &Definition) -> Vec<String> {
+    let is_used =
+        |path: &String| wanted.services.iter().any(|service| service.data_sources().contains(path));
+    let mut earlier = Vec::new();
+    match previous.get(&new.id) {
+        Some(old) => earlier.extend(data_mounts(old).into_iter().map(|mount| (old, mount))),
+        None => {
+            for old in previous.services.iter().filter(|old| wanted.get(&old.id).is_none()) {
+                let unused = data_mounts(old).into_iter().filter(|(_, path)| !is_used(path));
+                earlier.extend(unused.map(|mount| (old, mount)));
+            }
+        }
+    }
+
+    let mounts = data_mounts(new);
+    let describe = |(old, (target, old_path)): (&Service, (String, String))| {
+        let path = mounts.get(&target).filter(|path| **path != old_path)?;
+        Some(format!(
+            "{} has its data for {target} in {old_path}, but {} would use {path}",
+            old.id, new.id
+        ))
+    };
+    earlier.into_iter().filter_map(describe).collect()
+}
+
+fn changed_node(service: &Service, history: &History) -> Option<String> {
+    let (nodes, sources) = (service.nodes(), service.data_sources());
+    let (path, node) = history
+        .data
+        .iter()
+        .find(|(path, node)| sources.contains(*path) && nodes != [node.as_str()])?;
+
+    let elsewhere = if nodes.is_empty() { "other nodes".to_owned() } else { nodes.join(", ") };
+    Some(format!("{} has its data in {path} on {node}, but could run on {elsewhere}", service.id))
 }

@@ -71,7 +71,7 @@ pub struct Replica {
     /// The id of its container.
     pub id: String,
     pub node: Option<String>,
-    /// `running`, `starting`, `stopping`, `failed` or `stopped`.
+    /// `running`, `starting`, `stopping`, `failed`, `stopped`, or `exited` for one that has ended by itself.
     pub state: String,
     /// The processor and memory use as the runtime reports them, such as `1.5%` and `20MB`; `null` if unknown.
     pub cpu: Option<String>,
@@ -255,15 +255,20 @@ pub fn add_usage(cluster: &mut Cluster, services: &mut [ServiceState]) {
     let Ok(Response::Log(logs)) = cluster.ask(Request::ResourceLog(selection)) else { return };
     for log in &logs {
         for line in log.lines.iter().filter(|line| line.level == LogLine::USAGE) {
-            let [id, cpu, memory, ..] = line.text.split_whitespace().collect::<Vec<_>>()[..] else {
-                continue;
-            };
+            let words: Vec<&str> = line.text.split_whitespace().collect();
             let is_meant = |replica: &&mut &mut Replica| {
-                replica.id == id && replica.node.as_ref() == Some(&log.node)
+                words.first() == Some(&replica.id.as_str())
+                    && replica.node.as_ref() == Some(&log.node)
             };
-            if let Some(replica) = running.iter_mut().find(is_meant) {
-                replica.cpu = Some(cpu.to_owned());
-                replica.memory = Some(memory.to_owned());
+            let Some(replica) = running.iter_mut().find(is_meant) else { continue };
+
+            match words[1..] {
+                [LogLine::EXITED] => LogLine::EXITED.clone_into(&mut replica.state),
+                [cpu, memory, ..] => {
+                    replica.cpu = Some(cpu.to_owned());
+                    replica.memory = Some(memory.to_owned());
+                }
+                _ => {}
             }
         }
     }

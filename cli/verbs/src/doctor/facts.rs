@@ -155,7 +155,10 @@ fn tried(cib: Doc, name: Option<&str>, facts: &mut Facts) {
     };
     // One resource for each agent.
     let mut used = BTreeMap::new();
-    for resource in advice::primitives(&model) {
+    // A bundle without a resource inside has no agent of its own.
+    for resource in
+        advice::primitives(&model).into_iter().filter(|resource| resource.agent.is_some())
+    {
         let agent = Agent {
             class: resource.class.as_deref().unwrap_or_default().to_owned(),
             provider: resource.provider.as_deref().map(str::to_owned),

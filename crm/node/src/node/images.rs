@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cib_model::container::bundle_of;
 use crm_executor::environment::NATIVE_PROVIDER;
 use crm_executor::{Agent, Input, Operation, Report, Status, code};
-use crm_procedures::kinds::deployment;
+use crm_procedures::deployments;
 use crm_procedures::update::image::{self, Image, Pulls};
 use membership_base::Instant;
 
@@ -39,7 +39,7 @@ pub(super) fn is_own(operation: &Operation) -> bool {
 impl Node {
     /// Call when the records of updates or procedures may have changed.
     pub(super) fn note_images(&mut self, now: Instant) {
-        let deployment::Requests { mut pulls, withdrawn } = deployment::requests(self.cib());
+        let deployments::Requests { mut pulls, withdrawn } = deployments::requests(self.cib());
         if let Some(record) = self.active_update().filter(|record| !record.state.has_failed()) {
             for (index, image) in record.images.iter().enumerate() {
                 pulls.insert(

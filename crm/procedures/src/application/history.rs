@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cib_xml::{Doc, Node};
 use serde::{Deserialize, Serialize};
 
-use super::Definition;
+use super::{Definition, Service};
 
 /// The beginning of a block's id; the application's name follows.
 pub const PREFIX: &str = "systole-application-";
@@ -73,10 +73,19 @@ impl History {
         }
     }
 
-    pub(crate) fn remember(&mut self, data: &BTreeMap<String, String>) {
-        for (path, node) in data {
-            if self.data.len() < PATHS_MAX || self.data.contains_key(path) {
-                self.data.insert(path.clone(), node.clone());
+    /// Records where a definition that has run has its data. That may no longer be on any one node.
+    pub fn remember(&mut self, definition: &Definition) {
+        for source in definition.services.iter().flat_map(Service::data_sources) {
+            self.data.remove(&source);
+        }
+        self.remember_new(definition);
+    }
+
+    /// For a definition that is only tried: it may write to new paths, but a failure leaves other data where it was.
+    pub(crate) fn remember_new(&mut self, definition: &Definition) {
+        for (path, node) in definition.services.iter().flat_map(Service::data_nodes) {
+            if self.data.len() < PATHS_MAX {
+                self.data.entry(path).or_insert(node);
             }
         }
     }

@@ -1,11 +1,12 @@
 //! One service of an application, as a copy of its elements.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use cib_model::container::{COMPLETION, JOB, host_paths, option_values};
+use cib_model::container::{COMPLETION, JOB, VOLUMES, host_paths, option_values};
 use cib_xml::{Doc, Node, NodeId};
 use crm_api::secret::{MARK, Place};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::edit::{self, set_in_resource};
 
@@ -17,6 +18,12 @@ const REFERENCES: [&str; 4] = ["rsc", "with-rsc", "first", "then"];
 /// The id of a service's floating address.
 pub fn address_id(bundle: &str) -> String {
     format!("{bundle}-address")
+}
+
+/// What `[ADDRESS:]HOST:CONTAINER[/PROTOCOL]` occupies on the host; `None` if the runtime chooses the port.
+pub fn host_port(published: &str) -> Option<String> {
+    let (host, inner) = published.rsplit_once(':').filter(|(host, _)| !host.ends_with(':'))?;
+    Some(format!("{host}/{}", inner.split_once('/').map_or("tcp", |(_, protocol)| protocol)))
 }
 
 /// A parameter of a resource.
@@ -210,6 +217,10 @@ impl Service {
         ports
     }
 
+    pub(super) fn host_ports(&self) -> BTreeSet<String> {
+        self.ports().iter().filter_map(|port| host_port(port)).collect()
+    }
+
     fn options(&self) -> Vec<String> {
         let text = self.setting("options").unwrap_or_default();
         common_text::words::split(&text, common_text::words::Dialect::Parameter).unwrap_or_default()
@@ -224,6 +235,33 @@ impl Service {
             self.ports().into_iter().filter_map(|port| Some(port.rsplit(':').nth(1)?.to_owned()));
         let host_network = self.setting("network").filter(|mode| mode == "host");
         paths.chain(ports).chain(self.address()).chain(host_network).collect()
+    }
+
+    /// The elements of the parameter `volumes`, each with its path or name.
+    fn volumes(&self) -> Vec<(String, Value)> {
+        let all: Vec<BTreeMap<String, Value>> = self
+            .parameter(VOLUMES)
+            .and_then(|json| serde_json::from_str(&json).ok())
+            .unwrap_or_default();
+        let settings = all.into_iter().flat_map(BTreeMap::into_values);
+        settings
+            .filter_map(|one| {
+                Some((one["path"].as_str().or(one["name"].as_str())?.to_owned(), one))
+            })
+            .collect()
+    }
+
+    /// The paths, and the names of the runtime's volumes, that hold its data.
+    pub fn data_sources(&self) -> BTreeSet<String> {
+        self.volumes().into_iter().map(|(source, _)| source).collect()
+    }
+
+    /// Those of the [`Service::data_sources`] that are on one node's disk, each with that node.
+    pub fn data_nodes(&self) -> BTreeMap<String, String> {
+        let volumes = self.volumes().into_iter();
+        volumes
+            .filter_map(|(source, settings)| Some((source, settings["node"].as_str()?.to_owned())))
+            .collect()
     }
 
     /// Whether the containers of this definition and another one differ.
@@ -248,6 +286,18 @@ impl Service {
         let mut doc = self.doc();
         if let Some(element) = doc.root().child("bundle").and_then(runtime_element).map(Node::id) {
             doc.set_attr(element, "image", image);
+        }
+        Service { id: self.id.clone(), xml: doc.to_compact_xml() }
+    }
+
+    /// The same service with the location constraints of another version, unless it has its own.
+    pub(super) fn on_nodes_of(&self, other: &Service) -> Service {
+        let mut doc = self.doc();
+        let root = doc.root_id();
+        if self.nodes().is_empty() {
+            for location in other.doc().root().children_named("rsc_location") {
+                doc.append_copy(root, location);
+            }
         }
         Service { id: self.id.clone(), xml: doc.to_compact_xml() }
     }

@@ -9,17 +9,16 @@
 mod plan;
 mod task;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use cib_xml::Doc;
 use crm_api::Request;
-use crm_api::secret::Place;
 use serde::{Deserialize, Serialize};
 
 pub use self::plan::{Goal, Task, plan};
 use self::task::{Context, Outcome, Work};
 use crate::application::history::{self, History};
-use crate::application::{self, Definition, Service};
+use crate::application::{self, Definition};
 use crate::claims::Claims;
 use crate::observation::Observation;
 use crate::step::{Action, Age, Cause, Failure, Kind, Step};
@@ -51,8 +50,6 @@ pub struct Order {
     pub wanted: Definition,
     /// The images to pull first, each with the nodes that may run its service.
     pub images: Vec<Image>,
-    /// See [`History::data`].
-    pub data: BTreeMap<String, String>,
     pub policy: Policy,
 }
 
@@ -90,61 +87,6 @@ fn edit(cib: &Doc, change: impl FnOnce(&mut Doc)) -> cib_store::Operation {
     }
 }
 
-fn in_progress(cib: &Doc) -> impl Iterator<Item = Deployment> {
-    let records = crate::record::read(cib).filter_map(|(_, record)| record);
-    records.filter_map(|record| match record.intent.work {
-        super::Work::Deployment(deployment) => Some(*deployment),
-        _ => None,
-    })
-}
-
-/// What the deployments in a CIB ask of the nodes.
-#[derive(Debug, Default)]
-pub struct Requests {
-    /// By key, each with its timeout in milliseconds.
-    pub pulls: BTreeMap<String, (Image, u32)>,
-    /// The bundles whose starts are no longer wanted.
-    pub withdrawn: BTreeSet<String>,
-}
-
-pub fn requests(cib: &Doc) -> Requests {
-    let mut requests = Requests::default();
-    for deployment in in_progress(cib) {
-        if let Phase::Pulling(id) = &deployment.phase {
-            for (index, image) in deployment.order.images.iter().enumerate() {
-                requests.pulls.insert(
-                    image::key(id, index),
-                    (image.clone(), deployment.order.policy.deadline_ms),
-                );
-            }
-        }
-        if deployment.work.is_stopping() {
-            requests
-                .withdrawn
-                .extend(deployment.tasks.get(deployment.position).map(|task| task.service.clone()));
-        }
-    }
-    requests
-}
-
-/// The secrets that revisions and deployments refer to. The resources may no longer, or not yet.
-pub fn secrets(cib: &Doc) -> BTreeSet<Place> {
-    let mut definitions = Vec::new();
-    for (application, _) in history::blocks(cib) {
-        definitions.extend(
-            History::read(cib, application).revisions.into_iter().map(|one| one.definition),
-        );
-    }
-    for deployment in in_progress(cib) {
-        definitions.extend([deployment.order.previous, deployment.order.wanted]);
-    }
-    definitions
-        .iter()
-        .flat_map(|definition| &definition.services)
-        .flat_map(Service::secrets)
-        .collect()
-}
-
 impl Deployment {
     pub fn new(order: Order) -> Deployment {
         Deployment {
@@ -155,6 +97,27 @@ impl Deployment {
             work: Work::default(),
             problems: Vec::new(),
         }
+    }
+
+    /// The pulls that it waits for: by key, each with its timeout in milliseconds.
+    pub(crate) fn pulls(&self) -> Vec<(String, (Image, u32))> {
+        let Phase::Pulling(id) = &self.phase else { return Vec::new() };
+        let images = self.order.images.iter().enumerate();
+        images
+            .map(|(index, image)| {
+                (image::key(id, index), (image.clone(), self.order.policy.deadline_ms))
+            })
+            .collect()
+    }
+
+    /// The service that it is stopping.
+    pub(crate) fn stopping(&self) -> Option<&str> {
+        let task = self.tasks.get(self.position).filter(|_| self.work.is_stopping())?;
+        Some(&task.service)
+    }
+
+    pub(crate) fn into_definitions(self) -> [Definition; 2] {
+        [self.order.previous, self.order.wanted]
     }
 
     fn ensure_unchanged(&self, cib: &Doc) -> Result<(), Failure> {
@@ -217,7 +180,7 @@ impl Deployment {
     /// Adds the new services, stopped, so that the constraints between services can all be written.
     fn create(&mut self, seen: &Observation<'_>) -> Result<Step, Failure> {
         self.ensure_unchanged(&seen.facts.cib)?;
-        let Order { application, purpose, previous, wanted, data, .. } = &self.order;
+        let Order { application, purpose, previous, wanted, .. } = &self.order;
         self.tasks = plan(previous, wanted, *purpose);
         self.phase = Phase::Changing;
         self.work = Work::default();
@@ -241,7 +204,8 @@ impl Deployment {
             }
 
             let mut history = History::read(cib, application);
-            history.remember(data);
+            history.remember(previous);
+            history.remember_new(wanted);
             history.write(cib, application);
         });
 
@@ -312,6 +276,7 @@ impl Deployment {
             delete_surplus(cib, previous, wanted);
 
             let mut history = History::read(cib, application);
+            history.remember(wanted);
             history.add(previous, "as found", now_s);
             match purpose {
                 Purpose::Deploy => history.add(wanted, "deployed", now_s),
@@ -419,6 +384,7 @@ impl Kind for Box<Deployment> {
                 Ok(Step::Done(format!("too late: {}", self.result(&seen.facts.cib))))
             }
             Phase::Changing | Phase::Watching => {
+                self.order.previous = self.order.previous.staying_with_data_of(&self.order.wanted);
                 let begun = self.tasks.len().min(self.position + 1);
                 self.tasks = plan::reverse(&self.tasks[..begun], &self.order.previous);
                 self.position = 0;
@@ -456,12 +422,16 @@ impl Kind for Box<Deployment> {
 
 impl Deployment {
     fn finish_undo(&mut self, seen: &Observation<'_>) -> Step {
-        let Order { previous, wanted, .. } = &self.order;
+        let Order { application, previous, wanted, .. } = &self.order;
         let change = edit(&seen.facts.cib, |cib| {
             delete_surplus(cib, wanted, previous);
             for service in &previous.services {
                 service.put_constraints(cib, wanted.get(&service.id), |_| true);
             }
+
+            let mut history = History::read(cib, application);
+            history.remember(previous);
+            history.write(cib, application);
         });
 
         self.phase = Phase::Undone;

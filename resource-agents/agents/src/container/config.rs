@@ -199,7 +199,12 @@ impl Config {
 
     /// Whether a start creates this path of the host.
     pub(super) fn creates(&self, source: &str) -> bool {
-        let is_own = |volume: &Volume| matches!(volume, Volume::Host { path, shared: false, .. } if path == source);
+        let is_own = |volume: &Volume| match volume {
+            Volume::Host { path, shared: false, .. } => {
+                path == source && !super::volumes::has_been_used(volume)
+            }
+            _ => false,
+        };
         self.volumes.iter().any(is_own) || self.mount_points.iter().any(|path| path == source)
     }
 }

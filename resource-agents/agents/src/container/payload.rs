@@ -12,7 +12,7 @@ use super::spec::{File, Payload};
 use crate::ocf::{Context, ExitCode, Failure};
 
 /// Other files stay in memory, but `/run` is usually mounted with `noexec`.
-const PROGRAMS: &str = "/var/lib/systole-containers";
+pub(super) const PROGRAMS: &str = "/var/lib/systole-containers";
 /// The runtimes read environment files line by line, with a buffer of 64 KiB.
 const LINE_MAX: usize = 60 << 10;
 

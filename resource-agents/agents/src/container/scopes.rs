@@ -1,4 +1,4 @@
-//! Orders the systemd scopes of containers before the cluster daemon.
+//! Orders the systemd units that containers need before the cluster daemon.
 //!
 //! At shutdown systemd stops units in reverse order, and unordered ones all at once. Without this ordering it
 //! would kill the container while the cluster is still stopping its dependents.
@@ -10,6 +10,12 @@ use std::{fs, io};
 /// Exists only if systemd runs. Its contents last until the next boot.
 const UNITS: &str = "/run/systemd/system";
 const DROP_IN: &str = "[Unit]\nBefore=systole.service systole-remote.service\n";
+
+/// Differs from the drop-in of a unit that is a resource.
+const DROP_IN_NAME: &str = "50-systole-containers.conf";
+/// Docker's daemon stops its containers when it is stopped itself. Podman's DNS server is in a `run-` scope.
+const ORDERED: [&str; 5] =
+    ["libpod-.scope", "docker-.scope", "run-.scope", "docker.service", "containerd.service"];
 
 /// Call before a container is created. A failure is only logged: the container can run without the ordering.
 pub(super) fn order_before_daemon() {
@@ -39,9 +45,9 @@ fn write_drop_ins(units: &Path) -> io::Result<bool> {
     }
 
     let mut are_new = false;
-    for prefix in ["libpod", "docker"] {
-        let directory = units.join(format!("{prefix}-.scope.d"));
-        let path = directory.join("50-systole.conf");
+    for unit in ORDERED {
+        let directory = units.join(format!("{unit}.d"));
+        let path = directory.join(DROP_IN_NAME);
         if !fs::read_to_string(&path).is_ok_and(|text| text == DROP_IN) {
             fs::create_dir_all(&directory)?;
             common_fs::volatile::write(path, DROP_IN)?;
@@ -62,7 +68,8 @@ mod tests {
 
         assert!(write_drop_ins(units.path()).unwrap());
         assert!(!write_drop_ins(units.path()).unwrap());
-        let text = fs::read_to_string(units.path().join("libpod-.scope.d/50-systole.conf"));
+        let text =
+            fs::read_to_string(units.path().join("docker.service.d/50-systole-containers.conf"));
         assert!(text.unwrap().contains("Before=systole.service"));
     }
 }

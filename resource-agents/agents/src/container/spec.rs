@@ -54,6 +54,13 @@ pub enum Volume {
         /// The image's directory whose files and owner a new volume gets.
         #[serde(default, skip_serializing_if = "is_default")]
         seed: Option<String>,
+        /// The node whose disk has the data.
+        #[serde(default, skip_serializing_if = "is_default")]
+        node: Option<String>,
+        /// With `node`: the configuration's epoch when the application began to use the path. The directory is
+        /// created only once for each value.
+        #[serde(default, skip_serializing_if = "is_default")]
+        since: Option<u64>,
     },
     /// A volume that the runtime manages.
     Runtime {
@@ -64,6 +71,9 @@ pub enum Volume {
         /// The volume must exist already.
         #[serde(default, skip_serializing_if = "is_default")]
         external: bool,
+        /// The node whose disk has the data.
+        #[serde(default, skip_serializing_if = "is_default")]
+        node: Option<String>,
     },
 }
 

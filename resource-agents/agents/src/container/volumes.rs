@@ -7,6 +7,7 @@ use std::process::{Command as Process, Stdio};
 
 use super::command::Command;
 use super::config::Config;
+use super::payload::PROGRAMS;
 use super::spec::Volume;
 use crate::ocf::{ExitCode, Failure};
 
@@ -33,12 +34,39 @@ pub(super) fn prepare(command: &Command, config: &Config) -> Result<(), Failure>
             initialize(directory, || copy_from_image(command, config, target, directory))
                 .map_err(failed)?;
         }
+        record_use(Path::new(PROGRAMS), volume).map_err(failed)?;
     }
     Ok(())
 }
 
+/// The file that records a volume's use on this host, and its content. It is not beside the volume, whose disk may
+/// be missing.
+fn record_of(state: &Path, volume: &Volume) -> Option<(PathBuf, String)> {
+    let Volume::Host { path, since: Some(since), .. } = volume else { return None };
+    Some((state.join(format!(".volumes{path}.since")), since.to_string()))
+}
+
+fn is_recorded(state: &Path, volume: &Volume) -> bool {
+    record_of(state, volume)
+        .is_some_and(|(file, since)| fs::read_to_string(file).is_ok_and(|text| text == since))
+}
+
+/// Whether a missing directory would mean that data is lost, rather than that the volume is new.
+pub(super) fn has_been_used(volume: &Volume) -> bool {
+    is_recorded(Path::new(PROGRAMS), volume)
+}
+
+fn record_use(state: &Path, volume: &Volume) -> io::Result<()> {
+    let Some((file, since)) = record_of(state, volume).filter(|_| !is_recorded(state, volume))
+    else {
+        return Ok(());
+    };
+    common_fs::durable::create_directories(&file.with_file_name(""), 0o700)?;
+    common_fs::durable::replace(&file, since, common_fs::durable::Access::PRIVATE)
+}
+
 pub(super) fn ensure_in_runtime(command: &Command, volume: &Volume) -> Result<(), Failure> {
-    let Volume::Runtime { name, options, external } = volume else { return Ok(()) };
+    let Volume::Runtime { name, options, external, .. } = volume else { return Ok(()) };
     let exists = || command.call_successfully(&["volume", "inspect", name]).is_ok();
     if exists() {
         return Ok(());
@@ -187,6 +215,25 @@ mod tests {
         assert!(is_filled(&new));
         assert!(!is_filled(&new));
         assert!(!is_filled(&used));
+    }
+
+    #[test]
+    fn a_volume_is_new_until_it_is_used_and_again_for_a_new_application() {
+        let state = tempfile::tempdir().unwrap();
+        let volume = |since| Volume::Host {
+            path: "/srv/v".to_owned(),
+            shared: false,
+            seed: None,
+            node: None,
+            since,
+        };
+        assert!(!is_recorded(state.path(), &volume(Some(7))));
+
+        record_use(state.path(), &volume(Some(7))).unwrap();
+        assert_eq!(
+            [Some(7), Some(9), None].map(|since| is_recorded(state.path(), &volume(since))),
+            [true, false, false]
+        );
     }
 
     #[test]

@@ -6,7 +6,7 @@ use tests_lab::PASSWORD;
 use super::{Browser, start};
 
 /// The status and body of an API request in the browser's session.
-fn api(browser: &Browser<'_>, method: &str, path: &str, body: Option<Value>) -> Value {
+pub(super) fn api(browser: &Browser<'_>, method: &str, path: &str, body: Option<Value>) -> Value {
     let headers = json!({ "Content-Type": "application/json" });
     let options =
         json!({ "method": method, "headers": headers, "body": body.map(|b| b.to_string()) });

@@ -16,11 +16,6 @@ fn deploy(shop: &Shop, tag: &str) -> String {
     shop.deploy(tag).unwrap_or_else(|output| panic!("{output}\n{}", shop.consoles()))
 }
 
-/// What the replica on each node serves.
-fn replicas(shop: &Shop) -> [String; 3] {
-    [1, 2, 3].map(|node| shop.get(([10, 77, 0, node], 8080).into()).unwrap_or_default())
-}
-
 #[track_caller]
 fn wait_serves(shop: &Shop, web: &str, migrations: &str) {
     shop.wait_for(TIME_LIMIT, "the application serves", || {
@@ -39,11 +34,11 @@ fn node_of(shop: &Shop, service: &str) -> String {
 fn deployments_lose_no_request(runtime: Runtime) {
     let shop = Shop::start(runtime).unwrap();
     assert_says(&deploy(&shop, "1"), "shop is healthy at revision 1");
-    assert_eq!(replicas(&shop), ["1 sesame"; 3]);
+    assert_eq!(shop.replicas(), ["1 sesame"; 3]);
     assert_eq!(shop.get(Shop::DATABASE).unwrap(), "0 1");
     assert_says(&deploy(&shop, "1"), "up to date");
 
-    shop.start_balancer().unwrap();
+    shop.start_balancer(&Shop::balancer_settings()).unwrap();
     let client =
         shop.client(Shop::BALANCER, Duration::from_millis(50), Duration::from_secs(20)).unwrap();
 
@@ -52,16 +47,16 @@ fn deployments_lose_no_request(runtime: Runtime) {
     shop.write("node1", "password.txt", "sesame").unwrap();
 
     deploy(&shop, "2");
-    assert_eq!(replicas(&shop), ["2 sesame"; 3]);
+    assert_eq!(shop.replicas(), ["2 sesame"; 3]);
     for tag in ["bad-migration", "broken-3"] {
         let output = shop.deploy(tag).unwrap_err();
         assert_says(&output, "shop was rolled back");
         assert_says(&output, "cannot read the settings");
-        assert_eq!(replicas(&shop), ["2 sesame"; 3]);
+        assert_eq!(shop.replicas(), ["2 sesame"; 3]);
     }
 
     shop.run("node2", "systole app rollback shop --yes --healthy-time 1s").unwrap();
-    assert_eq!(replicas(&shop), ["1 sesame"; 3]);
+    assert_eq!(shop.replicas(), ["1 sesame"; 3]);
     shop.run("node3", "systole app restart shop web").unwrap();
     assert_says(&shop.run("node2", "systole app logs shop web").unwrap(), "version 1 starts");
     assert_says(&shop.run("node2", "systole app status shop").unwrap(), "rolled back to 1");
@@ -110,9 +105,11 @@ fn an_application_survives_failures_and_a_restore_on_wiped_nodes() {
     shop.power_off(&dc).unwrap();
     let page = page.replacen('1', "2", 1);
     shop.wait_for(3 * TIME_LIMIT, "all replicas are updated", || {
-        replicas(&shop) == [page.as_str(); 3]
+        shop.replicas() == [page.as_str(); 3]
     });
-    shop.wait_says("node1", "app status shop", "2  ");
+    shop.wait("the revision is recorded", || {
+        shop.json("node1", "app status shop").is_ok_and(|status| status["revision"] == 2)
+    });
     shop.settle();
 
     // Neither the job nor the web servers run again with the database.
@@ -129,9 +126,8 @@ fn an_application_survives_failures_and_a_restore_on_wiped_nodes() {
 
     let backup = shop.follow("node1", "systole cluster backup - --with-secrets");
     for node in shop.nodes() {
-        shop.follow(node, "touch /srv/hold");
+        shop.follow(node, "touch /srv/hold; systole cluster stop --force");
     }
-    shop.follow("node1", "systole cluster stop --all");
     for node in shop.nodes() {
         shop.follow(node, "podman system reset --force; rm -rf /var/lib/systole*/* /var/lib/pacemaker/* /etc/corosync/*");
         shop.power_off(node).unwrap();
@@ -145,5 +141,5 @@ fn an_application_survives_failures_and_a_restore_on_wiped_nodes() {
 
     shop.settle();
     shop.run("node3", "systole app rollback shop --yes --healthy-time 1s").unwrap();
-    assert_eq!(replicas(&shop), ["1 a 'b' sesame hello"; 3]);
+    assert_eq!(shop.replicas(), ["1 a 'b' sesame hello"; 3]);
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cib_model::container::START_TIMEOUT;
+use cib_model::container::{START_TIMEOUT, VOLUMES};
 use cib_xml::Doc;
 use crm_api::Request;
 use serde::{Deserialize, Serialize};
@@ -103,9 +103,27 @@ impl Context<'_> {
     /// Waits while the cluster is at work.
     fn await_effect(&self, limit: Duration, what: &str) -> Result<Outcome, String> {
         if self.is_at_rest() && self.age.elapsed >= AT_REST_MAX {
-            return Err(format!("{0} {what}; see 'systole explain {0}'", self.id()));
+            return Err(format!("{} {what}{}", self.id(), self.obstacle()));
         }
         self.wait(limit, what)
+    }
+
+    /// Why the cluster does nothing, as far as that is known. The service itself may be gone after the undo.
+    fn obstacle(&self) -> String {
+        let is_stopped = |id: &&String| {
+            self.seen.instances_of(id).next().is_none()
+                && Service::of(self.cib(), id, &[]).is_none()
+        };
+        let [needs, nodes] =
+            [Service::needs, Service::nodes].map(|read| self.service.map(read).unwrap_or_default());
+
+        if let Some(storage) = needs.iter().find(is_stopped) {
+            format!(", because {storage} does not run; see 'systole explain {storage}'")
+        } else if nodes.is_empty() {
+            "; see 'systole status'".to_owned()
+        } else {
+            format!(", and may run only on {}; see 'systole status'", nodes.join(" and "))
+        }
     }
 
     /// An undo ignores holds and limits, as the rollback of an update does.
@@ -193,6 +211,11 @@ impl Work {
         };
         // The containers of two runtimes have different ids, so nothing would order them.
         if present.runtime() != service.runtime() || present.is_job() {
+            return Ok(self.stop(cx));
+        }
+        // An update changes the constraints first, so the old version would start on the new data.
+        let has_other_data = present.parameter(VOLUMES) != service.parameter(VOLUMES);
+        if has_other_data && present.replicas().min(service.replicas()) == 1 {
             return Ok(self.stop(cx));
         }
 
