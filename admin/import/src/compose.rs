@@ -264,9 +264,12 @@ fn read_with(
     notes.retain(|note| known.insert(note.clone()));
 
     found.whole(listed.line, |found| add(found, &project, &definition))?;
-    let new =
-        definition.services.iter().filter(|service| project.previous.get(&service.id).is_none());
-    found.steps.extend(new.map(|service| format!("systole resource enable {}", service.id)));
+    let is_stopped =
+        |id: &&String| project.previous.get(id).is_none_or(|earlier| earlier.is_disabled());
+    let services = definition.services.iter().filter(|service| !service.is_job());
+    let stopped = services.map(|service| &service.id).filter(is_stopped);
+    found.steps.extend(stopped.map(|id| format!("systole resource enable {id}")));
+
     source.services = definition.ids();
     found.application = Some(source);
     Ok(())
@@ -294,6 +297,9 @@ fn add(
 ) -> anyhow::Result<()> {
     for service in &definition.services {
         let earlier = project.previous.get(&service.id);
+        if earlier == Some(service) {
+            continue;
+        }
         if earlier.is_none() {
             found.ensure_new(&service.id)?;
         }

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Context;
-use cib_model::container::{COMPLETION, MAY_COMPLETE};
+use cib_model::container::{COMPLETION, JOB};
 use cib_xml::Doc;
 use crm_api::secret::Change;
 use crm_api::{LogLine, ProcedureOrder};
@@ -144,6 +144,34 @@ pub fn data_left_behind(before: &Doc, after: &Doc, source: &Source) -> Vec<Strin
     preview::data_left_behind(History::read(before, &source.name), &previous, &wanted)
 }
 
+/// For a plan without changes. Returns warnings.
+///
+/// # Errors
+/// If the application does not run as it is configured: a service is down, or its replicas have different versions.
+pub fn ensure_running(cluster: &mut Cluster, plan: &Plan) -> anyhow::Result<Vec<String>> {
+    if !cluster.is_live() {
+        return Ok(Vec::new());
+    }
+
+    let name = &plan.order.application;
+    let update = crm_procedures::update::stored::read(&cluster.cib()?)
+        .filter(|record| !record.state.has_ended());
+    let mut targets = update.iter().flat_map(|record| &record.targets);
+    if let Some(target) = targets.find(|target| plan.order.wanted.get(&target.id).is_some()) {
+        let reason =
+            format!("a rolling update of {} has not ended; see 'systole update show'", target.id);
+        return Err(ErrorKind::Refused.error(reason));
+    }
+
+    let services = show(cluster, name)?.services;
+    let advice = format!("see 'systole app status {name}'");
+    if let Some(service) = services.iter().find(|service| service.state == "down") {
+        anyhow::bail!("{name} has this definition already, but {} is down; {advice}", service.id);
+    }
+    let degraded = services.iter().filter(|service| service.state == "degraded");
+    Ok(degraded.map(|service| format!("{} is degraded; {advice}", service.id)).collect())
+}
+
 /// The outcome of a deployment, rollback or removal.
 pub struct Deployed {
     pub summary: String,
@@ -235,7 +263,7 @@ fn exits(cluster: &mut Cluster, plan: &Plan) -> Vec<String> {
     let may_exit = |id: &str| {
         let completion =
             plan.order.wanted.get(id).and_then(|service| service.parameter(COMPLETION));
-        completion.as_deref() == Some(MAY_COMPLETE)
+        completion.is_some_and(|completion| completion != JOB)
     };
     let name = &plan.order.application;
     let mut services = show(cluster, name).map(|found| found.services).unwrap_or_default();

@@ -16,12 +16,14 @@ pub const TIMEOUT: &str = "health_timeout";
 
 /// The application that a bundle is a service of.
 pub const APPLICATION: &str = "application";
-/// Whether the container is meant to exit: [`JOB`] or [`MAY_COMPLETE`].
+/// Whether the container is meant to exit: [`JOB`], [`MAY_COMPLETE`] or [`MAY_COMPLETE_EARLY`].
 pub const COMPLETION: &str = "completion";
 /// The start waits until the container has exited with status 0.
 pub const JOB: &str = "required";
 /// An exit with status 0 is no failure.
 pub const MAY_COMPLETE: &str = "allowed";
+/// The same, unless the container has run for a while: a server also exits with 0 when something else stops it.
+pub const MAY_COMPLETE_EARLY: &str = "early";
 /// How long a healthy container keeps serving after its stop has begun.
 pub const DRAIN_PERIOD: &str = "drain_period";
 /// How long a container has to exit before it is killed.

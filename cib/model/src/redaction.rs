@@ -162,6 +162,15 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_image_name_with_a_port_and_a_digest_has_no_password() {
+        assert_eq!(value("", "docker://hub:5000/web@sha256:d1"), "docker://hub:5000/web@sha256:d1");
+        assert_eq!(
+            value("", "docker://ann:sesame@hub/web@sha256:d1"),
+            "docker://ann:****@sha256:d1"
+        );
+    }
+
+    #[test]
     fn embedded_secrets_are_hidden_and_cannot_be_sent_back() {
         for (text, expected) in [
             ("-e ADMIN_PASSWORD=sesame -p 80", "-e ADMIN_PASSWORD=**** -p 80"),

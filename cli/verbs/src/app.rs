@@ -182,6 +182,11 @@ fn carry_out(
         warnings: plan.warnings.clone(),
         ..Preview::default()
     };
+    if !plan.has_work() && !options.dry_run {
+        for warning in application::ensure_running(session, plan)? {
+            session.warn(&warning);
+        }
+    }
     if !plan.has_work() || (options.dry_run && plan.changes.is_empty()) {
         preview.tell(session.json);
         return Ok(0);
@@ -213,7 +218,10 @@ fn carry_out(
         progress!(json, "{}", single_line(step))
     });
     application::remove_unused(session, before);
-    let deployed = result?;
+    let mut deployed = result?;
+    if plan.changes.is_empty() && !options.detach {
+        deployed.warnings.extend(application::ensure_running(session, plan)?);
+    }
 
     if json {
         preview.warnings.extend(deployed.warnings);

@@ -518,6 +518,9 @@ impl Dc {
         if execution.outcome() == Outcome::Complete && execution.leaves_unmonitored() {
             self.want("recurring monitors were cancelled");
         }
+        if execution.outcome() == Outcome::Complete && execution.deletes_history() {
+            self.want("operation history was deleted");
+        }
         if execution.aborted.is_none() {
             self.note_end(cluster, &execution);
             self.cleared.clear();

@@ -339,6 +339,12 @@ impl Execution {
         !ended.is_subset(&covered)
     }
 
+    /// Whether an action deletes a resource's history, as after a change of its agent. Only the next plan can
+    /// probe the resource again.
+    pub(crate) fn deletes_history(&self) -> bool {
+        self.transition.synapses.iter().any(|synapse| &*synapse.action.operation == "delete")
+    }
+
     /// Starts no further actions; the first reason is kept.
     pub(crate) fn abort(&mut self, reason: &str) {
         self.aborted.get_or_insert_with(|| reason.to_owned());

@@ -32,6 +32,10 @@ use crate::overload::Deadline;
 
 /// How long before its timeout a start stops waiting for the health checks.
 const REPORT_TIME: Duration = Duration::from_secs(3);
+/// With [`Completion::Early`], a container that a monitor finds running after this time is a server.
+const EARLY: Duration = Duration::from_secs(9);
+/// The content of a server's [`Config::started_mark`].
+const SERVER: &str = "server";
 
 pub(crate) fn act(context: &Context, action: &str) -> Result<(), Failure> {
     if action == image::PULL {
@@ -153,6 +157,27 @@ fn has_completed(config: &Config, state: &State) -> bool {
     config.completion != Completion::Never && matches!(status.as_str(), "exited" | "stopped")
 }
 
+/// False if the cluster has not started the container, or if it has turned out to be a server.
+fn may_stay_exited(config: &Config) -> bool {
+    std::fs::read_to_string(&config.started_mark).is_ok_and(|text| text != SERVER)
+}
+
+fn note_server(config: &Config) {
+    let age = config
+        .started_mark
+        .metadata()
+        .and_then(|mark| mark.modified())
+        .ok()
+        .and_then(|at| at.elapsed().ok());
+    if config.completion == Completion::Early
+        && age.is_some_and(|age| age >= EARLY)
+        && may_stay_exited(config)
+    {
+        // The next monitor tries again.
+        let _ = common_fs::volatile::write(&config.started_mark, SERVER);
+    }
+}
+
 /// Fails at once if the container exits.
 fn wait_until_healthy(
     config: &Config,
@@ -205,7 +230,7 @@ fn monitor(context: &Context, config: &Config) -> Result<(), Failure> {
         other => other?,
     };
     match state {
-        _ if has_completed(config, &state) && config.started_mark.exists() => Ok(()),
+        _ if has_completed(config, &state) && may_stay_exited(config) => Ok(()),
         // A start waits for the exit. If this counted as started, what depends on the job would not.
         State::Running { .. } if config.completion == Completion::Required => {
             Err(Failure::generic(format!(
@@ -217,6 +242,7 @@ fn monitor(context: &Context, config: &Config) -> Result<(), Failure> {
             pid.into_iter().for_each(ocf::name_process);
             if !context.is_probe() {
                 ports::restore_forwarding(config);
+                note_server(config);
             }
             check_inside(config)?.map_err(Failure::generic)?;
             let Some(health) = &config.health else { return Ok(()) };

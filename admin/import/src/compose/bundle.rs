@@ -6,8 +6,8 @@ use admin_ops::application::{Source, stored_secret};
 use admin_ops::edit::xml_id;
 use anyhow::Context;
 use cib_model::container::{
-    APPLICATION, COMPLETION, DRAIN_PERIOD, INTERVAL, JOB, MAY_COMPLETE, NETWORKS,
-    REGISTRY_CREDENTIALS, START_TIMEOUT, STOP_TIMEOUT, TIMEOUT, VOLUMES,
+    APPLICATION, COMPLETION, DRAIN_PERIOD, INTERVAL, JOB, MAY_COMPLETE, MAY_COMPLETE_EARLY,
+    NETWORKS, REGISTRY_CREDENTIALS, START_TIMEOUT, STOP_TIMEOUT, TIMEOUT, VOLUMES,
 };
 use cib_xml::{Doc, Node, NodeId};
 use common_text::words::joined;
@@ -122,8 +122,10 @@ fn parameters(project: &Project<'_>, service: &Service) -> anyhow::Result<Parame
 
     match service.ending {
         Ending::Failure => all.extend(health(service)),
-        Ending::Completion => {
-            all.push((COMPLETION, MAY_COMPLETE.to_owned()));
+        Ending::Unknown | Ending::Completion => {
+            let completion =
+                if service.ending == Ending::Unknown { MAY_COMPLETE_EARLY } else { MAY_COMPLETE };
+            all.push((COMPLETION, completion.to_owned()));
             all.extend(health(service));
         }
         Ending::Job => all.push((COMPLETION, JOB.to_owned())),

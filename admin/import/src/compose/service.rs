@@ -71,6 +71,8 @@ pub(super) enum Pull {
 pub(super) enum Ending {
     #[default]
     Failure,
+    /// The file has no restart policy, so it may be a server or a task.
+    Unknown,
     Completion,
     /// It runs to its completion during a deployment.
     Job,
@@ -313,6 +315,7 @@ impl Service {
         self.ending = match (self.extension.is_job, always_restarts || is_server) {
             (true, _) => Ending::Job,
             (false, true) => Ending::Failure,
+            (false, false) if policy.is_none() => Ending::Unknown,
             (false, false) => Ending::Completion,
         };
         if let Some(policy) = policy {

@@ -423,6 +423,9 @@ fn add(
             source.data.insert(path.clone(), node.clone());
             *node_of_data = Some(node);
         }
+        None if project.purpose == Purpose::Deploy && project.local_node.is_some() => {
+            bail!("it is not known which node has {path}; say in x-systole whether it is on a node, on storage, or shared")
+        }
         None => service.notes.push(format!(
             "line {}: it is not known which node has {path}, so {} could start with an empty or stale directory; \
              say in x-systole whether it is on a node, on storage, or shared",

@@ -163,6 +163,9 @@ pub(super) fn effects(order: &Order, tasks: &[Task]) -> Vec<String> {
         let earlier = order.previous.get(id).filter(|earlier| !earlier.is_disabled());
         lines.push(match (goal, earlier, order.wanted.get(id)) {
             (Goal::Complete, ..) => format!("Run {id} until it completes"),
+            (Goal::Release, ..) => {
+                format!("Stop {id}, because another service takes its data, port or address")
+            }
             (Goal::Stop, _, None) => format!("Stop and delete {id}; its data is kept"),
             (Goal::Stop, ..) => format!("Configure {id}, without running it"),
             (Goal::Run, None, _) => format!("Start {id}, and wait until it is healthy"),

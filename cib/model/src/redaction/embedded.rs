@@ -41,7 +41,9 @@ pub(super) fn find(text: &str, names: Names<'_>, syntax: Syntax) -> Vec<Range<us
     for (index, (marker, _)) in UNNAMED.iter().enumerate() {
         if text.contains(marker) {
             let secrets = PATTERNS[index].captures_iter(text).filter_map(|groups| groups.get(1));
-            found.extend(secrets.map(|secret| secret.range()));
+            found.extend(
+                secrets.map(|secret| secret.range()).filter(|range| !is_image_name(text, range)),
+            );
         }
     }
 
@@ -52,6 +54,11 @@ pub(super) fn find(text: &str, names: Names<'_>, syntax: Syntax) -> Vec<Range<us
         start += part.len();
     }
     found
+}
+
+/// In `docker://registry:5000/web@sha256:…`, a port and a repository stand where a password would.
+fn is_image_name(text: &str, range: &Range<usize>) -> bool {
+    text[range.end..].starts_with("@sha256:") && !text[range.clone()].contains('@')
 }
 
 /// The values that follow a secret name. All delimiters are ASCII, so ranges end at character boundaries.

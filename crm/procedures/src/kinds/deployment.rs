@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 pub use self::plan::{Goal, Task, plan};
 use self::task::{Context, Outcome, Work};
 use crate::application::history::{self, History};
-use crate::application::{self, Definition};
+use crate::application::{self, Definition, Service};
 use crate::claims::Claims;
 use crate::observation::Observation;
 use crate::step::{Action, Age, Cause, Failure, Kind, Step};
@@ -230,7 +230,7 @@ impl Deployment {
             age,
             policy,
             task,
-            service: goal.get(&task.service),
+            service: goal.get(&task.service).filter(|_| task.goal != Goal::Release),
             other: other.get(&task.service),
             is_undo,
         };
@@ -401,11 +401,14 @@ impl Kind for Box<Deployment> {
                     self.position += 1;
                     self.work = Work::default();
                     self.problems.push(problem.clone());
+                    if matches!(task.goal, Goal::Stop | Goal::Release) {
+                        self.skip_rivals_of(seen, &task.service);
+                    }
                     Ok(Action::new(format!("Warning: {problem}")).into())
                 })
             }
             Phase::Undone if !self.problems.is_empty() => Ok(Step::Done(format!(
-                "the previous definition is not healthy either: {}",
+                "not everything could be undone: {}",
                 self.problems.join("; ")
             ))),
             Phase::Undone if self.order.previous.services.is_empty() => {
@@ -421,10 +424,33 @@ impl Kind for Box<Deployment> {
 }
 
 impl Deployment {
+    /// A service that did not stop may still use its data, so no other one may start on it.
+    fn skip_rivals_of(&mut self, seen: &Observation<'_>, id: &str) {
+        let Order { previous, wanted, .. } = &self.order;
+        let uses = wanted.get(id).map(Service::exclusive_uses).unwrap_or_default();
+        let is_rival = |task: &Task| {
+            let shares = previous
+                .get(&task.service)
+                .is_some_and(|other| !other.exclusive_uses().is_disjoint(&uses));
+            task.goal == Goal::Run && shares && seen.instances_of(&task.service).next().is_none()
+        };
+
+        let (rivals, others): (Vec<Task>, Vec<Task>) =
+            self.tasks.drain(self.position..).partition(is_rival);
+        self.tasks.extend(others);
+        let describe = |task: &Task| {
+            format!("{} stays stopped, because {id} may still use its data", task.service)
+        };
+        self.problems.extend(rivals.iter().map(describe));
+    }
+
     fn finish_undo(&mut self, seen: &Observation<'_>) -> Step {
         let Order { application, previous, wanted, .. } = &self.order;
         let change = edit(&seen.facts.cib, |cib| {
-            delete_surplus(cib, wanted, previous);
+            // What still runs stays configured, and disabled, so that the operator sees it.
+            let mut stopped = wanted.clone();
+            stopped.services.retain(|service| seen.instances_of(&service.id).next().is_none());
+            delete_surplus(cib, &stopped, previous);
             for service in &previous.services {
                 service.put_constraints(cib, wanted.get(&service.id), |_| true);
             }

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use cib_model::container::{
-    APPLICATION, COMPLETION, DRAIN_PERIOD, JOB, MAY_COMPLETE, NETWORKS, STOP_TIMEOUT, VOLUMES,
-    option_values,
+    APPLICATION, COMPLETION, DRAIN_PERIOD, JOB, MAY_COMPLETE, MAY_COMPLETE_EARLY, NETWORKS,
+    STOP_TIMEOUT, VOLUMES, option_values,
 };
 use cib_model::text::parse_ms;
 use serde::de::DeserializeOwned;
@@ -22,6 +22,7 @@ use crate::ocf::{Context, ExitCode, Failure};
 pub(super) enum Completion {
     #[default]
     Never,
+    Early,
     Allowed,
     Required,
 }
@@ -79,10 +80,11 @@ fn completion(context: &Context) -> Result<Completion, Failure> {
     match context.parameter(COMPLETION) {
         None => Ok(Completion::Never),
         Some(MAY_COMPLETE) => Ok(Completion::Allowed),
+        Some(MAY_COMPLETE_EARLY) => Ok(Completion::Early),
         Some(JOB) => Ok(Completion::Required),
-        Some(other) => {
-            Err(configured(format!("completion={other} is not valid: use {MAY_COMPLETE} or {JOB}")))
-        }
+        Some(other) => Err(configured(format!(
+            "completion={other} is not valid: use {MAY_COMPLETE_EARLY}, {MAY_COMPLETE} or {JOB}"
+        ))),
     }
 }
 

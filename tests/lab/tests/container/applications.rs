@@ -143,3 +143,37 @@ fn an_application_survives_failures_and_a_restore_on_wiped_nodes() {
     shop.run("node3", "systole app rollback shop --yes --healthy-time 1s").unwrap();
     assert_eq!(shop.replicas(), ["1 a 'b' sesame hello"; 3]);
 }
+
+#[test]
+fn a_node_in_standby_holds_up_neither_a_deployment_nor_its_undo() {
+    let shop = Shop::start(Runtime::Podman).unwrap();
+    deploy(&shop, "1");
+    let begin = |tag: &str| {
+        shop.run(
+            "node1",
+            &format!("TAG={tag} systole app deploy --yes --healthy-time 5s --detach"),
+        )
+        .unwrap();
+        shop.wait_says("node1", "procedure list", "1 of 3 instances updated");
+        shop.must("node1", "node standby node3");
+    };
+    let wait_ended = |revision: u64| {
+        shop.wait("the deployment has ended", || {
+            !shop.must("node1", "status").contains("Deployment of shop")
+        });
+        assert_eq!(shop.json("node1", "app list").unwrap()[0]["revision"], revision);
+        assert_eq!(shop.replicas(), ["2 sesame", "2 sesame", ""]);
+
+        shop.must("node1", "node unstandby node3");
+        shop.wait("the third replica is back", || shop.replicas() == ["2 sesame"; 3]);
+        shop.settle();
+    };
+
+    begin("2");
+    wait_ended(2);
+
+    begin("3");
+    let running = shop.json("node1", "app list").unwrap()[0]["procedure"]["id"].take();
+    shop.must("node1", &format!("procedure cancel {}", running.as_str().unwrap()));
+    wait_ended(2);
+}

@@ -42,7 +42,7 @@ services:
     <<: *base
     entrypoint: [/bin/busybox, sh, -c]
     command: ["exec /bin/busybox sleep 999", "", "it's \"a\" b", "$$HOME", "two\nlines", 'c\d', "*"]
-    environment: {EMPTY: "", LINES: "a\n b", QUOTED: "'x' \"y\" #z", NUMBER: 010}
+    environment: {EMPTY: "", LINES: "a\n b", QUOTED: "'x' \"y\" #z", NUMBER: 10}
     env_file: words.env
     labels: {rule: "Host(`a b`) && x", plain: "1"}
     working_dir: /tmp
@@ -104,6 +104,17 @@ fn comparable(shop: &Shop, node: &str, container: &str) -> Value {
         || container.contains("host")
     {
         config["Hostname"].take();
+    }
+
+    // `run` takes only a program as the entrypoint, so `Path` and `Args` are compared instead.
+    for name in ["Entrypoint", "Cmd"] {
+        config[name].take();
+    }
+    // These have two spellings with the same meaning.
+    for (name, one, other) in
+        [("CapAdd", "CAP_", ""), ("SecurityOpt", ":", "="), ("RestartPolicy", "\"no\"", "\"\"")]
+    {
+        host[name] = serde_json::from_str(&host[name].to_string().replace(one, other)).unwrap();
     }
 
     // Mounts and networks are compared below, without the names that they have on the host.
@@ -197,16 +208,19 @@ fn services_find_each_other_and_keep_their_data() {
         &CONNECTED.replace("data: {}", "data: {x-systole: {node: node2}}"),
         "use --force",
     );
-    let output = deploy(
-        &shop,
-        &CONNECTED
-            .replace("networks: [back],", "networks: [back], hostname: x,")
-            .replace("1s}", "2s}"),
-    );
+    let changed = CONNECTED.replace("networks: [", "working_dir: /, networks: [");
+    let output = deploy(&shop, &changed);
     assert!(output.contains("was killed"), "{output}");
     assert_ne!(id_of_web(), before);
 
+    // The database exits with 0, although it is a server.
     let before = id_of_web();
+    shop.wait("it is a server", || {
+        shop.sh("node1", "grep server /run/resource-agents/*shop-db*").is_ok()
+    });
+    shop.follow("node1", "podman stop shop-db-podman-0");
+    shop.wait("it runs again", || inside(&shop, "db", "true").is_some());
+    shop.settle();
     shop.run("node1", "systole app restart shop db").unwrap();
     assert_eq!(id_of_web(), before);
 
@@ -214,6 +228,7 @@ fn services_find_each_other_and_keep_their_data() {
     shop.follow("node1", "systole resource disable shop-db --wait; mv /srv/shop/data /srv/gone");
     shop.must("node1", "resource enable shop-db");
     shop.wait_says("node1", "status", "/srv/shop/data does not exist");
+    assert_fails(&shop, &changed, "shop-db is down");
     shop.stays(Duration::from_secs(2), "it runs nowhere", || inside(&shop, "db", "true").is_none());
     shop.follow("node1", "mv /srv/gone /srv/shop/data");
     shop.wait("it runs again", || inside(&shop, "db", "true").is_some());
@@ -224,6 +239,32 @@ fn services_find_each_other_and_keep_their_data() {
 
     let output = deploy(&shop, &CONNECTED.replace("volumes: [/scratch]", "command: [echo, usage]"));
     assert!(output.contains("shop-bare has exited with status 0"), "{output}");
+}
+
+#[test]
+fn an_address_that_changes_its_service_is_never_on_two_nodes() {
+    let shop = Shop::start(Runtime::Podman).unwrap();
+    let with_address_on = |owner: &str, last_image: &str| {
+        let service = |name: &str, node: &str| {
+            let address = if name == owner { ", address: 10.77.0.100" } else { "" };
+            format!(
+                "{name}: {{image: 'REGISTRY/shop:1', environment: {{GREETING: {name}}}, network_mode: bridge, \
+                 ports: ['8080:80'], x-systole: {{nodes: [{node}]{address}}}}}"
+            )
+        };
+        let last = format!(
+            "last: {{image: 'REGISTRY/shop:{last_image}', network_mode: none, restart: always}}"
+        );
+        format!("services: {{{}, {}, {last}}}", service("blue", "node2"), service("green", "node1"))
+    };
+    deploy(&shop, &with_address_on("green", "1"));
+    let watch = shop.watch([10, 77, 0, 100].into());
+    shop.wait_owner(&watch, None);
+
+    assert_fails(&shop, &with_address_on("blue", "broken-1"), "was rolled back");
+    deploy(&shop, &with_address_on("blue", "1"));
+    assert_eq!(shop.owners(&watch), ["node1", "node2", "node1", "node2"]);
+    assert!(!shop.must("node1", "status").contains("shop-green-address"));
 }
 
 #[test]
@@ -323,7 +364,9 @@ volumes: {data: {}}
 #[test]
 fn an_application_of_the_previous_release_is_deployed_where_its_data_is() {
     let shop = Shop::start(Runtime::Podman).unwrap();
-    shop.prepare("node2").unwrap();
+    for node in shop.nodes() {
+        shop.prepare(node).unwrap();
+    }
     let prepare = "podman network create shop; mkdir -p /etc/systole/compose /srv/shop/data
         echo GREETING=old >/etc/systole/compose/shop-web.env; echo 7 >/srv/shop/data/migrations";
     shop.follow(
@@ -341,11 +384,19 @@ fn an_application_of_the_previous_release_is_deployed_where_its_data_is() {
         shop.get(([10, 77, 0, 2], port).into()).is_ok_and(|body| body == text)
     };
     shop.wait("it runs", || serves(8080, "1 old") && serves(5432, "7"));
-    shop.must("node1", "node unstandby --all");
+    shop.follow("node1", "systole node unstandby node1; systole node unstandby node3");
     shop.settle();
 
     assert!(deploy(&shop, &IMPORTED_FILE.replace("old", "new")).contains("on the disk of node2"));
     assert!(serves(8080, "1 new") && serves(5432, "7"));
     shop.run("node1", "systole app rollback shop --yes --healthy-time 1s").unwrap();
     shop.wait("it runs as before", || serves(8080, "1 old") && serves(5432, "7"));
+
+    // Without the record and a running container, nothing tells where the data is.
+    let forget = "cibadmin --delete --xpath \"//*[@id='systole-application-shop']\"
+        systole constraint delete app-shop-db.nodes; systole resource disable shop-db shop-web --wait";
+    shop.follow("node1", forget);
+    assert_fails(&shop, IMPORTED_FILE, "it is not known which node has /srv/shop/data");
+    deploy(&shop, &IMPORTED_FILE.replace("data: {}", "data: {x-systole: {node: node2}}"));
+    assert!(serves(5432, "7"));
 }

@@ -19,7 +19,7 @@ use crate::update::{self, Policy, stored};
 
 /// How long the cluster may be at rest without the result. A cleanup may be on its way.
 const AT_REST_MAX: Duration = Duration::from_secs(15);
-/// How much longer than its deadline a rolling update may take for a step: it waits for operations in flight.
+/// How much longer than its deadline a stop or a rolling update may take: both wait for operations in flight.
 const UPDATE_MARGIN: Duration = Duration::from_secs(1900);
 
 pub(super) struct Context<'a> {
@@ -117,7 +117,9 @@ impl Context<'_> {
         let [needs, nodes] =
             [Service::needs, Service::nodes].map(|read| self.service.map(read).unwrap_or_default());
 
-        if let Some(storage) = needs.iter().find(is_stopped) {
+        if self.seen.instances_of(self.id()).any(|instance| !instance.is_managed) {
+            ", because it is unmanaged or in maintenance mode".to_owned()
+        } else if let Some(storage) = needs.iter().find(is_stopped) {
             format!(", because {storage} does not run; see 'systole explain {storage}'")
         } else if nodes.is_empty() {
             "; see 'systole status'".to_owned()
@@ -246,8 +248,9 @@ impl Work {
         let id = cx.id();
         let is_active = |id: &str| cx.seen.instances_of(id).next().is_some();
         if is_active(id) || !cx.is_at_rest() {
+            // A start and a stop may be in flight, and each has its own timeout.
             return cx.await_effect(
-                start_timeout(cx.other).max(cx.deadline()) + cx.deadline(),
+                start_timeout(cx.other) + cx.deadline() + UPDATE_MARGIN,
                 "did not stop",
             );
         }
@@ -270,7 +273,7 @@ impl Work {
         let (note, is_enabled) = match cx.task.goal {
             Goal::Run => (format!("Starting {id}"), true),
             Goal::Complete => (format!("Running {id}"), true),
-            Goal::Stop => (format!("Configuring {id}"), false),
+            Goal::Stop | Goal::Release => (format!("Configuring {id}"), false),
         };
         cx.action(note, cx.put(&service.enabled(is_enabled)))
     }
@@ -316,6 +319,9 @@ impl Work {
             return Ok(Action::new(format!("Checking {id}")).into());
         };
 
+        if let Some(outcome) = accept_fewer_replicas(cx, &record) {
+            return Ok(outcome);
+        }
         if let Some(reason) = record.failure.as_ref().or(record.paused.as_ref()) {
             return Err(reason.clone());
         }
@@ -403,8 +409,39 @@ fn start_timeout(service: Option<&Service>) -> Duration {
     Duration::from_millis(ms.unwrap_or(0).into())
 }
 
+/// An update waits for missing replicas. That is in vain if each node that is left has one already. The last replica is
+/// stopped only for a rollback.
+fn accept_fewer_replicas(cx: &Context<'_>, record: &update::Record) -> Option<Outcome> {
+    let id = cx.id();
+    let running = cx.running(id);
+    let allowed = cx.service.map(Service::nodes).unwrap_or_default();
+    let usable = cx.seen.online.difference(&cx.seen.in_standby);
+    let nodes = usable.filter(|node| allowed.is_empty() || allowed.contains(node)).count();
+
+    let fewest = if record.state.has_failed() { 1 } else { 2 };
+    let is_settled = cx.age.elapsed >= AT_REST_MAX && cx.is_at_rest() && !cx.seen.is_in_flux;
+    if record.state.has_ended() || !is_settled || running < nodes.max(fewest) {
+        return None;
+    }
+
+    let mut record = record.clone();
+    let target =
+        record.targets.iter_mut().find(|target| target.id == id && target.instances > running)?;
+    let note =
+        format!("Warning: {id} has nodes for only {running} of its {} replicas", target.instances);
+    target.instances = running;
+    record.paused = None;
+
+    let change = stored::operation(cx.cib(), &stored::with_record(cx.cib(), &record));
+    Some(Action::new(note).edit(change).into())
+}
+
 /// Has a rolling update of the service roll back, and waits for that.
 fn end_update(cx: &Context<'_>, mut record: update::Record) -> Result<Outcome, String> {
+    if let Some(outcome) = accept_fewer_replicas(cx, &record) {
+        return Ok(outcome);
+    }
+
     let id = cx.id();
     match (record.state.has_failed(), &record.paused) {
         (true, None) => cx.wait((cx.deadline() + UPDATE_MARGIN) * 2, "was not rolled back"),
