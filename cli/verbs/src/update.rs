@@ -14,7 +14,7 @@ use crate::preview::{Outcome, Preview};
 use crate::session::Session;
 use crate::{objects, print_json};
 
-#[derive(Args, Clone, Default)]
+#[derive(Args, Default)]
 pub(crate) struct Rolling {
     /// Change one instance of a clone or bundle at a time, and roll back if one fails
     #[arg(long)]
@@ -31,17 +31,13 @@ pub(crate) struct Rolling {
     /// Return once the update has begun
     #[arg(long, requires = "rolling")]
     detach: bool,
-    /// See [`Policy::refresh`].
-    #[arg(skip)]
-    refresh: Option<String>,
 }
 
 impl Rolling {
     fn policy(&self, session: &Session) -> anyhow::Result<Policy> {
         let (healthy_time, deadline) = (self.healthy_time.clone(), self.deadline.clone());
-        let settings =
-            Settings { healthy_time, deadline, pause_after_first: self.pause_after_first };
-        Ok(Policy { refresh: self.refresh.clone(), ..settings.policy(session.force)? })
+        Settings { healthy_time, deadline, pause_after_first: self.pause_after_first }
+            .policy(session.force)
     }
 
     /// Previews a change as a rolling update.
@@ -51,9 +47,12 @@ impl Rolling {
         before: &Doc,
         after: &Doc,
     ) -> anyhow::Result<Preview> {
-        let policy = self.policy(session)?;
+        Rolling::preview_with(&self.policy(session)?, before, after)
+    }
+
+    fn preview_with(policy: &Policy, before: &Doc, after: &Doc) -> anyhow::Result<Preview> {
         let mut preview = Preview::of(before, after);
-        if self.refresh.is_some() {
+        if policy.refresh.is_some() {
             preview.outcome = Outcome::Outstanding;
         }
         if preview.outcome != Outcome::NothingToDo {
@@ -63,7 +62,7 @@ impl Rolling {
                     ErrorKind::Invalid.error(format!("nothing was changed: {}", wrong.join("; ")))
                 );
             }
-            let planned = update::plan(before, after, &policy)?;
+            let planned = update::plan(before, after, policy)?;
             // These objections are to restarting all instances together.
             let objections = admin_ops::disruption::objections(before, after);
             preview.warnings.retain(|text| objections.iter().all(|one| one.to_string() != *text));
@@ -79,8 +78,17 @@ impl Rolling {
         session: &mut Session,
         wanted: &dyn Fn(&Doc) -> anyhow::Result<Doc>,
     ) -> anyhow::Result<()> {
-        let (policy, transaction) = (self.policy(session)?, transaction(session));
-        match update::begin(session, &transaction, &policy, wanted)? {
+        self.run_with(&self.policy(session)?, session, wanted)
+    }
+
+    fn run_with(
+        &self,
+        policy: &Policy,
+        session: &mut Session,
+        wanted: &dyn Fn(&Doc) -> anyhow::Result<Doc>,
+    ) -> anyhow::Result<()> {
+        let transaction = transaction(session);
+        match update::begin(session, &transaction, policy, wanted)? {
             None => progress!(
                 session.json,
                 "No instance needs new parameters, so the change was made at once."
@@ -112,8 +120,9 @@ impl Rolling {
         let before = session.cib()?;
         let after = update::with_words(&before, id, words)?;
         session.check(&before, Some(&after))?;
-        let rolling = Rolling { refresh: update::refreshed_by(&before, id, words), ..self.clone() };
-        let preview = rolling.preview(session, &before, &after)?;
+        let policy =
+            Policy { refresh: update::refreshed_by(&before, id, words), ..self.policy(session)? };
+        let preview = Rolling::preview_with(&policy, &before, &after)?;
         if session.previews(&preview) {
             return Ok(());
         }
@@ -122,7 +131,7 @@ impl Rolling {
             return Ok(());
         }
         preview.warnings.iter().for_each(|text| session.warn(text));
-        rolling.run(session, &|cib| update::with_words(cib, id, words))
+        self.run_with(&policy, session, &|cib| update::with_words(cib, id, words))
     }
 }
 

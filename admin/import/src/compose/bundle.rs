@@ -16,7 +16,7 @@ use crm_procedures::application::{CONSTRAINT_PREFIX, Definition, address_id, hos
 use crm_procedures::update::image::without_digest;
 use resource_agents_agents::container_spec::registry_of;
 
-use super::service::{Ending, Pull, Service};
+use super::service::{Ending, Need, Pull, Service};
 use super::{Engine, Project, logins, payload};
 
 /// Outweighs any usual stickiness. A mandatory colocation would stop a service along with the other one.
@@ -406,13 +406,16 @@ impl Writer<'_> {
         }
 
         // Of two orders between the same services, the first is kept.
-        for is_mandatory in [true, false] {
-            for need in service.needs.iter().filter(|need| need.restarts == is_mandatory) {
-                self.order(
-                    &self.project.id(&need.service),
-                    id,
-                    if is_mandatory { "Mandatory" } else { "Optional" },
-                );
+        let mut needs: Vec<&Need> = service.needs.iter().collect();
+        needs.sort_by_key(|need| (!need.restarts, !need.blocks_start()));
+        for need in needs {
+            let first = self.project.id(&need.service);
+            if need.restarts {
+                self.order(&first, id, "Mandatory");
+            } else if need.blocks_start() {
+                self.order_without_restart(&first, id);
+            } else {
+                self.order(&first, id, "Optional");
             }
         }
 
@@ -458,6 +461,29 @@ impl Writer<'_> {
                 &[("id", &id), ("rsc", dependent), ("with-rsc", primary), ("score", score)],
             );
         }
+    }
+
+    /// `then` cannot start without `first`, but goes on running without it.
+    fn order_without_restart(&mut self, first: &str, then: &str) {
+        let id = format!("{CONSTRAINT_PREFIX}{then}.after.{first}");
+        if self.cib.root().find_id(&id).is_some() {
+            return;
+        }
+        self.add(
+            "constraints",
+            "rsc_order",
+            &[("id", &id), ("first", first), ("then", then), ("symmetrical", "false")],
+        );
+
+        let stops = [
+            ("id", &*format!("{id}.stop")),
+            ("first", then),
+            ("first-action", "stop"),
+            ("then", first),
+            ("kind", "Optional"),
+            ("symmetrical", "false"),
+        ];
+        self.add("constraints", "rsc_order", &stops);
     }
 
     fn order(&mut self, first: &str, then: &str, kind: &str) {

@@ -89,6 +89,13 @@ pub(super) struct Need {
     alias: Option<String>,
 }
 
+impl Need {
+    /// Whether the dependent cannot start while the service is down.
+    pub(super) fn blocks_start(&self) -> bool {
+        self.condition == Condition::Healthy && self.is_required
+    }
+}
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Condition {
     #[default]
@@ -392,7 +399,10 @@ pub(super) fn link(
     let jobs = services.iter().filter(|service| service.ending == Ending::Job);
     let jobs: BTreeSet<String> = jobs.map(|job| job.name.clone()).collect();
     for need in services.iter_mut().flat_map(|service| &mut service.needs) {
-        need.restarts &= !jobs.contains(&need.service);
+        if jobs.contains(&need.service) {
+            need.restarts = false;
+            need.condition = Condition::Completed;
+        }
     }
 
     for job in services.iter().filter(|service| service.ending == Ending::Job) {

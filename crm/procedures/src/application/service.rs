@@ -48,6 +48,9 @@ fn is_constraint(element: &Node<'_>) -> bool {
 /// The resource that a constraint restricts, and the one that it depends on.
 fn sides<'a>(constraint: Node<'a>) -> (Option<&'a str>, Option<&'a str>) {
     match constraint.name() {
+        "rsc_order" if constraint.attr("first-action") == Some("stop") => {
+            (constraint.attr("first"), constraint.attr("then"))
+        }
         "rsc_order" => (constraint.attr("then"), constraint.attr("first")),
         _ => (constraint.attr("rsc"), constraint.attr("with-rsc")),
     }

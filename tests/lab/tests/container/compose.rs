@@ -242,6 +242,31 @@ fn services_find_each_other_and_keep_their_data() {
 }
 
 #[test]
+fn a_dependency_orders_starts_but_restarts_nothing() {
+    const FILE: &str = "services:
+  db: {image: 'REGISTRY/postgres:17', command: [sh, -c, 'sleep 4; exec database'], healthcheck: {test: pg_isready}}
+  first: {image: 'REGISTRY/shop:1', restart: always, depends_on: [db]}
+  second: {image: 'REGISTRY/shop:1', restart: always, depends_on: {db: {condition: service_healthy}}}
+";
+    let shop = Shop::start(Runtime::Podman).unwrap();
+    deploy(&shop, FILE);
+    let hostnames = || ["first", "second"].map(|service| inside(&shop, service, "hostname"));
+    let before = hostnames();
+
+    deploy(&shop, &FILE.replace("sleep 4", "sleep 5"));
+    shop.run("node1", "systole app restart shop db; systole resource disable shop-db --wait")
+        .unwrap();
+    assert_eq!(hostnames(), before);
+
+    shop.run("node1", "systole resource disable shop-first shop-second --wait").unwrap();
+    shop.must("node1", "resource enable shop-second");
+    shop.must("node1", "resource enable shop-db");
+    shop.must("node1", "resource enable shop-first");
+    shop.wait("one of them runs", || hostnames() != [None, None]);
+    assert!(inside(&shop, "db", "wget -qO- 127.0.0.1:5432").is_some());
+}
+
+#[test]
 fn an_address_that_changes_its_service_is_never_on_two_nodes() {
     let shop = Shop::start(Runtime::Podman).unwrap();
     let with_address_on = |owner: &str, last_image: &str| {
