@@ -10,8 +10,8 @@ use anyhow::bail;
 use crate::conformance::{self, Suite};
 use crate::nextest::{self, Ignored};
 use crate::steps::Steps;
-use crate::{PROFILE, built, cargo, in_repository, root, run};
-use crate::{deny, packages};
+use crate::{PROFILE, built, cargo, in_repository, root, run, target};
+use crate::{conda, deny, packages};
 
 /// The simulator's fixed seeds.
 pub(crate) const SEEDS: &str = "tests/sim/seeds.txt";
@@ -26,6 +26,9 @@ const SCRIPTS: [&str; 7] = [
     "tests/oracle/agents/alert",
     "tests/oracle/agents/resource",
 ];
+
+/// The Python scripts that are linted.
+const PYTHON_SCRIPTS: [&str; 1] = ["tests/lab/src/shop_images.py"];
 
 /// The end-to-end tests of the gate. The others only run with `--full`.
 const SMOKE: [&str; 10] = [
@@ -75,6 +78,7 @@ pub(crate) fn test(missing: Missing) -> anyhow::Result<()> {
     });
     steps.run("format", || run(&mut cargo(&["fmt", "--all", "--check"])));
     steps.run("dependencies", deny::policy);
+    steps.run("ruff", ruff);
     steps.run("clippy", clippy);
     if !prepared || !steps.run("build", nextest::build) {
         return steps.finish();
@@ -99,6 +103,14 @@ fn shellcheck() -> anyhow::Result<()> {
     let agents = std::fs::read_dir(root().join("cli/systole/package/agents"))?;
     let agents: Vec<_> = agents.map(|entry| Ok(entry?.path())).collect::<std::io::Result<_>>()?;
     run(in_repository("shellcheck").arg("-x").args(SCRIPTS).args(agents))
+}
+
+fn ruff() -> anyhow::Result<()> {
+    const VERSION: &str = "0.16.9";
+
+    let prefix = target().join(format!("tools/ruff-{VERSION}"));
+    conda::install_cargo_tool("ruff", VERSION, &prefix)?;
+    run(in_repository(prefix.join("bin/ruff")).args(["check", "--no-cache"]).args(PYTHON_SCRIPTS))
 }
 
 fn clippy() -> anyhow::Result<()> {
