@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Instant;
 
-use tests_lab::{Bmc, Cluster, Lab};
+use tests_lab::{Bmc, Cluster, Lab, LabBuilder};
 
 /// The units and the daemon log their stops here.
 const STOPS: &str = "/var/log/pacemaker/stops";
@@ -27,10 +27,13 @@ fn unit(name: &str, ordering: &str, before_stop: &str) -> String {
 
 /// Three nodes with fencing. `web` is slow to stop, so `db` is logged first unless it waits.
 fn start(name: &str) -> Cluster {
+    start_lab(lab(name))
+}
+
+fn lab(name: &str) -> LabBuilder {
     let daemon = format!("[Service]\nExecStopPost=/bin/sh -c 'echo daemon >>{STOPS}'\n");
     let lab = Lab::cluster(name, 3).bmc(Bmc::IpmiSim).systemd();
-    let lab = lab
-        .unit("db.service", &unit("db", "", "true"))
+    lab.unit("db.service", &unit("db", "", "true"))
         .unit("web.service", &unit("web", "", "sleep 1"))
         .unit("own.service", &unit("own", "Before=systole.service", "true"))
         .unit("early.service", &unit("early", "Before=dbus.service", "true"))
@@ -42,7 +45,10 @@ fn start(name: &str) -> Cluster {
         .unit("gate.service", GATE)
         .unit("lab-reboot.service", REBOOT)
         .unit("systole.service.d/stops.conf", &daemon)
-        .link("/etc/systemd/system/pacemaker.service", "systole.service");
+        .link("/etc/systemd/system/pacemaker.service", "systole.service")
+}
+
+fn start_lab(lab: LabBuilder) -> Cluster {
     let cluster = Cluster::start_lab(lab.build().expect("a lab (root, openipmi, systemd, dbus)"));
     cluster.make_fence_devices();
     // A deadlock must not end in a timeout that the cluster recovers from.
@@ -176,4 +182,35 @@ fn a_probe_waits_for_the_start_job_of_a_killed_daemon() {
     cluster.settle();
     assert_eq!(cluster.sh("node1", "crm_resource --locate -Q -r late").unwrap(), "node2\n");
     cluster.sh("node2", "systemctl show --property Before late | grep systole.service").unwrap();
+}
+
+#[test]
+fn a_container_is_stopped_gracefully_before_its_engine_when_the_host_reboots() {
+    const MAKE_IMAGE: &str = "mkdir -p /run/image/bin; cp /bin/busybox /run/image/bin/sh
+        tar -C /run/image -c . | podman import - slow:1";
+    // Slower than the runtime's own limit of 10 s.
+    let script = format!("trap 'sleep 11; echo container >>{STOPS}; exit' TERM; sleep 999 & wait");
+
+    let directory = tempfile::tempdir().unwrap();
+    let lab = lab("container-reboot").podman(directory.path()).unwrap();
+    let lab = lab
+        .unit("docker.service", &unit("engine", "", "true"))
+        .content("/var/log/pacemaker/serve", script);
+    let (cluster, since) = (start_lab(lab), Instant::now());
+    cluster.follow("node2", &format!("{MAKE_IMAGE}; systemctl start docker"));
+    create(&cluster, &["web"]);
+
+    let options =
+        "run_opts=--pids-limit=-1 --network=none -v /var/log/pacemaker:/var/log/pacemaker";
+    let create = format!(
+        "systole resource create slow ocf:systole:container image=localhost/slow:1 runtime=podman '{options}' \
+             'run_cmd=sh /var/log/pacemaker/serve' op stop timeout=90s --disabled
+        systole constraint location slow avoids node1 node3; systole resource enable slow --wait"
+    );
+    cluster.follow("node2", &create);
+
+    let reboot = "systemctl --no-block --job-mode=replace-irreversibly start lab-reboot";
+    assert_eq!(stops_after(&cluster, reboot)[..3], ["web", "container", "daemon"]);
+    cluster.wait("the engine is stopped", || !is_active(&cluster, "node2", "docker"));
+    assert!(cluster.fenced(since).is_empty(), "{}", cluster.consoles());
 }
