@@ -14,6 +14,7 @@ use crm_procedures::update::image::Image;
 use crm_procedures::{Intent, orders, registry};
 use membership_base::{NodeId, Rng};
 
+use super::randomness::Luck;
 use super::resources::Workload;
 use super::{Report, Scenario, WALL_MS, World, operator};
 
@@ -105,6 +106,12 @@ struct Trial {
 pub fn deployment(scenario: &Scenario) -> Report {
     let mut rng = Rng::new(scenario.seed ^ 0x6465_706c_6f79);
     let mut world = World::new(scenario.clone());
+    if world.names.len() - world.rules.votes_only.len() < REPLICAS.len() {
+        // Each replica needs a node that runs resources. The first seed has no node that only votes.
+        world = World::new(Scenario { seed: 1, ..scenario.clone() });
+        world.rng = Luck::of(scenario.seed);
+    }
+
     world.workload = Workload::with(&[]);
     world.boot_all();
     world.until(15_000);
