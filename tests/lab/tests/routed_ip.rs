@@ -84,8 +84,9 @@ fn clients_reach_an_address_that_has_moved_to_another_subnet() {
 
     // The address is unreachable without the daemon that announces it.
     assert_eq!(cluster.signal("node1", "/usr/sbin/bird", Signal::SIGKILL).unwrap(), 1);
-    cluster.wait("the route is gone", || route().is_empty());
+    cluster.wait("the address has moved", || client.last().as_deref() == Some("node2"));
     cluster.wait("bird has been started again", || route().contains(NODES[0].1));
+    cluster.wait("the address is back", || client.last().as_deref() == Some("node1"));
     cluster.settle();
 
     // Unless the router detects the failure, it prefers the route to the lost node for minutes.
@@ -94,5 +95,5 @@ fn clients_reach_an_address_that_has_moved_to_another_subnet() {
     cluster.wait("the client reaches node2", || client.first_other_after(since, "node1").is_some());
     let mut owners: Vec<String> = client.samples().into_iter().filter_map(|s| s.answer).collect();
     owners.dedup();
-    assert_eq!(owners, ["node1", "node2"]);
+    assert_eq!(owners, ["node1", "node2", "node1", "node2"]);
 }

@@ -25,12 +25,28 @@ impl Assigned {
                 slot.score = -INFINITY;
             }
             if self.any_available(&allowed) {
+                let best = allowed.iter().map(|(_, slot)| slot.score).max().unwrap_or(INFINITY);
+                self.recheck_if_displaced(rsc, follower.clone, best);
                 self.note_changes(rsc, &allowed, follower.colocation);
                 self[rsc].allowed = allowed;
                 stays_on = self.current_node(rsc).filter(|node| serving.contains(node));
             }
         }
         stays_on
+    }
+
+    /// A successful start causes no plan, so an address would not return to a node that it prefers to the `best` one.
+    fn recheck_if_displaced(&mut self, rsc: RscIx, clone: RscIx, best: i32) {
+        const RECHECK_S: i64 = 5;
+
+        let instances = self.instances_of(clone).into_iter();
+        let parts = instances.map(|one| self[one].children.first().copied().unwrap_or(one));
+        let nodes: Vec<NodeIx> = parts.filter_map(|part| self[part].assigned_node()).collect();
+
+        if self[rsc].allowed.iter().any(|(node, slot)| slot.score > best && nodes.contains(&node)) {
+            let at = self.now() + RECHECK_S;
+            self.recheck_at(at);
+        }
     }
 
     /// Makes an order between a clone and its address apply to the instance on the address's node. Otherwise the
