@@ -213,7 +213,9 @@ fn read_with(
         variables.interpolate(&format!("line {line}"), text, &Values::new(), notes)
     })?;
     extends::resolve(&mut root, &directory, &variables, notes)?;
-    if let Some(include) = root.get("include").filter(|_| options.purpose == Purpose::Deploy) {
+    if let Some(include) = root.get("include")
+        && options.purpose == Purpose::Deploy
+    {
         bail!("line {}: include is not supported; {ONE_FILE}", include.line);
     }
 

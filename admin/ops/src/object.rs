@@ -92,7 +92,10 @@ fn with_keywords(bundle: Node<'_>, words: &[String]) -> Vec<String> {
     for keyword in [None, Some("params"), Some(runtime)] {
         let own: Vec<String> =
             leading.iter().filter(|word| keyword_of(word) == keyword).cloned().collect();
-        all.extend(keyword.filter(|_| !own.is_empty()).map(str::to_owned));
+        if own.is_empty() {
+            continue;
+        }
+        all.extend(keyword.map(str::to_owned));
         all.extend(own);
     }
     all.extend_from_slice(rest);

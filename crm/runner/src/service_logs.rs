@@ -133,7 +133,8 @@ impl ServiceLogs {
             if service.is_stopped || !resources.iter().any(|wanted| wanted == base_name(id)) {
                 continue;
             }
-            let (id, source) = (id.clone(), service.source.clone());
+            let id = id.clone();
+            let source = service.source.clone();
             reads.spawn(async move {
                 let text = format!("{id} {}", source.usage().await?);
                 Some(LogLine { at_ms: 0, level: LogLine::USAGE.to_owned(), text })

@@ -111,7 +111,8 @@ fn part_name(plan: &Ordered, rsc: RscIx) -> &str {
 
 /// Why an active primitive is not healthy.
 fn problem(plan: &Ordered, rsc: RscIx, node: NodeIx) -> Option<String> {
-    let (r, id) = (&plan[rsc], part_name(plan, rsc));
+    let r = &plan[rsc];
+    let id = part_name(plan, rsc);
     if r.any(RscFlags::FAILED | RscFlags::BLOCKED) {
         Some(format!("{id} has failed"))
     } else if !r.is(RscFlags::MANAGED) {

@@ -149,6 +149,25 @@ impl ArpProbe {
     }
 }
 
+/// Returns a function that connects from the client's network. The thread that calls it stays in that network.
+fn connector(
+    hosts: &Hosts,
+    to: SocketAddr,
+    timeout: Duration,
+) -> anyhow::Result<impl FnMut() -> Option<TcpStream> + Send + use<>> {
+    let network = hosts.network(CLIENT)?;
+    let mut entered = false;
+    Ok(move || {
+        if !entered {
+            network.enter().ok()?;
+            entered = true;
+        }
+        let stream = TcpStream::connect_timeout(&to, timeout).ok()?;
+        stream.set_read_timeout(Some(timeout)).ok()?;
+        Some(stream)
+    })
+}
+
 /// Connects to a server and reads its response.
 pub struct TcpProbe(Probe<String>);
 
@@ -157,19 +176,11 @@ const CONNECT_WAIT: Duration = Duration::from_millis(40);
 
 impl TcpProbe {
     pub(crate) fn start(hosts: &Hosts, to: SocketAddr, interval: Duration) -> anyhow::Result<Self> {
-        let network = hosts.network(CLIENT)?;
-        let mut entered = false;
+        let mut connect = connector(hosts, to, CONNECT_WAIT)?;
         let ask = move || {
-            if !entered {
-                // The probe's thread stays in the client's network.
-                network.enter().ok()?;
-                entered = true;
-            }
-            let mut stream = TcpStream::connect_timeout(&to, CONNECT_WAIT).ok()?;
-            stream.set_read_timeout(Some(CONNECT_WAIT)).ok()?;
             let mut text = String::new();
-            let read = Read::by_ref(&mut stream).take(4096).read_to_string(&mut text);
-            read.ok().map(|_| text)
+            connect()?.take(4096).read_to_string(&mut text).ok()?;
+            Some(text)
         };
         Ok(Self(Probe::start(interval, ask)?))
     }
@@ -205,15 +216,9 @@ impl HttpProbe {
         interval: Duration,
         timeout: Duration,
     ) -> anyhow::Result<Self> {
-        let network = hosts.network(CLIENT)?;
-        let mut entered = false;
+        let mut connect = connector(hosts, to, timeout)?;
         let ask = move || {
-            if !entered {
-                network.enter().ok()?;
-                entered = true;
-            }
-            let mut stream = TcpStream::connect_timeout(&to, timeout).ok()?;
-            stream.set_read_timeout(Some(timeout)).ok()?;
+            let mut stream = connect()?;
             stream.write_all(b"GET / HTTP/1.0\r\n\r\n").ok()?;
 
             let mut response = String::new();

@@ -65,7 +65,8 @@ fn relate(
     words: &BTreeSet<String>,
     notes: &mut Vec<String>,
 ) -> bool {
-    let (client, server) = (&services[at], &services[server_at]);
+    let client = &services[at];
+    let server = &services[server_at];
     let names = names_of(server, client);
     let depends = client.needs.iter().any(|need| need.service == server.name);
     if server.ending == Ending::Job {

@@ -222,9 +222,9 @@ fn named_volume(
     if let Some(declared) = declared {
         let settings = declared.get("driver_opts");
         let setting = |key: &str| settings.and_then(|all| all.get(key)?.peek());
-        if let Some(device) = setting("device").filter(|_| {
-            setting("o").is_some_and(|options| options.split(',').any(|one| one == "bind"))
-        }) {
+        let is_bind =
+            setting("o").is_some_and(|options| options.split(',').any(|one| one == "bind"));
+        if is_bind && let Some(device) = setting("device") {
             settings.inspect(|all| all.accept());
             declared.get("driver").inspect(|driver| driver.expect(&["local"]));
             path = Some(super::mounts::absolute(&project.directory, device));
@@ -292,10 +292,12 @@ fn runtime_volume(key: &str, name: &str, declared: &YamlNode, home: Option<Home>
 
 /// Warns if Compose has run the project on this host, so that the new volume would begin without its data.
 fn earlier_data(runtime_name: &str, name: &str, path: &str) -> Option<String> {
+    if Path::new(path).exists() {
+        return None;
+    }
+
     let mut directories = RUNTIME_VOLUMES.iter().map(|root| format!("{root}/{runtime_name}/_data"));
-    let old = directories
-        .find(|directory| Path::new(directory).is_dir())
-        .filter(|_| !Path::new(path).exists())?;
+    let old = directories.find(|directory| Path::new(directory).is_dir())?;
     Some(format!(
         "the volume {name} begins empty, but this host has data in {old}; to keep that, first copy it to {path}"
     ))
@@ -355,7 +357,7 @@ fn node_with(
     path: &str,
     source: &Source,
 ) -> Option<String> {
-    let only = |mut nodes: Vec<String>| nodes.pop().filter(|_| nodes.is_empty());
+    let only = |mut nodes: Vec<String>| if nodes.len() == 1 { nodes.pop() } else { None };
     let known = source.data.get(path).or(project.history.data.get(path));
     if let Some(node) = known {
         return Some(node.clone());
@@ -370,7 +372,7 @@ fn node_with(
     // New data joins the rest of the application's.
     let own = project.previous.get(&service.id).and_then(|earlier| only(earlier.nodes()));
     let of_others = source.data.values().next().cloned();
-    let of_files = project.local_node.clone().filter(|_| Path::new(path).exists());
+    let of_files = if Path::new(path).exists() { project.local_node.clone() } else { None };
     only(service.extension.nodes.clone())
         .or(of_files)
         .or(own)
@@ -388,7 +390,7 @@ fn add(
 ) -> anyhow::Result<()> {
     let Data { source: path, mut volume, home } = data;
     let is_path = path.starts_with('/');
-    let detected = detected_home(project, &path).filter(|_| is_path);
+    let detected = if is_path { detected_home(project, &path) } else { None };
     if let (Some(Home::Storage(id)), Some(Home::Node(_) | Home::PerNode)) = (&detected, &home) {
         bail!(
             "{path} is on the storage {id}; name that in x-systole.storage, or choose another x-systole.path"

@@ -183,8 +183,10 @@ fn service_state(view: &Overview, application: &str, service: &Service) -> Servi
     let running = replicas.iter().filter(|replica| replica.state == "running").count();
 
     let address = service.address();
-    let holder =
-        find(&address_id(&service.id)).filter(|_| address.is_some()).map(|rsc| replica(view, rsc));
+    let holder = match address {
+        Some(_) => find(&address_id(&service.id)).map(|rsc| replica(view, rsc)),
+        None => None,
+    };
     let address_node =
         holder.filter(|holder| holder.state == "running").and_then(|holder| holder.node);
 

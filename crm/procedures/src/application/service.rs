@@ -269,7 +269,8 @@ impl Service {
 
     /// Whether the containers of this definition and another one differ.
     pub fn restarts_for(&self, other: &Service) -> bool {
-        let (own, others) = (self.doc(), other.doc());
+        let own = self.doc();
+        let others = other.doc();
         let bundles = own.root().child("bundle").zip(others.root().child("bundle"));
         self.runtime() != other.runtime()
             || bundles.is_some_and(|(one, other)| crate::update::definition::differ(one, other))

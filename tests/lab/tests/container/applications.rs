@@ -113,7 +113,8 @@ fn an_application_survives_failures_and_a_restore_on_wiped_nodes() {
     shop.settle();
 
     // Neither the job nor the web servers run again with the database.
-    let (home, since) = (node_of(&shop, "db"), Instant::now());
+    let home = node_of(&shop, "db");
+    let since = Instant::now();
     let other = shop.another(&[&home]);
     let containers = || shop.sh(other, "podman ps --quiet --filter name=shop-web").unwrap();
     let before = containers();
