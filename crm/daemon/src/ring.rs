@@ -18,7 +18,7 @@ use membership_transport::{self as transport, ReloadError, SubmitError};
 use tokio::sync::mpsc;
 
 use crate::ipc::{failed, reply};
-use events::Progress;
+use events::{Progress, SharedDevice};
 use send_queue::SendQueue;
 
 pub(crate) use events::RingEvent;
@@ -26,6 +26,7 @@ pub(crate) use events::RingEvent;
 /// The running ring.
 pub(crate) struct Ring {
     progress: Arc<Progress>,
+    device: SharedDevice,
     transport: Rc<dyn transport::Membership>,
     pub(crate) queue: SendQueue,
 }
@@ -47,6 +48,10 @@ impl Ring {
 
     pub(crate) fn synced(&self, view: u64) {
         self.transport.synced(view);
+    }
+
+    pub(crate) fn report_powered_off(&self, ring: u64, nodes: Vec<NodeId>) {
+        self.device.lock().powered_off(ring, nodes);
     }
 
     /// Answers a request for the ring and vote state. `names` supplies the node names, because

@@ -175,6 +175,8 @@ pub enum Input {
         /// The node; `None` for all.
         target: Option<String>,
     },
+    /// These nodes are running: discard the earlier queries of their power state.
+    Running(Vec<String>),
     /// Query the power state of a missing node. If its devices report it as off, [`Effect::PoweredOff`]
     /// follows.
     CheckPower {

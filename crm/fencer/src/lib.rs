@@ -231,6 +231,7 @@ impl Fencer {
             Input::Forget { target } => {
                 self.effects.push_back(Effect::Broadcast(Message::Forget { target }));
             }
+            Input::Running(nodes) => self.discard_power_checks(&nodes),
             Input::CheckPower { target, timeout_ms } => self.check_power(&target, timeout_ms),
             Input::Finished { run, result } => self.finished(now, run, result),
             Input::VerifyEvery(every) => self.verify_every(now, every),

@@ -32,6 +32,14 @@ impl Fencer {
         }
     }
 
+    /// A slow answer must not count for a later outage of the node.
+    pub(crate) fn discard_power_checks(&mut self, nodes: &[String]) {
+        self.off.retain(|(node, _)| !nodes.contains(node));
+        self.running.retain(
+            |_, purpose| !matches!(purpose, RunFor::Power { target, .. } if nodes.contains(target)),
+        );
+    }
+
     /// Whether the status "off" means that a node is not running. It may run without access to its storage.
     fn reports_power(&self, device: &Device) -> bool {
         let agent = self.agents.get(&device.agent);

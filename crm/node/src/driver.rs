@@ -149,6 +149,8 @@ pub trait Driver {
     fn leave_ring(&mut self);
     /// Notifies the vote counter that this node has the same CIB and secrets as the members of this view.
     fn synced(&mut self, view: u64);
+    /// Executes [`Effect::PoweredOff`]. Without it, the witness waits for its timeout.
+    fn report_powered_off(&mut self, _ring: u64, _nodes: Vec<NodeId>) {}
     /// Restarts the host immediately, if possible.
     fn restart_host(&mut self);
     /// Exits the daemon.
@@ -213,6 +215,7 @@ pub fn execute(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
         Effect::ReadResourceLog { asker, selection } => driver.read_resource_log(asker, selection),
         Effect::LeaveRing => driver.leave_ring(),
         Effect::Synced { view } => driver.synced(view),
+        Effect::PoweredOff { ring, nodes } => driver.report_powered_off(ring, nodes),
         Effect::RestartHost => driver.restart_host(),
         Effect::End(exit) => driver.end(exit),
         Effect::KillFenceAgent { run } => driver.kill_fence_agent(run),

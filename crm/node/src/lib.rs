@@ -143,6 +143,8 @@ pub enum Input {
     },
     /// The ring has a new membership.
     View(View),
+    /// A ring was installed in a cluster with a witness. Its view may wait for the witness's vote.
+    WitnessAsked { ring: u64, members: Vec<NodeId> },
     /// The ring delivers a message.
     Delivered(Delivered),
     /// One of several links to a node has failed or recovered.
@@ -432,6 +434,11 @@ pub enum Effect {
     /// that no lost node can acknowledge different ones.
     Synced {
         view: u64,
+    },
+    /// Tell the witness that these nodes are off, so that it does not wait for them to vote on this ring.
+    PoweredOff {
+        ring: u64,
+        nodes: Vec<NodeId>,
     },
     /// Reboot the host immediately. If that fails, continue with the next effects.
     RestartHost,

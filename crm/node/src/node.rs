@@ -24,6 +24,7 @@ mod self_fence;
 mod timeouts;
 mod unconfirmed;
 mod update;
+mod vote_wait;
 mod voting;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -93,6 +94,7 @@ pub struct Node {
     secrets: Secrets,
     names: Names,
     voters: Voters,
+    vote_wait: Option<vote_wait::VoteWait>,
     /// Nodes that were removed from the configuration or converted to vote-only, but may still run resources.
     removed: BTreeSet<NodeId>,
     store: Store,
@@ -182,6 +184,7 @@ impl Node {
             names,
             removed: voters.in_doubt(setup.local),
             voters,
+            vote_wait: None,
             store,
             attributes: Attributes::new(&name).with_own(FEATURE_SET_OF, cib_model::FEATURE_SET),
             alerts: Alerts::new(&setup.version),
@@ -245,6 +248,7 @@ impl Node {
                 self.fencer.handle(now, crm_fencer::Input::Clock(wall_ms));
             }
             Input::View(view) => self.view_changed(now, view),
+            Input::WitnessAsked { ring, members } => self.begin_vote_wait(now, ring, &members),
             Input::LinkOutage { node, link, failed } => self.alert_link(now, node, link, failed),
             Input::Delivered(delivered) => self.delivered(now, delivered),
             Input::Configured {
@@ -375,6 +379,7 @@ impl Node {
         self.controller.handle_timeout(now);
         self.with_secrets(now, Secrets::handle_timeout);
         self.readiness_timeout(now);
+        self.vote_wait_timeout(now);
         self.roll_back(now);
         self.procedures_timeout(now);
         if self.configured_until.is_some_and(|at| at <= now) {
@@ -412,6 +417,7 @@ impl Node {
             self.watchdogs.poll_timeout(),
             self.unconfirmed_deadline(),
             self.procedures_deadline(),
+            self.vote_wait_deadline(),
             self.configured_until,
         ]
         .into_iter()
@@ -564,6 +570,7 @@ impl Node {
     }
 
     fn view_changed(&mut self, now: Instant, view: View) {
+        self.end_vote_wait(&view);
         self.alert_members(now, &view);
         let view = self.without_voters(now, view);
         let lost = self.names_of(self.view.members.iter().filter(|m| !view.members.contains(m)));

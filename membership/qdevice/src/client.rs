@@ -72,6 +72,8 @@ pub enum Input {
     Replaced(Box<Settings>),
     /// All members have received and applied an [`Effect::Vote`].
     Told { ring: RingId, vote: bool },
+    /// Fence devices have reported, since the ring with this number was installed, that these nodes are off.
+    PoweredOff { ring: u64, nodes: Vec<NodeId> },
     /// The connection requested by [`Effect::Connect`] is established.
     Connected,
     /// The TLS handshake has completed.
@@ -275,6 +277,7 @@ impl Client {
             Input::Configured(nodes) => self.configured(nodes),
             Input::Replaced(settings) => self.replaced(now, *settings),
             Input::Told { ring, vote } => self.told(now, ring, vote),
+            Input::PoweredOff { ring, nodes } => self.report_powered_off(ring, nodes),
             Input::Connected if self.link == Link::Connecting => {
                 self.link = Link::Greeting;
                 let cluster = self.settings.cluster.clone();
@@ -378,6 +381,16 @@ impl Client {
                 self.reply(seq, Message::VoteInfoReply);
             }
             self.finish_ending(now);
+        }
+    }
+
+    fn report_powered_off(&mut self, seq: u64, nodes: Vec<NodeId>) {
+        // In a later ring, the nodes may have been back.
+        if let Some((ring, _)) = self.ring
+            && ring.seq == seq
+            && self.link == Link::Up
+        {
+            self.send(Message::PoweredOff { ring, nodes });
         }
     }
 

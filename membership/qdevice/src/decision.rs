@@ -30,6 +30,15 @@ pub fn is_stable(voters: &[Voter]) -> bool {
     voters.iter().enumerate().all(|(at, a)| voters[at + 1..].iter().all(|b| agree(a, b)))
 }
 
+/// Whether `node` has not reported a ring since `other` formed one without it. A node that has is running,
+/// whatever its fence device says.
+pub(crate) fn is_left_behind(node: &Voter, other: &Voter) -> bool {
+    node.ring.seq < other.ring.seq
+        && node.members.contains(&other.id)
+        && !other.members.is_empty()
+        && !other.members.contains(&node.id)
+}
+
 /// A partition with at least one connected node.
 struct Partition<'a> {
     members: &'a BTreeSet<NodeId>,

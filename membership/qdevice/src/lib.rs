@@ -11,7 +11,8 @@
 //!
 //! Invariant: while a node claims the witness's vote, the witness still considers it connected and has not
 //! reassigned the vote. A node therefore releases the vote before the witness can time out the connection,
-//! and acknowledges a lost vote only after its whole partition has been notified.
+//! and acknowledges a lost vote only after its whole partition has been notified. A node that is powered off
+//! claims nothing, so the witness need not wait for it.
 
 #![forbid(unsafe_code)]
 

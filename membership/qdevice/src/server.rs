@@ -3,7 +3,8 @@
 //!
 //! The vote moves in two phases. It is first revoked from all losing nodes, and granted to the winners only
 //! after the losers have acknowledged, so two partitions never hold it at once. A node that does not
-//! acknowledge blocks the transfer until its connection times out, by which time it has released the vote.
+//! acknowledge blocks the transfer until its connection times out, by which time it has released the vote,
+//! or until a former member of its ring reports that it is powered off.
 //!
 //! The number of connections ([`Settings::connections_max`]), the message size and the idle time are all
 //! bounded.
@@ -357,6 +358,13 @@ impl Server {
                 };
                 self.send(id, seq, Message::SetOptionReply(reply));
             }
+            Message::PoweredOff { ring, nodes } => {
+                let is_current = node.voter.ring == ring;
+                self.send(id, seq, Message::SetOptionReply(Changes::default()));
+                if is_current {
+                    self.drop_powered_off(now, id, &nodes);
+                }
+            }
             Message::NodeList { list, nodes } => {
                 let nodes = nodes.into_iter().map(|(node, _)| node).collect();
                 self.listed(now, id, seq, list, nodes)?;
@@ -502,6 +510,29 @@ impl Server {
             Message::NodeListReply { list: list.code(), ring: ring.unwrap_or_default(), vote };
         self.send(id, seq, reply);
         Ok(())
+    }
+
+    /// Ends the connections of nodes that are off, which would otherwise hold up the vote until they time out.
+    fn drop_powered_off(&mut self, now: Instant, reporter: ConnectionId, nodes: &[NodeId]) {
+        let Some(Connection { cluster: Some(name), node: Some(reporter), .. }) =
+            self.connections.get(&reporter)
+        else {
+            return;
+        };
+        let Some(cluster) = self.clusters.get(name) else { return };
+        let reason = format!("node {} reports that it is powered off", reporter.voter.id);
+
+        let mut dead = Vec::new();
+        for id in nodes.iter().filter_map(|node| cluster.nodes.get(node)) {
+            let node = self.connections.get(id).and_then(|connection| connection.node.as_ref());
+            if node.is_some_and(|node| decision::is_left_behind(&node.voter, &reporter.voter)) {
+                dead.push(*id);
+            }
+        }
+
+        for id in dead {
+            self.drop_connection(now, id, &reason);
+        }
     }
 
     /// Runs the decision and returns the immediate reply for the node that triggered it.

@@ -94,6 +94,9 @@ pub enum Message {
     SetOption(Changes),
     /// The resulting settings.
     SetOptionReply(Changes),
+    /// Fence devices have reported, since this ring was installed, that these nodes are off. It is sent as a
+    /// [`Message::SetOption`], which any witness answers.
+    PoweredOff { ring: RingId, nodes: Vec<NodeId> },
     /// Heartbeat request.
     EchoRequest,
     /// Heartbeat reply.
@@ -241,6 +244,9 @@ fn message(kind: u16, o: &Options<'_>) -> Result<Message, ErrorCode> {
                 .collect(),
         },
         5 => Message::ServerError(ErrorCode(u16::from_be_bytes(need(o.array(kind::ERROR))?))),
+        6 if o.get(kind::POWERED_OFF).is_some() => {
+            Message::PoweredOff { ring: ring()?, nodes: powered_off(o)? }
+        }
         6 => Message::SetOption(changes(o)?),
         7 => Message::SetOptionReply(changes(o)?),
         8 => Message::EchoRequest,
@@ -268,6 +274,15 @@ fn changes(o: &Options<'_>) -> Result<Changes, ErrorCode> {
         heartbeat_ms: may(o.array(kind::HEARTBEAT))?.map(u32::from_be_bytes),
         keep_active: may(o.array(kind::KEEP_ACTIVE))?.map(|v| v != [0]),
     })
+}
+
+fn powered_off(o: &Options<'_>) -> Result<Vec<NodeId>, ErrorCode> {
+    let mut nodes = Vec::new();
+    for value in o.all(kind::POWERED_OFF) {
+        let id = value.try_into().map_err(|_| ErrorCode::MALFORMED)?;
+        nodes.push(NodeId(u32::from_be_bytes(id)));
+    }
+    Ok(nodes)
 }
 
 fn node_list(o: &Options<'_>, heuristics: Heuristics) -> Result<Message, ErrorCode> {
@@ -382,6 +397,13 @@ impl Frame {
             Message::SetOptionReply(changes) => {
                 write_changes(o, *changes);
                 7
+            }
+            Message::PoweredOff { ring, nodes } => {
+                write_ring(o, *ring);
+                for node in nodes {
+                    o.long(kind::POWERED_OFF, node.0);
+                }
+                6
             }
             Message::EchoRequest => 8,
             Message::EchoReply => 9,

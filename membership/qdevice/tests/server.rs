@@ -181,3 +181,56 @@ fn active_half_keeps_vote_only_with_keep_active() {
         assert_eq!(alone(1, Vote::Nack), [loser], "the tie breaker is node 1");
     }
 }
+
+/// Reports a ring, and returns the connections that are granted the vote.
+fn report_ring(server: &mut Server, id: u64, ring: RingId, members: &[u32]) -> Vec<u64> {
+    let list = List::Membership { ring, heuristics: Heuristics::Undefined };
+    let nodes = members.iter().map(|id| (NodeId(*id), None)).collect();
+    granted(send(server, id, Message::NodeList { list, nodes }).0)
+}
+
+fn granted(sent: Vec<(u64, Message)>) -> Vec<u64> {
+    let is_grant = |message: &Message| matches!(message, Message::VoteInfo { vote: Vote::Ack, .. });
+    sent.into_iter().filter(|(_, message)| is_grant(message)).map(|(to, _)| to).collect()
+}
+
+/// Two nodes, of which the second has formed a ring of its own. The first has not reported since.
+fn with_silent_first_node(own_ring: RingId) -> Server {
+    let mut server = Server::new(SETTINGS, NOW);
+    for id in [1, 2] {
+        join(&mut server, id.into(), "a", Init { node: NodeId(id), ..INIT });
+        let list = List::Config { initial: true, version: None };
+        let nodes = vec![(NodeId(1), None), (NodeId(2), None)];
+        send(&mut server, id.into(), Message::NodeList { list, nodes });
+        report_ring(&mut server, id.into(), INIT.ring, &[1, 2]);
+    }
+    assert_eq!(report_ring(&mut server, 2, own_ring, &[2]), []);
+    server
+}
+
+#[test]
+fn a_silent_node_that_is_off_does_not_hold_up_the_vote() {
+    let ring = RingId { node: NodeId(2), seq: 5 };
+    let mut server = with_silent_first_node(ring);
+
+    send(&mut server, 2, Message::PoweredOff { ring: INIT.ring, nodes: vec![NodeId(1)] });
+    assert_eq!(server.connections(), 2, "the report is about an earlier ring");
+
+    send(&mut server, 2, Message::PoweredOff { ring, nodes: vec![NodeId(1), NodeId(2)] });
+    let (_, remaining) = server.clusters().next().unwrap();
+    let ids: Vec<NodeId> =
+        remaining.iter().map(|one| one.node.as_ref().unwrap().init.node).collect();
+    assert_eq!(ids, [NodeId(2)]);
+}
+
+#[test]
+fn a_node_that_has_reported_its_own_ring_is_not_believed_to_be_off() {
+    let ring = RingId { node: NodeId(2), seq: 5 };
+    let mut server = with_silent_first_node(ring);
+    report_ring(&mut server, 1, RingId { node: NodeId(1), seq: 3 }, &[1]);
+
+    let (sent, _) = send(&mut server, 2, Message::PoweredOff { ring, nodes: vec![NodeId(1)] });
+
+    assert_eq!(granted(sent), []);
+    assert_eq!(server.connections(), 2);
+}

@@ -37,6 +37,7 @@ fn every_message() -> Vec<Message> {
         },
         Message::ServerError(ErrorCode::TLS_REQUIRED),
         Message::SetOption(both),
+        Message::PoweredOff { ring: RING, nodes: vec![NodeId(2), NodeId(7)] },
         Message::SetOptionReply(Changes::default()),
         Message::EchoRequest,
         Message::EchoReply,

@@ -1,6 +1,7 @@
 //! A lab whose hosts run the cluster.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use crate::{Lab, LabBuilder};
 
@@ -59,10 +60,16 @@ fn authkey() -> Vec<u8> {
 impl LabBuilder {
     /// Adds a quorum device to `corosync.conf`: the witness on the client's host, with these lines in
     /// the section `net`.
-    pub fn witness(mut self, net: &str) -> LabBuilder {
+    pub fn witness(self, net: &str) -> LabBuilder {
+        self.witness_with_timeout(net, Duration::from_secs(5))
+    }
+
+    /// Like `witness`, with this `timeout` of the device.
+    pub fn witness_with_timeout(mut self, net: &str, timeout: Duration) -> LabBuilder {
+        let timeout = timeout.as_millis();
         let address = format!("10.77.0.{}", self.hosts.len() + 1);
         let device = format!(
-            "    device {{\n        model: net\n        timeout: 5000\n        net {{\n            \
+            "    device {{\n        model: net\n        timeout: {timeout}\n        net {{\n            \
              host: {address}\n            {net}\n        }}\n    }}\n"
         );
         let provider = "    provider: corosync_votequorum\n";

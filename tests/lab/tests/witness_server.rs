@@ -1,6 +1,9 @@
-//! `systole witness` as the witness of clusters that run Debian's `corosync` with `corosync-qdevice`.
+//! `systole witness` as the witness of Systole, and of Debian's `corosync` with `corosync-qdevice`.
 
-use tests_lab::{CLIENT, Certificates, Lab, LabBuilder, TIME_LIMIT, systole};
+use std::net::Ipv4Addr;
+use std::time::{Duration, Instant};
+
+use tests_lab::{CLIENT, Certificates, Cluster, Lab, LabBuilder, TIME_LIMIT, systole};
 
 /// Each host has its own shared memory, where Corosync keeps files named by process id.
 const BOOT: &str = "mount -t tmpfs none /dev/shm && mkdir -p /run/corosync-qdevice
@@ -109,4 +112,26 @@ fn nodes_need_the_certificate_of_their_cluster() {
         String::from_utf8_lossy(&console()).contains("error code")
     });
     assert!(!list(&lab).contains("Cluster \"other\""));
+}
+
+/// With the longest `timeout`, the witness would wait for the silent node for longer than this test does.
+#[test]
+fn the_witness_does_not_wait_for_a_node_that_is_off() {
+    let vip = Ipv4Addr::new(10, 77, 0, 100);
+    let lab =
+        Cluster::lab("witness-off", 2).witness_with_timeout("tls: off", Duration::from_secs(150));
+    let lab = lab.build().unwrap();
+    start_witness(&lab, "off");
+    let cluster = Cluster::start_lab(lab);
+    cluster
+        .wait("both nodes have the vote", || list(&cluster).matches("Vote:\t\t\tACK").count() == 2);
+    cluster.make_fence_devices();
+    cluster.make_vip("vip", vip, "");
+    let watch = cluster.watch(vip);
+    let old = cluster.wait_owner(&watch, None);
+
+    let since = Instant::now();
+    cluster.power_off(&old).unwrap();
+
+    cluster.taken_over(&watch, &old, since);
 }

@@ -271,6 +271,10 @@ impl Driver for Daemon {
         self.ring.synced(view);
     }
 
+    fn report_powered_off(&mut self, ring: u64, nodes: Vec<NodeId>) {
+        self.ring.report_powered_off(ring, nodes);
+    }
+
     fn restart_host(&mut self) {
         let before_crash = || watchdog::let_dump_finish(&mut self.watchdog);
         let error = host::panic(&self.environment, &self.log, before_crash);

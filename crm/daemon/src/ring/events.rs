@@ -1,8 +1,8 @@
 //! Translates the transport's events for the main loop and the quorum device, on the ring's thread.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crm_node::Input;
@@ -41,12 +41,26 @@ pub(super) struct Progress {
     pub(super) views: AtomicU64,
 }
 
+/// The connection to the witness, which both the ring's thread and the main loop report to.
+#[derive(Clone)]
+pub(super) struct SharedDevice(Arc<Mutex<Device>>);
+
+impl SharedDevice {
+    pub(super) fn new(device: Device) -> SharedDevice {
+        SharedDevice(Arc::new(Mutex::new(device)))
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Device> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 pub(super) struct Translator {
     pub(super) local: NodeId,
     pub(super) on_corosync: bool,
     pub(super) names: BTreeMap<NodeId, String>,
     pub(super) started_with: Config,
-    pub(super) device: Device,
+    pub(super) device: SharedDevice,
     pub(super) progress: Arc<Progress>,
 }
 
@@ -56,17 +70,18 @@ impl Translator {
             Event::View(view) => {
                 self.progress.gathers.store(false, Ordering::Release);
                 self.progress.views.fetch_add(1, Ordering::AcqRel);
-                self.device.quorate(view.quorate);
+                self.device.lock().quorate(view.quorate);
                 sink(RingEvent::Node(Input::View(view)));
             }
-            Event::Device(config) => self.device.configure(&config),
+            Event::Device(config) => self.device.lock().configure(&config),
             Event::Ring { ring, members } => {
                 // The view may wait for the quorum device. Until it decides, its last decision holds: other
                 // partitions get its vote only after this node has released it.
                 self.progress.gathers.store(false, Ordering::Release);
-                self.device.ring(ring, members);
+                self.device.lock().ring(ring, members.clone());
+                sink(RingEvent::Node(Input::WitnessAsked { ring: ring.seq, members }));
             }
-            Event::DeviceVote { ring, vote } => self.device.told(ring, vote),
+            Event::DeviceVote { ring, vote } => self.device.lock().told(ring, vote),
             Event::Delivered(delivered) => sink(RingEvent::Node(Input::Delivered(delivered))),
             Event::Configured(mut config) => {
                 if self.on_corosync {

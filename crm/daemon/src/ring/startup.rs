@@ -12,7 +12,9 @@ use membership_transport::{self as transport, Pulse, Transport};
 use membership_witness::Device;
 
 use super::Ring;
-use super::events::{Progress, RingEvent, Translator, VOTE_ONLY_ERROR, wait_for_restart};
+use super::events::{
+    Progress, RingEvent, SharedDevice, Translator, VOTE_ONLY_ERROR, wait_for_restart,
+};
 use super::send_queue::SendQueue;
 use crate::{Options, environment};
 
@@ -74,13 +76,14 @@ impl Prepared {
         if !on_corosync {
             device.configure(&self.config);
         }
+        let device = SharedDevice::new(device);
         let progress = Arc::new(Progress::default());
         let mut translator = Translator {
             local,
             on_corosync,
             names: self.nodes.clone(),
             started_with: self.config.clone(),
-            device,
+            device: device.clone(),
             progress: Arc::clone(&progress),
         };
         let report = move |event| translator.handle(event, &sink);
@@ -109,7 +112,7 @@ impl Prepared {
             Box::new(transport)
         };
         let transport: Rc<dyn transport::Membership> = transport.into();
-        Ok(Ring { progress, queue: SendQueue::new(Rc::clone(&transport)), transport })
+        Ok(Ring { progress, device, queue: SendQueue::new(Rc::clone(&transport)), transport })
     }
 
     #[cfg(feature = "corosync")]

@@ -233,6 +233,7 @@ impl Node {
                 self.effects.extend(events);
             }
             E::PoweredOff { target } => {
+                self.tell_witness_of_power_loss(&target);
                 self.controller.handle(now, crm_controller::Input::PoweredOff { target });
             }
             E::LockedOut { target } => {

@@ -15,6 +15,7 @@ use crm_history::Fact;
 use crm_node::{AlertCall, AlertCallId, Driver, Exit, Query, SecretJob};
 use crm_scheduler::PlanFlags;
 use membership_base::{Guarantee, NodeId};
+use membership_qdevice::client;
 use membership_synchrony as synchrony;
 use membership_totem as totem;
 
@@ -316,6 +317,14 @@ impl Driver for Surroundings<'_> {
         }
         if let Some(daemon) = &mut self.world.host(self.id).daemon {
             daemon.left = true;
+        }
+    }
+
+    fn report_powered_off(&mut self, ring: u64, nodes: Vec<NodeId>) {
+        let now = self.world.now;
+        let own = self.world.host(self.id).ring.as_mut();
+        if let Some(device) = own.and_then(|own| own.device.as_mut()) {
+            device.handle(now, client::Input::PoweredOff { ring, nodes });
         }
     }
 

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use crm_node::Input;
 use membership_base::{Guarantee, NodeId};
 use membership_qdevice::client::{self, Client};
 use membership_qdevice::server::{self, ConnectionId, Server};
@@ -184,11 +185,15 @@ impl World {
     /// A host has installed a ring.
     pub(super) fn tell_device(&mut self, id: NodeId, ring: RingId, members: Vec<NodeId>) {
         let now = self.now;
-        if let Some(own) = &mut self.host(id).ring {
-            own.id = ring;
-            if let Some(device) = &mut own.device {
-                device.handle(now, client::Input::Ring { ring, members });
-            }
+        let on_corosync = self.on_corosync;
+        let host = self.host(id);
+        let Some(own) = &mut host.ring else { return };
+        own.id = ring;
+
+        let Some(device) = &mut own.device else { return };
+        device.handle(now, client::Input::Ring { ring, members: members.clone() });
+        if !on_corosync && let Some(daemon) = &mut host.daemon {
+            daemon.node.handle(now, Input::WitnessAsked { ring: ring.seq, members });
         }
     }
 
