@@ -133,6 +133,17 @@ fn retain_freed_memory() {
     }
 }
 
+/// Makes the allocator return freed memory to the kernel. By default it raises both thresholds to the size of the
+/// largest block that was freed, and each thread of a daemon then keeps up to twice that much.
+fn release_freed_memory() {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: sets two allocator parameters before any other thread exists.
+    unsafe {
+        libc::mallopt(libc::M_MMAP_THRESHOLD, 1 << 20);
+        libc::mallopt(libc::M_TRIM_THRESHOLD, 1 << 20);
+    }
+}
+
 fn exit(status: i32) -> ExitCode {
     ExitCode::from(u8::try_from(status).unwrap_or(1))
 }
@@ -154,6 +165,8 @@ fn with_log<E: Display>(
 }
 
 fn daemon(args: cli_verbs::DaemonArgs) -> i32 {
+    release_freed_memory();
+
     let defaults = crm_daemon::Options::default();
     let options = crm_daemon::Options {
         config: args.config,

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Reason;
 pub use active::{active_on, monitored};
-pub use replica::{EVENTS_MAX, Effect, Input, Message, Replica, View};
+pub use replica::{BYTES_MAX, EVENTS_MAX, Effect, Input, Message, Replica, View};
 pub use serving::{Finding, PARTLY_SERVED, SERVE};
 
 /// The action of a failed [`Operation`] without a resource: a running node has to leave, for the failure's reason.

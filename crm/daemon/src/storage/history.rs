@@ -3,14 +3,17 @@
 //!
 //! Entries are not fsynced individually: a power failure may lose the last ones.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use common_fs::durable;
-use crm_history::{Entry, missed};
+use crm_history::{Entry, incident, missed};
 use crm_runner::fs::if_exists;
+
+use super::lines_backwards::LinesBackwards;
 
 /// The size in bytes at which a file is full.
 const FILE_MAX: u64 = 8 << 20;
@@ -92,7 +95,7 @@ pub(crate) fn newest(dir: &Path, id: Option<&str>, limit: usize) -> io::Result<V
 }
 
 /// The newest entries, including those that this node has missed, oldest first.
-pub(super) fn entries(dir: &Path, id: Option<&str>, limit: usize) -> io::Result<Vec<Entry>> {
+fn entries(dir: &Path, id: Option<&str>, limit: usize) -> io::Result<Vec<Entry>> {
     let mut all =
         missed::merge(read(dir, id, limit)?, read(&dir.join(missed::DIRECTORY), id, limit)?);
     all.drain(..all.len().saturating_sub(limit.min(READ_MAX)));
@@ -101,27 +104,61 @@ pub(super) fn entries(dir: &Path, id: Option<&str>, limit: usize) -> io::Result<
 
 fn read(dir: &Path, id: Option<&str>, limit: usize) -> io::Result<Vec<Entry>> {
     let mut found = Vec::new();
-    for number in 0..=FULL_FILES {
-        let Some(bytes) = if_exists(common_fs::bounded::read(
-            Record::new(dir).path(number),
-            super::RECORD_FILE_MAX,
-        ))?
-        else {
-            continue;
-        };
-        let lines = bytes.split(|byte| *byte == b'\n').rev().filter_map(|line| {
-            // Skip lines that were truncated by a crash or written by a later version.
-            let entry = serde_json::from_slice::<Entry>(line);
-            entry.ok().filter(|entry| id.is_none() || entry.id() == id)
-        });
-        let lines = lines.take(limit.min(READ_MAX) - found.len());
-        found.extend(lines);
-        if found.len() >= limit.min(READ_MAX) {
-            break;
+    visit_newest_first(dir, |entry, _| {
+        if id.is_none() || entry.id() == id {
+            found.push(entry);
         }
-    }
+        found.len() < limit.min(READ_MAX)
+    })?;
     found.reverse();
     Ok(found)
+}
+
+/// The ids and the JSON of the newest entries that other nodes should have too, oldest first.
+///
+/// This runs after every membership change, so it keeps no parsed entries, and no more than a member sends.
+pub(super) fn shared(dir: &Path) -> io::Result<Vec<(String, String)>> {
+    let mut newest = BTreeMap::new();
+    let mut ids = BTreeSet::new();
+    let mut bytes = 0;
+    for directory in [dir, &dir.join(missed::DIRECTORY)] {
+        let mut remaining = READ_MAX;
+        visit_newest_first(directory, |entry, line| {
+            remaining -= 1;
+            let Some(id) = missed::shared_id(&entry) else { return remaining > 0 };
+            if !ids.insert(id.to_owned()) {
+                return remaining > 0;
+            }
+
+            // Entries of the same millisecond keep the order of their file.
+            let key = (entry.at_ms(), remaining, id.to_owned());
+            bytes += line.len();
+            newest.insert(key.clone(), line.to_owned());
+            while bytes > incident::BYTES_MAX || newest.len() > READ_MAX {
+                bytes -= newest.pop_first().map_or(0, |(_, json)| json.len());
+            }
+            remaining > 0 && newest.contains_key(&key)
+        })?;
+    }
+    Ok(newest.into_iter().map(|((_, _, id), json)| (id, json)).collect())
+}
+
+/// Passes each entry and its line to `visit`, for as long as that returns true.
+fn visit_newest_first(dir: &Path, mut visit: impl FnMut(Entry, &str) -> bool) -> io::Result<()> {
+    for number in 0..=FULL_FILES {
+        let Some(file) = if_exists(File::open(Record::new(dir).path(number)))? else { continue };
+
+        let mut lines = LinesBackwards::new(file)?;
+        while let Some(line) = lines.next_line()? {
+            // Skip lines that were truncated by a crash or written by a later version.
+            let Ok(line) = str::from_utf8(&line) else { continue };
+            let Ok(entry) = serde_json::from_str(line) else { continue };
+            if !visit(entry, line) {
+                return Ok(());
+            }
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -129,6 +166,8 @@ mod tests {
     use std::fs;
 
     use std::os::unix::fs::PermissionsExt;
+
+    use crm_history::Change;
 
     use super::*;
 
@@ -152,6 +191,24 @@ mod tests {
         assert_eq!(read.len(), 5, "from more than one file");
         assert!(read[0].ends_with("\"lost\":35}") && read[4].ends_with("\"lost\":39}"), "{read:?}");
         assert!(super::newest(&dir, Some("0.1"), 5).unwrap().is_empty());
+    }
+
+    #[test]
+    fn shared_entries_are_the_newest_that_fit_into_an_exchange() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut own = Record::new(dir.path());
+        let mut received = Record::new(&dir.path().join(missed::DIRECTORY));
+        for at_ms in 0..100 {
+            let user = "u".repeat(100_000);
+            let change = Change { id: format!("0.{at_ms}"), at_ms, user, ..Change::default() };
+            let record = if at_ms % 3 == 0 { &mut received } else { &mut own };
+            record.append(&Entry::Change(change)).unwrap();
+        }
+        own.append(&Entry::Gap { at_ms: 100, lost: 1 }).unwrap();
+
+        let ids: Vec<String> = shared(dir.path()).unwrap().into_iter().map(|(id, _)| id).collect();
+
+        assert_eq!(ids, (59..100).map(|number| format!("0.{number}")).collect::<Vec<_>>());
     }
 
     #[test]

@@ -12,7 +12,7 @@ use cib_model::base_name;
 use common_fs::durable::{self, Access};
 use crm_api::{Response, exit};
 use crm_history::incident::{Effect, Event, Input, Kind, LINES_MAX, Replica};
-use crm_history::{Entry, missed};
+use crm_history::missed;
 use crm_logging::Log;
 use crm_runner::fs::if_exists;
 use crm_runner::{Inputs, ServiceLogs};
@@ -173,15 +173,7 @@ impl Worker {
                     }
                 }
                 Effect::ReadHistory { delayed } => {
-                    let all =
-                        history::entries(&self.directory, None, usize::MAX).unwrap_or_default();
-                    let shared = |entry: Entry| {
-                        Some((
-                            missed::shared_id(&entry)?.to_owned(),
-                            serde_json::to_string(&entry).ok()?,
-                        ))
-                    };
-                    let entries = all.into_iter().filter_map(shared).collect();
+                    let entries = history::shared(&self.directory).unwrap_or_default();
                     self.replica.handle(wall_ms(), Input::History { delayed, entries });
                 }
                 Effect::ReadOutput { resource, since_ms } => {

@@ -16,7 +16,7 @@ use super::{Event, HOST, Kind};
 /// Maximum number of events; the oldest are dropped.
 pub const EVENTS_MAX: usize = 5000;
 /// Maximum size of all events, and of the history entries that a member sends in one exchange.
-const BYTES_MAX: usize = 4 << 20;
+pub const BYTES_MAX: usize = 4 << 20;
 /// Maximum number of events in a message.
 const BATCH_MAX: usize = 64;
 /// Delay of the exchange that follows every membership change, so that it does not compete with a failover. A
