@@ -56,8 +56,9 @@ fn check_xml(text: &[u8], elements_max: usize) -> Result<(), String> {
     if text.len() <= elements_max {
         return Ok(());
     }
-    let count = |wanted: u8| text.iter().filter(|byte| **byte == wanted).count();
-    let elements = text.windows(2).filter(|pair| pair[0] == b'<' && pair[1] != b'/').count();
+    let count = |wanted: u8| memchr::memchr_iter(wanted, text).count();
+    let is_opening = |at: &usize| text.get(at + 1).is_some_and(|next| *next != b'/');
+    let elements = memchr::memchr_iter(b'<', text).filter(is_opening).count();
 
     check(elements, elements_max, "XML elements")?;
     check(count(b'='), elements_max * ATTRIBUTES_PER_ELEMENT, "attributes")?;

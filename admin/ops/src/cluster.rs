@@ -5,7 +5,7 @@ mod roles;
 
 use std::time::Duration;
 
-use admin_base::cib::FileCib;
+use admin_base::cib::{Cib as _, FileCib};
 use anyhow::{Context as _, bail};
 use cib_store::{Operation, Target};
 use cib_xml::Doc;
@@ -275,6 +275,10 @@ impl Cluster {
     /// # Errors
     /// As [`Cluster::ask`].
     pub fn cib(&mut self) -> anyhow::Result<Doc> {
+        // Writing and parsing the document again would take longer than most commands.
+        if let Source::File(file) = &mut self.source {
+            return Ok(file.read().map_err(file::refused)?);
+        }
         self.query(Operation::query_all())
     }
 

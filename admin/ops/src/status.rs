@@ -3,6 +3,7 @@
 mod condition;
 mod facts;
 pub mod health;
+mod histories;
 mod instances;
 mod intent;
 mod probes;
@@ -11,7 +12,7 @@ mod states;
 
 use std::collections::BTreeSet;
 
-use cib_model::{HistoryOp, Role};
+use cib_model::Role;
 use cib_xml::Doc;
 use crm_api::Membership;
 use crm_fencer::{Ready, Record, State};
@@ -21,12 +22,14 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use self::health::Health;
+use self::histories::Histories;
 use crate::outage::Outage;
 use crate::outage::schema::Absence;
 use crate::procedure_list::Procedure;
 use crate::{Cluster, model_of, time};
 
 pub use facts::Facts;
+pub use histories::since;
 pub use instances::Instances;
 pub use serving::{Serving, serving};
 pub use states::{FenceState, NodeFlag, NodeState, Note, ResourceState};
@@ -233,12 +236,13 @@ fn nodes(facts: &Facts) -> Vec<Node> {
 fn resources(facts: &Facts) -> Vec<Resource> {
     let Facts { view, model, .. } = facts;
     let held_back = intent::held_back(view);
+    let histories = Histories::new(view);
     let is_symmetric = model.options.flag("symmetric-cluster");
 
     let mut resources = Vec::new();
     for top in view.top.iter().map(|ix| &view.resources[*ix]) {
         let instances = Instances::of(view, top, is_symmetric);
-        resources.push(Resource { instances, ..resource(view, top, &held_back) });
+        resources.push(Resource { instances, ..resource(view, top, &held_back, &histories) });
     }
 
     if facts.is_live && facts.info.dc.is_some() {
@@ -330,19 +334,22 @@ fn failed_before(fencing: &[(Record, u64)], pending: &Record) -> Option<String> 
 }
 
 /// Notes about the nodes that a fail count excludes although no failure is listed, as after a takeover.
-fn fail_counts(view: &Overview, rsc: &RscView) -> Vec<String> {
+fn fail_counts(view: &Overview, rsc: &RscView, histories: &Histories<'_>) -> Vec<String> {
     let is_listed = |node: usize, id: &str| {
         let keys = view.failed.iter().filter(|f| f.node == node).filter_map(|f| f.op.key());
         keys.filter_map(|key| key.strip_prefix(id)).any(|rest| rest.starts_with('_'))
     };
-    let excluded = view.history.iter().filter(|history| {
-        history.resources.iter().any(|entry| {
-            (1..=entry.fail_count).contains(&rsc.ban_after)
-                && view.resources[entry.rsc].id == rsc.id
-                && !is_listed(history.node, &entry.id)
-        })
-    });
-    excluded.map(|h| format!("kept off {} by its fail count", view.nodes[h.node].name)).collect()
+
+    let mut notes = Vec::new();
+    for (node, entry) in histories.of(rsc) {
+        let is_excluded = (1..=entry.fail_count).contains(&rsc.ban_after)
+            && view.resources[entry.rsc].id == rsc.id;
+        if is_excluded && !is_listed(*node, &entry.id) {
+            notes.push(format!("kept off {} by its fail count", view.nodes[*node].name));
+        }
+    }
+    notes.dedup();
+    notes
 }
 
 /// Notes about unusual conditions of a resource.
@@ -427,9 +434,17 @@ fn resource_state(view: &Overview, rsc: &RscView) -> ResourceState {
     }
 }
 
-fn resource(view: &Overview, rsc: &RscView, held_back: &BTreeSet<&str>) -> Resource {
-    let members: Vec<Resource> =
-        rsc.children.iter().map(|ix| resource(view, &view.resources[*ix], held_back)).collect();
+fn resource(
+    view: &Overview,
+    rsc: &RscView,
+    held_back: &BTreeSet<&str>,
+    histories: &Histories<'_>,
+) -> Resource {
+    let members: Vec<Resource> = rsc
+        .children
+        .iter()
+        .map(|ix| resource(view, &view.resources[*ix], held_back, histories))
+        .collect();
     let state = resource_state(view, rsc);
 
     // All instances of a clone may be held at once.
@@ -437,7 +452,7 @@ fn resource(view: &Overview, rsc: &RscView, held_back: &BTreeSet<&str>) -> Resou
         holds(view, rsc, view.model().now).iter().map(Hold::terms).collect();
     held.dedup();
 
-    let mut remarks = [moves_and_bans(view, rsc), fail_counts(view, rsc), held].concat();
+    let mut remarks = [moves_and_bans(view, rsc), fail_counts(view, rsc, histories), held].concat();
     let began = rsc.pending_since.and_then(|seconds| u64::try_from(seconds).ok());
     if state.is_transitional()
         && let Some(seconds) = began
@@ -453,9 +468,7 @@ fn resource(view: &Overview, rsc: &RscView, held_back: &BTreeSet<&str>) -> Resou
         agent: agent(rsc),
         state,
         nodes: rsc.nodes.iter().map(|n| view.nodes[*n].name.to_string()).collect(),
-        since_s: is_settled
-            .then(|| since(view, &rsc.shown_id, |node| rsc.nodes.contains(&node)))
-            .flatten(),
+        since_s: if is_settled { histories.since(view, rsc) } else { None },
         notes,
         is_held_back: held_back.contains(&*rsc.def.id),
         instances: None,
@@ -471,19 +484,6 @@ pub fn role(view: &Overview, rsc: &RscView) -> Role {
         Role::Started if above.any(|rsc| rsc.promotable) => Role::Unpromoted,
         role => role,
     }
-}
-
-/// When the resource with this display id entered its current role on the selected nodes, according to their
-/// operation history, in seconds since the epoch.
-pub fn since(view: &Overview, id: &str, is_there: impl Fn(usize) -> bool) -> Option<i64> {
-    let there = view.history.iter().filter(|known| is_there(known.node));
-    let entries = there.flat_map(|known| &known.resources);
-    let entries = entries.filter(|entry| *view.resources[entry.rsc].shown_id == *id);
-    let changes = entries.flat_map(|entry| view.ops(entry)).filter(|op| {
-        let role = ["start", "promote", "demote", "migrate_from"];
-        op.rc == Some(0) && op.operation().is_some_and(|name| role.contains(&name))
-    });
-    changes.filter_map(HistoryOp::last_rc_change).max()
 }
 
 fn agent(rsc: &RscView) -> String {
@@ -519,7 +519,7 @@ mod tests {
     use super::*;
 
     fn first(view: &Overview) -> Resource {
-        resource(view, &view.resources[view.top[0]], &BTreeSet::new())
+        resource(view, &view.resources[view.top[0]], &BTreeSet::new(), &Histories::new(view))
     }
 
     fn first_notes(view: &Overview) -> Vec<String> {

@@ -14,10 +14,6 @@ pub(super) fn no_cluster() -> Error {
 
 /// Handles the requests that the CIB alone can answer.
 pub(super) fn answer(cib: &mut FileCib, request: &Request) -> Result<Response, Error> {
-    let refused = |error: cib_store::StoreError| Error::Failed {
-        code: error.exit_code(),
-        reason: error.to_string(),
-    };
     match request {
         Request::Cib { operation, force } => {
             let done = cib.apply(operation, *force).map_err(refused)?;
@@ -37,6 +33,10 @@ pub(super) fn answer(cib: &mut FileCib, request: &Request) -> Result<Response, E
         Request::Readiness => Ok(Response::Readiness(Vec::new())),
         _ => Err(no_cluster()),
     }
+}
+
+pub(super) fn refused(error: cib_store::StoreError) -> Error {
+    Error::Failed { code: error.exit_code(), reason: error.to_string() }
 }
 
 fn children<'a>(doc: &'a Doc, path: [&str; 2], name: &'a str) -> impl Iterator<Item = Node<'a>> {
