@@ -24,8 +24,9 @@ const STOP_TIMEOUT_S: u64 = 10;
 pub(crate) const METADATA: Metadata = Metadata {
     name: "process",
     short: "Runs a program",
-    long: "Runs a foreground program in its own session. Stop terminates all processes of that session and \
-        their descendants, and waits until they have exited.",
+    long: "Runs a foreground program in its own session. Stop terminates all processes of that session, \
+        the daemons that have inherited its variable SYSTOLE_PROCESS, and their descendants, and waits until they \
+        have exited.",
     parameters: &[
         Parameter::new(
             "command",
@@ -116,7 +117,9 @@ fn monitor(context: &Context, state: &StateFile) -> Result<(), Failure> {
 }
 
 fn recorded(state: &StateFile) -> Result<Option<ProcessTree>, Failure> {
-    Ok(state.read()?.and_then(|text| ProcessTree::from_record(&text, &process_tree::boot_id())))
+    let tree =
+        state.read()?.and_then(|text| ProcessTree::from_record(&text, &process_tree::boot_id()));
+    Ok(tree.map(|tree| tree.marked(state.path())))
 }
 
 fn living(tree: &mut ProcessTree) -> Result<Vec<i32>, Failure> {
@@ -137,7 +140,7 @@ fn start<'a>(
     // Stop any processes left from an earlier run first.
     stop(context, state)?;
     let mut command = Command::new(program);
-    command.args(arguments).current_dir("/");
+    command.args(arguments).current_dir("/").env(process_tree::MARK, state.path());
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     // SAFETY: between fork and exec only setsid is called, which is async-signal-safe.
     unsafe {
@@ -153,7 +156,7 @@ fn start<'a>(
     let started = Process::read(pid).map_or(0, |process| process.started);
     if let Err(failure) = state.write(&format!("{pid} {started} {}", process_tree::boot_id())) {
         // Without the state file, a later stop could not find the process.
-        end(context, ProcessTree::new(pid, started))?;
+        end(context, ProcessTree::new(pid, started).marked(state.path()))?;
         return Err(failure);
     }
     sleep(SETTLE);

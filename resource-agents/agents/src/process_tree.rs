@@ -1,8 +1,15 @@
 //! The processes that belong to a program: the members of its session, which includes its process
-//! group, and their descendants.
+//! group, the orphans that carry its mark, and their descendants.
 
 use std::collections::BTreeSet;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
 use std::{fs, io};
+
+/// The environment variable that marks the processes of a program, even those that have become daemons.
+pub const MARK: &str = "SYSTOLE_PROCESS";
+/// The kernel limits the environment to a quarter of the stack.
+const ENVIRONMENT_MAX: u64 = 8 << 20;
 
 /// Fields of `/proc/PID/stat` (proc(5)).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,6 +43,13 @@ impl Process {
         })
     }
 
+    fn has_mark(&self, value: &Path) -> bool {
+        let mark = [MARK.as_bytes(), b"=", value.as_os_str().as_bytes()].concat();
+        let environment =
+            common_fs::bounded::read(format!("/proc/{}/environ", self.pid), ENVIRONMENT_MAX);
+        environment.is_ok_and(|all| all.split(|byte| *byte == 0).any(|entry| entry == mark))
+    }
+
     pub fn all() -> io::Result<Vec<Process>> {
         let mut all = Vec::new();
         for entry in fs::read_dir("/proc")? {
@@ -56,11 +70,18 @@ pub struct ProcessTree {
     started: u64,
     /// Members seen earlier. One in another session stays a member when its parent exits.
     known: BTreeSet<(i32, u64)>,
+    /// The value of [`MARK`] that the program was started with.
+    mark: Option<PathBuf>,
 }
 
 impl ProcessTree {
     pub fn new(leader: i32, started: u64) -> ProcessTree {
-        ProcessTree { leader, started, known: BTreeSet::new() }
+        ProcessTree { leader, started, known: BTreeSet::new(), mark: None }
+    }
+
+    #[must_use]
+    pub fn marked(self, value: &Path) -> ProcessTree {
+        ProcessTree { mark: Some(value.to_owned()), ..self }
     }
 
     /// Reads `PID STARTED [BOOT]`. `None` if it is not such a record, or one of an earlier boot.
@@ -77,13 +98,24 @@ impl ProcessTree {
         (leader.is_alive && leader.started == self.started).then_some(leader.pid)
     }
 
+    /// Reading an environment can block on a hung process, so only possible orphans are examined: an orphan is
+    /// adopted by a process that is older than the program.
+    fn is_marked_orphan(&self, process: &Process, all: &[Process]) -> bool {
+        let Some(mark) = &self.mark else { return false };
+        if process.started < self.started {
+            return false;
+        }
+        let parent = all.iter().find(|other| other.pid == process.parent);
+        parent.is_none_or(|parent| parent.started <= self.started) && process.has_mark(mark)
+    }
+
     /// The members among `all` that are still running.
     pub fn living(&mut self, all: &[Process]) -> Vec<i32> {
         // The kernel reuses the leader's pid only after the last member of its session has exited.
         let is_reused = all.iter().any(|p| p.pid == self.leader && p.started != self.started);
         let is_member = |p: &&Process| {
             let in_session = !is_reused && p.session == self.leader && p.started >= self.started;
-            in_session || self.known.contains(&(p.pid, p.started))
+            in_session || self.known.contains(&(p.pid, p.started)) || self.is_marked_orphan(p, all)
         };
         let mut members: BTreeSet<i32> = all.iter().filter(is_member).map(|p| p.pid).collect();
         let mut count = 0;

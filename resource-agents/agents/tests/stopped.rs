@@ -182,3 +182,21 @@ fn children_of_a_dead_program_are_a_failure_and_are_stopped() {
     assert_eq!(sandbox.process("stop"), 0);
     assert!(!is_alive(&child));
 }
+
+#[test]
+fn a_daemon_of_the_program_is_stopped_but_not_that_of_another() {
+    let script = format!("setsid -f {STUBBORN} daemon\necho $$ >leader\nexec sleep 600");
+    let sandboxes = [Sandbox::new(&script), Sandbox::new(&script)];
+    let daemons = sandboxes.each_ref().map(|sandbox| {
+        assert_eq!(sandbox.process("start"), 0);
+        sandbox.pid("leader");
+        sandbox.pid("daemon")
+    });
+
+    assert_eq!(sandboxes[0].process("stop"), 0);
+    let after_first = daemons.each_ref().map(|pid| is_alive(pid));
+    assert_eq!(sandboxes[1].process("stop"), 0);
+
+    assert_eq!(after_first, [false, true]);
+    assert!(!is_alive(&daemons[1]));
+}
