@@ -218,3 +218,18 @@ fn a_switchover_that_a_constraint_prevents_is_refused_at_once() {
         assert!(result.line().contains("the constraint rule"), "{result:?}");
     }
 }
+
+#[test]
+fn a_new_dc_continues_a_step_that_has_taken_hours() {
+    let mut facts = database(1, "");
+    begin(&mut facts, Work::Restart(Restart::new("pg", false, 86_400))).unwrap();
+    run_rounds(&mut facts, 1);
+
+    for _ in 0..9 {
+        facts.now.seconds += 20 * 60;
+        run_rounds(&mut facts, 1);
+    }
+
+    let (_, record) = record::read(&facts.cib).next().expect("it is still in progress");
+    assert_eq!(record.unwrap().failure, None);
+}

@@ -20,6 +20,8 @@ use crate::step::{Action, Age, Cause, Failure, Step};
 pub const BRIEF_WAIT_S: u64 = 30;
 /// A DC that finds an older record undoes it: nobody expects its next disruption any more.
 const RECORD_AGE_MAX_S: i64 = 3600;
+/// The record of a long step is written again at this age, so that the next DC does not take it for outdated.
+const RENEWAL_AGE_S: i64 = 600;
 /// Maximum length of the reason for a failure, in characters. It may quote servers and agents.
 const REASON_MAX: usize = 2000;
 
@@ -105,6 +107,9 @@ pub fn advance(
     }
 
     match decide(record, seen, timer, now) {
+        Ok(Decision::Wait) if age_s(record, seen) > RENEWAL_AGE_S && record.steps > 0 => {
+            Decision::store(record.clone())
+        }
         Ok(decision) => decision,
         Err(failure) if record.failure.is_none() => fail(record, failure),
         Err(failure) => end(record, &failure.reason),
@@ -114,8 +119,11 @@ pub fn advance(
 fn is_outdated(record: &Record, seen: &Observation<'_>) -> bool {
     let has_ended = record::results(&seen.facts.cib).any(|result| result.id == record.id);
     // A new record has the time of the client's node, whose clock may differ.
-    let age_s = seen.facts.now.seconds.saturating_sub(record.written_s);
-    has_ended || (record.steps > 0 && age_s > RECORD_AGE_MAX_S)
+    has_ended || (record.steps > 0 && age_s(record, seen) > RECORD_AGE_MAX_S)
+}
+
+fn age_s(record: &Record, seen: &Observation<'_>) -> i64 {
+    seen.facts.now.seconds.saturating_sub(record.written_s)
 }
 
 fn decide(
