@@ -12,7 +12,7 @@ use tests_lab::{CLIENT, Cluster, Database, Lab, Writers};
 use crate::patroni;
 use crate::report::Report;
 
-const PAUSE: Duration = Duration::from_millis(50);
+pub(crate) const PAUSE: Duration = Duration::from_millis(50);
 const PROGRAMS: &str = "/usr/lib/postgresql/15/bin";
 
 const MODERATE_LOAD: &str = "--client=4 --rate=300 --time=10";

@@ -28,6 +28,7 @@ mod steps;
 mod switchovers;
 mod testbed;
 mod tools;
+mod two_nodes;
 mod vip;
 
 use std::process::Command;
@@ -43,6 +44,9 @@ enum Verb {
     /// What clients see during deployments of an application, compared with Docker Swarm. Needs root, podman,
     /// docker.io, docker-registry, haproxy and busybox-static
     Deployments(deployments::Args),
+    /// One cluster under random faults and planned work, with clients and the daemons' growth watched. Needs the
+    /// same as `faults`
+    Endurance(faults::endurance::Args),
     /// Outages of an address, a container and a database after faults of one node. Needs root, nftables,
     /// podman, busybox-static and postgresql-15
     Faults(faults::Args),
@@ -62,7 +66,7 @@ enum Verb {
     Nodes(nodes::Args),
     /// Speed and memory of the policy engine
     Policy(policy::Args),
-    /// Time to preview the change of one resource, by the size of the CIB
+    /// Time of the status, the health check and the preview of one change, by the size of the CIB
     Previews(previews::Args),
     /// Many remote nodes, and the loss of one of their connection hosts. Needs root
     Remotes(remotes::Args),
@@ -70,6 +74,9 @@ enum Verb {
     Switchovers(switchovers::Args),
     /// Speed of the tools, and CIB changes per second. Needs root
     Tools(tools::Args),
+    /// Power cut in a cluster of two nodes, with and without a witness. Needs root, corosync-qdevice,
+    /// corosync-qnetd and postgresql-15
+    TwoNodes(two_nodes::Args),
     /// Outage of a virtual IP address after three faults, compared with keepalived. Needs root and keepalived
     Vip(vip::Args),
 }
@@ -80,6 +87,7 @@ fn main() -> anyhow::Result<()> {
     match verb {
         Verb::Database(args) => database::run(&args),
         Verb::Deployments(args) => deployments::run(&args),
+        Verb::Endurance(args) => faults::endurance::run(&args),
         Verb::Faults(args) => faults::run(&args),
         Verb::Fences(args) => fences::run(&args),
         Verb::Figures(args) => figures::run(&args),
@@ -92,6 +100,7 @@ fn main() -> anyhow::Result<()> {
         Verb::Remotes(args) => remotes::run(&args),
         Verb::Switchovers(args) => switchovers::run(&args),
         Verb::Tools(args) => tools::run(&args),
+        Verb::TwoNodes(args) => two_nodes::run(&args),
         Verb::Vip(args) => vip::run(&args),
     }
 }

@@ -1,4 +1,5 @@
-//! CPU time of dry runs that change one resource, on CIB files of several sizes. The time must grow linearly.
+//! CPU time of the status, the health check and dry runs that change one resource, on CIB files of several
+//! sizes. The time must grow linearly.
 //! The console's previews call the same functions as `node standby`.
 
 use std::fs;
@@ -15,6 +16,8 @@ use crate::stack::Stack;
 const NODES: usize = 8;
 /// The exit status of a dry run that has found a change.
 const OUTSTANDING: i32 = 10;
+/// The commands that only read, with their exit status. The CIB has a lost node, which is critical.
+const REPORTS: [(&str, i32); 2] = [("status", 0), ("health", 2)];
 /// The new resource, as text and for crmsh.
 const ENTRY: &str = "primitive new ocf:systole:dummy\n";
 
@@ -46,12 +49,20 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     for &resources in &args.resources {
         let directory = tempfile::tempdir()?;
         write_files(directory.path(), resources)?;
-        for (name, words) in COMMANDS {
-            let mut command = systole(directory.path(), &format!("{words} --dry-run"));
+        let reports = REPORTS.map(|(words, status)| (words, words.to_owned(), status));
+        let previews =
+            COMMANDS.map(|(name, words)| (name, format!("{words} --dry-run"), OUTSTANDING));
+
+        for (name, words, status) in reports.into_iter().chain(previews) {
+            let mut command = systole(directory.path(), &words);
             // A command that fails would look fast.
             let first = command.output()?;
             let reason = String::from_utf8_lossy(&first.stderr);
-            ensure!(first.status.code() == Some(OUTSTANDING), "systole {words}: {reason}");
+            ensure!(
+                first.status.code() == Some(status),
+                "systole {words}: {}: {reason}",
+                first.status
+            );
             for _ in 0..args.runs {
                 let name = format!("{name}, {resources} resources");
                 report.add_time(Stack::Systole, &name, usage::of(&mut command)?.cpu);

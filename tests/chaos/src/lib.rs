@@ -41,6 +41,7 @@ mod stage;
 pub use database::database_faults;
 pub use faults::{Command, Fault, Kind, Script, Trouble};
 pub use ledger::{Cut, End, Entry, Evidence, Power, Tenure, What};
+pub use random::Random;
 pub use round::{Pauses, Report, keep_directory, run};
 pub use shrink::shrink;
 pub use splits::{Decision, Split, split};

@@ -1,9 +1,9 @@
 //! A seeded PRNG (SplitMix64) that gives the same sequence on every machine.
 
-pub(crate) struct Random(u64);
+pub struct Random(u64);
 
 impl Random {
-    pub(crate) fn new(seed: u64) -> Self {
+    pub fn new(seed: u64) -> Self {
         Self(seed)
     }
 
@@ -16,21 +16,21 @@ impl Random {
     }
 
     /// A number below `limit`, which must not be 0.
-    pub(crate) fn below_u64(&mut self, limit: u64) -> u64 {
+    pub fn below_u64(&mut self, limit: u64) -> u64 {
         self.next() % limit
     }
 
-    pub(crate) fn below(&mut self, limit: usize) -> usize {
+    pub fn below(&mut self, limit: usize) -> usize {
         self.below_u64(limit as u64) as usize
     }
 
     /// True with a probability of one in `of`.
-    pub(crate) fn chance(&mut self, of: u64) -> bool {
+    pub fn chance(&mut self, of: u64) -> bool {
         self.below_u64(of) == 0
     }
 
     /// A random element of a non-empty list.
-    pub(crate) fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
+    pub fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
         &from[self.below(from.len())]
     }
 }

@@ -1,0 +1,137 @@
+//! One cluster under random faults and planned work, for a long time.
+//!
+//! After each event, the cluster must return to full health without help, with every acknowledged row. One node
+//! suffers no fault of its host or daemon, so that its daemon's growth shows.
+
+mod events;
+mod growth;
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, ensure};
+use tests_chaos::Random;
+use tests_lab::{ArpWatch, Database};
+
+use self::events::Event;
+use self::growth::Sample;
+use super::clients::{Clients, Outage};
+use super::site::{ADDRESS, CONTAINER, Site};
+
+const ADDRESSES: [Ipv4Addr; 3] = [ADDRESS, CONTAINER, Database::ADDRESS];
+const ARP_INTERVAL: Duration = Duration::from_millis(50);
+/// Two hosts that answer for an address take turns with every request. A move is not undone this soon.
+const TENURE_MIN: Duration = Duration::from_millis(150);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(300);
+/// The time for the cluster to notice an event, and the time for which a recovery has to last.
+const CALM: Duration = Duration::from_secs(3);
+
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// Duration of the run
+    #[arg(long, default_value_t = 90)]
+    minutes: u64,
+    /// Chooses the events
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// Seconds after which an outage of a service fails the run
+    #[arg(long, default_value_t = 60)]
+    limit: u64,
+}
+
+pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
+    let site = Site::systole(&[])?;
+    let clients = Clients::start(&site)?;
+    let mut watches = Vec::new();
+    for address in ADDRESSES {
+        watches.push(site.arp_watch(address, ARP_INTERVAL)?);
+    }
+
+    let mut random = Random::new(args.seed);
+    let mut outages: BTreeMap<Event, Vec<Duration>> = BTreeMap::new();
+    let mut samples = vec![Sample::of(&site)?];
+    let began = Instant::now();
+    while began.elapsed().as_secs() < 60 * args.minutes {
+        let event = *random.pick(&Event::ALL);
+        let checked = survive(&site, &clients, event, &mut random).and_then(|outage| {
+            ensure!(outage.as_secs() < args.limit, "a service was down for {outage:.1?}");
+            watches.iter().try_for_each(check_single_owner)?;
+            Ok(outage)
+        });
+        let outage = checked.with_context(|| format!("{}\nafter {event:?}", site.logs()))?;
+        outages.entry(event).or_default().push(outage);
+
+        if began.elapsed() >= SAMPLE_INTERVAL * u32::try_from(samples.len())? {
+            samples.push(Sample::of(&site)?);
+            eprintln!("minute {}: {:?}", began.elapsed().as_secs() / 60, samples.last());
+        }
+    }
+
+    print_outages(outages);
+    growth::print(&samples, SAMPLE_INTERVAL);
+    growth::check(&samples)
+}
+
+/// Causes an event, checks the recovery, and returns the longest outage of any service.
+fn survive(
+    site: &Site,
+    clients: &Clients,
+    event: Event,
+    random: &mut Random,
+) -> anyhow::Result<Duration> {
+    let began = Instant::now();
+    let victim = if random.chance(2) { site.active.as_str() } else { site.standby() };
+    event.cause(site, victim)?;
+    std::thread::sleep(CALM);
+
+    let is_served =
+        || Outage::union(clients.outages(Instant::now() - CALM).iter().flatten()).gaps.is_empty();
+    ensure!(Database::holds_soon(is_served), "a service does not answer");
+    ensure!(Database::holds_soon(|| is_healthy(site)), "the cluster does not become healthy");
+    clients.check_rows(site, began)?;
+
+    let mut fenced = site.fenced(began);
+    if event.may_need_fence() {
+        fenced.remove(victim);
+    }
+    ensure!(fenced.is_empty(), "{fenced:?} fenced without need");
+
+    let gaps = clients.outages(began).into_iter().flatten().flat_map(|outage| outage.gaps);
+    let longest = gaps.map(|gap| gap.end - gap.start).max().unwrap_or_default();
+    eprintln!("{event:?}, {victim}: down for {longest:.1?}, healthy after {:.0?}", began.elapsed());
+    Ok(longest)
+}
+
+/// Recovered failures stay in the health check until they are cleared, as an operator would do.
+fn is_healthy(site: &Site) -> bool {
+    let observer = site.observer();
+    site.is_formed()
+        && site
+            .json(observer, "database status pg")
+            .is_ok_and(|status| status["can_fail_over"] == true)
+        && site.ok(observer, "resource cleanup").is_ok()
+        && site.ok(observer, "health").is_ok()
+}
+
+fn check_single_owner(watch: &ArpWatch) -> anyhow::Result<()> {
+    for turns in watch.tenures().windows(3) {
+        let has_returned = turns[0].mac == turns[2].mac;
+        ensure!(
+            !has_returned || turns[2].first - turns[0].last >= TENURE_MIN,
+            "two hosts answered for one address: {turns:?}"
+        );
+    }
+    Ok(())
+}
+
+fn print_outages(outages: BTreeMap<Event, Vec<Duration>>) {
+    println!("| event | count | median outage | longest outage |");
+    println!("|---|---|---|---|");
+    for (event, mut times) in outages {
+        times.sort();
+        let median = times[times.len() / 2].as_secs_f64();
+        let longest = times[times.len() - 1].as_secs_f64();
+        println!("| {event:?} | {} | {median:.1} s | {longest:.1} s |", times.len());
+    }
+}

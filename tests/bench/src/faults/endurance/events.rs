@@ -1,0 +1,143 @@
+//! The faults and the planned work of an endurance run. Each ends by itself.
+
+use std::time::{Duration, Instant};
+
+use anyhow::ensure;
+use tests_lab::{Database, TIME_LIMIT};
+
+use crate::faults::site::{ADDRESS, Site};
+
+/// Shorter than the token timeout.
+const MOMENT: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Event {
+    PowerCut,
+    Isolation,
+    CablePulledBriefly,
+    HostFrozenBriefly,
+    DaemonKilled,
+    DatabaseKilled,
+    ContainerKilled,
+    AddressRemoved,
+    Standby,
+    Switchover,
+    ContainerRestart,
+    DatabaseRestart,
+    ConfigurationChanges,
+}
+
+impl Event {
+    pub(super) const ALL: [Event; 13] = [
+        Event::PowerCut,
+        Event::Isolation,
+        Event::CablePulledBriefly,
+        Event::HostFrozenBriefly,
+        Event::DaemonKilled,
+        Event::DatabaseKilled,
+        Event::ContainerKilled,
+        Event::AddressRemoved,
+        Event::Standby,
+        Event::Switchover,
+        Event::ContainerRestart,
+        Event::DatabaseRestart,
+        Event::ConfigurationChanges,
+    ];
+
+    pub(super) fn may_need_fence(self) -> bool {
+        matches!(self, Event::PowerCut | Event::Isolation)
+    }
+
+    pub(super) fn cause(self, site: &Site, victim: &str) -> anyhow::Result<()> {
+        match self {
+            Event::PowerCut => {
+                bring_services_to(site, victim)?;
+                site.power_off(victim)?;
+            }
+            Event::Isolation => {
+                bring_services_to(site, victim)?;
+                let began = Instant::now();
+                site.isolate(victim);
+                ensure!(
+                    Database::holds_soon(|| !site.fenced(began).is_empty()),
+                    "no node was fenced"
+                );
+            }
+            Event::CablePulledBriefly => {
+                site.set_cable(victim, false)?;
+                std::thread::sleep(MOMENT);
+                site.set_cable(victim, true)?;
+            }
+            Event::HostFrozenBriefly => {
+                site.freeze(victim)?;
+                std::thread::sleep(MOMENT);
+                site.thaw(victim)?;
+            }
+            Event::DaemonKilled => site.kill_daemon(victim),
+            Event::DatabaseKilled => {
+                let kill = format!("kill -KILL $(head -1 {}/data/postmaster.pid)", Database::HOME);
+                site.sh(victim, &kill)?;
+            }
+            Event::ContainerKilled => on_any_node(site, "pkill -KILL --exact httpd")?,
+            Event::AddressRemoved => {
+                on_any_node(site, &format!("ip address del {ADDRESS}/24 dev eth0"))?
+            }
+            Event::Standby => {
+                operate(site, &format!("systole node standby {victim} --wait=100"))?;
+                operate(site, &format!("systole node unstandby {victim}"))?;
+            }
+            Event::Switchover => operate(site, "systole database switchover pg")?,
+            Event::ContainerRestart => operate(site, "systole resource restart web")?,
+            Event::DatabaseRestart => operate(site, "systole database restart pg")?,
+            Event::ConfigurationChanges => {
+                // Large values fill the history quickly.
+                let value = "$(head -c 6000 /dev/urandom | base64 -w0)";
+                let change = format!("crm_attribute -t rsc_defaults -n description -v {value}");
+                operate(
+                    site,
+                    &format!(
+                        "for i in $(seq 50); do {change}; done; crm_attribute -t rsc_defaults -n description -D"
+                    ),
+                )?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Otherwise the services would soon stay on the node that has no faults.
+fn bring_services_to(site: &Site, node: &str) -> anyhow::Result<()> {
+    for group in ["front", "site"] {
+        let is_there =
+            format!("crm_resource --locate --quiet --resource {group} | grep -qx {node}");
+        let moves = format!(
+            "systole resource move {group} {node} --wait=100; systole resource clear {group}"
+        );
+        operate(site, &format!("if ! {is_there}; then {moves}; fi"))?;
+    }
+
+    if site.json(site.observer(), "database status pg")?["primary"] != node {
+        operate(site, &format!("systole database switchover pg --to {node}"))?;
+    }
+    let can_fail_over = || {
+        site.json(site.observer(), "database status pg")
+            .is_ok_and(|status| status["can_fail_over"] == true)
+    };
+    ensure!(Database::holds_soon(can_fail_over), "the database has no successor");
+    Ok(())
+}
+
+fn operate(site: &Site, script: &str) -> anyhow::Result<()> {
+    let output = site.exec(site.observer(), &["sh", "-ec", script], 3 * TIME_LIMIT)?;
+    ensure!(output.success(), "{script}: {}{}", output.stdout, output.stderr);
+    Ok(())
+}
+
+/// Runs a script that succeeds only on the node with the service.
+fn on_any_node(site: &Site, script: &str) -> anyhow::Result<()> {
+    ensure!(
+        site.nodes().iter().any(|node| site.sh(node, script).is_ok()),
+        "{script} fails on every node"
+    );
+    Ok(())
+}
