@@ -129,14 +129,19 @@ fn a_primary_that_refuses_connections_fails_its_check() {
     cluster.must("node1", "database switchover pg --to node1");
     wait_check(&cluster, PRIMARY, "200");
 
-    sql(&cluster, "node1", "alter system set session_preload_libraries = 'auto_explian'");
-    sql(&cluster, "node1", "select pg_reload_conf()");
-    wait_health(&cluster, 2, &["primary-refuses-connections"]);
+    // If a standby accepted connections, it would take over within seconds.
+    for node in ["node3", "node2", "node1"] {
+        sql(&cluster, node, "alter system set session_preload_libraries = 'auto_explian'");
+        sql(&cluster, node, "select pg_reload_conf()");
+    }
+    wait_health(&cluster, 2, &["primary-refuses-connections", "agent-problem"]);
     wait_check(&cluster, PRIMARY, "503");
     assert!(cluster.must("node2", "status").contains("auto_explian"));
 
     let repair = "sed -i /auto_explian/d postgresql.auto.conf; kill -HUP $(head -1 postmaster.pid)";
-    cluster.sh("node1", &format!("cd {}/data; {repair}", Database::HOME)).unwrap();
+    for node in cluster.nodes() {
+        cluster.sh(node, &format!("cd {}/data; {repair}", Database::HOME)).unwrap();
+    }
     wait_check(&cluster, PRIMARY, "200");
 
     // With the agent's own session, these take the five slots that are not reserved.
