@@ -19,7 +19,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(90);
 
 /// Creates an image with busybox as a web server that returns the host name. `serve` exits on a stop signal,
 /// and the bundle agent runs `true` to check that a container is running.
-const MAKE_IMAGE: &str = "set -e; d=$(mktemp -d); mkdir $d/bin $d/www; cp /bin/busybox $d/bin/\n\
+pub(crate) const MAKE_IMAGE: &str = "set -e; d=$(mktemp -d); mkdir $d/bin $d/www; cp /bin/busybox $d/bin/\n\
     for n in sh httpd sleep true; do ln -s busybox $d/bin/$n; done\n\
     printf '#!/bin/sh\nhttpd -p 80 -h /www\ntrap exit TERM\nwhile :; do sleep 9 & wait; done\n' \
         >$d/bin/serve; chmod +x $d/bin/serve\n\

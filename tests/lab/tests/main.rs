@@ -52,6 +52,7 @@ mod power_cuts;
 mod procedures;
 mod quorum;
 mod readiness;
+mod readme;
 mod recipes;
 mod relax_ng;
 mod releases;

@@ -151,14 +151,15 @@ fn a_cluster_is_installed_upgraded_and_removed() {
     // On a terminal, the command prompts for the other device. The first password is wrong.
     let wrong = format!("fence_systole_ipmi\n{second}\n{BMC_USER}\nwrong\nlanplus=1 cipher=3\n");
     let right = format!("\n{second}\n\n{BMC_PASSWORD}\n\nn\n");
+    let from_readme = &crate::readme::commands()[0];
     let setup = format!(
-        "printf '{wrong}{right}' | script --quiet --return --command \"systole cluster setup lab \
-         node1=10.77.0.1 node2=10.77.0.2 --ssh --fence @/run/fences\" /dev/null"
+        "printf '{wrong}{right}' | script --quiet --return --command \"{from_readme} --fence @/run/fences\" \
+         /dev/null"
     );
     let said =
         cluster.exec("node1", &["sh", "-c", &setup], Duration::from_secs(300)).unwrap().stdout;
     for part in
-        ["node2 is online", "Please correct that", "Cluster lab is ready", "Run the drills now?"]
+        ["node2 is online", "Please correct that", "Cluster first is ready", "Run the drills now?"]
     {
         assert!(said.contains(part), "{part}: {said}");
     }

@@ -134,7 +134,7 @@ const GROUPS: &[Group] = &[
     },
     Group {
         name: "install",
-        contents: "'cargo install' from the checkout and from a git URL, and the demo with it",
+        contents: "'cargo run', 'cargo install' from the checkout and from a git URL, and the demo with each",
         tests: Tests::Plain(install),
     },
 ];
@@ -269,6 +269,8 @@ fn mutants() -> anyhow::Result<()> {
 fn install() -> anyhow::Result<()> {
     packages::can_install().map_err(|reason| anyhow!(reason))?;
     packages::install(&packages::GATE)?;
+    run(&mut plain_cargo(&["run", "--", "demo", "--once"]))?;
+
     let url = format!("file://{}", root().canonicalize()?.display());
     for source in [&["--path", "cli/systole"][..], &["--git", &url, "cli-systole"]] {
         let to = target().join("installed");
