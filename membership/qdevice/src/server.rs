@@ -157,6 +157,8 @@ enum Phase {
 #[derive(Clone, Debug, Default)]
 struct Cluster {
     nodes: BTreeMap<NodeId, ConnectionId>,
+    /// Nodes that have connected since the witness started, and so hold no vote of its predecessor.
+    seen: BTreeSet<NodeId>,
     /// The partition that was last granted the vote.
     active: BTreeSet<NodeId>,
     /// The partition chosen to get it next.
@@ -434,7 +436,11 @@ impl Server {
         let (cluster, address) = (name.clone(), connection.address.clone());
         let node = init.node;
         self.effects.push_back(Effect::Notice(Notice::Joined { cluster, node, address }));
-        self.clusters.entry(name).or_default().nodes.insert(node, id);
+        let cluster = self.clusters.entry(name).or_default();
+        cluster.nodes.insert(node, id);
+        if cluster.seen.len() < NODES_MAX {
+            cluster.seen.insert(node);
+        }
         self.send(id, seq, Message::InitReply { error: ErrorCode::NONE, algorithms });
         Ok(())
     }
@@ -603,8 +609,7 @@ impl Server {
     /// reconnected.
     fn trusted_at(&self, cluster: &Cluster) -> Instant {
         let nodes = cluster.nodes.values().filter_map(|id| self.connections.get(id)?.node.as_ref());
-        let all =
-            |node: &Node| node.voter.configured.iter().all(|id| cluster.nodes.contains_key(id));
+        let all = |node: &Node| node.voter.configured.is_subset(&cluster.seen);
         let missing = nodes.filter(|node| !all(node));
         let longest = missing.map(|node| node.init.heartbeat_ms).max().unwrap_or(0);
         self.started + Duration::from_millis(longest.into())

@@ -216,11 +216,10 @@ fn a_silent_node_that_is_off_does_not_hold_up_the_vote() {
     send(&mut server, 2, Message::PoweredOff { ring: INIT.ring, nodes: vec![NodeId(1)] });
     assert_eq!(server.connections(), 2, "the report is about an earlier ring");
 
-    send(&mut server, 2, Message::PoweredOff { ring, nodes: vec![NodeId(1), NodeId(2)] });
-    let (_, remaining) = server.clusters().next().unwrap();
-    let ids: Vec<NodeId> =
-        remaining.iter().map(|one| one.node.as_ref().unwrap().init.node).collect();
-    assert_eq!(ids, [NodeId(2)]);
+    let nodes = vec![NodeId(1), NodeId(2)];
+    let (sent, is_closed) = send(&mut server, 2, Message::PoweredOff { ring, nodes });
+    assert_eq!(granted(sent), [2]);
+    assert!(!is_closed);
 }
 
 #[test]

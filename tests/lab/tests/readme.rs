@@ -60,8 +60,10 @@ fn its_commands_work() {
     let tools = tempfile::tempdir().unwrap();
     let lab = Database::lab("readme", 2).podman(tools.path()).unwrap();
     let db = Database::without_database(lab.reboots(tools.path()).unwrap()).unwrap();
+    let image = tools.path().join("image.tar").display().to_string();
+    db.must_sh("node1", &format!("{MAKE_IMAGE}; podman save --output {image} web:1"));
     for node in db.nodes() {
-        db.must_sh(node, &format!("{MAKE_IMAGE}; podman tag web:1 web:2"));
+        db.must_sh(node, &format!("podman load --input {image}; podman tag web:1 web:2"));
     }
 
     let commands = commands();
