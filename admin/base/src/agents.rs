@@ -12,13 +12,22 @@ use crate::devices;
 
 /// Directory of init scripts.
 const INIT: &str = "/etc/init.d";
-/// systemd's unit search path (`systemd.unit(5)`).
-const UNITS: [&str; 5] = [
-    "/etc/systemd/system",
-    "/run/systemd/system",
-    "/usr/local/lib/systemd/system",
-    "/usr/lib/systemd/system",
-    "/lib/systemd/system",
+/// systemd's unit search path in order of precedence (`systemd.unit(5)`), relative to the root directory.
+/// Generators write the units for Quadlet, `/etc/fstab` and init scripts.
+const UNITS: [&str; 13] = [
+    "etc/systemd/system.control",
+    "run/systemd/system.control",
+    "run/systemd/transient",
+    "run/systemd/generator.early",
+    "etc/systemd/system",
+    "etc/systemd/system.attached",
+    "run/systemd/system",
+    "run/systemd/system.attached",
+    "run/systemd/generator",
+    "usr/local/lib/systemd/system",
+    "usr/lib/systemd/system",
+    "lib/systemd/system",
+    "run/systemd/generator.late",
 ];
 
 /// A qualified agent name.
@@ -86,7 +95,7 @@ pub fn other(class: &str) -> Vec<String> {
         "stonith" => devices::installed(),
         "systemd" => UNITS
             .iter()
-            .flat_map(|dir| names_in(Path::new(dir)))
+            .flat_map(|dir| names_in(&Path::new("/").join(dir)))
             .filter_map(|name| name.strip_suffix(".service").map(str::to_owned))
             .collect(),
         "service" => [other("lsb"), other("systemd")].concat(),
@@ -140,6 +149,10 @@ impl Agent {
 
     /// The agent's systemd unit file.
     fn unit_file(&self) -> Option<PathBuf> {
+        self.unit_file_below(Path::new("/"))
+    }
+
+    fn unit_file_below(&self, root: &Path) -> Option<PathBuf> {
         let name = cib_model::unit_name(&self.name);
         // An instance uses the file of its template.
         let template = name.split_once('@').and_then(|(stem, rest)| {
@@ -148,7 +161,7 @@ impl Agent {
         let names = [Some(name), template].into_iter().flatten();
         let mut files = names
             .filter(|name| !name.contains('/'))
-            .flat_map(|name| UNITS.map(|dir| Path::new(dir).join(&name)));
+            .flat_map(|name| UNITS.map(|dir| root.join(dir).join(&name)));
         files.find(|file| file.exists())
     }
 }
@@ -156,6 +169,28 @@ impl Agent {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn finds_generated_transient_and_attached_units() {
+        let root = tempfile::tempdir().unwrap();
+        for (name, file) in [
+            ("quadlet", "run/systemd/generator/quadlet.service"),
+            ("srv-data.mount", "run/systemd/generator/srv-data.mount"),
+            ("early@1", "run/systemd/generator.early/early@.service"),
+            ("legacy", "run/systemd/generator.late/legacy.service"),
+            ("once", "run/systemd/transient/once.service"),
+            ("portable", "etc/systemd/system.attached/portable.service"),
+            // This one overrides the generated unit.
+            ("quadlet", "etc/systemd/system/quadlet.service"),
+        ] {
+            let file = root.path().join(file);
+            std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+            std::fs::File::options().create(true).append(true).open(&file).unwrap();
+
+            let agent = Agent { class: "systemd".into(), provider: None, name: name.into() };
+            assert_eq!(agent.unit_file_below(root.path()), Some(file));
+        }
+    }
 
     #[test]
     fn lists_native_agents_but_not_nonexistent_ones() {
