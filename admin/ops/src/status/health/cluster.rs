@@ -113,10 +113,25 @@ fn no_quorum(facts: &Facts, status: &Status) -> Problem {
     let cause =
         format!("No quorum: only {online} of {all} nodes are online; no resources will be started");
 
-    let remedy = if missing.is_empty() {
-        "Restore nodes or network links".to_owned()
+    let lost = if missing.is_empty() {
+        "nodes or network links".to_owned()
     } else {
-        format!("Restore nodes, including {} (votes only), or network links", missing.join(", "))
+        format!("nodes, including {} (votes only), or network links", missing.join(", "))
     };
+
+    // Packets with another key or cluster name are rejected, so their senders look like nodes that are off.
+    let peers = facts.ring.iter().flat_map(|ring| &ring.health.peers);
+    let unheard = peers.filter(|peer| peer.state == "never heard");
+    let unheard: Vec<&str> = unheard.map(|peer| peer.name.as_str()).collect();
+    if unheard.is_empty() {
+        return Problem::new(Code::NoQuorum, cause, format!("Restore {lost}"));
+    }
+
+    let remedy = format!(
+        "No valid packet has arrived from {} since this node started. If the daemon runs there, compare the \
+         key (/etc/corosync/authkey) and corosync.conf, and search the log for 'datagrams rejected'. \
+         Otherwise, restore {lost}",
+        unheard.join(", ")
+    );
     Problem::new(Code::NoQuorum, cause, remedy)
 }

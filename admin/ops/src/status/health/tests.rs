@@ -179,6 +179,30 @@ fn a_minority_does_not_call_services_down() {
 }
 
 #[test]
+fn a_node_that_never_heard_its_peers_suspects_the_key() {
+    let remedy = |state: &str| {
+        let peer = |(id, name): (u32, &str)| crm_api::PeerHealth {
+            node: NodeId(id),
+            name: name.to_owned(),
+            state: state.to_owned(),
+            for_ms: 0,
+            links: Vec::new(),
+        };
+        let mut ring = Membership::default();
+        ring.health.peers = [(2, "n2"), (3, "n3")].map(peer).into();
+
+        let mut facts = facts(settled(cluster(3, WEB), &[Event::Quorum("0")], &[]));
+        facts.info.quorate = false;
+        facts.ring = Some(ring);
+        Status::of(&facts).health.problems.remove(0).remedy
+    };
+
+    let unheard = remedy("never heard");
+    assert!(unheard.contains("from n2, n3") && unheard.contains("authkey"), "{unheard}");
+    assert_eq!(remedy("lost"), "Restore nodes or network links.");
+}
+
+#[test]
 fn the_status_counts_what_it_does_not_list() {
     let entries: String = (10..22).map(|n| format!("primitive r{n} ocf:x:y\n")).collect();
     let status = Status::of(&facts(cluster(
