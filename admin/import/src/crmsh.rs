@@ -2,10 +2,12 @@
 //!
 //! A file of definitions is applied like `crm configure load update`: order does not matter, and definitions
 //! replace existing ones. Commands are applied in order, and cannot create an object that already exists.
+//! A statement that edits an object, such as `modgroup`, comes after the definitions above it in both cases.
 //!
 //! Source: the manual page crm(8), and the behaviour of crmsh 4.4.
 
 mod constraints;
+mod edits;
 mod lists;
 mod prefixes;
 mod resources;
@@ -16,6 +18,7 @@ mod tests;
 use anyhow::{anyhow, bail, ensure};
 
 use super::agents::Agents;
+use super::impact::Impact;
 use super::shell::{self, COMMANDS_MAX, Call, Input};
 use super::state::ImportState;
 use super::words::{Dialect, Words, one_of, split};
@@ -43,7 +46,7 @@ pub(super) fn is_definition(word: &str) -> bool {
 pub(super) fn is_statement(word: &str) -> bool {
     is_definition(word)
         || SESSION.contains(&word)
-        || ["verify", "end", "quit", "bye"].contains(&word)
+        || ["verify", "end", "quit", "bye", "modgroup", "delete", "rename"].contains(&word)
 }
 
 struct Statement {
@@ -51,9 +54,15 @@ struct Statement {
     words: Vec<String>,
 }
 
+impl Statement {
+    fn is_edit(&self) -> bool {
+        self.words.first().is_some_and(|first| one_of(first, &edits::KEYWORDS).is_some())
+    }
+}
+
 struct Reader<'a> {
     agents: &'a Agents,
-    /// Definitions deferred until the whole file is read.
+    /// Definitions deferred until the next edit, or the end of the file.
     waiting: Vec<Statement>,
 }
 
@@ -106,8 +115,9 @@ fn statements<'a>(
             let (number, next) = lines.next().unwrap_or_default();
             part = next.trim();
             if is_comment && !part.is_empty() && !part.starts_with('#') {
-                let why = "the comment before it ends with a backslash";
-                found.notes.push(format!("line {number}: the line is skipped: {why}"));
+                let why = anyhow!("the comment before it ends with a backslash");
+                let words = part.split_whitespace().map(str::to_owned).collect();
+                warn_skipped(found, &Statement { line: number, words }, &why);
             }
         }
         text.push_str(part);
@@ -119,9 +129,8 @@ fn statements<'a>(
         match split(&text, Dialect::Crm) {
             Ok(words) => all.push(Statement { line, words }),
             Err(why) => {
-                let begin: Vec<String> =
-                    text.split_whitespace().take(2).map(str::to_owned).collect();
-                found.warn_skipped(line, &begin, &why);
+                let words = text.split_whitespace().map(str::to_owned).collect();
+                warn_skipped(found, &Statement { line, words }, &why);
             }
         }
     }
@@ -136,13 +145,16 @@ impl Reader<'_> {
         lines: impl Iterator<Item = (usize, &'a str)>,
         are_commands: bool,
     ) -> anyhow::Result<bool> {
-        let mut all = statements(found, lines)?;
-        if !are_commands {
-            self.waiting.append(&mut all);
-            return Ok(true);
+        let mut succeeded = true;
+        for statement in statements(found, lines)? {
+            if are_commands || statement.is_edit() {
+                self.load(found);
+                succeeded &= self.command(found, &statement);
+            } else {
+                self.waiting.push(statement);
+            }
         }
-        self.load(found);
-        Ok(all.iter().fold(true, |all, statement| self.command(found, statement) & all))
+        Ok(succeeded)
     }
 
     /// Handles a `crm` invocation in a script.
@@ -157,14 +169,22 @@ impl Reader<'_> {
             words.take_if(|word| word.len() > 3 && "configure".starts_with(word)).is_some();
         let input = call.input.iter().map(|(line, text)| (*line, text.as_str()));
         let rest = words.take_while(|_| true);
+        let edits_resource =
+            matches!(rest[..], ["resource", list, ..] if edits::RESOURCE_LISTS.contains(&list));
         let why = match rest[..] {
+            [] if call.is_piped && call.input.is_empty() => {
+                anyhow!("statements from a pipe are not read; use a here-document")
+            }
             [] => return self.lines(found, input, true),
             ["load", "update", "-"] if is_level && !call.input.is_empty() => {
                 self.lines(found, input, false)?;
                 self.load(found);
                 return Ok(true);
             }
-            _ if !is_level => anyhow!("only the commands of 'crm configure' are supported"),
+            _ if !is_level && !edits_resource => anyhow!(
+                "only the commands of 'crm configure', and meta, param and utilization of 'crm resource' \
+                 are supported"
+            ),
             _ if !call.input.is_empty() => anyhow!("this command does not read a here-document"),
             _ => match split(
                 &rest.iter().map(|word| requoted(word)).collect::<Vec<_>>().join(" "),
@@ -177,7 +197,8 @@ impl Reader<'_> {
                 Err(why) => why,
             },
         };
-        found.warn_skipped(call.line, &call.words[..call.words.len().min(3)], &why);
+        let begin = &call.words[..call.words.len().min(3)];
+        found.warn_skipped(call.line, begin, &why, Impact::of_crm(&call.words[1..]));
         Ok(false)
     }
 
@@ -196,12 +217,11 @@ impl Reader<'_> {
         });
         // A definition may depend on a later one, as when a resource moves between groups.
         all.retain(|statement| self.apply(found, statement).is_err());
-        let mut failed: Vec<_> = all
-            .iter()
-            .filter_map(|statement| Some((statement, self.apply(found, statement).err()?)))
-            .collect();
-        failed.sort_by_key(|(statement, _)| statement.line);
-        failed.iter().for_each(|(statement, why)| warn_skipped(found, statement, why));
+        for statement in &all {
+            if let Err(why) = self.apply(found, statement) {
+                warn_skipped(found, statement, &why);
+            }
+        }
     }
 
     fn apply(&self, found: &mut ImportState, statement: &Statement) -> anyhow::Result<()> {
@@ -215,7 +235,7 @@ impl Reader<'_> {
             match &*first.to_ascii_lowercase() {
                 "node" => lists::node(found, words),
                 kind @ ("property" | "rsc_defaults" | "op_defaults") => {
-                    lists::options(found, words, kind)
+                    lists::options(found, words, kind, statement.line)
                 }
                 "primitive" => resources::primitive(found, words, "primitive", self.agents),
                 "rsc_template" => resources::primitive(found, words, "template", self.agents),
@@ -230,6 +250,11 @@ impl Reader<'_> {
                 "order" => constraints::order(found, words),
                 "rsc_ticket" => constraints::ticket(found, words),
                 "fencing_topology" | "fencing-topology" => constraints::topology(found, words),
+                "modgroup" => edits::modgroup(found, words),
+                "set" => edits::set(found, words),
+                "rename" => edits::rename(found, words),
+                "delete" | "rm" => edits::delete(found, words),
+                "resource" => edits::resource(found, words),
                 other => {
                     let common = [
                         "clone",
@@ -253,7 +278,8 @@ impl Reader<'_> {
 }
 
 fn warn_skipped(found: &mut ImportState, statement: &Statement, why: &anyhow::Error) {
-    found.warn_skipped(statement.line, &statement.words[..statement.words.len().min(2)], why);
+    let Statement { line, words } = statement;
+    found.warn_skipped(*line, &words[..words.len().min(2)], why, Impact::of_statement(words));
 }
 
 /// crm joins its arguments and splits them again, quoting only arguments that contain a space.

@@ -2,7 +2,7 @@
 //!
 //! Each format has a module that applies the file to [`ImportState`], a copy of the cluster's CIB. Input that a
 //! module does not consume becomes a warning with its line: see `words` for pcs and crm, and `yaml` for
-//! Compose.
+//! Compose. `impact` decides which warnings come first.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
 #![forbid(unsafe_code)]
@@ -12,6 +12,7 @@ mod agents;
 mod compose;
 mod crmsh;
 mod file;
+mod impact;
 mod pcs;
 mod pcs_config;
 mod repair;
@@ -62,7 +63,7 @@ impl Format {
             Some(Format::Compose)
         } else if repaired.lines().any(creates) {
             Some(Format::Pcs)
-        } else if text.lines().any(pcs_config::is_mark) {
+        } else if !text.starts_with("#!") && text.lines().any(pcs_config::is_mark) {
             Some(Format::PcsConfig)
         } else if repaired.lines().any(|line| line.starts_with("primitive ")) {
             Some(Format::Crm)

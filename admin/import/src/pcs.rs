@@ -11,10 +11,13 @@ mod rules;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context, bail, ensure};
 use cib_xml::Node;
 
 use super::agents::Agents;
+use super::impact::Impact;
 use super::shell::{self, Input};
 use super::state::ImportState;
 use super::words::{Words, is_pair, name_of, shown};
@@ -24,6 +27,8 @@ pub(super) use resources::bundle;
 /// `text` has been [repaired](super::repair::repaired).
 pub(super) fn read(found: &mut ImportState, text: &str, agents: &mut Agents) -> anyhow::Result<()> {
     found.replaces = false;
+    // The files that commands have edited with -f.
+    let mut edited = BTreeSet::new();
     shell::follow(
         text,
         "pcs",
@@ -32,15 +37,16 @@ pub(super) fn read(found: &mut ImportState, text: &str, agents: &mut Agents) -> 
         |found, input| {
             let Input::Call(call) = input else { return false };
             let (mut flags, words) = Flags::separate(&call.words[1..]);
+            edited.extend(flags.file.take());
             let done = found.statement(call.line, &words, |found, words| {
                 ensure!(call.input.is_empty(), "pcs does not read a here-document");
-                command(found, words, &mut flags, agents)?;
+                command(found, words, &mut flags, agents, &edited)?;
                 flags.end()
             });
             if let Err(why) = &done {
                 let begin: Vec<String> =
                     call.words[..1].iter().chain(&words).take(4).cloned().collect();
-                found.warn_skipped(call.line, &begin, why);
+                found.warn_skipped(call.line, &begin, why, Impact::of_pcs(&call.words[1..]));
             }
             done.is_ok()
         },
@@ -56,6 +62,7 @@ fn command(
     words: &mut Words<'_>,
     flags: &mut Flags,
     agents: &mut Agents,
+    edited: &BTreeSet<String>,
 ) -> anyhow::Result<()> {
     match (words.take("the command")?, words.take("the subcommand").unwrap_or_default()) {
         (noun @ ("resource" | "stonith"), "create") => {
@@ -113,9 +120,13 @@ fn command(
         }
         ("tag", "create") => found.tag(words.take("the id")?, &words.take_while(|_| true)),
         // A script that works on a file with -f saves the CIB first and loads it at the end.
-        ("cluster", "cib" | "cib-push") => {
+        ("cluster", verb @ ("cib" | "cib-push")) => {
             flags.take("--config");
-            words.take_if(|word| !is_pair(word));
+            let file = words.take_if(|word| !is_pair(word)).unwrap_or_default();
+            ensure!(
+                verb == "cib" || edited.contains(file),
+                "no imported command has edited this file with -f; load it with 'systole apply'"
+            );
             words.take_if(|word| word == "scope=configuration" || name_of(word) == "diff-against");
             Ok(())
         }

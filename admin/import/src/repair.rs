@@ -2,6 +2,12 @@
 
 use common_text::{Lookalike, lookalike};
 
+use crate::words::line_list;
+
+pub(super) const SPACE_REPLACED: &str =
+    "a non-breaking or other Unicode space is read as an ordinary space";
+pub(super) const INVISIBLE_REMOVED: &str = "an invisible character is ignored";
+
 /// Typographic forms of `"`.
 const DOUBLE: [char; 4] = ['“', '”', '„', '″'];
 /// Typographic forms of `'`.
@@ -16,15 +22,46 @@ pub(super) fn is_unusual_space(c: char) -> bool {
     c.is_whitespace() && !c.is_ascii()
 }
 
+pub(super) fn is_invisible(c: char) -> bool {
+    matches!(lookalike(c), Some(Lookalike::Invisible(_)))
+}
+
+/// The lines of each kind of repair. A pasted text may need one on every line, so each kind gets one warning.
+#[derive(Default)]
+pub(super) struct Repairs(Vec<(&'static str, Vec<usize>)>);
+
+impl Repairs {
+    pub(super) fn add(&mut self, line: usize, repair: &'static str) {
+        match self.0.iter_mut().find(|(known, _)| *known == repair) {
+            Some((_, lines)) => lines.push(line),
+            None => self.0.push((repair, vec![line])),
+        }
+    }
+
+    pub(super) fn report(self, notes: &mut Vec<String>) {
+        for (repair, lines) in self.0 {
+            let mut note = format!("line {}: {repair}", lines[0]);
+            if lines.len() > 1 {
+                note.push_str(&format!(" (also on {})", line_list(&lines[1..])));
+            }
+            notes.push(note);
+        }
+    }
+}
+
 /// Converts quotes, spaces and dashes to ASCII, and strips prompts and command output. `is_input` returns
 /// whether a line starting with a given word is input even without a prompt.
 pub(super) fn repaired(text: &str, is_input: fn(&str) -> bool, notes: &mut Vec<String>) -> String {
     let mut plain = String::with_capacity(text.len());
+    let mut repairs = Repairs::default();
     for (number, line) in (1..).zip(text.lines()) {
-        let changes = normalize_typography(line, &mut plain);
+        for change in normalize_typography(line, &mut plain) {
+            repairs.add(number, change);
+        }
         plain.push('\n');
-        notes.extend(changes.into_iter().map(|change| format!("line {number}: {change}")));
     }
+    repairs.report(notes);
+
     without_prompts(&plain, is_input, notes)
 }
 
@@ -56,11 +93,11 @@ fn normalize_typography(line: &str, out: &mut String) -> Vec<&'static str> {
                 break;
             }
             None if is_unusual_space(c) => {
-                tell("a non-breaking or other Unicode space is read as an ordinary space");
+                tell(SPACE_REPLACED);
                 plain = ' ';
             }
-            None if matches!(lookalike(c), Some(Lookalike::Invisible(_))) => {
-                tell("an invisible character is ignored");
+            None if is_invisible(c) => {
+                tell(INVISIBLE_REMOVED);
                 continue;
             }
             None if matches!(c, '–' | '—' | '−') && matches!(previous, ' ' | '=') => {
@@ -112,6 +149,11 @@ fn program(text: &str) -> Option<&str> {
     first.rsplit('/').next().filter(|name| ["pcs", "crm"].contains(name))
 }
 
+/// Whether a line is a shell prompt or a call of pcs or crm, so that the lines after it are its output.
+pub(super) fn is_command(line: &str) -> bool {
+    after_prompt(line).is_some() || program(line.trim_start_matches(['#', ' '])).is_some()
+}
+
 /// The text after a shell or crm prompt, if the line has one.
 fn after_prompt(line: &str) -> Option<&str> {
     let (prompt, rest) = line.trim_start().split_once(['#', '$'])?;
@@ -151,6 +193,7 @@ fn without_prompts(text: &str, is_input: fn(&str) -> bool, notes: &mut Vec<Strin
     let (mut out, mut is_continued, mut in_output) = (String::new(), false, false);
     // The lines of a here-document have no prompt either.
     let has_output = !text.contains("<<");
+    let mut outputs = Repairs::default();
     for (number, line) in (1..).zip(text.lines()) {
         let is_blank = line.trim().is_empty() || line.trim_start().starts_with('#');
         let input = match command(line) {
@@ -159,16 +202,17 @@ fn without_prompts(text: &str, is_input: fn(&str) -> bool, notes: &mut Vec<Strin
             input => input.or(Some(line)),
         };
         if input.is_none() && !in_output {
-            notes.push(format!(
-                "line {number}: the text up to the next command has no prompt, so it is skipped as command \
-                 output"
-            ));
+            outputs.add(
+                number,
+                "the text up to the next command has no prompt, so it is skipped as command output",
+            );
         }
         in_output = input.is_none() || (in_output && line.trim().is_empty());
         is_continued = input.is_some_and(|input| input.trim_end().ends_with('\\'));
         out.push_str(input.unwrap_or_default());
         out.push('\n');
     }
+    outputs.report(notes);
     out
 }
 
@@ -187,6 +231,13 @@ mod tests {
         assert_eq!(text, "pcs a=\"b c\" d=\"1\"\npcs x --group -100\npcs Bob’s\n");
         let lines: Vec<&str> = notes.iter().map(|note| &note[..6]).collect();
         assert_eq!(lines, ["line 1", "line 2", "line 2", "line 3"]);
+    }
+
+    #[test]
+    fn a_repair_on_many_lines_has_one_warning() {
+        let (_, notes) = repair(&"pcs\u{a0}a\n".repeat(400));
+        let others = "(also on lines 2, 3, 4, 5, 6 and 394 more)";
+        assert_eq!(notes, [format!("line 1: {SPACE_REPLACED} {others}")]);
     }
 
     #[test]

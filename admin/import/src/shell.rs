@@ -5,13 +5,16 @@
 
 mod expand;
 mod lexer;
+mod report;
 
 use anyhow::{anyhow, ensure};
 
+use super::impact::Impact;
 use super::state::ImportState;
 use expand::Variables;
 pub(super) use lexer::{COMMANDS_MAX, leading_name};
 use lexer::{ControlOperator, Piece, SimpleCommand, Word, bare};
+use report::Reporter;
 
 /// Importer input extracted from a script.
 pub(super) enum Input {
@@ -27,6 +30,8 @@ pub(super) struct Call {
     pub(super) words: Vec<String>,
     /// Here-document lines, with line numbers.
     pub(super) input: Vec<(usize, String)>,
+    /// Whether standard input is the output of another command.
+    pub(super) is_piped: bool,
 }
 
 /// An open compound command.
@@ -86,6 +91,7 @@ pub(super) fn follow(
 ) -> anyhow::Result<()> {
     let commands = lexer::commands(text, is_verbatim, &mut found.notes)?;
     let (mut shell, mut next, mut count) = (Shell::default(), 0, 0);
+    let mut reporter = Reporter::new(program, &commands);
     while let Some(command) = commands.get(next) {
         (next, count) = (next + 1, count + 1);
         ensure!(
@@ -101,17 +107,27 @@ pub(super) fn follow(
         shell.was_conditional = is_conditional;
         let words = shell.reserved_words(command, is_conditional, &mut next);
         let obstacle = shell.obstacle(is_conditional);
-        let outcome = match &command.verbatim {
-            Some(text) => Some(import(found, Input::Verbatim(command.line, text.clone()))),
-            None => match shell.simple(command, words, obstacle, program, found) {
-                Ok(Some(call)) => Some(import(found, Input::Call(call))),
-                Ok(None) => None,
-                Err(why) => {
-                    shell.variables.ensure_bounded()?;
-                    found.warn_skipped(command.line, &[first_word(words)], &why);
-                    Some(false)
-                }
-            },
+        let input = match &command.verbatim {
+            Some(text) => Ok(Some(Input::Verbatim(command.line, text.clone()))),
+            None => {
+                let call = shell.simple(command, words, obstacle, program, found);
+                call.map(|call| call.map(Input::Call))
+            }
+        };
+
+        let outcome = match input {
+            Ok(Some(input)) => {
+                reporter.follows_call = true;
+                Some(import(found, input))
+            }
+            Ok(None) => {
+                reporter.interpreted(found, &mut shell.variables, command, words)?;
+                None
+            }
+            Err(why) => {
+                reporter.skipped(found, &mut shell.variables, command, words, &why)?;
+                Some(false)
+            }
         };
         shell.variables.ensure_bounded()?;
         // After a success, the command after '||' does not run. After a failure, nothing is known.
@@ -263,7 +279,11 @@ impl Shell {
                 arguments.iter().for_each(|word| self.assign(word, obstacle.is_none()));
                 return Ok(None);
             }
-            "set" | "true" | ":" => return Ok(None),
+            "true" | ":" => return Ok(None),
+            // Otherwise, this is the statement of crm.
+            "set" if arguments.is_empty() || first_word(arguments).starts_with(['-', '+']) => {
+                return Ok(None);
+            }
             "exit" => {
                 if obstacle.is_none() {
                     self.ended = Some("the command comes after 'exit'");
@@ -311,17 +331,18 @@ impl Shell {
         for (line, word) in &command.input {
             match self.variables.text(word) {
                 Ok(text) => input.push((*line, text)),
-                Err(why) => found.warn_skipped(*line, &[leading_word(word)], &why),
+                Err(why) => {
+                    let sketch = self.variables.sketch(std::slice::from_ref(word))?.join(" ");
+                    let statement: Vec<String> =
+                        sketch.split_whitespace().map(str::to_owned).collect();
+                    let impact = Impact::of_statement(&statement);
+                    found.warn_skipped(*line, &statement[..statement.len().min(2)], &why, impact);
+                }
             }
         }
-        Ok(Some(Call { line: command.line, words, input }))
+        let is_piped = command.joint == ControlOperator::Pipe;
+        Ok(Some(Call { line: command.line, words, input, is_piped }))
     }
-}
-
-/// The first word in a line of a here-document.
-fn leading_word(line: &Word) -> String {
-    let text = first_word(std::slice::from_ref(line));
-    text.split_whitespace().next().unwrap_or_default().to_owned()
 }
 
 /// Programs that run the command in their arguments.

@@ -6,6 +6,7 @@
 
 mod options;
 mod resources;
+mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
@@ -19,6 +20,7 @@ use crm_api::Info;
 
 use super::words::{WORDS_MAX, Words, one_of, shown};
 pub(super) use resources::Parts;
+use warnings::Skipped;
 
 /// Maximum replicas per bundle, and maximum containers per Compose file.
 pub(super) const REPLICAS_MAX: u32 = 1000;
@@ -44,6 +46,8 @@ pub struct ImportState {
     line: usize,
     /// Old and new version of each element that the current statement replaced.
     replaced: Vec<(NodeId, NodeId)>,
+    /// The ids of the cluster's elements that the file has replaced.
+    redefined: BTreeSet<String>,
     /// The elements to validate at the end of the current statement.
     changed: Vec<NodeId>,
     /// For each resource or pattern, the constraints that reference it or once did.
@@ -52,7 +56,9 @@ pub struct ImportState {
     pub(super) properties: Vec<String>,
     /// Nodes mentioned in the file.
     pub(super) nodes: Vec<String>,
-    /// Warnings about skipped or altered input.
+    /// Skipped statements, until [`ImportState::finish`] adds them to the notes.
+    skipped: Vec<Skipped>,
+    /// Warnings about skipped or altered input, the most important first.
     pub notes: Vec<String>,
     /// For a Compose file: what belongs to its application beside the CIB.
     pub application: Option<Source>,
@@ -87,10 +93,12 @@ impl ImportState {
             started: Instant::now(),
             line: 0,
             replaced: Vec::new(),
+            redefined: BTreeSet::new(),
             changed: Vec::new(),
             constraints: BTreeMap::new(),
             properties: Vec::new(),
             nodes: Vec::new(),
+            skipped: Vec::new(),
             notes: Vec::new(),
             application: None,
             steps: Vec::new(),
@@ -112,12 +120,6 @@ impl ImportState {
             read(found, &mut words)?;
             words.end()
         })
-    }
-
-    /// Warns that the statement starting with these words is skipped.
-    pub(super) fn warn_skipped(&mut self, line: usize, begin: &[String], why: &anyhow::Error) {
-        let begin: Vec<String> = begin.iter().map(|word| shown(word)).collect();
-        self.notes.push(format!("line {line}: '{} …' is skipped: {why:#}", begin.join(" ")));
     }
 
     /// Adds a warning about the current statement.
@@ -240,6 +242,12 @@ impl ImportState {
         element.index() >= self.first_new
     }
 
+    /// Whether an element comes from the file, and has not replaced one of the cluster.
+    pub(super) fn is_added(&self, element: Node<'_>) -> bool {
+        self.is_new(element.id())
+            && element.attr("id").is_none_or(|id| !self.redefined.contains(id))
+    }
+
     fn is_section(&self, element: NodeId) -> bool {
         self.doc.node(element).parent().map(Node::id) == Some(self.configuration)
     }
@@ -306,6 +314,7 @@ impl ImportState {
             self.doc.detach(old);
             members.into_iter().for_each(|member| self.move_to(new, member, None));
             self.replaced.push((old, new));
+            self.redefined.insert(id.to_owned());
         }
         if is_entry {
             self.changed.push(new);
@@ -421,6 +430,7 @@ impl ImportState {
         self.ensure_in_time()?;
         self.uncover(before);
         self.check_nodes();
+        self.order_warnings();
         self.with_properties()
     }
 }

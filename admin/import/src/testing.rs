@@ -72,14 +72,14 @@ impl Imported {
         self
     }
 
-    /// Asserts exactly these warnings, each given as line number and substring.
+    /// Asserts exactly these warnings, each given as line number and substring, in any order.
     #[track_caller]
     pub(super) fn warns(&self, expected: &[(usize, &str)]) -> &Imported {
-        let fits = |(note, (line, text)): (&String, &(usize, &str))| {
-            note.starts_with(&format!("line {line}: ")) && note.contains(text)
+        let is_given = |(line, text): &(usize, &str)| {
+            let start = format!("line {line}: ");
+            self.notes.iter().any(|note| note.starts_with(&start) && note.contains(text))
         };
-        let is_right =
-            self.notes.len() == expected.len() && self.notes.iter().zip(expected).all(fits);
+        let is_right = self.notes.len() == expected.len() && expected.iter().all(is_given);
         assert!(is_right, "{:#?}", self.notes);
         self
     }

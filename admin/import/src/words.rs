@@ -12,6 +12,8 @@ pub(super) use common_text::words::Dialect;
 pub(super) const WORDS_MAX: usize = 10_000;
 /// Maximum characters of a word shown in a message.
 const SHOWN_MAX: usize = 60;
+/// Maximum line numbers listed in a message; the rest are counted.
+const LINES_MAX: usize = 5;
 
 /// The operators in the conditions of rules, and the types that they can compare.
 pub(super) const COMPARISONS: [&str; 6] = ["lt", "gt", "lte", "gte", "eq", "ne"];
@@ -118,6 +120,17 @@ pub(super) fn shown(word: &str) -> String {
     let name = word.split_inclusive('=').next().unwrap_or_default();
     let begin: String = name.chars().take(SHOWN_MAX).collect();
     if begin.len() < word.len() { begin + "…" } else { begin }
+}
+
+/// Formats line numbers for a message, such as `lines 3, 4, 7 and 20 more`.
+pub(super) fn line_list(lines: &[usize]) -> String {
+    let first: Vec<String> = lines.iter().take(LINES_MAX).map(usize::to_string).collect();
+    let first = first.join(", ");
+    match lines.len() {
+        1 => format!("line {first}"),
+        count if count <= LINES_MAX => format!("lines {first}"),
+        count => format!("lines {first} and {} more", count - LINES_MAX),
+    }
 }
 
 /// Splits a statement into words.

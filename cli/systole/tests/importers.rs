@@ -183,6 +183,12 @@ fn a_script_has_the_same_effect_as_with_crmsh() {
 
 #[test]
 #[ignore = "needs crmsh and Pacemaker's tools and agents"]
+fn edits_have_the_same_effect_as_with_crmsh() {
+    compare_seeds("0..6", crm::edits, |workspace| workspace.run("bash", &["script"]).1);
+}
+
+#[test]
+#[ignore = "needs crmsh and Pacemaker's tools and agents"]
 fn a_file_has_the_same_effect_as_when_crmsh_loads_it() {
     compare_seeds("0..6", crm::file, |workspace| {
         workspace.run("bash", &["-c", "crm -F configure load update script"]).1

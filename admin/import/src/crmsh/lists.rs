@@ -64,6 +64,7 @@ pub(super) fn options(
     found: &mut ImportState,
     words: &mut Words<'_>,
     keyword: &str,
+    line: usize,
 ) -> anyhow::Result<()> {
     let (section, kind, usual) = match keyword {
         "property" => ("crm_config", "cluster_property_set", "cib-bootstrap-options"),
@@ -72,16 +73,24 @@ pub(super) fn options(
     };
     let id = words.prefixed("$id=").or_else(|| label(words)).unwrap_or(usual);
     let has_rule = words.accept("rule");
+
+    // crmsh takes an id without its colon for an option without a value, which has no effect.
+    if !has_rule
+        && words.ahead(1).is_some_and(is_pair)
+        && let Some(word) = words.take_if(|word| !word.contains(['=', ':', '$', '@']))
+        && word != id
+    {
+        found.note(&format!(
+            "'{}' is ignored, and the options are set in {id}, as in crmsh; an id needs a colon",
+            shown(word)
+        ));
+    }
+
     if keyword == "property" && id == usual && !has_rule {
         let pairs = words.pairs()?;
         ensure!(!pairs.iter().any(|pair| pair.ends_with('=')), "a value is empty or ends with '='");
         let own = found.set_properties(pairs);
-        if !own.is_empty() {
-            found.note(&format!(
-                "not imported because the cluster sets them automatically: {}",
-                own.join(", ")
-            ));
-        }
+        found.note_automatic(line, &own);
         return Ok(());
     }
     let section = found.section(section);

@@ -36,7 +36,15 @@ order o Optional: ( g both ) solo symmetrical=false
 rsc_ticket k site: g loss-policy=stop
 fencing_topology beta: solo pattern:a.* solo
 property no-quorum-policy=freeze
-rsc_defaults more: resource-stickiness=2";
+rsc_defaults more: resource-stickiness=2
+op_defaults op-options timeout=600
+primitive d Dummy p=1
+modgroup g add d before b
+modgroup g remove a
+set d.p 2
+resource meta d set priority 1
+rename d e
+delete o k";
     no_word_is_dropped(read, script, 0);
 }
 
@@ -184,4 +192,97 @@ fn skipped_input_is_reported_with_line_number() {
         (7, "brackets do not match"),
     ])
     .has(&["<resources/><constraints/>"]);
+}
+
+#[test]
+fn modgroup_changes_the_members_of_a_group() {
+    let definitions =
+        "group g a\nprimitive a Dummy\nprimitive b Dummy\nprimitive c Dummy\nclone all g\n";
+    let edits = "modgroup g add b\nmodgroup g add c before b\nmodgroup g add solo after a\n\
+                 modgroup shop remove files\n";
+    let imported = in_cluster(&format!("{definitions}{edits}"));
+    assert_eq!(imported.warns(&[]).members(Some("g")), ["a", "solo", "c", "b"]);
+    assert_eq!(imported.members(None), ["shop", "all", "files"]);
+    imported.has(&["id='home' rsc='solo'"]);
+
+    let imported = in_cluster("sudo crm configure modgroup shop add solo before db");
+    assert_eq!(imported.warns(&[]).members(Some("shop")), ["files", "solo", "db"]);
+}
+
+#[test]
+fn an_impossible_modgroup_is_the_first_warning() {
+    let imported = in_cluster(
+        "acl_target ann look\nmodgroup shop add db\nmodgroup solo add db\nmodgroup shop remove solo\n\
+         modgroup shop add solo after home\n",
+    );
+    imported.warns(&[
+        (1, "not supported"),
+        (2, "db already belongs to shop"),
+        (3, "not a group"),
+        (4, "solo is not in the group shop"),
+        (5, "'home' does not exist"),
+    ]);
+    assert!(imported.notes[0].starts_with("line 2: "), "{:?}", imported.notes);
+    assert_eq!(imported.xml, in_cluster("").xml);
+}
+
+#[test]
+fn an_id_without_a_colon_does_not_lose_the_options() {
+    alone(
+        "op_defaults op-options timeout=600\nrsc_defaults options resource-stickiness=7\n\
+         property cib-bootstrap-options a=1\nproperty maintenance-mode true\n",
+    )
+    .warns(&[(2, "'options' is ignored"), (4, "is skipped")])
+    .has(&[
+        "id='op-options-timeout' name='timeout' value='600'",
+        "id='rsc-options-resource-stickiness'",
+        "name='a' value='1'",
+    ]);
+}
+
+#[test]
+fn settings_of_earlier_objects_are_changed() {
+    in_cluster(
+        "primitive a Dummy params p=1 q=1 op monitor interval=9s op monitor interval=1m op start timeout=1\n\
+         set a.p 2\nset a.start.timeout 30s\nset a.monitor.60s.timeout 5s\nset a.monitor.timeout 6s\n\
+         set a.missing 1\n",
+    )
+    .warns(&[(5, "more than one operation 'monitor'"), (6, "has no setting 'missing'")])
+    .has(&["name='p' value='2'", "interval='0s' timeout='30s'", "interval='1m' timeout='5s'"]);
+
+    in_cluster("crm resource meta shop set priority 7\ncrm resource param db delete password\n")
+        .warns(&[])
+        .has(&["name='priority' value='7'"])
+        .lacks(&["geheim"]);
+}
+
+#[test]
+fn objects_of_the_file_are_renamed_and_deleted() {
+    let imported = in_cluster(
+        "delete a\nprimitive a Dummy\nprimitive b Dummy\ngroup g a b\norder o g solo shop\n\
+         location l a rule defined x rule defined y\ntag t a\nrename a one\ndelete g\ndelete g o l\n",
+    );
+    imported
+        .warns(&[(1, "'a' does not exist"), (9, "o refers to g")])
+        .has(&["<obj_ref id='one'/>"])
+        .lacks(&["rsc_order", "l-part-2"]);
+    assert_eq!(imported.members(None), ["shop", "solo", "one", "b"]);
+}
+
+#[test]
+fn objects_of_the_cluster_are_neither_renamed_nor_deleted() {
+    in_cluster("primitive files Dummy\ndelete files\ndelete home\nrename solo single\n")
+        .warns(&[(2, "neither deletes"), (3, "neither deletes"), (4, "neither deletes")])
+        .has(&["<primitive id='files'", "id='home' rsc='solo'"]);
+}
+
+#[test]
+fn statements_that_the_script_does_not_show_are_reported() {
+    alone("echo 'order o a b' | crm configure\ncrm configure <<E\norder p $A b\nE\nset a.p 1\n")
+        .warns(&[
+            (1, "not a crm command"),
+            (1, "from a pipe"),
+            (3, "in which order"),
+            (5, "'set …' is skipped"),
+        ]);
 }

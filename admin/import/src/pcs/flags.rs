@@ -5,7 +5,7 @@ use anyhow::{bail, ensure};
 use crate::words::shown;
 
 /// Options that change how pcs works, but not the result.
-const NEUTRAL: [&str; 5] = ["-f", "--agent-validation", "--debug", "--skip-offline", "--wait"];
+const NEUTRAL: [&str; 4] = ["--agent-validation", "--debug", "--skip-offline", "--wait"];
 /// Options that need a value.
 const WITH_VALUE: [&str; 4] = ["-f", "--group", "--before", "--after"];
 
@@ -13,6 +13,8 @@ const WITH_VALUE: [&str; 4] = ["-f", "--group", "--before", "--after"];
 #[derive(Default)]
 pub(super) struct Flags {
     left: Vec<(String, Option<String>)>,
+    /// The CIB file that `-f` names.
+    pub(super) file: Option<String>,
     /// `--force` allows duplicate constraints, among others.
     pub(super) force: bool,
     /// `--future` selects the syntax of pcs 0.12.
@@ -41,7 +43,7 @@ impl Flags {
                 word if word.starts_with("--") => {
                     word.split_once('=').map_or((word, None), |(name, value)| (name, Some(value)))
                 }
-                word if word.starts_with("-f") => continue,
+                word if word.starts_with("-f") => ("-f", Some(&word[2..])),
                 // Negative scores are positional arguments.
                 word if word.starts_with('-')
                     && word.len() == 2
@@ -54,7 +56,9 @@ impl Flags {
                     continue;
                 }
             };
-            if !NEUTRAL.contains(&name) {
+            if name == "-f" {
+                flags.file = value.map(str::to_owned);
+            } else if !NEUTRAL.contains(&name) {
                 flags.left.push((name.to_owned(), value.map(str::to_owned)));
             }
         }

@@ -226,3 +226,53 @@ fn a_misspelt_option_of_an_operation_is_not_taken_for_a_parameter() {
         .lacks(&["intervall"]);
     alone("pcs resource create a ocf:x:y op monitor interval=2s OCF_CHECK_LEVEL=10").warns(&[]);
 }
+
+#[test]
+fn skipped_placement_comes_before_the_noise_of_an_installer() {
+    let noise = "echo 'pcs constraint order x then y'\nmkdir -p /srv/a\n".repeat(200);
+    let script = format!(
+        "#!/bin/bash\n{noise}pcs status\npcs cluster enable --all\n\
+         pcs\u{a0}property set a=1\n\
+         pcs constraint order $FIRST then b\n\
+         if true; then pcs -f cib resource group add g a; fi\n\
+         ssh n1 'pcs resource ban a n1'\n\
+         OUT=$(pcs constraint colocation add a with b)\n"
+    );
+
+    let notes = alone(&script).notes;
+    let expected = [
+        "line 405: 'pcs constraint order $FIRST …' is skipped",
+        "line 406: 'pcs resource group add …' is skipped",
+        "line 407: 'ssh …' is skipped",
+        "line 408: 'OUT= …' is skipped",
+        "line 403: 'pcs cluster enable …' is skipped",
+        "line 404: a non-breaking",
+        "401 commands that do not configure the cluster are skipped: \
+         'echo' (lines 2, 4, 6, 8, 10 and 195 more), 'mkdir' (lines 3, 5, 7, 9, 11 and 195 more), \
+         'pcs status' (line 402)",
+    ];
+    assert_eq!(notes.len(), expected.len(), "{notes:#?}");
+    for (at, (note, start)) in notes.iter().zip(expected).enumerate() {
+        assert!(note.starts_with(start), "{notes:#?}");
+        assert_eq!(note.contains("where or in which order"), at < 4, "{note}");
+    }
+}
+
+#[test]
+fn arguments_after_a_missing_backslash_are_reported() {
+    alone(
+        "pcs resource create a ocf:x:y\n  ip=192.0.2.1\n  op monitor interval=9s\n  --group g\n\
+         pcs property set a=1\nname=b\npcs resource create $name ocf:x:y\nrc=$?\n",
+    )
+    .warns(&[
+        (2, "continue the previous"),
+        (3, "continue the previous"),
+        (4, "in which order"),
+    ]);
+}
+
+#[test]
+fn pushing_a_file_that_the_script_did_not_edit_is_reported() {
+    alone("pcs cluster cib a\npcs -f a property set x=1\npcs cluster cib-push a\npcs cluster cib-push b")
+        .warns(&[(4, "load it with 'systole apply'")]);
+}

@@ -43,7 +43,7 @@ impl Variables {
             Piece::Variable { name, .. } => self.known.get(name).cloned().with_context(|| {
                 format!("the value of ${name} is not known; assign it a fixed value in the script")
             })?,
-            Piece::Unknown => {
+            Piece::Unknown(_) => {
                 bail!("only a shell can expand '$' or '`' here; write the literal value instead")
             }
         };
@@ -54,6 +54,34 @@ impl Variables {
     /// Expands without field splitting: for an assigned value or a here-document line.
     pub(super) fn text(&mut self, word: &[Piece]) -> anyhow::Result<String> {
         word.iter().map(|piece| self.value(piece)).collect()
+    }
+
+    /// Approximates the arguments of a skipped command: what cannot be expanded stays as it is written.
+    pub(super) fn sketch(&mut self, words: &[Word]) -> anyhow::Result<Vec<String>> {
+        let mut arguments = Vec::new();
+        for word in words {
+            let mut text = String::new();
+            for piece in word {
+                let part = match piece {
+                    Piece::Bare(part) | Piece::Quoted(part) | Piece::Unknown(part) => part.clone(),
+                    Piece::Variable { name, .. } => {
+                        self.known.get(name).cloned().unwrap_or_else(|| format!("${name}"))
+                    }
+                };
+                self.count(part.len())?;
+                text.push_str(&part);
+            }
+
+            if matches!(word[..], [Piece::Variable { is_quoted: false, .. }]) {
+                arguments.extend(text.split_whitespace().take(WORDS_MAX).map(str::to_owned));
+            } else {
+                arguments.push(text);
+            }
+            if arguments.len() >= WORDS_MAX {
+                break;
+            }
+        }
+        Ok(arguments)
     }
 
     /// Expands words into arguments.
@@ -103,10 +131,10 @@ impl Variables {
     /// The words for the first `{a,b}` or `{1..3}` in a word, if it has one.
     fn alternatives(&mut self, word: &[Piece]) -> anyhow::Result<Option<Vec<Word>>> {
         let size = |piece: &Piece| match piece {
-            Piece::Bare(text) | Piece::Quoted(text) | Piece::Variable { name: text, .. } => {
-                text.len() + size_of::<Piece>()
-            }
-            Piece::Unknown => size_of::<Piece>(),
+            Piece::Bare(text)
+            | Piece::Quoted(text)
+            | Piece::Variable { name: text, .. }
+            | Piece::Unknown(text) => text.len() + size_of::<Piece>(),
         };
         let mut is_open = false;
         for (at, piece) in word.iter().enumerate() {

@@ -16,8 +16,8 @@ pub(super) enum Piece {
         name: String,
         is_quoted: bool,
     },
-    /// An expansion that only a shell can do, such as `$(hostname)`.
-    Unknown,
+    /// An expansion that only a shell can do, such as `$(hostname)`, as it is written.
+    Unknown(String),
 }
 
 pub(super) type Word = Vec<Piece>;
@@ -334,28 +334,32 @@ impl<'a> Lexer<'a> {
         let braced =
             braced.filter(|name| !name.is_empty() && self.rest[name.len() + 1..].starts_with('}'));
         let name = braced.unwrap_or_else(|| leading_name(self.rest));
-        let piece = if sign == '`' {
-            self.skip_to('`', '`')?
-        } else if !name.is_empty() {
+        if sign == '$' && !name.is_empty() {
             self.rest = &self.rest[name.len() + if braced.is_some() { 2 } else { 0 }..];
-            Piece::Variable { name: name.to_owned(), is_quoted }
+            return self.push(word, Piece::Variable { name: name.to_owned(), is_quoted });
+        }
+
+        let start = self.rest;
+        if sign == '`' {
+            self.skip_to('`', '`')?;
         } else if self.eat("{") {
-            self.skip_to('{', '}')?
+            self.skip_to('{', '}')?;
         } else if self.eat("(") {
-            self.skip_to('(', ')')?
+            self.skip_to('(', ')')?;
         } else if !is_quoted && self.eat("'") {
-            self.skip_to('\'', '\'')?
+            self.skip_to('\'', '\'')?;
         } else if self.rest.starts_with(|c: char| c.is_ascii_digit() || "@*#?$!-".contains(c)) {
             self.bump();
-            Piece::Unknown
         } else {
             return self.push_char(word, sign, is_quoted);
-        };
-        self.push(word, piece)
+        }
+
+        let source = &start[..start.len() - self.rest.len()];
+        self.push(word, Piece::Unknown(format!("{sign}{source}")))
     }
 
     /// Skips an expansion whose `open` has been read.
-    fn skip_to(&mut self, open: char, close: char) -> anyhow::Result<Piece> {
+    fn skip_to(&mut self, open: char, close: char) -> anyhow::Result<()> {
         let (line, mut depth, mut quote) = (self.line, 1_usize, None);
         while depth > 0 {
             match self.bump() {
@@ -368,7 +372,7 @@ impl<'a> Lexer<'a> {
                 Some(_) => {}
             }
         }
-        Ok(Piece::Unknown)
+        Ok(())
     }
 }
 

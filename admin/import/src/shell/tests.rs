@@ -15,8 +15,11 @@ fn calls(text: &str) -> anyhow::Result<(Vec<String>, Vec<usize>)> {
             call.words[1] != "fail"
         },
     )?;
+    found.order_warnings();
     let line = |note: &String| note.split([' ', ':']).nth(1).unwrap().parse().unwrap();
-    Ok((calls, found.notes.iter().map(line).collect()))
+    let mut lines: Vec<usize> = found.notes.iter().map(line).collect();
+    lines.sort_unstable();
+    Ok((calls, lines))
 }
 
 #[track_caller]

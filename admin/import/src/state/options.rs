@@ -143,6 +143,16 @@ impl ImportState {
         own.iter().filter(|text| !is_set(text)).map(|text| name_of(text).to_owned()).collect()
     }
 
+    /// Warns about the options that [`ImportState::set_properties`] has skipped.
+    pub(crate) fn note_automatic(&mut self, line: usize, names: &[String]) {
+        if !names.is_empty() {
+            self.notes.push(format!(
+                "line {line}: not imported because the cluster sets them automatically: {}",
+                names.join(", ")
+            ));
+        }
+    }
+
     /// The CIB with the cluster options applied. The last value of an option wins.
     pub(crate) fn with_properties(&self) -> anyhow::Result<Doc> {
         let mut seen = BTreeSet::new();

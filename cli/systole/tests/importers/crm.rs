@@ -85,3 +85,25 @@ pub(crate) fn script(random: &mut Random) -> String {
                 clone copies «g¦shop»¦monitor c 20s:40s¦location l3 a rule -inf: '#uname' eq node2»« >/dev/null¦»\n";
     script + &random.expand(call, &[])
 }
+
+/// Commands that change the objects of earlier ones.
+pub(crate) fn edits(random: &mut Random) -> String {
+    let script = "\
+crm -F configure <<'END'
+primitive a ocf:pacemaker:Dummy params fake=one op monitor interval=10s op start interval=0s timeout=20s
+primitive b ocf:pacemaker:Dummy
+primitive c ocf:pacemaker:Dummy
+group g a
+«clone copies g¦»
+location l1 b 5: node1
+order o1 Mandatory: c shop
+modgroup g add b« before a¦ after a¦»
+modgroup shop «add solo after files¦remove db¦add solo»
+set a.«fake two¦start.timeout 50s¦monitor.10s.timeout 9s»
+«rename c d¦rename l1 l2¦delete o1 c¦delete l1»
+commit
+END
+crm resource «meta a set priority 5¦param a set fake three¦param db delete fake¦utilization b set cpu 2»
+";
+    random.expand(script, &[])
+}
