@@ -135,6 +135,8 @@ mod tests {
             ("# pcs property set a=b\n", Some(Pcs)),
             ("# pcs config\nCluster Name: shop\n", Some(PcsConfig)),
             ("  Resources:\n   Clone: a\n", Some(PcsConfig)),
+            ("Cluster\u{a0}Name:\u{a0}shop\n", Some(PcsConfig)),
+            ("echo 'Adding Constraints:'\ncrm configure order o a b\n", Some(Crm)),
             ("hello\n", None),
         ] {
             let repaired = repair::repaired(text, crmsh::is_statement, &mut Vec::new());

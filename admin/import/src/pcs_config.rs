@@ -1,9 +1,15 @@
 //! Reads `pcs config` output.
 //!
 //! The format changed for resources in pcs 0.10.14 and 0.11.3, for constraints in 0.11.6, and for alerts in
-//! 0.11.10. Ids are preserved where present.
+//! 0.11.10. Ids are preserved where present, except for those of single name-value pairs.
+//!
+//! A parser of a line must use all of its text and all of its nested lines, or fail. `Line::leaf` rejects
+//! nested lines where none belong. A test inserts words and lines at every position to check this.
 
+mod alerts;
+mod blocks;
 mod constraints;
+mod layout;
 mod lines;
 mod resources;
 mod rules;
@@ -13,23 +19,39 @@ mod tests;
 use std::slice::from_ref;
 
 use admin_ops::text::for_shell;
-use anyhow::{Context, bail};
-use cib_xml::NodeId;
-use lines::{Line, pairs};
+use anyhow::{Context, anyhow, bail, ensure};
+use lines::{Line, id_at_end, pairs};
 
+use super::impact::Impact;
+use super::repair::is_command;
 use super::state::{ImportState, role};
+use super::words::shown;
 
-/// Section headers that are always present, and resource lines from 'pcs resource config'.
-const MARKS: [&str; 8] = [
+const SECTIONS: [&str; 21] = [
+    "Alerts",
     "Cluster Name",
-    "Resources",
-    "Stonith Devices",
     "Cluster Properties",
-    "Resource",
-    "Group",
-    "Clone",
-    "Bundle",
+    "Colocation Constraints",
+    "Colocation Set Constraints",
+    "Corosync Nodes",
+    "Fencing Levels",
+    "Location Constraints",
+    "Location Set Constraints",
+    "Operations Defaults",
+    "Order Constraints",
+    "Order Set Constraints",
+    "Ordering Constraints",
+    "Pacemaker Nodes",
+    "Quorum",
+    "Resources",
+    "Resources Defaults",
+    "Stonith Devices",
+    "Tags",
+    "Ticket Constraints",
+    "Ticket Set Constraints",
 ];
+/// The labels of resources. They are the top level in the output of `pcs resource config`.
+const RESOURCES: [&str; 5] = ["Bundle", "Clone", "Group", "Master", "Resource"];
 /// Placeholders for empty sections.
 const EMPTY: [&str; 3] = ["No alerts defined", "No defaults set", "No tags defined"];
 /// Boolean attributes, which pcs prints as 1 and 0.
@@ -38,30 +60,29 @@ const SWITCHES: [&str; 6] =
 
 /// Whether a line is unique to this format.
 pub(super) fn is_mark(line: &str) -> bool {
-    let name = line.trim().split_once(':').map(|(name, _)| name);
-    name.is_some_and(|name| MARKS.contains(&name) || name.ends_with(" Constraints"))
+    let line = layout::plain(line);
+    let Some((label, _)) = line.split_once(':') else { return false };
+    SECTIONS.contains(&label) || RESOURCES.contains(&label)
 }
 
 pub(super) fn read(found: &mut ImportState, text: &str) -> anyhow::Result<()> {
-    let sections = lines::lines(text, &mut found.notes)?;
-    sections.iter().for_each(|section| import_section(found, section));
+    for section in layout::parse(text, &mut found.notes)? {
+        import_section(found, &section);
+    }
     Ok(())
 }
 
 fn import_section(found: &mut ImportState, section: &Line) {
+    let label = section.split().0;
+    if RESOURCES.contains(&label) {
+        return each(found, from_ref(section), resources::read);
+    }
+
     let statements = &section.inner;
-    match section.split().0 {
-        // The cluster keeps its name, and the next section has the same nodes.
-        "Cluster Name" | "Corosync Nodes" => {}
-        "Pacemaker Nodes" => {
-            let names = statements.iter().flat_map(|line| line.text.split_whitespace());
-            found.nodes.extend(names.map(str::to_owned));
-        }
+    match label {
+        "Cluster Name" => each(found, statements, |_, line| Err(line.unexpected())),
+        "Corosync Nodes" | "Pacemaker Nodes" => each(found, statements, nodes),
         "Resources" | "Stonith Devices" => each(found, statements, resources::read),
-        // Output of 'pcs resource config'.
-        "Resource" | "Group" | "Clone" | "Bundle" => {
-            each(found, from_ref(section), resources::read);
-        }
         "Fencing Levels" => each(found, statements, levels),
         "Location Constraints" => constraints::locations(found, statements),
         "Location Set Constraints" => each(found, statements, |_, _| constraints::no_set()),
@@ -74,42 +95,92 @@ fn import_section(found: &mut ImportState, section: &Line) {
         "Ticket Constraints" | "Ticket Set Constraints" => {
             constraints::relations(found, "rsc_ticket", statements);
         }
-        "Alerts" => each(found, statements, alert),
+        "Alerts" => each(found, statements, alerts::read),
         "Resources Defaults" => {
-            each(found, statements, |found, line| defaults(found, "rsc_defaults", line));
+            each(found, statements, |found, line| blocks::defaults(found, "rsc_defaults", line));
         }
         "Operations Defaults" => {
-            each(found, statements, |found, line| defaults(found, "op_defaults", line));
+            each(found, statements, |found, line| blocks::defaults(found, "op_defaults", line));
         }
-        "Cluster Properties" => each(found, statements, |found, line| {
-            found.set_properties(vec![setting(line)?]);
-            Ok(())
-        }),
-        "Tags" => each(found, statements, |found, line| {
-            let members = line.inner.iter().flat_map(|line| line.text.split_whitespace());
-            found.tag(&line.text, &members.collect::<Vec<_>>())
-        }),
+        "Cluster Properties" => blocks::properties(found, section),
+        "Tags" => each(found, statements, tag),
         "Quorum" => each(found, statements, quorum),
-        _ => warn_skipped(found, section, "'pcs config' has no such section"),
+        _ => return warn_unknown(found, section),
     }
+    check_heading(found, section);
+}
+
+/// Accounts for the text after the colon of a section's heading.
+fn check_heading(found: &mut ImportState, section: &Line) {
+    match section.split() {
+        (_, "") | ("Cluster Properties", "cib-bootstrap-options") => {}
+        ("Cluster Name", name) if !name.contains(' ') => {
+            // This only compares the name: the cluster keeps its own.
+            if found.info.is_some() {
+                let differing = found.set_properties(vec![format!("cluster-name={name}")]);
+                found.note_automatic(section.number, &differing);
+            }
+        }
+        (label, text) => {
+            let words: Vec<String> = text.split_whitespace().map(str::to_owned).collect();
+            let why = anyhow!("'pcs config' prints no such text after '{label}:'");
+            let impact = match section.is_constraint_section() {
+                true => Impact::Placement,
+                false => impact_of_text(text),
+            };
+            found.warn_skipped(section.number, &words[..words.len().min(4)], &why, impact);
+        }
+    }
+}
+
+fn warn_unknown(found: &mut ImportState, section: &Line) {
+    let why = match section.last_number() {
+        last if last > section.number => {
+            anyhow!("the section is unknown or not supported; it extends to line {last}")
+        }
+        _ => anyhow!("'pcs config' has no such line"),
+    };
+    warn_skipped(found, section, &why);
 }
 
 /// Imports statements, each atomically.
 fn each(
     found: &mut ImportState,
     statements: &[Line],
-    read: impl Fn(&mut ImportState, &Line) -> anyhow::Result<()>,
+    mut read: impl FnMut(&mut ImportState, &Line) -> anyhow::Result<()>,
 ) {
-    for line in statements.iter().filter(|line| !EMPTY.contains(&line.text.as_str())) {
+    for line in statements {
+        if EMPTY.contains(&line.text.as_str()) && line.inner.is_empty() {
+            continue;
+        }
         if let Err(error) = found.whole(line.number, |found| read(found, line)) {
-            warn_skipped(found, line, &format!("{error:#}"));
+            warn_skipped(found, line, &error);
         }
     }
 }
 
-fn warn_skipped(found: &mut ImportState, line: &Line, why: &str) {
-    let begun = line.text.split_whitespace().take(4).collect::<Vec<_>>().join(" ");
-    found.notes.push(format!("line {}: '{begun} …' is skipped: {why}", line.number));
+fn warn_skipped(found: &mut ImportState, line: &Line, why: &anyhow::Error) {
+    let begin: Vec<String> = line.text.split_whitespace().take(4).map(str::to_owned).collect();
+    found.warn_skipped(line.number, &begin, why, impact(line));
+}
+
+/// What is lost if a line is skipped with its nested lines.
+fn impact(line: &Line) -> Impact {
+    if line.is_constraint && !is_command(&line.text) {
+        return Impact::Placement;
+    }
+    line.inner.iter().map(impact).fold(impact_of_text(&line.text), Impact::max)
+}
+
+fn impact_of_text(text: &str) -> Impact {
+    const PLACING: [&str; 8] =
+        ["Bundle:", "Clone:", "Constraints:", "Group:", "Master:", "avoids", "prefers", "then"];
+
+    let words: Vec<&str> = text.split_whitespace().collect();
+    match words.iter().any(|word| PLACING.contains(word)) {
+        true => Impact::Placement,
+        false => Impact::of_options(&words),
+    }
 }
 
 /// Formats `NAME=VALUE` in CIB syntax.
@@ -123,40 +194,25 @@ fn attribute(name: &str, value: &str) -> String {
     format!("{name}={value}")
 }
 
-/// Parses text that contains only attributes and ids.
+/// Parses text that contains only attributes.
 fn attributes(text: &str) -> anyhow::Result<Vec<String>> {
     let pairs = pairs(text)?;
     let pairs = pairs.iter().filter_map(|pair| pair.split_once('='));
     Ok(pairs.map(|(name, value)| attribute(name, value)).collect())
 }
 
-/// Splits attributes into names and values.
-fn split(attributes: &[String]) -> Vec<(&str, &str)> {
-    attributes.iter().filter_map(|text| text.split_once('=')).collect()
+/// Names of nodes, which are compared with the cluster's.
+fn nodes(found: &mut ImportState, line: &Line) -> anyhow::Result<()> {
+    found.nodes.extend(line.leaf()?.split_whitespace().map(str::to_owned));
+    Ok(())
 }
 
-/// A block's name-value pairs: inline, or one per nested line.
-fn block(block: &Line) -> anyhow::Result<Vec<String>> {
-    if let Some(rule) = block.inner.iter().find(|line| rules::is_rule(line)) {
-        bail!("line {}: rules are not supported here", rule.number);
+fn tag(found: &mut ImportState, line: &Line) -> anyhow::Result<()> {
+    let mut members = Vec::new();
+    for member in &line.inner {
+        members.extend(member.leaf()?.split_whitespace());
     }
-    // Otherwise, this is the block's id.
-    let own = Some(block.split().1).filter(|text| text.contains('='));
-    let inner = block.inner.iter().map(|line| line.text.as_str());
-    let all: Vec<Vec<String>> =
-        own.into_iter().chain(inner).map(pairs).collect::<Result<_, _>>()?;
-    Ok(all.concat())
-}
-
-/// `NAME: VALUE` or `NAME=VALUE`.
-fn setting(line: &Line) -> anyhow::Result<String> {
-    match line.split() {
-        (name, value) if !value.is_empty() && !name.contains('=') => Ok(format!("{name}={value}")),
-        _ => {
-            let found = pairs(&line.text)?.into_iter().next().filter(|pair| !pair.ends_with('='));
-            found.context("the value is missing")
-        }
-    }
+    found.tag(&line.text, &members)
 }
 
 /// The levels of one target.
@@ -170,95 +226,46 @@ fn levels(found: &mut ImportState, line: &Line) -> anyhow::Result<()> {
             vec![("target-attribute", name), ("target-value", value)]
         }
         ("Target", None) if !target.chars().all(is_name) => vec![("target-pattern", target)],
-        ("Target" | "Target (node)", None) => vec![("target", target)],
-        _ => bail!("'{kind}' is not a target"),
+        ("Target" | "Target (node)" | "Node", None) => vec![("target", target)],
+        _ => bail!("'{}' is not a target", shown(kind)),
     };
+
+    ensure!(!line.inner.is_empty(), "the target has no levels");
     for level in &line.inner {
-        let text = level.text.strip_prefix("Level ").unwrap_or(&level.text);
+        let (text, id) = id_at_end(level.leaf()?);
+        let text = text.strip_prefix("Level ").unwrap_or(text);
         let parts = text.split_once(" - ").or_else(|| text.split_once(": "));
         let (index, devices) =
             parts.with_context(|| format!("line {}: invalid fencing level", level.number))?;
-        found.level("", &target, index, &devices.replace(' ', ","))?;
+        found.level(id, &target, index, &devices.replace(' ', ","))?;
     }
     Ok(())
-}
-
-/// An alert with its recipients.
-fn alert(found: &mut ImportState, line: &Line) -> anyhow::Result<()> {
-    let section = found.section("alerts");
-    let alert = agent(found, section, ["alert", "path"], line)?;
-    let recipients = line.inner.iter().filter(|part| part.split().0 == "Recipients");
-    for recipient in recipients.flat_map(|part| &part.inner) {
-        agent(found, alert, ["recipient", "value"], recipient)?;
-    }
-    Ok(())
-}
-
-/// An alert or one of its recipients: `KIND: ID (NAME=VALUE)`, or with `NAME: VALUE` below.
-fn agent(
-    found: &mut ImportState,
-    parent: NodeId,
-    [element, name]: [&str; 2],
-    line: &Line,
-) -> anyhow::Result<NodeId> {
-    let below = |kind: &str| {
-        let part =
-            line.inner.iter().map(Line::split).find(|part| part.0.eq_ignore_ascii_case(kind));
-        part.map(|(_, text)| text)
-    };
-    let (id, value) = line.split().1.split_once(" (").unwrap_or((line.split().1, ""));
-    let value = value.strip_prefix(name).and_then(|text| text.strip_prefix('=')?.strip_suffix(')'));
-    let value = value.or_else(|| below(name)).with_context(|| format!("{name} is missing"))?;
-    let new = found.define(parent, element, id)?;
-    found.set(new, &[(name, value), ("description", below("description").unwrap_or_default())]);
-    for part in &line.inner {
-        match part.split().0 {
-            "Options" | "Attributes" => {
-                found.pairs(new, "instance_attributes", &block(part)?)?;
-            }
-            "Meta options" | "Meta Attributes" => {
-                found.pairs(new, "meta_attributes", &block(part)?)?;
-            }
-            "Description" | "Path" | "Value" | "Recipients" => {}
-            _ => bail!("line {}: '{}' is not supported here", part.number, part.text),
-        }
-    }
-    Ok(new)
-}
-
-/// A block of defaults, or a single default: until 0.10.6, pcs prints no blocks.
-fn defaults(found: &mut ImportState, section: &str, line: &Line) -> anyhow::Result<()> {
-    let parent = found.section(section);
-    let (kind, rest) = line.split();
-    if !kind.starts_with("Meta Attrs") {
-        return found.update(parent, "meta_attributes", &[setting(line)?]);
-    }
-    let (id, options) = rest.split_once(' ').unwrap_or((rest, ""));
-    let block = found.define(parent, "meta_attributes", id)?;
-    found.set(block, &split(&attributes(options)?));
-    let (conditions, values): (Vec<&Line>, Vec<&Line>) =
-        line.inner.iter().partition(|line| rules::is_rule(line));
-    conditions.into_iter().try_for_each(|rule| rules::read(found, block, rule))?;
-    values.into_iter().try_for_each(|value| found.fill(block, &pairs(&value.text)?))
 }
 
 /// Settings that belong in `corosync.conf`.
 fn quorum(_: &mut ImportState, line: &Line) -> anyhow::Result<()> {
-    let settings = |line: &Line| line.inner.iter().map(setting).collect::<anyhow::Result<Vec<_>>>();
-    if line.split().0 != "Device" {
-        return match settings(line)? {
-            none if none.is_empty() => Ok(()),
-            some => bail!("set {} in the section 'quorum' of corosync.conf", some.join(" ")),
-        };
+    let nested = |line: &Line| -> anyhow::Result<Vec<String>> {
+        let settings = line.inner.iter().map(blocks::settings);
+        Ok(settings.collect::<anyhow::Result<Vec<_>>>()?.concat())
+    };
+
+    match line.split() {
+        ("Options", "") if line.inner.is_empty() => return Ok(()),
+        ("Options", "") => {
+            bail!("set {} in the section 'quorum' of corosync.conf", nested(line)?.join(" "));
+        }
+        ("Device", "") => {}
+        _ => return Err(line.unexpected()),
     }
+
     let mut device = Vec::new();
     for part in &line.inner {
         match part.split() {
             ("Model", model) => device.extend(["model".to_owned(), model.to_owned()]),
-            ("Heuristics", _) => device.push("heuristics".to_owned()),
-            _ => device.push(setting(part)?),
+            ("Heuristics", "") => device.push("heuristics".to_owned()),
+            _ => device.extend(blocks::settings(part)?),
         }
-        device.extend(settings(part)?);
+        device.extend(nested(part)?);
     }
     bail!("add the witness with 'systole quorum device add {}'", for_shell(&device))
 }

@@ -17,9 +17,10 @@ use std::slice::from_ref;
 use anyhow::{Context, bail, ensure};
 use cib_xml::NodeId;
 
-use super::lines::{Line, id_at_end, words};
-use super::{attribute, attributes, each, rules, split};
+use super::lines::{Line, distinct, id_at_end, words};
+use super::{attribute, attributes, each, rules};
 use crate::state::ImportState;
+use crate::words::{name_of, value_of};
 
 /// A resource set.
 #[derive(Default)]
@@ -33,8 +34,8 @@ struct Set {
 pub(super) fn locations(found: &mut ImportState, statements: &[Line]) {
     for line in statements {
         let rsc = match line.split() {
-            ("Resource", name) => ("rsc", name),
-            ("Resource pattern", pattern) => ("rsc-pattern", pattern),
+            ("Resource", name) if !line.inner.is_empty() => ("rsc", name),
+            ("Resource pattern", pattern) if !line.inner.is_empty() => ("rsc-pattern", pattern),
             _ => {
                 each(found, from_ref(line), location);
                 continue;
@@ -50,15 +51,24 @@ fn locations_of(found: &mut ImportState, rsc: (&str, &str), line: &Line) -> anyh
         return no_set();
     }
     let (kind, text) = line.split();
-    if kind.split(" (").next() == Some("Constraint") {
+    if line.label() == "Constraint" {
         let (id, mut own) = head_and_attributes(text)?;
         own.push(format!("id={id}"));
         return place(found, rsc, own, &line.inner);
     }
     ensure!(matches!(kind, "Enabled on" | "Disabled on"), "this is not supported here");
-    // pcs 0.10.1 repeats that for each node.
-    let nodes = line.inner.iter().map(|node| node.split().1);
-    for text in Some(text).filter(|text| !text.is_empty()).into_iter().chain(nodes) {
+
+    // Until pcs 0.10.1, each node follows the label on the same line.
+    let mut nodes = Vec::new();
+    if !text.is_empty() {
+        nodes.push(text);
+    }
+    for node in &line.inner {
+        nodes.push(node.leaf()?.strip_prefix("Node: ").ok_or_else(|| node.unexpected())?);
+    }
+    ensure!(!nodes.is_empty(), "the node is missing");
+
+    for text in nodes {
         let (node, mut own) = head_and_attributes(text)?;
         own.push(format!("node={node}"));
         place(found, rsc, own, &[])?;
@@ -82,12 +92,16 @@ fn location(found: &mut ImportState, line: &Line) -> anyhow::Result<()> {
     let named = pattern.or_else(|| Some(("rsc", who.split_once("resource '")?)));
     let (kind, (role, name)) = named.context("the constraint specifies no resource")?;
     let name = name.strip_suffix('\'').context("the resource name has no closing quote")?;
-    own.push(attribute("role", role.trim_end()));
+    if !role.is_empty() {
+        own.push(attribute("role", role.trim_end()));
+    }
+
     let mut conditions: &[Line] = &[];
     for part in &line.inner {
-        match part.text.as_str() {
-            "Rules:" => conditions = &part.inner,
-            text => own.extend(attributes(text)?),
+        if part.text == "Rules:" && conditions.is_empty() {
+            conditions = &part.inner;
+        } else {
+            own.extend(attributes(part.leaf()?)?);
         }
     }
     place(found, (kind, name), own, conditions)
@@ -138,7 +152,7 @@ pub(super) fn relations(found: &mut ImportState, kind: &str, statements: &[Line]
 
 fn relation(found: &mut ImportState, kind: &str, line: &Line) -> anyhow::Result<()> {
     if line.text.starts_with("set ") {
-        return sets(found, kind, &sets_on_line(&line.text)?);
+        return sets(found, kind, &sets_on_line(line.leaf()?)?);
     }
     if let ("Set Constraint", id) = line.split() {
         let parts = sets_below(found, kind, id, line)?;
@@ -157,13 +171,16 @@ fn relation(found: &mut ImportState, kind: &str, line: &Line) -> anyhow::Result<
         let word = word.strip_suffix("resource").unwrap_or(word).trim_end();
         ensure!(!word.contains(' '), "'{side}' is not a single resource");
         if !side.is_empty() {
-            own.extend([format!("{name}={}", id.trim_matches('\'')), attribute(more, word)]);
+            own.push(format!("{name}={}", id.trim_matches('\'')));
+        }
+        if !word.is_empty() {
+            own.push(attribute(more, word));
         }
     }
     for part in &line.inner {
-        own.extend(attributes(&part.text)?);
+        own.extend(attributes(part.leaf()?)?);
     }
-    let has = |name: &str| split(&own).iter().any(|(known, _)| *known == name);
+    let has = |name: &str| value_of(&own, name).is_some();
     ensure!(has(names[0]) && has(names[2]), "expected two resources joined by '{}'", joint.trim());
     let section = found.section("constraints");
     element(found, section, kind, &own, &[]).map(drop)
@@ -186,10 +203,19 @@ fn head_and_attributes(text: &str) -> anyhow::Result<(String, Vec<String>)> {
             Some(("Options", more)) => own.extend(attributes(more)?),
             Some((name, value)) => own.push(attribute(name, value.trim())),
             None if inner == "non-symmetrical" => own.push("symmetrical=false".to_owned()),
+            // Early versions of pcs 0.9 print the kind and the score without their names.
+            None if inner == "Mandatory" => {}
+            None if matches!(inner, "Optional" | "Serialize") => own.push(format!("kind={inner}")),
+            None if is_score(inner) => own.push(format!("score={inner}")),
             None => bail!("'{word}' is not supported here"),
         }
     }
     Ok((head.join(" "), own))
+}
+
+fn is_score(text: &str) -> bool {
+    let points = text.trim_start_matches(['-', '+']);
+    points == "INFINITY" || points.parse::<u32>().is_ok()
 }
 
 /// `set ID … NAME=VALUE (id:ID) set … setoptions NAME=VALUE (id:ID)`. The first result is the constraint
@@ -197,7 +223,7 @@ fn head_and_attributes(text: &str) -> anyhow::Result<(String, Vec<String>)> {
 fn sets_on_line(text: &str) -> anyhow::Result<Vec<Set>> {
     let (mut sets, mut is_own) = (vec![Set::default()], false);
     for word in &words(text)? {
-        let (_, id) = id_at_end(word);
+        let id = if word.starts_with('(') { id_at_end(word).1 } else { "" };
         match word.as_str() {
             "set" => sets.push(Set::default()),
             "setoptions" => is_own = true,
@@ -208,9 +234,10 @@ fn sets_on_line(text: &str) -> anyhow::Result<Vec<Set>> {
                 let set = &mut sets[if is_own || has_id && !id.is_empty() { 0 } else { last }];
                 if !id.is_empty() {
                     set.attributes.push(format!("id={id}"));
-                } else if word.contains('=') {
-                    set.attributes.extend(attributes(word)?);
+                } else if let Some((name, value)) = word.split_once('=') {
+                    set.attributes.push(attribute(name, value));
                 } else {
+                    ensure!(!is_own, "'{word}' is not an option");
                     set.members.push(word.to_owned());
                 }
             }
@@ -230,17 +257,18 @@ fn sets_below(
     let mut sets = vec![new(id)];
     for part in &line.inner {
         let ("Resource Set", id) = part.split() else {
-            sets[0].attributes.extend(attributes(&part.text)?);
+            sets[0].attributes.extend(attributes(part.leaf()?)?);
             continue;
         };
         let mut set = new(id);
         for part in &part.inner {
+            let text = part.leaf()?;
             match part.split() {
                 ("Resources", names) => {
                     let names = names.split(", ").map(|name| name.trim_matches('\'').to_owned());
                     set.members.extend(names);
                 }
-                _ => set.attributes.extend(attributes(&part.text)?),
+                _ => set.attributes.extend(attributes(text)?),
             }
         }
         let is_ordered = set.attributes.iter().all(|text| text != "sequential=false");
@@ -279,13 +307,18 @@ fn element(
     attributes: &[String],
     members: &[String],
 ) -> anyhow::Result<NodeId> {
-    let (ids, others): (Vec<_>, Vec<_>) =
-        split(attributes).into_iter().partition(|(name, _)| *name == "id");
-    let values = others.iter().map(|(_, value)| *value).filter(|value| !value.is_empty());
+    // pcs prints some ids only on request.
+    let attributes: Vec<String> =
+        attributes.iter().filter(|text| *text != "id=").cloned().collect();
+    let attributes = distinct(&attributes)?;
+
+    let others = attributes.iter().filter(|text| name_of(text) != "id");
+    let values = others.filter_map(|text| Some(text.split_once('=')?.1));
     let members = members.iter().map(String::as_str);
     let stem = [name].into_iter().chain(values).chain(members).collect::<Vec<_>>().join("-");
-    let id = found.id(parent, ids.first().map_or("", |(_, id)| *id), &stem);
+    let id = found.id(parent, value_of(&attributes, "id").unwrap_or_default(), &stem);
+
     let element = found.define(parent, name, &id)?;
-    found.set(element, &others);
+    found.set_written(element, &attributes)?;
     Ok(element)
 }

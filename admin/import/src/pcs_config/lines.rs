@@ -1,57 +1,32 @@
-//! Lexical structure of pcs output: indentation, words and quoting.
+//! Lexical structure of a line of pcs output: its label, words and quoting.
 
-use admin_ops::edit::pair;
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, ensure};
 
-/// Maximum nesting depth. Without nested rules, pcs needs eight levels.
-const DEPTH_MAX: usize = 32;
+use crate::words::{Words, shown};
+
 /// pcs indents child lines by one or two spaces, and wrapped continuation lines by at least four.
-const REST: usize = 4;
+pub(super) const REST: usize = 4;
 /// Minimum terminal width at which pcs wraps lines.
 const WIDTH_MIN: usize = 40;
+/// What pcs appends to the label of something whose rule does not apply at the moment.
+const STATES: [&str; 2] = [" (expired)", " (not yet in effect)"];
 
 /// A line and its child lines.
 #[derive(Debug)]
 pub(super) struct Line {
     /// 1-based.
     pub(super) number: usize,
-    indent: usize,
+    pub(super) indent: usize,
     pub(super) text: String,
+    /// Whether the latest heading above the line is that of constraints.
+    pub(super) is_constraint: bool,
     pub(super) inner: Vec<Line>,
-}
-
-/// Parses the top-level lines. Warns about values that may have lost a space.
-pub(super) fn lines(text: &str, notes: &mut Vec<String>) -> anyhow::Result<Vec<Line>> {
-    let (mut open, mut outermost): (Vec<Line>, Vec<Line>) = (Vec::new(), Vec::new());
-    for (number, line) in (1..).zip(text.lines()) {
-        let text = line.trim();
-        if text.is_empty() {
-            continue;
-        }
-        let indent = line.len() - line.trim_start().len();
-        close(&mut open, &mut outermost, indent);
-        ensure!(open.len() < DEPTH_MAX, "line {number} is nested too deeply");
-        let begun = open.last_mut();
-        match begun.filter(|line| indent >= line.indent + REST && line.inner.is_empty()) {
-            Some(line) => line.add_rest(text, notes),
-            None => open.push(Line { number, indent, text: text.to_owned(), inner: Vec::new() }),
-        }
-    }
-    close(&mut open, &mut outermost, 0);
-    Ok(outermost)
-}
-
-/// Closes the open lines that cannot be parents at this indentation.
-fn close(open: &mut Vec<Line>, outermost: &mut Vec<Line>, indent: usize) {
-    while let Some(line) = open.pop_if(|line| line.indent >= indent) {
-        open.last_mut().map_or(&mut *outermost, |outer| &mut outer.inner).push(line);
-    }
 }
 
 impl Line {
     /// Appends a continuation line. pcs wraps at spaces and after hyphens, and splits only words longer than
     /// a line.
-    fn add_rest(&mut self, rest: &str, notes: &mut Vec<String>) {
+    pub(super) fn add_rest(&mut self, rest: &str, notes: &mut Vec<String>) {
         let last = self.text.rsplit(' ').next().unwrap_or_default();
         let next = rest.split(' ').next().unwrap_or_default();
         let quoted = incomplete(&self.text);
@@ -83,6 +58,43 @@ impl Line {
             None => (self.text.strip_suffix(':').unwrap_or(&self.text), ""),
         }
     }
+
+    /// The kind, without a remark such as `(expired)`.
+    pub(super) fn label(&self) -> &str {
+        let kind = self.split().0;
+        STATES.iter().find_map(|state| kind.strip_suffix(state)).unwrap_or(kind)
+    }
+
+    /// The text of a line that must not have nested lines.
+    pub(super) fn leaf(&self) -> anyhow::Result<&str> {
+        match self.inner.first() {
+            None => Ok(&self.text),
+            Some(nested) => Err(nested.unexpected()),
+        }
+    }
+
+    /// The error for a line that does not belong where it is.
+    pub(super) fn unexpected(&self) -> anyhow::Error {
+        anyhow!("line {}: '{}' is not supported here", self.number, self.shown())
+    }
+
+    /// The beginning of the line for a message, without values.
+    pub(super) fn shown(&self) -> String {
+        shown(self.split().0)
+    }
+
+    /// The number of the last nested line, or else the line's own.
+    pub(super) fn last_number(&self) -> usize {
+        self.inner.last().map_or(self.number, Line::last_number)
+    }
+
+    pub(super) fn is_constraint_section(&self) -> bool {
+        self.split().0.ends_with(" Constraints")
+    }
+
+    pub(super) fn has_open_quote(&self) -> bool {
+        incomplete(&self.text).is_some()
+    }
 }
 
 /// Splits off a trailing `(id:ID)`. pcs prints some ids only on request.
@@ -91,14 +103,27 @@ pub(super) fn id_at_end(text: &str) -> (&str, &str) {
     found.map_or((text, ""), |(text, id)| (text.trim_end(), id.trim()))
 }
 
-/// All `NAME=VALUE` pairs of a text that otherwise contains only ids.
+/// Parses a text that contains only `NAME=VALUE` pairs.
 pub(super) fn pairs(text: &str) -> anyhow::Result<Vec<String>> {
-    let words = words(text)?.into_iter().filter(|word| !word.starts_with('('));
-    let check = |word: String| {
-        pair(&word)?;
-        anyhow::Ok(word)
-    };
-    words.map(check).collect()
+    distinct(&words(text)?)
+}
+
+/// As [`pairs`], but the text may end with the id of the pair, which is not kept.
+pub(super) fn nvpairs(text: &str) -> anyhow::Result<Vec<String>> {
+    let mut words = words(text)?;
+    words.pop_if(|word| match id_at_end(word) {
+        ("", id) => !id.is_empty() && !id.contains(' '),
+        _ => false,
+    });
+    distinct(&words)
+}
+
+/// Checks that all words are `NAME=VALUE`, and that no name has two values.
+pub(super) fn distinct(words: &[String]) -> anyhow::Result<Vec<String>> {
+    let mut words = Words::new(words);
+    let pairs = words.pairs()?;
+    words.end()?;
+    Ok(pairs)
 }
 
 /// Splits `WORD NAME=VALUE NAME="A VALUE" (WORDS)`. Unquotes values, keeps brackets.

@@ -4,14 +4,14 @@ use admin_ops::entry;
 use anyhow::{bail, ensure};
 use cib_xml::{Node, NodeId};
 
+use super::attributes;
 use super::lines::{Line, id_at_end, value};
-use super::{attributes, split};
 use crate::state::ImportState;
 use crate::words::{COMPARISONS, TYPES};
 
 /// Whether a line begins a rule: `Rule: …`, or `Rule (expired): …`.
 pub(super) fn is_rule(line: &Line) -> bool {
-    line.split().0.split(" (").next() == Some("Rule")
+    line.label() == "Rule"
 }
 
 /// Adds a rule to an element.
@@ -20,7 +20,8 @@ pub(super) fn read(found: &mut ImportState, parent: NodeId, line: &Line) -> anyh
     let (options, id) = id_at_end(line.split().1);
     let (options, id) = (attributes(options)?, found.id(parent, id, "rule"));
     found.ensure_new(&id)?;
-    let rule = found.element(parent, "rule", &[&[("id", &*id)][..], &split(&options)[..]].concat());
+    let rule = found.element(parent, "rule", &[("id", &id)]);
+    found.set_written(rule, &options)?;
     for part in &line.inner {
         match is_rule(part) {
             true => read(found, rule, part)?,
@@ -38,8 +39,11 @@ fn condition(found: &mut ImportState, rule: NodeId, line: &Line) -> anyhow::Resu
     // Fields of a date have a line and an id of their own.
     let (fields, fields_id) = match &line.inner[..] {
         [] => ("", ""),
-        [fields] => id_at_end(fields.split().1),
-        [_, more, ..] => bail!("line {}: '{}' is not expected here", more.number, more.text),
+        [fields] if matches!(fields.split().0, "Date Spec" | "Duration") => {
+            fields.leaf()?;
+            id_at_end(fields.split().1)
+        }
+        [other] | [_, other, ..] => return Err(other.unexpected()),
     };
     let mut words = words(text)?;
     words.extend(attributes(fields)?);
@@ -47,6 +51,7 @@ fn condition(found: &mut ImportState, rule: NodeId, line: &Line) -> anyhow::Resu
     let (root, inner) = (condition.root_id(), condition.root().children().next().map(Node::id));
     let id = found.id(rule, id, "expression");
     condition.set_attr(root, "id", &id);
+    ensure!(inner.is_some() || line.inner.is_empty(), "line {}: this is no date", line.number);
     if let Some(inner) = inner {
         let own = format!("{id}-fields");
         condition.set_attr(inner, "id", if fields_id.is_empty() { &own } else { fields_id });

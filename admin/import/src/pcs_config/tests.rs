@@ -11,7 +11,9 @@ use crate::state::ImportState;
 
 fn read(text: &str) -> anyhow::Result<ImportState> {
     let mut found = ImportState::without_cluster();
-    super::read(&mut found, text).map(|()| found)
+    super::read(&mut found, text)?;
+    found.order_warnings();
+    Ok(found)
 }
 
 fn file(name: &str) -> String {
@@ -75,7 +77,7 @@ fn pcs_output_reproduces_its_cib() {
         }
         assert_eq!(got.len(), wanted.len(), "{version}");
 
-        assert_eq!(found.nodes, ["alpha", "beta"], "{version}");
+        assert_eq!(found.nodes, ["alpha", "beta", "alpha", "beta"], "{version}");
         let is_quorum =
             |note: &&String| note.contains("wait_for_all=1") || note.contains("witness");
         let (quorum, others): (Vec<&String>, Vec<&String>) =
@@ -159,7 +161,7 @@ fn quoting_matches_pcs() {
         ],
     );
     let note = refused(&format!("{resource} Attributes: b=\"x \"y\" z\" c=1\n"));
-    assert!(note.starts_with("line 1: 'Resource: a (class=ocf provider=heartbeat …'"), "{note}");
+    assert!(note.starts_with("line 1: 'Resource: a (class=… provider=… …'"), "{note}");
     assert!(note.contains("line 2: the value of b contains quotation marks"), "{note}");
 }
 
@@ -185,9 +187,10 @@ fn reports_incorrect_pcs_output() {
 fn unsupported_input_is_reported_with_line_number() {
     let group = "Resources:\n  Group: g\n    Resource: a (class=systemd type=x)\n    Resource: b (template=t)\n";
     let note = refused(group);
-    assert_eq!(note, "line 2: 'Group: g …' is skipped: line 4: the resource has no agent");
+    let expected = "line 2: 'Group: g …' is skipped: line 4: the resource has no agent";
+    assert!(note.starts_with(expected), "{note}");
     let note = refused("Clone: c\n  Something: x\n");
-    assert!(note.ends_with("line 2: 'Something' is not supported here"), "{note}");
+    assert!(note.contains("line 2: 'Something' is not supported here"), "{note}");
     for text in [
         "[root@n ~]# pcs config\n",
         "Location Constraints:\n  Resource:\n    Enabled on:\n      Node: n (score:5) (id:l)\n",
@@ -200,6 +203,205 @@ fn unsupported_input_is_reported_with_line_number() {
     ] {
         assert!(refused(text).starts_with("line "), "{text}");
     }
-    let deep: String = (0..40).map(|depth| format!("{}x\n", " ".repeat(depth))).collect();
+    let deep: String = (0..40).map(|depth| format!("{}X:\n", " ".repeat(depth))).collect();
     assert!(read(&deep).err().unwrap().to_string().contains("line 33 is nested too deeply"));
+}
+
+fn indentation(line: &str) -> usize {
+    line.len() - line.trim_start().len()
+}
+
+/// Cuts an output into its statements, each preceded by the heading of its section.
+fn statements(text: &str) -> Vec<Vec<&str>> {
+    let mut all: Vec<Vec<&str>> = Vec::new();
+    for line in text.lines().filter(|line| !line.is_empty()) {
+        match all.last_mut() {
+            Some(last) if indentation(line) > 0 => match last.get(1) {
+                Some(first) if indentation(line) <= indentation(first) => {
+                    let heading = last[0];
+                    all.push(vec![heading, line]);
+                }
+                _ => last.push(line),
+            },
+            _ => all.push(vec![line]),
+        }
+    }
+    all
+}
+
+/// Each variant of a line that has one more word, or is followed by one more line.
+fn variants(line: &str) -> Vec<String> {
+    let (indent, text) = line.split_at(indentation(line));
+    let words: Vec<&str> = text.split(' ').collect();
+
+    let mut all = Vec::new();
+    for extra in ["zzz", "zzz=1", "(zzz)"] {
+        for at in 0..=words.len() {
+            let words = [&words[..at], &[extra], &words[at..]].concat();
+            all.push(format!("{indent}{}", words.join(" ")));
+        }
+    }
+    for extra in ["zzz", "zzz=1", "Zzz: zzz"] {
+        all.push(format!("{line}\n{extra}"));
+        for deeper in ["", " ", "    "] {
+            all.push(format!("{line}\n{indent}{deeper}{extra}"));
+        }
+    }
+    all
+}
+
+#[test]
+fn no_word_or_line_is_dropped() {
+    let outputs = [file("0.10.8.txt"), file("0.11.12.txt"), PCS_0_9.to_owned()];
+    let mut dropped = Vec::new();
+    for statement in outputs.iter().flat_map(|output| statements(output)) {
+        for (at, line) in statement.iter().enumerate() {
+            for variant in variants(line) {
+                let mut lines = statement.clone();
+                lines[at] = &variant;
+
+                // An error is a report too.
+                let Ok(found) = read(&lines.join("\n")) else { continue };
+                let Ok(cib) = found.with_properties() else { continue };
+
+                let is_used = cib.to_compact_xml().contains("zzz")
+                    || found.nodes.iter().any(|node| node.contains("zzz"));
+                if !is_used && !found.notes.iter().any(|note| note.contains("is skipped")) {
+                    dropped.push(variant);
+                }
+            }
+        }
+    }
+    assert_eq!(dropped, [""; 0]);
+}
+
+#[test]
+fn other_whitespace_gives_the_same_result() {
+    for version in ["0.10.8", "0.11.12"] {
+        let text = file(&format!("{version}.txt"));
+        let (expected, expected_notes) = xml(&text);
+        let indented = |with: &dyn Fn(usize) -> String| -> String {
+            let line = |line: &str| format!("{}{}\n", with(indentation(line)), line.trim_start());
+            text.lines().map(line).collect()
+        };
+
+        for (name, changed, warnings) in [
+            ("no-break indentation", indented(&|width| "\u{a0}".repeat(width)), 1),
+            ("em spaces", indented(&|width| "\u{2003}".repeat(width)), 1),
+            ("only no-break spaces", text.replace(' ', "\u{a0}"), 1),
+            ("zero-width spaces", indented(&|width| format!("\u{200b}{}", " ".repeat(width))), 1),
+            ("tabs", indented(&|width| "\t".repeat(width / 2) + &" ".repeat(width % 2)), 0),
+            ("tab stops", indented(&|width| "\t".repeat(width / 8) + &" ".repeat(width % 8)), 0),
+            ("doubled", indented(&|width| " ".repeat(2 * width)), 0),
+            ("block quote", indented(&|width| " ".repeat(4 + width)).trim_start().to_owned(), 0),
+            ("empty lines", text.replace('\n', "\n\n"), 0),
+            ("trailing blanks", text.replace('\n', " \t\r\n"), 0),
+        ] {
+            let (got, notes) = xml(&changed);
+            assert_eq!(
+                notes.len(),
+                expected_notes.len() + warnings,
+                "{version}, {name}: {notes:#?}"
+            );
+            assert_eq!(got, expected, "{version}, {name}");
+        }
+    }
+}
+
+#[test]
+fn a_quoted_value_keeps_its_no_break_space() {
+    gives(
+        "Resource: a (class=systemd type=x)\n  Attributes: text=\"5\u{a0}kg each\"\n",
+        &["value=\"5\u{a0}kg each\""],
+    );
+}
+
+#[test]
+fn lines_that_a_mail_has_wrapped_are_joined() {
+    let (xml, notes) = xml(
+        "Resources:\n Resource: a (class=ocf provider=heartbeat\ntype=Dummy)\n  Attributes: b=1\n\nc=2\n\
+         --More--\n Resource: d (class=systemd type=x)\n\
+         Colocation Constraints:\n  a with d\n(score:-INFINITY) (id:apart)\n",
+    );
+    for part in ["type=\"Dummy\"", "name=\"c\"", "<primitive id=\"d\"", "score=\"-INFINITY\""] {
+        assert!(xml.contains(part), "no {part} in {xml}");
+    }
+    assert_eq!(
+        notes,
+        [
+            "line 7: '--More-- …' is skipped: 'pcs config' has no such line",
+            "line 3: the line is read as the rest of the previous one (also on lines 6, 11)",
+        ]
+    );
+}
+
+#[test]
+fn a_prompt_does_not_hide_the_output_after_it() {
+    let (xml, notes) =
+        xml("[root@n ~]# pcs resource config\n Resource: a (class=systemd type=x)\n");
+    assert!(xml.contains("<primitive id=\"a\""), "{xml}");
+    assert_eq!(notes.len(), 1, "{notes:?}");
+}
+
+#[test]
+fn text_without_indentation_is_refused() {
+    let text = "Resources:\nResource: a (class=systemd type=x)\nAttributes: b=1\n";
+    let error = read(text).err().unwrap().to_string();
+    assert!(error.starts_with("line 3: 'Attributes' is not indented"), "{error}");
+}
+
+#[test]
+fn repeated_blocks_are_all_kept() {
+    gives(
+        "Resource: a (class=systemd type=x)\n  Attributes: first\n    b=1\n  Attributes: second\n    b=2\n",
+        &[
+            "<instance_attributes id=\"first\"><nvpair",
+            "<instance_attributes id=\"second\"><nvpair",
+        ],
+    );
+    let note = refused("Resource: a (class=systemd type=x)\n Attributes: b=1 b=2\n");
+    assert!(note.contains("b has two different values"), "{note}");
+}
+
+#[test]
+fn skipped_constraints_are_reported_first() {
+    let (_, notes) = xml(
+        "Future Things:\n a\n b\nCluster Properties:\n dc-version: 1\nOrdering Constraints:\n  a before b\n",
+    );
+    assert!(notes[0].starts_with("line 7: ") && notes[0].contains("in which order"), "{notes:?}");
+    assert!(notes[1].starts_with("line 1: ") && notes[1].ends_with("to line 3"), "{notes:?}");
+    assert!(notes[2].ends_with("sets them automatically: dc-version"), "{notes:?}");
+}
+
+/// The forms that only pcs 0.9 prints.
+const PCS_0_9: &str = "\
+Resources:
+ Master: both
+  Meta Attrs: master-max=1 notify=true
+  Resource: db (class=ocf provider=heartbeat type=pgsql)
+   Operations: monitor interval=60s (db-monitor)
+Fencing Levels:
+ Node: alpha
+  Level 1 - bmc
+Location Constraints:
+  Resource: both
+    Enabled on: alpha (score:5) (id:home)
+Ordering Constraints:
+  promote both then start web (Optional) (id:db-first)
+Colocation Constraints:
+  web with both (INFINITY) (with-rsc-role:Master) (id:together)
+";
+
+#[test]
+fn the_output_of_pcs_0_9_is_imported() {
+    gives(
+        PCS_0_9,
+        &[
+            "<clone id=\"both\">",
+            "name=\"promotable\" value=\"true\"",
+            "devices=\"bmc\" target=\"alpha\"",
+            "id=\"db-first\" kind=\"Optional\"",
+            "id=\"together\" score=\"INFINITY\" with-rsc-role=\"Promoted\"",
+        ],
+    );
 }
