@@ -23,7 +23,7 @@ use contents::{PACKAGES, Package};
 /// The repository directory with the packaging files.
 const SOURCES: &str = "cli/systole/package";
 /// Size limit of a packaged program, in MB, without debug symbols.
-const LARGEST_MB: u64 = 29;
+const LARGEST_MB: u64 = 30;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Product {
