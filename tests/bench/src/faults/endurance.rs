@@ -59,7 +59,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
             watches.iter().try_for_each(check_single_owner)?;
             Ok(outage)
         });
-        let outage = checked.with_context(|| format!("{}\nafter {event:?}", site.logs()))?;
+        let outage = checked.with_context(|| format!("{}\nafter {event:?}", site.consoles()))?;
         outages.entry(event).or_default().push(outage);
 
         if began.elapsed() >= SAMPLE_INTERVAL * u32::try_from(samples.len())? {
@@ -88,7 +88,7 @@ fn survive(
     let is_served =
         || Outage::union(clients.outages(Instant::now() - CALM).iter().flatten()).gaps.is_empty();
     ensure!(Database::holds_soon(is_served), "a service does not answer");
-    ensure!(Database::holds_soon(|| is_healthy(site)), "the cluster does not become healthy");
+    wait_healthy(site)?;
     clients.check_rows(site, began)?;
 
     let mut fenced = site.fenced(began);
@@ -103,15 +103,17 @@ fn survive(
     Ok(longest)
 }
 
-/// Recovered failures stay in the health check until they are cleared, as an operator would do.
-fn is_healthy(site: &Site) -> bool {
+/// Recovered failures stay in the health check until an operator clears them.
+fn wait_healthy(site: &Site) -> anyhow::Result<()> {
     let observer = site.observer();
-    site.is_formed()
-        && site
-            .json(observer, "database status pg")
-            .is_ok_and(|status| status["can_fail_over"] == true)
-        && site.ok(observer, "resource cleanup").is_ok()
-        && site.ok(observer, "health").is_ok()
+    let is_redundant = || site.is_formed() && events::can_fail_over(site);
+    ensure!(Database::holds_soon(is_redundant), "the cluster does not become redundant");
+
+    site.settle();
+    site.sh(observer, "crm_resource --cleanup")?;
+    let is_healthy = || site.ok(observer, "health").is_ok();
+    ensure!(Database::holds_soon(is_healthy), "the cluster does not become healthy");
+    Ok(())
 }
 
 fn check_single_owner(watch: &ArpWatch) -> anyhow::Result<()> {

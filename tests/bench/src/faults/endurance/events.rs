@@ -119,12 +119,13 @@ fn bring_services_to(site: &Site, node: &str) -> anyhow::Result<()> {
     if site.json(site.observer(), "database status pg")?["primary"] != node {
         operate(site, &format!("systole database switchover pg --to {node}"))?;
     }
-    let can_fail_over = || {
-        site.json(site.observer(), "database status pg")
-            .is_ok_and(|status| status["can_fail_over"] == true)
-    };
-    ensure!(Database::holds_soon(can_fail_over), "the database has no successor");
+    ensure!(Database::holds_soon(|| can_fail_over(site)), "the database has no successor");
     Ok(())
+}
+
+pub(super) fn can_fail_over(site: &Site) -> bool {
+    site.json(site.observer(), "database status pg")
+        .is_ok_and(|status| status["can_fail_over"] == true)
 }
 
 fn operate(site: &Site, script: &str) -> anyhow::Result<()> {
