@@ -91,7 +91,9 @@ impl Postmaster {
         // The generated file has the lines of the one that `ALTER SYSTEM` may name.
         command.arg(format!("--ident-file={}", config.place.home.join("pg_ident.conf").display()));
         if role == Role::Standby {
-            directory.wal()?.forget_skips()?;
+            let wal = directory.wal()?;
+            wal.forget_skips()?;
+            wal.complete_first_segment()?;
             if !data.join(STANDBY_SIGNAL).exists() {
                 write_file(&data.join(STANDBY_SIGNAL), "")?;
             }

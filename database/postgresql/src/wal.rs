@@ -1,7 +1,8 @@
 //! The segments and timeline histories in `pg_wal`.
 
 use std::collections::BTreeSet;
-use std::fs;
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -130,6 +131,28 @@ impl Wal {
         Ok(())
     }
 
+    /// Completes the first segment of the newest timeline up to the point where that timeline begins.
+    ///
+    /// A standby receives this segment from its beginning, although it has that part in its parent's segment.
+    /// From then on it reads only the new file. If its primary is lost meanwhile, it can neither be promoted nor
+    /// start again, because the records that it has already replayed seem to be gone.
+    pub(super) fn complete_first_segment(&self) -> anyhow::Result<()> {
+        let timeline = self.newest_timeline();
+        let history = self.history(timeline);
+        let Some(fork) = history.ancestors().last() else { return Ok(()) };
+
+        let number = fork.offset / self.segment_bytes;
+        let mut timelines = self.timelines_at(fork.offset);
+        if timelines.next() != Some(timeline) || timelines.next() != Some(fork.timeline) {
+            return Ok(());
+        }
+
+        let file = self.segment_file((number, timeline));
+        let parent = self.segment_file((number, fork.timeline));
+        fill_beginning(&file, &parent, fork.offset % self.segment_bytes)
+            .with_context(|| format!("cannot complete {}", file.display()))
+    }
+
     /// Removes the segments of timelines after `timeline`. `pg_rewind` keeps those that it has read, and
     /// [`Wal::locate`] would take them for the end of the log.
     pub(super) fn remove_segments_after(&self, timeline: u32) -> std::io::Result<()> {
@@ -147,6 +170,47 @@ impl Wal {
         }
         Ok(())
     }
+}
+
+/// Makes the first `length` bytes of a segment equal to its parent's, if a part of them is equal and the rest
+/// was never written. So it replaces only zeros, and with what a WAL receiver would write there.
+fn fill_beginning(segment: &Path, parent: &Path, length: u64) -> std::io::Result<()> {
+    const BLOCK: u64 = 1 << 20;
+
+    let segment = File::options().read(true).write(true).open(segment)?;
+    let parent = File::open(parent)?;
+    if segment.metadata()?.len() < length || parent.metadata()?.len() < length {
+        return Ok(());
+    }
+    let block = |file: &File, start: u64| -> std::io::Result<Vec<u8>> {
+        let mut bytes = vec![0; BLOCK.min(length - start) as usize];
+        file.read_exact_at(&mut bytes, start)?;
+        Ok(bytes)
+    };
+
+    // Backwards, so that a complete segment takes one read.
+    let mut unwritten = Vec::new();
+    for start in (0..length.div_ceil(BLOCK)).rev().map(|number| number * BLOCK) {
+        let own = block(&segment, start)?;
+        let theirs = block(&parent, start)?;
+        let written = own.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+        if own[..written] != theirs[..written] {
+            return Ok(());
+        }
+        if own != theirs {
+            unwritten.push(start);
+        }
+        if written > 0 {
+            break;
+        }
+    }
+
+    // Forwards and durably, so that an interruption leaves no hole.
+    for start in unwritten.into_iter().rev() {
+        segment.write_all_at(&block(&parent, start)?, start)?;
+        segment.sync_data()?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -189,6 +253,29 @@ mod tests {
 
         assert_eq!(oldest("000000020000000100000003"), 0x1_0300_0000);
         assert_eq!(oldest("000000020000000100000003.partial"), 0x1_0300_0100);
+    }
+
+    #[test]
+    fn only_the_unwritten_beginning_of_a_new_timeline_is_filled() {
+        const FORK: usize = 0x100;
+        let segment =
+            |byte: u8, written: usize| [vec![byte; written], vec![0; 0x200 - written]].concat();
+        let completed = |parent: Vec<u8>, own: Vec<u8>| {
+            let data = data(&[]);
+            let file =
+                |timeline| data.path().join(format!("pg_wal/0000000{timeline}0000000100000003"));
+            fs::write(file(1), parent).unwrap();
+            fs::write(file(2), own).unwrap();
+            Wal::list(data.path(), SEGMENT).unwrap().complete_first_segment().unwrap();
+            fs::read(file(2)).unwrap()
+        };
+
+        for received in [0, 1, FORK - 1, FORK] {
+            assert_eq!(completed(segment(7, 0x180), segment(7, received)), segment(7, FORK));
+        }
+        assert_eq!(completed(segment(7, 0x180), segment(7, 0x110)), segment(7, 0x110));
+        assert_eq!(completed(segment(7, 0x10), segment(7, 0x110)), segment(7, 0x110));
+        assert_eq!(completed(segment(9, 0x180), segment(7, 0x10)), segment(7, 0x10));
     }
 
     #[test]

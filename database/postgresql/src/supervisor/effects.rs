@@ -154,7 +154,9 @@ impl Supervisor {
 
     fn promote(&mut self, timeline: u32) -> anyhow::Result<()> {
         self.directory.update(|marker| (marker.is_primary, marker.is_tainted) = (true, false))?;
-        self.directory.wal()?.skip_to(self.end.unwrap_or_default().timeline, timeline)?;
+        let wal = self.directory.wal()?;
+        wal.complete_first_segment()?;
+        wal.skip_to(self.end.unwrap_or_default().timeline, timeline)?;
         self.replication.is_primary = true;
         let sql = self.sql.as_ref().context("the server is not responding")?;
         sql.query("select pg_promote(false)", QUERY_TIME).context("cannot promote the server")?;

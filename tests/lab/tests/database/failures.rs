@@ -264,3 +264,30 @@ fn a_cancelled_commit_is_visible_without_a_standby_having_it() {
     db.must(&primary, "database set pg durability=degrade");
     db.wait_for_writes();
 }
+
+/// A standby receives the first segment of a new timeline from its beginning, which takes a while if it is full.
+#[test]
+fn a_primary_that_is_lost_right_after_its_promotion_is_replaced() {
+    let db = start("db-short-reign", 3, "");
+    let first = db.wait_redundant();
+    let second = db.another(&[&first]).to_owned();
+    db.must_sql(&first, "select pg_switch_wal()");
+    db.must_sql(&first, "select pg_logical_emit_message(true, 'filler', repeat('x', 12000000))");
+    db.wait_redundant();
+    let next = db.status()["timeline"].as_u64().unwrap() + 1;
+
+    let throttle = "nft 'table inet slow { chain out { type filter hook output priority 0;
+        oif eth0 tcp sport 5432 limit rate over 200 kbytes/second drop; }; }'";
+    db.must_sh(&second, throttle);
+    db.spawn(&first, &["systole", "database", "switchover", "pg", "--to", &second]).unwrap();
+    let has_segment = format!("ls {HOME}/data/pg_wal | grep -x '{next:08X}[0-9A-F]*'");
+    for node in db.nodes() {
+        db.until("the new timeline has a segment", || db.run(node, &has_segment).is_ok());
+    }
+    lose(&db, &second);
+
+    db.wait_for_writes();
+    bring_back(&db, &second);
+    db.wait_redundant();
+    assert!(!db.whole_consoles().contains("Not promoted"), "{}", db.logs());
+}
