@@ -274,7 +274,11 @@ impl Node {
             Input::AgentHeldUp { resource, time } => {
                 self.executor.handle(now, crm_executor::Input::HeldUp { resource, time });
             }
-            Input::Metadata { agent, text } | Input::RemoteMetadata { agent, text, .. } => {
+            Input::Metadata { agent, text } => {
+                self.controller.handle(now, crm_controller::Input::Metadata { agent, text });
+            }
+            Input::RemoteMetadata { node, agent, text } => {
+                self.remotes.note_metadata(&node, &agent, &text);
                 self.controller.handle(now, crm_controller::Input::Metadata { agent, text });
             }
             Input::RemoteFinished { node, run, outcome } => {

@@ -5,8 +5,9 @@
 use std::collections::BTreeMap;
 
 use cib_model::RecordedNode;
+use cib_model::container::{NETWORKS, PAYLOAD, VOLUMES};
 use cib_model::write::ResourceRecord;
-use crm_executor::{Executor, Report, StartedWith};
+use crm_executor::{Agent, Executor, Operation, Outcome, Report, StartedWith, Status, code};
 use membership_base::Instant;
 
 use super::Node;
@@ -21,6 +22,8 @@ struct Remote {
     /// Outlives the connection, so that run ids are not reused.
     executor: Executor,
     connected: bool,
+    /// The metadata of its container agent, once it has been used on this connection.
+    container_metadata: Option<String>,
 }
 
 impl Remotes {
@@ -33,6 +36,35 @@ impl Remotes {
         let remote = self.0.entry(node).or_default();
         remote.executor = remote.executor.reconnected(started, calls);
         remote.connected = true;
+        remote.container_metadata = None;
+    }
+
+    pub(super) fn note_metadata(&mut self, node: &str, agent: &Agent, text: &str) {
+        if is_container_agent(agent)
+            && let Some(remote) = self.0.get_mut(node)
+        {
+            remote.container_metadata = Some(text.to_owned());
+        }
+    }
+
+    /// Refuses a start that the node's agent would carry out without the container's environment, networks or
+    /// volumes. A remote node has its own release, and an agent ignores the parameters that it does not know.
+    fn refusal(&self, node: &str, operation: &Operation) -> Option<Outcome> {
+        if operation.action != "start" || !is_container_agent(&operation.agent) {
+            return None;
+        }
+
+        let metadata = self.0.get(node)?.container_metadata.as_ref()?;
+        let is_set = |name: &str| operation.params.iter().any(|(own, _)| own == name);
+        let is_known = |name: &str| metadata.contains(&format!("<parameter name=\"{name}\""));
+        let unknown = [PAYLOAD, NETWORKS, VOLUMES]
+            .into_iter()
+            .find(|name| is_set(name) && !is_known(name))?;
+
+        let reason = format!(
+            "Systole on {node} is too old for the parameter {unknown}: upgrade it there, and restart systole-remote"
+        );
+        Some(Outcome::broken(Status::Done, code::NOT_INSTALLED, reason))
     }
 
     pub(super) fn disconnect(&mut self, node: &str) {
@@ -71,6 +103,10 @@ impl Remotes {
     }
 }
 
+fn is_container_agent(agent: &Agent) -> bool {
+    agent.provider.as_deref() == Some("systole") && agent.name == "container"
+}
+
 impl Node {
     pub(super) fn remote_lost(
         &mut self,
@@ -96,6 +132,14 @@ impl Node {
         match effect {
             // All members already know the start parameters from the request.
             E::Run { run, operation, .. } => {
+                if let Some(outcome) = self.remotes.refusal(&node, &operation) {
+                    return self.remotes.handle(
+                        now,
+                        &node,
+                        crm_executor::Input::Finished { run, outcome },
+                    );
+                }
+
                 let began = crm_readiness::Input::OperationBegan(operation.resource.clone());
                 self.readiness_input(now, began);
                 self.effects.push_back(Effect::RunRemotely { node, run, operation });
@@ -145,5 +189,47 @@ impl Node {
         let is_it = |state: &RecordedNode<'_>| state.is_remote() && state.id() == Some(node);
         let state = RecordedNode::all(self.cib().root()).find(is_it);
         state.map(RecordedNode::history).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_agent_that_would_ignore_the_environment_does_not_start_a_container() {
+        let agent = Agent {
+            class: "ocf".into(),
+            provider: Some("systole".into()),
+            name: "container".into(),
+        };
+        let is_refused = |known: &str, action: &str, parameter: &str| {
+            let mut remotes = Remotes::default();
+            remotes.connect("far".to_owned(), BTreeMap::new(), 0);
+            remotes.note_metadata(
+                "far",
+                &agent,
+                &format!("<parameter name=\"{known}\" required=\"0\">"),
+            );
+
+            let operation = Operation {
+                resource: "web".to_owned(),
+                action: action.to_owned(),
+                interval_ms: 0,
+                timeout_ms: 1000,
+                start_delay_ms: 0,
+                agent: agent.clone(),
+                params: vec![(parameter.to_owned(), "x".to_owned())],
+                tag: String::new(),
+            };
+            remotes
+                .refusal("far", &operation)
+                .is_some_and(|outcome| outcome.code == code::NOT_INSTALLED)
+        };
+
+        assert!(is_refused("image", "start", PAYLOAD));
+        assert!(!is_refused(PAYLOAD, "start", PAYLOAD));
+        assert!(!is_refused("image", "start", "image"));
+        assert!(!is_refused("image", "stop", PAYLOAD));
     }
 }
