@@ -19,8 +19,13 @@ const AARDVARK: [&str; 4] = [
 /// What the runtime knows of a network; `None` if it does not exist.
 fn inspect(command: &Command, name: &str) -> Option<serde_json::Value> {
     let output = command.call_successfully(&["network", "inspect", name]).ok()?;
-    let mut all: Vec<serde_json::Value> = serde_json::from_str(&output).ok()?;
-    all.pop()
+    find_named(&output, name)
+}
+
+/// Both runtimes also answer with a network whose id begins with the name, which a name like `db` can do.
+fn find_named(output: &str, name: &str) -> Option<serde_json::Value> {
+    let all: Vec<serde_json::Value> = serde_json::from_str(output).ok()?;
+    all.into_iter().find(|found| found["Name"] == name || found["name"] == name)
 }
 
 /// Creates a network unless it exists. One that was created with other options is replaced if nothing uses it.
@@ -113,4 +118,18 @@ pub(super) fn join_options(network: &Network, alias: &str) -> Vec<String> {
         format!("{option}={address}")
     });
     aliases.chain(addresses).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_network_is_not_found_by_the_beginning_of_its_id() {
+        for output in [r#"[{"Name": "shop", "Id": "db01"}]"#, r#"[{"name": "shop", "id": "db01"}]"#]
+        {
+            assert!(find_named(output, "shop").is_some());
+            assert_eq!(find_named(output, "db"), None);
+        }
+    }
 }
