@@ -369,8 +369,13 @@ fn a_host_becomes_a_remote_node_or_a_guest_node_with_a_token() {
     let nodes = || cluster.sh("node2", "crm_mon -1").unwrap();
     cluster.wait("it is online", || nodes().contains("RemoteOnline: [ far ]"));
 
+    cluster.make_fence_devices();
+    cluster.must("node1", "property set stonith-enabled=true --wait=60");
     cluster.must("node2", "cluster node remove-remote far");
     assert!(!cluster.sh("node1", "cibadmin --query").unwrap().contains("\"far\""));
+    cluster.settle();
+    assert!(!cluster.whole_consoles().contains("far will be fenced"), "{}", cluster.consoles());
+    cluster.must("node1", "property set stonith-enabled=false");
 
     cluster.signal("far", "systole remote", Signal::SIGTERM).unwrap();
     cluster.wait("the remote daemon has ended", || {
