@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use tests_chaos::Random;
 use tests_lab::{ArpWatch, Database};
 
@@ -36,7 +36,7 @@ pub(crate) struct Args {
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Seconds after which an outage of a service fails the run
-    #[arg(long, default_value_t = 60)]
+    #[arg(long, default_value_t = 30)]
     limit: u64,
 }
 
@@ -59,7 +59,9 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
             watches.iter().try_for_each(check_single_owner)?;
             Ok(outage)
         });
-        let outage = checked.with_context(|| format!("{}\nafter {event:?}", site.consoles()))?;
+        // A panic keeps the lab's directory.
+        let outage = checked
+            .unwrap_or_else(|error| panic!("{}\nafter {event:?}: {error:#}", site.consoles()));
         outages.entry(event).or_default().push(outage);
 
         if began.elapsed() >= SAMPLE_INTERVAL * u32::try_from(samples.len())? {
