@@ -14,14 +14,18 @@ use crate::live::ask;
 /// If the CIB is unreachable or rejects the change.
 pub fn purge(name: &str) -> Result<(), ToolError> {
     let mut cib = connect()?;
+
+    // A separate change, because the members write their histories again when a node's state is deleted.
+    if let Some(deletion) = connection_history(&cib.read()?, name) {
+        cib.apply(&deletion, true)?;
+    }
+
     let quoted = cib_xml::quoted(name);
     let steps = [("nodes", "node"), ("status", "node_state")].map(|(section, element)| {
         let base = cib_store::section_path(section).unwrap_or_default();
         Operation::delete_xpath(format!("{base}/{element}[@uname={quoted} or @id={quoted}]"))
     });
-    let mut steps = Vec::from(steps);
-    steps.extend(connection_history(&cib.read()?, name));
-    cib.apply_all(steps, true)?;
+    cib.apply_all(steps.into(), true)?;
     if cib.is_live() {
         let request = Request::ClearAttributes { node: name.into(), prefix: String::new() };
         ask(&request)?;
