@@ -108,7 +108,7 @@ fn survive(
 /// Recovered failures stay in the health check until an operator clears them.
 fn wait_healthy(site: &Site) -> anyhow::Result<()> {
     let observer = site.observer();
-    let is_redundant = || site.is_formed() && events::can_fail_over(site);
+    let is_redundant = || site.is_formed() && events::is_database_redundant(site);
     ensure!(Database::holds_soon(is_redundant), "the cluster does not become redundant");
 
     site.settle();

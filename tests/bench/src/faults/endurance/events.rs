@@ -119,13 +119,16 @@ fn bring_services_to(site: &Site, node: &str) -> anyhow::Result<()> {
     if site.json(site.observer(), "database status pg")?["primary"] != node {
         operate(site, &format!("systole database switchover pg --to {node}"))?;
     }
-    ensure!(Database::holds_soon(|| can_fail_over(site)), "the database has no successor");
+    ensure!(Database::holds_soon(|| is_database_redundant(site)), "the database has no successor");
     Ok(())
 }
 
-pub(super) fn can_fail_over(site: &Site) -> bool {
-    site.json(site.observer(), "database status pg")
-        .is_ok_and(|status| status["can_fail_over"] == true)
+/// Whether the database could fail over, and none of its servers is still being repaired.
+pub(super) fn is_database_redundant(site: &Site) -> bool {
+    let Ok(status) = site.json(site.observer(), "database status pg") else { return false };
+    let mut instances = status["instances"].as_array().into_iter().flatten();
+    status["can_fail_over"] == true
+        && instances.all(|one| one["role"] == "primary" || one["state"] == "streaming")
 }
 
 fn operate(site: &Site, script: &str) -> anyhow::Result<()> {
