@@ -13,10 +13,6 @@ use crate::stack::{Stack, Stacks};
 use crate::testbed::Testbed;
 use crate::{config, database};
 
-/// The witness's settings for the nodes. The lab's own `timeout` is shorter than the default.
-const WITNESS: &str = "tls: off";
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
-
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Number of runs per measurement
@@ -46,7 +42,7 @@ impl Arbiter {
     fn configure(self, lab: LabBuilder) -> LabBuilder {
         match self {
             Arbiter::TwoNode => lab,
-            Arbiter::Witness => lab.witness_with_timeout(WITNESS, DEFAULT_TIMEOUT),
+            Arbiter::Witness => lab.witness_with("votes: 1", "tls: off"),
         }
     }
 }

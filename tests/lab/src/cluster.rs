@@ -1,7 +1,6 @@
 //! A lab whose hosts run the cluster.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use crate::{Lab, LabBuilder};
 
@@ -61,15 +60,14 @@ impl LabBuilder {
     /// Adds a quorum device to `corosync.conf`: the witness on the client's host, with these lines in
     /// the section `net`.
     pub fn witness(self, net: &str) -> LabBuilder {
-        self.witness_with_timeout(net, Duration::from_secs(5))
+        self.witness_with("timeout: 5000", net)
     }
 
-    /// Like `witness`, with this `timeout` of the device.
-    pub fn witness_with_timeout(mut self, net: &str, timeout: Duration) -> LabBuilder {
-        let timeout = timeout.as_millis();
+    /// Like `witness`, with these lines in the section `device`.
+    pub fn witness_with(mut self, device: &str, net: &str) -> LabBuilder {
         let address = format!("10.77.0.{}", self.hosts.len() + 1);
         let device = format!(
-            "    device {{\n        model: net\n        timeout: {timeout}\n        net {{\n            \
+            "    device {{\n        model: net\n        {device}\n        net {{\n            \
              host: {address}\n            {net}\n        }}\n    }}\n"
         );
         let provider = "    provider: corosync_votequorum\n";

@@ -1,7 +1,7 @@
 //! `systole witness` as the witness of Systole, and of Debian's `corosync` with `corosync-qdevice`.
 
 use std::net::Ipv4Addr;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use tests_lab::{CLIENT, Certificates, Cluster, Lab, LabBuilder, TIME_LIMIT, systole};
 
@@ -118,8 +118,7 @@ fn nodes_need_the_certificate_of_their_cluster() {
 #[test]
 fn the_witness_does_not_wait_for_a_node_that_is_off() {
     let vip = Ipv4Addr::new(10, 77, 0, 100);
-    let lab =
-        Cluster::lab("witness-off", 2).witness_with_timeout("tls: off", Duration::from_secs(150));
+    let lab = Cluster::lab("witness-off", 2).witness_with("timeout: 150000", "tls: off");
     let lab = lab.build().unwrap();
     start_witness(&lab, "off");
     let cluster = Cluster::start_lab(lab);
