@@ -196,7 +196,8 @@ fn a_container_is_stopped_gracefully_before_its_engine_when_the_host_reboots() {
     let lab = lab
         .unit("docker.service", &unit("engine", "", "true"))
         .content("/var/log/pacemaker/serve", script);
-    let (cluster, since) = (start_lab(lab), Instant::now());
+    let cluster = start_lab(lab);
+    let since = Instant::now();
     cluster.follow("node2", &format!("{MAKE_IMAGE}; systemctl start docker"));
     create(&cluster, &["web"]);
 

@@ -56,7 +56,9 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
         let event = *random.pick(&Event::ALL);
         let checked = survive(&site, &clients, event, &mut random).and_then(|outage| {
             ensure!(outage.as_secs() < args.limit, "a service was down for {outage:.1?}");
-            watches.iter().try_for_each(check_single_owner)?;
+            for watch in &watches {
+                check_single_owner(watch)?;
+            }
             Ok(outage)
         });
         // A panic keeps the lab's directory.
