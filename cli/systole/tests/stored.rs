@@ -41,6 +41,14 @@ fn releases() -> Vec<PathBuf> {
     releases
 }
 
+/// The data of three nodes with a database, which the first releases do not have.
+fn clusters() -> Vec<PathBuf> {
+    let directories = releases().into_iter().map(|release| release.join("cluster"));
+    let clusters: Vec<_> = directories.filter(|path| path.is_dir()).collect();
+    assert!(clusters.len() >= 2, "{clusters:?}");
+    clusters
+}
+
 #[track_caller]
 fn read(path: impl AsRef<Path>) -> String {
     let path = path.as_ref();
@@ -360,35 +368,39 @@ fn a_newer_runtime_format_is_refused_and_nothing_changes() {
 
 #[test]
 fn an_update_and_a_reboot_in_progress_are_read_as_their_release_read_them() {
-    let recorded = fixtures().join("d7a4b6bc/cluster");
-    for (name, words) in
-        [("update", "update show --json"), ("reboot", "node reboot --status --json")]
-    {
-        // A leading digit moves the reboot's deadline centuries ahead, so that today's date does not matter.
-        let cib = read(recorded.join(format!("{name}.xml")));
-        let copy = tempfile::NamedTempFile::new().unwrap();
-        fs::write(&copy, cib.replace("deadline_s&quot;:", "deadline_s&quot;:1")).unwrap();
-
-        let mut command = Command::new(env!("CARGO_BIN_EXE_systole"));
-        command.args(words.split(' ')).env("CIB_file", copy.path());
-
-        let shown = serde_json::from_slice(&command.output().unwrap().stdout).unwrap();
-        let expected = serde_json::from_str(&read(recorded.join(format!("{name}.json")))).unwrap();
-        assert!(contains(&shown, &expected), "{shown}");
+    for recorded in clusters() {
+        check_progress(&recorded, "update", "update show --json");
+        check_progress(&recorded, "reboot", "node reboot --status --json");
     }
+}
+
+fn check_progress(recorded: &Path, name: &str, words: &str) {
+    // A leading digit moves the reboot's deadline centuries ahead, so that today's date does not matter.
+    let cib = read(recorded.join(format!("{name}.xml")));
+    let copy = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&copy, cib.replace("deadline_s&quot;:", "deadline_s&quot;:1")).unwrap();
+
+    let mut command = Command::new(env!("CARGO_BIN_EXE_systole"));
+    command.args(words.split(' ')).env("CIB_file", copy.path());
+
+    let shown = serde_json::from_slice(&command.output().unwrap().stdout).unwrap();
+    let expected = serde_json::from_str(&read(recorded.join(format!("{name}.json")))).unwrap();
+    assert!(contains(&shown, &expected), "{}: {shown}", recorded.display());
 }
 
 #[test]
 fn a_backup_and_the_incident_log_open_whole() {
-    let recorded = fixtures().join("d7a4b6bc/cluster");
     let json = |text: &str| serde_json::from_str::<Value>(text).unwrap();
 
-    let text = read(recorded.join("site.backup"));
-    let backup = admin_ops::backup::Backup::parse(&text).unwrap();
-    assert!(contains(&json(&backup.to_text()), &json(&text)));
+    for recorded in clusters() {
+        println!("{}", recorded.display());
+        let text = read(recorded.join("site.backup"));
+        let backup = admin_ops::backup::Backup::parse(&text).unwrap();
+        assert!(contains(&json(&backup.to_text()), &json(&text)));
 
-    for line in read(recorded.join("incidents.jsonl")).lines() {
-        let event: crm_history::incident::Event = serde_json::from_str(line).unwrap();
-        assert!(contains(&serde_json::to_value(event).unwrap(), &json(line)), "{line}");
+        for line in read(recorded.join("incidents.jsonl")).lines() {
+            let event: crm_history::incident::Event = serde_json::from_str(line).unwrap();
+            assert!(contains(&serde_json::to_value(event).unwrap(), &json(line)), "{line}");
+        }
     }
 }
