@@ -354,6 +354,33 @@ fn add_far(cluster: &Cluster, verb: &str) {
 }
 
 #[test]
+fn a_remote_node_is_not_fenced_when_it_is_removed() {
+    let boot = "[ $(hostname) != far ] || exec systole remote; await-recovery; exec systole daemon";
+    let lab = Cluster::lab("removal", 2).command(["sh", "-c", boot]).outsider("far");
+    let cluster = Cluster::start_lab(lab.secret(KEY, "the key of this test").build().unwrap());
+    cluster.power_on("far").unwrap();
+    cluster.make_fence_devices();
+    // The delay keeps the DC from cleaning up the deleted connection before the node is removed.
+    cluster.must("node1", "property set stonith-enabled=true transition-delay=2s --wait=60");
+
+    let address = cluster.address("far").unwrap();
+    let create = format!("resource create far ocf:pacemaker:remote server={address} --wait=60");
+    let while_connected =
+        "cibadmin --delete --xpath \"//primitive[@id='far']\" && crm_node --remove far --force";
+    for removal in ["systole cluster node remove-remote far", while_connected] {
+        cluster.must("node1", &create);
+        assert!(cluster.sh("node2", "crm_mon -1").unwrap().contains("RemoteOnline: [ far ]"));
+
+        cluster.sh("node2", removal).unwrap();
+        cluster.settle();
+
+        let consoles = cluster.whole_consoles();
+        assert!(!consoles.contains("far will be fenced"), "{removal}\n{}", cluster.consoles());
+        assert!(!cluster.sh("node1", "cibadmin --query").unwrap().contains("\"far\""), "{removal}");
+    }
+}
+
+#[test]
 fn a_host_becomes_a_remote_node_or_a_guest_node_with_a_token() {
     let boot = "[ $(hostname) != far ] || exec sleep infinity; await-recovery; exec systole daemon";
     let lab = Cluster::lab("token", 2).command(["sh", "-c", boot]).outsider("far");
@@ -369,13 +396,8 @@ fn a_host_becomes_a_remote_node_or_a_guest_node_with_a_token() {
     let nodes = || cluster.sh("node2", "crm_mon -1").unwrap();
     cluster.wait("it is online", || nodes().contains("RemoteOnline: [ far ]"));
 
-    cluster.make_fence_devices();
-    cluster.must("node1", "property set stonith-enabled=true --wait=60");
     cluster.must("node2", "cluster node remove-remote far");
     assert!(!cluster.sh("node1", "cibadmin --query").unwrap().contains("\"far\""));
-    cluster.settle();
-    assert!(!cluster.whole_consoles().contains("far will be fenced"), "{}", cluster.consoles());
-    cluster.must("node1", "property set stonith-enabled=false");
 
     cluster.signal("far", "systole remote", Signal::SIGTERM).unwrap();
     cluster.wait("the remote daemon has ended", || {
