@@ -156,6 +156,23 @@ fn a_leftover_in_podmans_storage_is_removed_at_start() {
     assert_eq!(sandbox.act("container", "start", &parameters), 0);
 }
 
+#[test]
+fn a_container_without_storage_is_removed_and_counts_as_stopped_only_if_podman_lists_it_so() {
+    for (state, monitor) in [("exited", 7), ("running", 1)] {
+        let sandbox = Sandbox::new(&format!(
+            r#"case $1 in
+            container) test -e removed && echo no such container web >&2 && exit 125
+                echo 'Error: getting container from store "8f76": container not known' >&2; exit 125;;
+            ps) echo '[{{"Names": ["web2"], "State": "exited"}}, {{"Names": ["web"], "State": "{state}"}}]';;
+            rm) touch removed;;
+            esac"#
+        ));
+
+        assert_eq!(sandbox.container(&[]), [monitor, 0], "{state}");
+        assert!(fs::exists(sandbox.path("removed")).unwrap(), "{state}");
+    }
+}
+
 /// Writes its pid to the given file and ignores SIGTERM.
 const STUBBORN: &str = r#"sh -c 'trap "" TERM; echo $$ >$0; exec sleep 600'"#;
 

@@ -144,6 +144,30 @@ fn a_container_is_failed_over_with_its_address() {
     groups.note(&cluster);
 }
 
+/// Podman removes a container from its storage first, and then from its database.
+const HALF_REMOVED: &str = "podman create --name web web:1
+    echo [] >$(ls /var/lib/containers/storage/*-containers/containers.json)
+    podman container inspect web 2>&1 | grep 'container not known'";
+
+#[test]
+fn a_container_starts_where_a_power_cut_has_interrupted_its_removal() {
+    let directory = tempfile::tempdir().unwrap();
+    let groups = ControlGroups::default();
+    let cluster = start(directory.path());
+    for node in cluster.nodes() {
+        cluster.sh(node, HALF_REMOVED).unwrap();
+    }
+
+    cluster
+        .must("node1", "resource create web ocf:systole:container image=web:1 name=web --wait=80");
+    groups.note(&cluster);
+
+    let runs = |node: &&String| cluster.sh(node, "podman exec web true").is_ok();
+    assert_eq!(cluster.nodes().iter().filter(runs).count(), 1);
+    assert_eq!(cluster.json("node1", "status").unwrap()["failures"], serde_json::json!([]));
+    cluster.must("node1", "resource disable web --wait=80");
+}
+
 const COMPOSE: &str = "services:
   front:
     image: localhost/web:1

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use super::runtime::{Runtime, State, is_ambiguous, is_another, is_not_found};
+use super::runtime::{Runtime, State, is_ambiguous, is_another, is_not_found, lacks_storage};
 use crate::ocf::Failure;
 
 /// Longer responses are truncated.
@@ -93,6 +93,9 @@ impl Runtime for Socket {
         let message = json["message"].as_str().unwrap_or_default();
         if answer.status == 404 && is_not_found(message, name) {
             return Ok(State::Absent);
+        }
+        if lacks_storage(message) {
+            return Ok(State::Unsettled { status: "without storage".to_owned() });
         }
         let text = |field: &str| json[field].as_str().unwrap_or_default();
         if is_ambiguous(message, name) || is_another(name, text("Id"), text("Name")) {

@@ -13,7 +13,9 @@ use super::config::Config;
 use super::health::Verdict;
 use super::host::missing_sources;
 use super::networks::join_options;
-use super::runtime::{Runtime, State, could_be_id, is_ambiguous, is_another, is_not_found};
+use super::runtime::{
+    Runtime, State, could_be_id, is_ambiguous, is_another, is_not_found, lacks_storage,
+};
 use crate::ocf::{ExitCode, Failure};
 use crate::overload;
 
@@ -230,6 +232,27 @@ impl Command {
         Ok(text.trim_end().to_owned())
     }
 
+    /// The state of a container in Podman's list, which does not depend on the container's storage.
+    fn listed_state(&self, name: &str) -> Result<State, Failure> {
+        let filter = format!("name={name}");
+        let text =
+            self.call_successfully(&["ps", "--all", "--format", "json", "--filter", &filter])?;
+        let containers: Vec<serde_json::Value> = serde_json::from_str(&text).map_err(|error| {
+            Failure::generic(format!(
+                "{} ps did not report the state of {name}: {error}",
+                self.name()
+            ))
+        })?;
+
+        // The filter also matches longer names.
+        let Some(container) = containers.iter().find(|container| container["Names"][0] == name)
+        else {
+            return Ok(State::Absent);
+        };
+        let status = container["State"].as_str().unwrap_or("unknown");
+        Ok(State::not_running(status, container["ExitCode"].as_i64().unwrap_or(0)))
+    }
+
     /// Runs a check in the container, whose init process is `pid`.
     pub(super) fn execute(
         &self,
@@ -321,6 +344,9 @@ impl Runtime for Command {
             let error = error_line(&output);
             if is_not_found(&error, name) || is_ambiguous(&error, name) {
                 return Ok(State::Absent);
+            }
+            if lacks_storage(&error) {
+                return self.listed_state(name);
             }
             let reason = format!("{} inspect failed: {error}", self.name());
             return Err(Failure::generic(reason));

@@ -45,6 +45,12 @@ pub(super) fn is_not_found(message: &str, name: &str) -> bool {
         && message.split(|c| !is_in_name(c)).any(|word| word.eq_ignore_ascii_case(name))
 }
 
+/// Whether an error means that Podman's database has a container that its storage lacks, as after a power cut
+/// during a removal. Podman cannot inspect such a container, but still lists and removes it.
+pub(super) fn lacks_storage(message: &str) -> bool {
+    message.contains("container from store") && message.contains("container not known")
+}
+
 /// If no container has a name such as `db`, the runtimes answer for any container whose ID begins with it.
 pub(super) fn could_be_id(name: &str) -> bool {
     name.bytes().all(|byte| byte.is_ascii_hexdigit())
