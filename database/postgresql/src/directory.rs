@@ -371,6 +371,8 @@ mod tests {
         for text in [
             include_str!("../../../tests/fixtures/d7a4b6bc/cluster/primary-state.json"),
             include_str!("../../../tests/fixtures/d7a4b6bc/cluster/standby-state.json"),
+            include_str!("../../../tests/fixtures/0.2.0/cluster/primary-state.json"),
+            include_str!("../../../tests/fixtures/0.2.0/cluster/standby-state.json"),
         ] {
             let marker: Marker =
                 serde_json::from_value(checksummed::decode(text.as_bytes()).unwrap()).unwrap();
