@@ -223,7 +223,7 @@ impl Work {
         let saved = self.config.place.home.join("diverged").join(time_stamp());
         let save = || -> std::io::Result<()> {
             durable::create_directories(&saved, 0o700)?;
-            for file in wal.files(from, end.offset) {
+            for file in wal.files(from, end) {
                 let copy = saved.join(file.file_name().unwrap_or_default());
                 Staged::write(&copy, fs::File::open(&file)?, Access::PRIVATE)?.commit()?;
             }

@@ -112,10 +112,18 @@ impl Wal {
         oldest
     }
 
-    /// The WAL segments between two offsets, and all history files.
-    pub(super) fn files(&self, from: u64, to: u64) -> Vec<PathBuf> {
-        let numbers = from / self.segment_bytes..=to / self.segment_bytes;
-        let segments = self.segments.iter().filter(|(number, _)| numbers.contains(number));
+    /// The WAL segments from an offset to the end of the log, and all history files.
+    ///
+    /// Every promotion copies the current segment. The copies of timelines that ended before `from` are left out.
+    pub(super) fn files(&self, from: u64, to: Position) -> Vec<PathBuf> {
+        let history = self.history(to.timeline);
+        let last_ended = history.ancestors().iter().rev().find(|end| end.offset < from);
+        let last_ended = last_ended.map_or(0, |end| end.timeline);
+
+        let numbers = from / self.segment_bytes..=to.offset / self.segment_bytes;
+        let is_needed =
+            |(number, timeline): &&(u64, u32)| numbers.contains(number) && *timeline > last_ended;
+        let segments = self.segments.iter().filter(is_needed);
         let segments = segments.map(|segment| self.segment_file(*segment));
         segments.chain(self.histories.iter().map(|timeline| self.history_file(*timeline))).collect()
     }
@@ -276,6 +284,21 @@ mod tests {
         assert_eq!(completed(segment(7, 0x180), segment(7, 0x110)), segment(7, 0x110));
         assert_eq!(completed(segment(7, 0x10), segment(7, 0x110)), segment(7, 0x110));
         assert_eq!(completed(segment(9, 0x180), segment(7, 0x10)), segment(7, 0x10));
+    }
+
+    #[test]
+    fn timelines_that_ended_before_the_divergence_are_not_saved() {
+        let (old, new) = ("000000010000000100000003", "000000020000000100000003");
+        let data = data(&[old, new]);
+        let saved = |from: u64| -> Vec<String> {
+            let wal = Wal::list(data.path(), SEGMENT).unwrap();
+            let files = wal.files(from, "2:1/3000300".parse().unwrap());
+            files.iter().map(|file| file.file_name().unwrap().display().to_string()).collect()
+        };
+
+        assert_eq!(saved(0x1_0300_0200), [new, "00000002.history"]);
+        assert_eq!(saved(0x1_0300_0100), [old, new, "00000002.history"]);
+        assert_eq!(saved(0), [old, new, "00000002.history"]);
     }
 
     #[test]
