@@ -374,13 +374,11 @@ mod tests {
             include_str!("../../../tests/fixtures/0.2.0/cluster/primary-state.json"),
             include_str!("../../../tests/fixtures/0.2.0/cluster/standby-state.json"),
         ] {
-            let marker: Marker =
-                serde_json::from_value(checksummed::decode(text.as_bytes()).unwrap()).unwrap();
+            let stored = checksummed::decode(text.as_bytes()).unwrap();
+            let marker: Marker = serde_json::from_value(stored.clone()).unwrap();
             let opened = serde_json::to_value(&marker).unwrap();
-            for (name, value) in
-                serde_json::from_str::<BTreeMap<String, serde_json::Value>>(text).unwrap()
-            {
-                assert_eq!(opened[&name], value, "{name}");
+            for (name, value) in stored.as_object().unwrap() {
+                assert_eq!(&opened[name], value, "{name}");
             }
 
             let record = marker.record.unwrap();
