@@ -269,7 +269,7 @@ fn mutants() -> anyhow::Result<()> {
 fn install() -> anyhow::Result<()> {
     packages::can_install().map_err(|reason| anyhow!(reason))?;
     packages::install(&packages::GATE)?;
-    run(&mut plain_cargo(&["run", "--", "demo", "--once"]))?;
+    run(plain_cargo(&["run"]).args(["--", "demo", "--once"]))?;
 
     let url = format!("file://{}", root().canonicalize()?.display());
     for source in [&["--path", "cli/systole"][..], &["--git", &url, "cli-systole"]] {
