@@ -81,6 +81,9 @@ fn measure(args: &Args, manager: Manager, fault: Fault) -> anyhow::Result<Vec<St
         Manager::Pacemaker => Site::pacemaker(&disks)?,
         Manager::Patroni => Site::patroni(&disks, &args.patroni, &args.etcd)?,
     };
+    if manager == Manager::Systole {
+        reports::wait_for_no_problem(&site)?;
+    }
     let clients = Clients::start(&site)?;
 
     let began = Instant::now();

@@ -2,7 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+use anyhow::ensure;
 use serde_json::Value;
+use tests_lab::Database;
 
 use super::clients::Outage;
 use super::site::Site;
@@ -35,6 +37,13 @@ pub(super) fn health(site: &Site) -> anyhow::Result<Sample> {
         _ => State::Unknown,
     };
     Ok(Sample { at: Instant::now(), state })
+}
+
+/// A new cluster's health is unknown until its fence devices are verified, which would count as noticing the fault.
+pub(super) fn wait_for_no_problem(site: &Site) -> anyhow::Result<()> {
+    let is_ok = || health(site).is_ok_and(|sample| sample.state == State::Ok);
+    ensure!(Database::holds_soon(is_ok), "the cluster is not healthy before the fault");
+    Ok(())
 }
 
 /// Health agrees if it reports a problem before an outage ends, and is critical at the end only if a service is down.
