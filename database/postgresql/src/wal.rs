@@ -244,7 +244,8 @@ mod tests {
             let data = data(segments);
             Wal::list(data.path(), SEGMENT).unwrap().locate(offset, 1).0.to_string()
         };
-        let (old, new) = ("000000010000000100000003", "000000020000000100000003");
+        let old = "000000010000000100000003";
+        let new = "000000020000000100000003";
         assert_eq!(locate(&[old], 0x1_0300_0200), "1:1/3000200");
         assert_eq!(locate(&[old, new], 0x1_0300_0200), "2:1/3000200");
         assert_eq!(locate(&[old, new], 0x1_0300_0100), "1:1/3000100");
@@ -288,7 +289,8 @@ mod tests {
 
     #[test]
     fn timelines_that_ended_before_the_divergence_are_not_saved() {
-        let (old, new) = ("000000010000000100000003", "000000020000000100000003");
+        let old = "000000010000000100000003";
+        let new = "000000020000000100000003";
         let data = data(&[old, new]);
         let saved = |from: u64| -> Vec<String> {
             let wal = Wal::list(data.path(), SEGMENT).unwrap();
