@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// The cluster protocol: ring frames and everything sent over the ring.
 ///
 /// See `CONTRIBUTING.md` for how to change a message and when to raise these numbers.
-pub const PROTOCOL: Versions = Versions::new(10, 13);
+pub const PROTOCOL: Versions = Versions::new(10, 14);
 
 /// An inclusive range of supported protocol versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
