@@ -210,9 +210,51 @@ fn all_nodes_of_an_earlier_version_are_upgraded_by_one_reboot() {
     db.wait_redundant();
     assert!(db.fenced(since).is_empty());
 
-    // The cluster records a switchover only once all nodes have been upgraded.
     db.must_sh("node1", "systole database switchover pg");
     assert!(db.must("node3", "procedure list").contains("Switchover of pg"));
+}
+
+/// An agent whose stop lasts until the file `/run/go` exists.
+const SLOW_STOP: &str = "#!/bin/sh
+case $1 in
+    start) touch /run/slow;;
+    stop) touch /run/stopping; until test -e /run/go; do sleep 0.1; done; rm -f /run/slow;;
+    monitor) test -e /run/slow || exit 7;;
+esac";
+
+#[test]
+fn a_procedure_of_an_earlier_version_is_finished_by_this_one() {
+    let [earlier, current] = programs();
+    let lab = lab_of("previous-work", Path::new(PROGRAM)).link(PROGRAM, &earlier);
+    let cluster = Cluster::start_lab(lab.build().unwrap());
+    cluster.make_fence_devices();
+    let dc = cluster.json("node1", "cluster status").unwrap()["dc"].as_str().unwrap().to_owned();
+
+    let program = current.display();
+    let install = format!("ln -sfn {program} {PROGRAM}");
+    let finds = format!("readlink /proc/$(pgrep -f '^systole daemon')/exe | grep -x {program}");
+    for node in cluster.nodes().iter().filter(|node| **node != dc) {
+        restart(&cluster, node, &install, &finds, || {});
+        cluster.wait_formed();
+    }
+
+    let home = cluster.another(&[&dc]);
+    let path = "/usr/lib/ocf/resource.d/systole/slow";
+    cluster.sh(home, &format!("cat >{path} <<'END'\n{SLOW_STOP}\nEND\nchmod +x {path}")).unwrap();
+    cluster.must(home, "resource create slow ocf:systole:slow op stop timeout=5min --force");
+    cluster.wait("it runs", || cluster.sh(home, "test -e /run/slow").is_ok());
+    cluster.settle();
+
+    cluster.spawn(&dc, &["systole", "resource", "restart", "slow", "--timeout", "300"]).unwrap();
+    cluster.wait("it is stopping", || cluster.sh(home, "test -e /run/stopping").is_ok());
+    let status = cluster.json(home, "status").unwrap();
+    assert_eq!(status["dc"], dc.as_str());
+    let id = status["procedures"][0]["id"].as_str().unwrap();
+
+    cluster.power_off(&dc).unwrap();
+    cluster.sh(home, "touch /run/go").unwrap();
+    let result = cluster.must(home, &format!("procedure follow {id}"));
+    assert!(result.contains("slow runs again"), "{result}");
 }
 
 /// At first, the DC runs the earlier version and controls nodes of this one. After its restart, the roles are
@@ -253,6 +295,10 @@ fn a_cluster_of_an_earlier_version_is_upgraded_node_by_node() {
         // The DC runs the resource's agent on all nodes.
         let id = format!("after{}", written.load(Ordering::Relaxed));
         cluster.must(node, &format!("resource create {id} ocf:systole:dummy --clone --wait=60"));
+        // The tools of each version work with the daemon of the other one.
+        for tool in [&earlier, &current] {
+            cluster.sh(node, &format!("{} resource restart {id}", tool.display())).unwrap();
+        }
     }
     assert!(cluster.fenced(since).is_empty());
     let owners = cluster.owners(&watch);
