@@ -13,10 +13,15 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
+use cib_model::container::{NETWORKS, PAYLOAD, VOLUMES};
 use cib_store::disk::{self, Change, Tail};
 use cib_xml::{Doc, Style};
 use common_fs::format::{RUN, STATE};
 use crm_daemon::CibFiles;
+use crm_procedures::application::history::History;
+use crm_procedures::application::{self, Definition};
+use crm_procedures::record;
+use resource_agents_agents::container_spec::{Network, Payload, Volume};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -41,12 +46,17 @@ fn releases() -> Vec<PathBuf> {
     releases
 }
 
-/// The data of three nodes with a database, which the first releases do not have.
-fn clusters() -> Vec<PathBuf> {
-    let directories = releases().into_iter().map(|release| release.join("cluster"));
-    let clusters: Vec<_> = directories.filter(|path| path.is_dir()).collect();
-    assert!(clusters.len() >= 2, "{clusters:?}");
-    clusters
+/// The directories that `record-cluster` has written under this name. The first releases have none.
+fn recordings(name: &str) -> Vec<PathBuf> {
+    let directories = releases().into_iter().map(|release| release.join(name));
+    let recordings: Vec<_> = directories.filter(|path| path.is_dir()).collect();
+    assert!(!recordings.is_empty(), "no release has a recording named {name}");
+    recordings
+}
+
+#[track_caller]
+fn json(text: &str) -> Value {
+    serde_json::from_str(text).unwrap()
 }
 
 #[track_caller]
@@ -368,7 +378,7 @@ fn a_newer_runtime_format_is_refused_and_nothing_changes() {
 
 #[test]
 fn an_update_and_a_reboot_in_progress_are_read_as_their_release_read_them() {
-    for recorded in clusters() {
+    for recorded in recordings("cluster") {
         check_progress(&recorded, "update", "update show --json");
         check_progress(&recorded, "reboot", "node reboot --status --json");
     }
@@ -390,9 +400,7 @@ fn check_progress(recorded: &Path, name: &str, words: &str) {
 
 #[test]
 fn a_backup_and_the_incident_log_open_whole() {
-    let json = |text: &str| serde_json::from_str::<Value>(text).unwrap();
-
-    for recorded in clusters() {
+    for recorded in recordings("cluster") {
         println!("{}", recorded.display());
         let text = read(recorded.join("site.backup"));
         let backup = admin_ops::backup::Backup::parse(&text).unwrap();
@@ -402,5 +410,109 @@ fn a_backup_and_the_incident_log_open_whole() {
             let event: crm_history::incident::Event = serde_json::from_str(line).unwrap();
             assert!(contains(&serde_json::to_value(event).unwrap(), &json(line)), "{line}");
         }
+    }
+}
+
+/// The values of a CIB's elements whose ids end like this, as JSON.
+fn stored_values(cib: &Doc, id_suffix: &str) -> Vec<Value> {
+    let mut values = Vec::new();
+    for element in cib.root().descendants() {
+        if element.attr("id").is_some_and(|id| id.ends_with(id_suffix)) {
+            values.push(json(element.attr("value").unwrap()));
+        }
+    }
+    values
+}
+
+#[test]
+fn procedures_and_their_results_open_whole() {
+    for recorded in [recordings("restore"), recordings("application")].concat() {
+        println!("{}", recorded.display());
+        let cib = Doc::parse(&read(recorded.join("procedures.xml"))).unwrap();
+
+        let records: Vec<_> = record::read(&cib).map(|(_, record)| record.unwrap()).collect();
+        let stored = stored_values(&cib, "-secret-state");
+        assert_eq!(stored.len(), 1);
+        assert!(contains(&serde_json::to_value(records).unwrap(), &stored.into()));
+
+        let results: Vec<_> = record::results(&cib).map(|result| json(&result.encode())).collect();
+        let stored = cib.root().descendants().filter(|node| node.name() == "procedure_result");
+        let stored: Vec<_> = stored.map(|node| json(node.attr("value").unwrap())).collect();
+        assert!(!stored.is_empty());
+        assert!(contains(&results.into(), &stored.into()));
+
+        check_progress(&recorded, "procedures", "procedure list --json");
+    }
+}
+
+#[test]
+fn an_application_opens_whole_and_equals_its_latest_revision() {
+    for recorded in recordings("application") {
+        println!("{}", recorded.display());
+        let backup = admin_ops::backup::Backup::parse(&read(recorded.join("site.backup"))).unwrap();
+        let cib = Doc::parse(&backup.cib).unwrap();
+
+        let history = History::read(&cib, "shop");
+        let stored = stored_values(&cib, ".secret-revisions");
+        assert!(contains(&serde_json::to_value(&history).unwrap(), &stored[0]));
+
+        // Otherwise the first deployment after an upgrade would restart services that have not changed.
+        let [_, latest] = &history.revisions[..] else { panic!("{history:?}") };
+        assert_eq!(Definition::of(&cib, "shop", &[]), latest.definition);
+    }
+}
+
+#[test]
+fn the_agent_reads_the_volumes_networks_and_files_of_an_application() {
+    for recorded in recordings("application") {
+        println!("{}", recorded.display());
+        let backup = admin_ops::backup::Backup::parse(&read(recorded.join("site.backup"))).unwrap();
+        let cib = Doc::parse(&backup.cib).unwrap();
+        let parameter = |service: &str, name: &str| {
+            let bundle = cib.root().find_id(service).unwrap();
+            application::parameter(bundle, name).unwrap()
+        };
+
+        let stored = parameter("shop-db", VOLUMES);
+        let volumes: Vec<Volume> = serde_json::from_str(stored).unwrap();
+        assert!(contains(&serde_json::to_value(volumes).unwrap(), &json(stored)));
+
+        let stored = parameter("shop-db", NETWORKS);
+        let networks: Vec<Network> = serde_json::from_str(stored).unwrap();
+        assert!(contains(&serde_json::to_value(networks).unwrap(), &json(stored)));
+
+        let secrets = &backup.private.as_ref().unwrap().secrets;
+        let secret = |name: &str| {
+            let mut own = secrets.iter().filter(|secret| secret.place.resource() == "shop-web");
+            let found = own.find(|secret| secret.place.parameter() == name)?;
+            Some(found.value.as_ref()?.expose().to_owned())
+        };
+        let payload = Payload::from_secrets(parameter("shop-web", PAYLOAD), secret).unwrap();
+        assert_eq!(payload.environment["GREETING"], "hello");
+        let greeting = payload.mounts["/etc/greeting"][0].content.as_ref().unwrap();
+        assert_eq!(greeting.bytes().unwrap(), b"good morning");
+    }
+}
+
+#[test]
+fn the_provenance_of_a_cib_with_a_loss_opens_whole() {
+    let provenance = |xml: &str| {
+        let (_, comment) = xml.split_once("<!-- quorate term ").unwrap();
+        json(comment.split_whitespace().find(|word| word.starts_with('{')).unwrap())
+    };
+
+    for recorded in recordings("loss") {
+        println!("{}", recorded.display());
+        let xml = read(recorded.join("cib.xml"));
+        let mut expected = provenance(&xml);
+        assert_eq!(expected["losses"].as_array().unwrap().len(), 1);
+
+        // This reads the provenance, changes one field, and writes it back.
+        let mut cib = Doc::parse(&xml).unwrap();
+        disk::mark_damaged(&mut cib);
+        expected["integrity"] = "Damaged".into();
+
+        let written = provenance(&cib.root().to_xml(Style::Pretty));
+        assert!(contains(&written, &expected), "{written}");
     }
 }

@@ -373,6 +373,7 @@ mod tests {
             include_str!("../../../tests/fixtures/d7a4b6bc/cluster/standby-state.json"),
             include_str!("../../../tests/fixtures/0.2.0/cluster/primary-state.json"),
             include_str!("../../../tests/fixtures/0.2.0/cluster/standby-state.json"),
+            include_str!("../../../tests/fixtures/0.2.0/restore/state.json"),
         ] {
             let stored = checksummed::decode(text.as_bytes()).unwrap();
             let marker: Marker = serde_json::from_value(stored.clone()).unwrap();
@@ -384,6 +385,23 @@ mod tests {
             let record = marker.record.unwrap();
             assert_eq!(record.parse::<Record>().unwrap().to_string(), record);
         }
+    }
+
+    #[test]
+    fn data_that_an_earlier_release_has_restored_keeps_its_generation() {
+        let state = include_bytes!("../../../tests/fixtures/0.2.0/restore/state.json");
+        let generation = include_str!("../../../tests/fixtures/0.2.0/restore/systole.generation");
+        let marker: Marker = serde_json::from_value(checksummed::decode(state).unwrap()).unwrap();
+        let recorded = marker.system.unwrap();
+        let (identifier, Some(_)) = split_system(&recorded) else { panic!("{recorded}") };
+
+        let data = tempfile::tempdir().unwrap();
+        fs::create_dir(data.path().join("global")).unwrap();
+        let control = identifier.parse::<u64>().unwrap().to_ne_bytes();
+        durable::replace(&data.path().join(CONTROL_FILE), control, Access::PRIVATE).unwrap();
+        write_file(&data.path().join("systole.generation"), generation).unwrap();
+
+        assert_eq!(system(data.path()), Some(recorded));
     }
 
     #[test]

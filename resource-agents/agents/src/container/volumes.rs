@@ -237,6 +237,28 @@ mod tests {
     }
 
     #[test]
+    fn a_volume_of_an_earlier_release_counts_as_used_and_filled() {
+        let since = include_str!("../../../../tests/fixtures/0.2.0/application/volume.since");
+        let mark = include_str!("../../../../tests/fixtures/0.2.0/application/volume.mark");
+        let root = tempfile::tempdir().unwrap();
+        for directory in [".volumes/srv/shop", "data"] {
+            fs::create_dir_all(root.path().join(directory)).unwrap();
+        }
+        fs::write(root.path().join(".volumes/srv/shop/data.since"), since).unwrap();
+        fs::write(root.path().join(".data.systole"), mark).unwrap();
+
+        let volume = Volume::Host {
+            path: "/srv/shop/data".to_owned(),
+            shared: false,
+            seed: None,
+            node: None,
+            since: Some(since.parse().unwrap()),
+        };
+        assert!(is_recorded(root.path(), &volume));
+        assert!(!is_filled(&root.path().join("data")));
+    }
+
+    #[test]
     fn an_interrupted_copy_is_repeated() {
         let root = tempfile::tempdir().unwrap();
         let directory = root.path().join("volume");
