@@ -2,10 +2,10 @@
 //!
 //! Differences from `fence_ipmilan`:
 //! - It always uses IPMI 2.0; `lanplus=0` and `auth` (IPMI 1.5) are ignored.
-//! - `power_wait` defaults to 0 and `stonith_status_sleep` to 0.1 s, because the power state is polled until
-//!   it matches. Both accept fractions.
-//! - `method=cycle` succeeds only if the power was observed off; the BMC accepting the command is not
-//!   sufficient.
+//! - The power-off is sent even if the BMC reports that the host is off.
+//! - `stonith_status_sleep` defaults to 0.1 s. It and `power_wait` accept fractions.
+//! - `method=cycle` succeeds only if the power was observed off, and otherwise powers off and on; the BMC
+//!   accepting the command is not sufficient.
 //! - Bridging (`target`) is rejected, because ignoring it would fence the wrong machine.
 //! - A reboot that leaves the host off is not reported as a reboot. It succeeds only when run by a cluster,
 //!   for which the node is fenced.
@@ -13,9 +13,11 @@
 mod description;
 mod options;
 
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use fence_agents_power::{Command, Device, Limit, Power};
+use fence_agents_power::{Command, Device, Limit, Logout, Power, Refusal, Retry};
 
 use crate::chassis::ChassisControl;
 use crate::client::{ClientConfig, Timing};
@@ -54,7 +56,7 @@ pub fn run(name: &str, args: &[String]) -> i32 {
             privilege: options.privilege,
             timing,
         };
-        Ok(RemoteBmc { host: options.ip, port: options.port, config, connection: None })
+        Ok(RemoteBmc { host: options.ip, port: options.port, config, session: Arc::default() })
     })
 }
 
@@ -63,26 +65,52 @@ struct RemoteBmc {
     host: String,
     port: u16,
     config: ClientConfig,
-    connection: Option<Connection>,
+    session: Arc<Session>,
+}
+
+/// The session, which another thread ends if the agent is terminated.
+#[derive(Default)]
+struct Session {
+    /// Locked during each request, including its login.
+    connection: Mutex<Option<Connection>>,
+    is_cancelled: Arc<AtomicBool>,
+}
+
+impl Session {
+    fn lock(&self) -> MutexGuard<'_, Option<Connection>> {
+        self.connection.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn end(&self) {
+        self.is_cancelled.store(true, Ordering::Relaxed);
+        *self.lock() = None;
+    }
 }
 
 impl RemoteBmc {
-    fn with<T>(
-        &mut self,
-        repeatable: bool,
-        call: impl Fn(&mut Connection) -> Result<T, Error>,
-    ) -> Result<T, Error> {
-        if let Some(connection) = &mut self.connection {
-            match call(connection) {
-                // The BMC may have ended the session: log in and try again.
-                Err(error) if error.is_transient() && repeatable => self.connection = None,
-                other => return other,
+    /// Makes a request, after a login if there is no session.
+    fn with<T>(&self, call: impl Fn(&mut Connection) -> Result<T, Error>) -> Result<T, Error> {
+        let mut slot = self.session.lock();
+        let mut connection = match slot.take() {
+            Some(connection) => connection,
+            None => {
+                let is_cancelled = Arc::clone(&self.session.is_cancelled);
+                let config = self.config.clone();
+                Connection::open_cancellable(&self.host, self.port, config, is_cancelled)?
             }
-        }
-        let mut connection = Connection::open(&self.host, self.port, self.config.clone())?;
+        };
+
         let result = call(&mut connection);
-        self.connection = Some(connection);
+        if connection.is_open() {
+            *slot = Some(connection);
+        }
         result
+    }
+}
+
+impl Drop for RemoteBmc {
+    fn drop(&mut self) {
+        self.session.end();
     }
 }
 
@@ -90,7 +118,8 @@ impl Device for RemoteBmc {
     type Error = Error;
 
     fn power(&mut self) -> Result<Power, Error> {
-        let is_on = self.with(true, Connection::chassis_status)?.power_on;
+        // A lost session is not hidden from the caller: it may mean that the BMC has restarted.
+        let is_on = self.with(Connection::chassis_status)?.power_on;
         Ok(if is_on { Power::On } else { Power::Off })
     }
 
@@ -101,14 +130,32 @@ impl Device for RemoteBmc {
             Command::Cycle => ChassisControl::PowerCycle,
             Command::Diagnostic => ChassisControl::Diagnostic,
         };
-        self.with(command.is_repeatable(), |connection| connection.chassis_control(control))
+        let had_session = self.session.lock().is_some();
+        let send = || self.with(|connection| connection.chassis_control(control));
+        match send() {
+            // The BMC may have ended the session: log in and try again.
+            Err(error) if had_session && error.is_transient() && command.is_repeatable() => send(),
+            result => result,
+        }
     }
 
     fn system_uuid(&mut self) -> Result<Option<String>, Error> {
-        self.with(true, Connection::system_uuid)
+        self.with(Connection::system_uuid)
     }
 
-    fn retry_after(error: &Error, command: Option<Command>) -> Option<Duration> {
-        error.is_busy(command).then_some(Duration::ZERO)
+    fn retry(error: &Error, command: Option<Command>) -> Option<Retry> {
+        match error {
+            Error::NoFreeSession => Some(Retry::Promptly),
+            _ => error.is_busy(command).then_some(Retry::After(Duration::ZERO)),
+        }
+    }
+
+    fn refusal(error: &Error) -> Refusal {
+        error.refusal()
+    }
+
+    fn logout(&self) -> Logout {
+        let session = Arc::clone(&self.session);
+        Box::new(move || session.end())
     }
 }

@@ -25,6 +25,18 @@ const IDLE_MAX: Duration = Duration::from_secs(60);
 /// Maximum time from Open Session to RAKP message 3.
 const HALF_OPEN_MAX: Duration = Duration::from_secs(10);
 
+/// How many sessions a BMC has, and how long it keeps one without traffic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SessionLimits {
+    /// Includes half-open sessions. With fewer than the default, these are not evicted to make room.
+    pub count: usize,
+    pub idle_timeout: Duration,
+}
+
+impl SessionLimits {
+    pub const DEFAULT: Self = Self { count: SESSIONS_MAX, idle_timeout: IDLE_MAX };
+}
+
 #[derive(Debug, Clone)]
 pub struct User {
     /// Name, at most 16 bytes.
@@ -108,10 +120,10 @@ struct BmcSession {
 }
 
 impl BmcSession {
-    fn expires(&self) -> Duration {
+    fn expires(&self, limits: SessionLimits) -> Duration {
         let limit = match self.phase {
             Phase::HalfOpen(_) => HALF_OPEN_MAX,
-            Phase::Active(_) => IDLE_MAX,
+            Phase::Active(_) => limits.idle_timeout,
         };
         self.last_seen + limit
     }
@@ -121,6 +133,7 @@ pub struct Bmc {
     config: BmcConfig,
     entropy: Box<dyn Entropy + Send>,
     sessions: BTreeMap<u32, BmcSession>,
+    limits: SessionLimits,
 }
 
 impl Bmc {
@@ -133,7 +146,16 @@ impl Bmc {
             assert!(user.name.len() <= USER_BYTES_MAX, "user name too long");
             assert!(user.password.bytes().len() <= PASSWORD_BYTES_MAX, "password too long");
         }
-        Self { config, entropy, sessions: BTreeMap::new() }
+        Self { config, entropy, sessions: BTreeMap::new(), limits: SessionLimits::DEFAULT }
+    }
+
+    pub fn set_session_limits(&mut self, limits: SessionLimits) {
+        self.limits = limits;
+    }
+
+    /// Forgets all sessions, as a restart does.
+    pub fn forget_sessions(&mut self) {
+        self.sessions.clear();
     }
 
     /// Number of sessions, half-open ones included.
@@ -149,7 +171,7 @@ impl Bmc {
         datagram: &[u8],
         power: &mut dyn PowerControl,
     ) -> Option<Vec<u8>> {
-        self.sessions.retain(|_, session| session.expires() > now);
+        self.sessions.retain(|_, session| session.expires(self.limits) > now);
         match wire::parse(datagram)? {
             Packet::Ping { tag } => Some(wire::pong(tag)),
             Packet::Plain15 { payload } => {
@@ -173,8 +195,11 @@ impl Bmc {
     }
 
     fn free_slot(&mut self) -> bool {
-        if self.sessions.len() < SESSIONS_MAX {
+        if self.sessions.len() < self.limits.count {
             return true;
+        }
+        if self.limits.count < SESSIONS_MAX {
+            return false;
         }
         // The oldest half-open session is dropped to make room.
         let oldest = self

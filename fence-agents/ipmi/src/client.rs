@@ -9,6 +9,8 @@
 //! Within the session, requests are retransmitted until there is a response or a timeout. They keep
 //! their number but get a new sequence number each time (IPMI 2.0 §13.9.2), so that the BMC can
 //! tell a retransmission from a replay.
+//!
+//! However an attempt or a session ends, the client releases what it occupies on the BMC.
 
 mod attempts;
 
@@ -24,7 +26,7 @@ use crate::rakp::{
 };
 use crate::secret::Secret;
 use crate::wire::{self, Message, Packet, Sealed, payload};
-use attempts::{Attempts, Step};
+use attempts::{Attempts, Request, Step};
 
 /// The completion code for a retransmission of a request that the BMC is still working on.
 const DUPLICATE_REQUEST: u8 = 0xcf;
@@ -111,10 +113,21 @@ struct Handshake {
 enum State {
     Opening,
     Rakp2(Handshake),
-    Rakp4 { session: Box<Session>, expected: Vec<u8> },
-    Privilege { session: Box<Session>, request: Message },
+    Rakp4 {
+        session: Box<Session>,
+        expected: Vec<u8>,
+    },
+    Privilege {
+        session: Box<Session>,
+        request: Message,
+    },
     Idle(Box<Session>),
-    Busy { session: Box<Session>, request: Message },
+    Busy {
+        session: Box<Session>,
+        request: Message,
+    },
+    /// Closed while the response to Open Session was outstanding.
+    Closing,
     Ended,
 }
 
@@ -137,6 +150,9 @@ pub struct Client {
     state: State,
     pending: Option<Pending>,
     tag: u8,
+    /// The BMC's ids of sessions that it opened for earlier attempts. They are not released during a handshake,
+    /// because some BMCs keep only one handshake for each client.
+    abandoned: Vec<u32>,
     outbox: VecDeque<Vec<u8>>,
     events: VecDeque<Event>,
 }
@@ -170,6 +186,7 @@ impl Client {
             state: State::Ended,
             pending: None,
             tag: 0,
+            abandoned: Vec::new(),
             outbox: VecDeque::new(),
             events: VecDeque::new(),
         };
@@ -208,16 +225,59 @@ impl Client {
         self.begin(now, Vec::new(), "waiting for the response to a command");
     }
 
-    /// Closes the session, without waiting for the response.
+    /// Closes the session or aborts the login, without waiting for a response. See [`Client::is_closing`].
     pub fn close(&mut self) {
-        if let State::Idle(session) | State::Busy { session, .. } = &mut self.state {
-            let data = session.bmc_session.to_le_bytes();
-            let request = session.request(code::NET_FN_APP, code::CLOSE_SESSION, &data);
-            let datagram = session.seal(&request, self.entropy.as_mut());
-            self.outbox.push_back(datagram);
+        let is_opening = matches!(self.state, State::Opening);
+        self.release();
+        if is_opening {
+            self.state = State::Closing;
         }
-        self.state = State::Ended;
+    }
+
+    /// Whether the BMC may have opened a session that can only be released once its response arrives.
+    pub fn is_closing(&self) -> bool {
+        matches!(self.state, State::Closing)
+    }
+
+    /// Ends the current attempt or session, and releases all sessions that are known.
+    fn release(&mut self) {
         self.pending = None;
+        match std::mem::replace(&mut self.state, State::Ended) {
+            State::Opening | State::Closing | State::Ended => {}
+            State::Rakp2(handshake) => self.abort_login(handshake.bmc_session),
+            // The session is active or half-open, depending on whether RAKP message 3 has arrived.
+            State::Rakp4 { mut session, .. } => {
+                self.close_session(&mut session);
+                self.abort_login(session.bmc_session);
+            }
+            State::Privilege { mut session, .. }
+            | State::Idle(mut session)
+            | State::Busy { mut session, .. } => self.close_session(&mut session),
+        }
+
+        for bmc_session in std::mem::take(&mut self.abandoned) {
+            // Not every BMC copes with RAKP message 3 before message 1.
+            let message = self.rakp1(bmc_session);
+            self.outbox.push_back(wire::plain(payload::RAKP_1, &message.to_bytes()));
+            self.abort_login(bmc_session);
+        }
+    }
+
+    fn close_session(&mut self, session: &mut Session) {
+        let data = session.bmc_session.to_le_bytes();
+        let request = session.request(code::NET_FN_APP, code::CLOSE_SESSION, &data);
+        self.outbox.push_back(session.seal(&request, self.entropy.as_mut()));
+    }
+
+    /// Frees a half-open session: Close Session needs keys, so RAKP message 3 reports an error (IPMI 2.0 §13.22).
+    fn abort_login(&mut self, bmc_session: u32) {
+        let message = Rakp34 {
+            tag: self.next_tag(),
+            status: status::INVALID_CODE,
+            session: bmc_session,
+            code: Vec::new(),
+        };
+        self.outbox.push_back(wire::plain(payload::RAKP_3, &message.to_bytes()));
     }
 
     /// Handles a datagram from the BMC's address; ignores it if it does not belong to the session.
@@ -292,18 +352,37 @@ impl Client {
     }
 
     fn fail(&mut self, error: Error) {
-        self.state = State::Ended;
-        self.pending = None;
+        self.release();
         self.events.push_back(Event::Failed(error));
     }
 
+    /// The tag is never 0, which some BMCs send in place of the request's tag.
     fn next_tag(&mut self) -> u8 {
-        self.tag = self.tag.wrapping_add(1);
+        self.tag = self.tag.checked_add(1).unwrap_or(1);
         self.tag
+    }
+
+    /// Whether a login message responds to the latest request. A refusal may lack the session id.
+    fn is_current(&self, tag: u8, console_session: u32, code: u8) -> bool {
+        let is_own_session = console_session == self.console_session;
+        match (code, tag) {
+            (status::OK, _) => is_own_session && (tag == self.tag || tag == 0),
+            (_, 0) => is_own_session || console_session == 0,
+            _ => tag == self.tag,
+        }
+    }
+
+    /// Sends a request of the handshake.
+    fn begin_step(&mut self, now: Duration, step: Step, datagram: Vec<u8>, during: &'static str) {
+        let request = Request { step, tag: self.tag, console_session: self.console_session };
+        self.attempts.sent(now, request);
+        self.begin(now, datagram, during);
     }
 
     /// Begins an attempt to log in.
     fn open(&mut self, now: Duration) {
+        self.release();
+
         let mut number = [0; 4];
         self.entropy.fill(&mut number);
         // Zero means "no session".
@@ -315,35 +394,23 @@ impl Client {
             algorithms: self.attempts.suite().algorithms(),
         };
         self.state = State::Opening;
-        self.attempts.sent(now, Step::Open, Some(self.tag));
         let datagram = wire::plain(payload::OPEN_REQUEST, &request.to_bytes());
-        self.begin(now, datagram, "opening a session");
+        self.begin_step(now, Step::Open, datagram, "opening a session");
     }
 
     fn handle_plain(&mut self, now: Duration, kind: u8, bytes: &[u8]) {
-        if let (payload::OPEN_RESPONSE | payload::RAKP_2 | payload::RAKP_4, Some(tag)) =
-            (kind, bytes.first())
-        {
-            self.attempts.record_response(now, *tag);
-        }
-        match (&mut self.state, kind) {
-            (State::Opening, payload::OPEN_RESPONSE) => {
+        match kind {
+            payload::OPEN_RESPONSE => {
                 if let Some(response) = OpenResponse::parse(bytes) {
                     self.handle_open_response(now, &response);
                 }
             }
-            (State::Rakp2(handshake), payload::OPEN_RESPONSE) => {
-                let own = OpenResponse::parse(bytes)
-                    .filter(|r| r.console_session == self.console_session);
-                let chosen = own.and_then(|response| response.chosen);
-                handshake.is_ambiguous |= chosen.is_some_and(|(id, _)| id != handshake.bmc_session);
-            }
-            (State::Rakp2(_), payload::RAKP_2) => {
+            payload::RAKP_2 => {
                 if let Some(message) = Rakp2::parse(bytes) {
                     self.handle_rakp2(now, &message);
                 }
             }
-            (State::Rakp4 { .. }, payload::RAKP_4) => {
+            payload::RAKP_4 => {
                 if let Some(message) = Rakp34::parse(bytes) {
                     self.handle_rakp4(now, &message);
                 }
@@ -353,66 +420,98 @@ impl Client {
     }
 
     fn handle_open_response(&mut self, now: Duration, response: &OpenResponse) {
-        if response.tag != self.tag {
+        let OpenResponse { tag, console_session, .. } = *response;
+        let was_requested =
+            self.attempts.record_response(now, Request { step: Step::Open, tag, console_session });
+        let is_current = self.is_current(tag, console_session, response.status);
+        let opened = response.chosen.map(|(id, _)| id).filter(|id| *id != 0);
+
+        if !is_current || !matches!(self.state, State::Opening) {
+            if let State::Rakp2(handshake) = &mut self.state
+                && console_session == self.console_session
+            {
+                handshake.is_ambiguous |= opened.is_some_and(|id| id != handshake.bmc_session);
+            }
+            // At most one for each request, which bounds the list.
+            self.abandoned.extend(opened.filter(|_| was_requested));
+            if is_current && self.is_closing() {
+                self.release();
+            }
             return;
         }
+
         let suite = self.attempts.suite();
         let Some((bmc_session, algorithms)) = response.chosen else {
-            return self.handle_refusal(now, "to open a session", response.status);
+            return self.handle_refusal(now, Step::Open, response.status);
         };
-        if response.console_session != self.console_session {
-            return;
-        }
         if algorithms != suite.algorithms() || bmc_session == 0 {
             // The BMC chose a suite that was not offered.
-            return self.handle_refusal(now, "to open a session", status::NO_MATCHING_SUITE);
+            self.abandoned.extend(opened);
+            return self.handle_refusal(now, Step::Open, status::NO_MATCHING_SUITE);
         }
+
+        // Some BMCs give each attempt the same id.
+        self.abandoned.retain(|id| *id != bmc_session);
+        let message = self.rakp1(bmc_session);
+        let console_random = message.console_random;
+        self.state =
+            State::Rakp2(Handshake { suite, bmc_session, console_random, is_ambiguous: false });
+        let datagram = wire::plain(payload::RAKP_1, &message.to_bytes());
+        self.begin_step(now, Step::Rakp1, datagram, "logging in (RAKP message 1)");
+    }
+
+    fn rakp1(&mut self, bmc_session: u32) -> Rakp1 {
         let mut console_random = [0; 16];
         self.entropy.fill(&mut console_random);
-        let message = Rakp1 {
+        Rakp1 {
             tag: self.next_tag(),
             bmc_session,
             console_random,
             role: self.role(),
             user: self.config.user.as_bytes().to_vec(),
-        };
-        self.state =
-            State::Rakp2(Handshake { suite, bmc_session, console_random, is_ambiguous: false });
-        self.attempts.sent(now, Step::Rakp1, Some(self.tag));
-        let datagram = wire::plain(payload::RAKP_1, &message.to_bytes());
-        self.begin(now, datagram, "logging in (RAKP message 1)");
+        }
     }
 
     /// Handles a rejected handshake step. Any status unrelated to the user may be caused by the suite: each
-    /// suite has its own privilege limit, and some BMCs return "invalid role" for unsupported ones.
-    fn handle_refusal(&mut self, now: Duration, during: &'static str, code: u8) {
+    /// suite has its own privilege limit, and some BMCs return "invalid role" or "no resources" for unsupported ones.
+    fn handle_refusal(&mut self, now: Duration, step: Step, code: u8) {
         let user = self.config.user.clone();
         let (starts_over, error) = match code {
-            status::NO_RESOURCES | status::NO_RESOURCES_AT_ROLE => (false, Error::NoFreeSession),
+            // An earlier attempt may have taken the last session.
+            status::NO_RESOURCES | status::NO_RESOURCES_AT_ROLE if !self.abandoned.is_empty() => {
+                (self.attempts.out_of_step(now), Error::NoFreeSession)
+            }
             status::UNAUTHORIZED_NAME | status::INVALID_NAME_LENGTH => {
                 (false, Error::UnknownUser { user })
             }
             // After RAKP message 2 the password is known to be right.
-            status::INVALID_CODE => {
-                let is_proven = matches!(self.state, State::Rakp4 { .. });
-                (is_proven && self.attempts.out_of_step(now), Error::WrongPassword { user })
+            status::INVALID_CODE if step == Step::Rakp3 => {
+                (self.attempts.out_of_step(now), Error::WrongPassword { user })
             }
             status::INVALID_SESSION | status::INACTIVE_SESSION => {
-                (self.attempts.out_of_step(now), Error::Refused { during, status: code })
+                let error = Error::Refused { during: step.name(), status: code };
+                (self.attempts.out_of_step(now), error)
             }
-            _ => (self.attempts.refused(now, code), self.all_refused(during, code)),
+            _ => (self.attempts.refused(now, step, code), self.all_refused()),
         };
         if starts_over { self.open(now) } else { self.fail(error) }
     }
 
     /// The login error once no suite is left.
-    fn all_refused(&self, during: &'static str, last: u8) -> Error {
-        let is_about_role =
-            |code: &u8| matches!(*code, status::INVALID_ROLE | status::UNAUTHORIZED_ROLE);
-        match last {
-            _ if self.attempts.refusals.iter().any(is_about_role) => {
-                Error::privilege(&self.config.user, self.config.privilege)
-            }
+    fn all_refused(&self) -> Error {
+        let (step, codes) = self.attempts.furthest_refusals();
+        let has_any = |wanted: &[u8]| codes.iter().any(|code| wanted.contains(code));
+
+        if has_any(&[status::INVALID_CODE]) {
+            return Error::WrongPassword { user: self.config.user.clone() };
+        }
+        if has_any(&[status::NO_RESOURCES, status::NO_RESOURCES_AT_ROLE]) {
+            return Error::NoFreeSession;
+        }
+        if has_any(&[status::INVALID_ROLE, status::UNAUTHORIZED_ROLE]) {
+            return Error::privilege(&self.config.user, self.config.privilege);
+        }
+        match codes.last().copied().unwrap_or(status::NO_MATCHING_SUITE) {
             status::INVALID_AUTHENTICATION
             | status::INVALID_INTEGRITY
             | status::INVALID_CONFIDENTIALITY
@@ -420,7 +519,7 @@ impl Client {
                 let numbers = self.config.suites.iter().map(|suite| suite.number().to_string());
                 Error::NoCipherSuite { tried: numbers.collect::<Vec<_>>().join(", ") }
             }
-            status => Error::Refused { during, status },
+            status => Error::Refused { during: step.name(), status },
         }
     }
 
@@ -430,16 +529,18 @@ impl Client {
     }
 
     fn handle_rakp2(&mut self, now: Duration, message: &Rakp2) {
-        if message.tag != self.tag {
+        let Rakp2 { tag, console_session, .. } = *message;
+        self.attempts.record_response(now, Request { step: Step::Rakp1, tag, console_session });
+        let State::Rakp2(handshake) = &self.state else { return };
+        if !self.is_current(tag, console_session, message.status) {
             return;
         }
         let Some((bmc_random, bmc_guid, code)) = &message.proof else {
-            return self.handle_refusal(now, "RAKP message 1", message.status);
+            // The BMC has discarded the session.
+            self.state = State::Ended;
+            return self.handle_refusal(now, Step::Rakp1, message.status);
         };
-        if message.console_session != self.console_session {
-            return;
-        }
-        let State::Rakp2(handshake) = &self.state else { return };
+
         let exchange = Exchange {
             suite: handshake.suite,
             password: &self.config.password,
@@ -452,14 +553,20 @@ impl Client {
             role: self.role(),
             user: self.config.user.as_bytes(),
         };
-        let (bmc_session, is_ambiguous) = (handshake.bmc_session, handshake.is_ambiguous);
-        let proven = begins_with(code, &exchange.code2());
-        let reply = Rakp34 {
-            tag: self.tag.wrapping_add(1),
-            status: if proven { status::OK } else { status::INVALID_CODE },
-            session: bmc_session,
-            code: if proven { exchange.code3().to_vec() } else { Vec::new() },
-        };
+        if !begins_with(code, &exchange.code2()) {
+            if handshake.is_ambiguous && self.attempts.out_of_step(now) {
+                return self.open(now);
+            }
+            // Some BMCs accept a suite that they do not implement. A code of zeros says nothing about the password.
+            return match code.iter().all(|byte| *byte == 0) {
+                true => self.handle_refusal(now, Step::Open, status::NO_MATCHING_SUITE),
+                false => self.handle_refusal(now, Step::Rakp1, status::INVALID_CODE),
+            };
+        }
+
+        let bmc_session = handshake.bmc_session;
+        let proof = exchange.code3().to_vec();
+        let expected = exchange.code4();
         let session = Box::new(Session {
             suite: handshake.suite,
             keys: exchange.session_keys(),
@@ -468,46 +575,37 @@ impl Client {
             window: ReplayWindow::default(),
             next_number: 0,
         });
-        let expected = exchange.code4();
-        let datagram = wire::plain(payload::RAKP_3, &reply.to_bytes());
-        if !proven {
-            // Frees the BMC's half-open session.
-            self.outbox.push_back(datagram);
-            if is_ambiguous && self.attempts.out_of_step(now) {
-                return self.open(now);
-            }
-            return self.fail(Error::WrongPassword { user: self.config.user.clone() });
-        }
-        self.tag = reply.tag;
         self.state = State::Rakp4 { session, expected };
-        self.attempts.sent(now, Step::Rakp3, Some(self.tag));
-        self.begin(now, datagram, "logging in (RAKP message 3)");
+
+        let tag = self.next_tag();
+        let reply = Rakp34 { tag, status: status::OK, session: bmc_session, code: proof };
+        let datagram = wire::plain(payload::RAKP_3, &reply.to_bytes());
+        self.begin_step(now, Step::Rakp3, datagram, "logging in (RAKP message 3)");
     }
 
     fn handle_rakp4(&mut self, now: Duration, message: &Rakp34) {
-        if message.tag != self.tag {
+        let Rakp34 { tag, session: console_session, .. } = *message;
+        self.attempts.record_response(now, Request { step: Step::Rakp3, tag, console_session });
+        let State::Rakp4 { expected, .. } = &self.state else { return };
+        if !self.is_current(tag, console_session, message.status) {
             return;
         }
-        let user = self.config.user.clone();
         if message.status != status::OK {
-            return self.handle_refusal(now, "RAKP message 3", message.status);
+            return self.handle_refusal(now, Step::Rakp3, message.status);
         }
-        if message.session != self.console_session {
-            return;
-        }
-        let State::Rakp4 { mut session, expected } =
-            std::mem::replace(&mut self.state, State::Ended)
-        else {
-            return;
-        };
-        if !begins_with(&message.code, &expected) {
+        if !begins_with(&message.code, expected) {
             // The password was right in message 2, so the BMC key is wrong.
-            return self.fail(Error::WrongPassword { user });
+            return self.fail(Error::WrongPassword { user: self.config.user.clone() });
         }
+
+        let State::Rakp4 { mut session, .. } = std::mem::replace(&mut self.state, State::Ended)
+        else {
+            unreachable!("checked above");
+        };
         let level = [self.config.privilege as u8];
         let request = session.request(code::NET_FN_APP, code::SET_SESSION_PRIVILEGE, &level);
         self.state = State::Privilege { session, request };
-        self.attempts.sent(now, Step::Privilege, None);
+        self.attempts.reached(now, Step::Privilege);
         self.begin(now, Vec::new(), "setting the privilege level");
     }
 
@@ -555,12 +653,10 @@ impl Client {
             }
             0 | 0x80 | 0x81 | 0xd4 => {
                 self.state = State::Idle(session);
-                self.close();
                 self.fail(Error::privilege(&self.config.user, self.config.privilege));
             }
             code => {
                 self.state = State::Idle(session);
-                self.close();
                 self.fail(Error::Completion { command: "Set Session Privilege Level", code });
             }
         }

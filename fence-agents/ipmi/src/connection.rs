@@ -2,13 +2,20 @@
 
 use std::io::ErrorKind;
 use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::chassis::{ChassisControl, ChassisStatus, code};
 use crate::client::{Client, ClientConfig, Event};
 use crate::crypto::{CipherSuite, OsEntropy};
-use crate::error::Error;
+use crate::error::{CHASSIS_CONTROL, Error};
 use crate::wire::DATAGRAM_BYTES_MAX;
+
+/// How often a wait for a response checks whether it is cancelled.
+const CANCEL_INTERVAL: Duration = Duration::from_millis(50);
+/// How long a cancelled login waits for the response to Open Session, which it needs to release the session.
+const LINGER_TIME: Duration = Duration::from_millis(1200);
 
 /// A logged-in session with a BMC.
 pub struct Connection {
@@ -20,11 +27,25 @@ pub struct Connection {
     suite: CipherSuite,
     /// The last error from the network, to explain why there is no response.
     refused: Option<String>,
+    is_cancelled: Arc<AtomicBool>,
 }
 
 impl Connection {
     /// Logs in to the BMC at `host` (name or address) and `port`.
     pub fn open(host: &str, port: u16, config: ClientConfig) -> Result<Self, Error> {
+        Self::open_cancellable(host, port, config, Arc::default())
+    }
+
+    /// Like `open`. Once another thread sets the flag, the login or command in progress fails, as do later ones.
+    pub(crate) fn open_cancellable(
+        host: &str,
+        port: u16,
+        config: ClientConfig,
+        is_cancelled: Arc<AtomicBool>,
+    ) -> Result<Self, Error> {
+        if is_cancelled.load(Ordering::Relaxed) {
+            return Err(Error::Cancelled);
+        }
         let address = match host.contains(':') {
             true => format!("[{host}]:{port}"),
             false => format!("{host}:{port}"),
@@ -49,6 +70,7 @@ impl Connection {
             client,
             suite: CipherSuite::Suite3,
             refused: None,
+            is_cancelled,
         };
         match connection.next_event()? {
             Event::Ready(suite) => connection.suite = suite,
@@ -62,42 +84,61 @@ impl Connection {
         self.suite
     }
 
+    /// Whether the session can take further commands.
+    pub(crate) fn is_open(&self) -> bool {
+        self.client.is_idle()
+    }
+
     /// Drives the session until it emits an event.
     fn next_event(&mut self) -> Result<Event, Error> {
         loop {
-            while let Some(datagram) = self.client.poll_transmit() {
-                if let Err(error) = self.socket.send(&datagram) {
-                    // The network may recover, so leave the decision to the session's timeout.
-                    self.refused = Some(error.to_string());
-                }
-            }
+            self.transmit();
             match self.client.poll_event() {
                 Some(Event::Failed(error)) => return Err(self.explain(error)),
                 Some(event) => return Ok(event),
                 None => {}
             }
+            if self.is_cancelled.load(Ordering::Relaxed) {
+                return Err(Error::Cancelled);
+            }
+
             let Some(due) = self.client.poll_timeout() else { return Err(Error::Closed) };
             let now = self.epoch.elapsed();
             if now >= due {
                 self.client.handle_timeout(now);
-                continue;
-            }
-            // Zero would mean "wait for ever".
-            let wait = (due - now).max(Duration::from_millis(1));
-            let set = self.socket.set_read_timeout(Some(wait));
-            set.map_err(|error| self.unreachable(error.to_string()))?;
-            let mut buffer = [0; DATAGRAM_BYTES_MAX + 1];
-            match self.socket.recv(&mut buffer) {
-                Ok(length) => {
-                    self.refused = None;
-                    self.client.handle_datagram(self.epoch.elapsed(), &buffer[..length]);
-                }
-                Err(error) => match error.kind() {
-                    ErrorKind::WouldBlock | ErrorKind::TimedOut | ErrorKind::Interrupted => {}
-                    _ => self.refused = Some(error.to_string()),
-                },
+            } else {
+                self.receive((due - now).min(CANCEL_INTERVAL))?;
             }
         }
+    }
+
+    fn transmit(&mut self) {
+        while let Some(datagram) = self.client.poll_transmit() {
+            if let Err(error) = self.socket.send(&datagram) {
+                // The network may recover, so leave the decision to the session's timeout.
+                self.refused = Some(error.to_string());
+            }
+        }
+    }
+
+    /// Passes the next datagram to the session, if one arrives in time.
+    fn receive(&mut self, wait: Duration) -> Result<(), Error> {
+        // Zero would mean "wait for ever".
+        let set = self.socket.set_read_timeout(Some(wait.max(Duration::from_millis(1))));
+        set.map_err(|error| self.unreachable(error.to_string()))?;
+
+        let mut buffer = [0; DATAGRAM_BYTES_MAX + 1];
+        match self.socket.recv(&mut buffer) {
+            Ok(length) => {
+                self.refused = None;
+                self.client.handle_datagram(self.epoch.elapsed(), &buffer[..length]);
+            }
+            Err(error) => match error.kind() {
+                ErrorKind::WouldBlock | ErrorKind::TimedOut | ErrorKind::Interrupted => {}
+                _ => self.refused = Some(error.to_string()),
+            },
+        }
+        Ok(())
     }
 
     fn unreachable(&self, reason: String) -> Error {
@@ -119,6 +160,9 @@ impl Connection {
         command: u8,
         data: &[u8],
     ) -> Result<Vec<u8>, Error> {
+        if self.is_cancelled.load(Ordering::Relaxed) {
+            return Err(Error::Cancelled);
+        }
         if !self.client.is_idle() {
             return Err(Error::Closed);
         }
@@ -162,7 +206,7 @@ impl Connection {
     /// changed: read the state to find out.
     pub fn chassis_control(&mut self, control: ChassisControl) -> Result<(), Error> {
         let data = [control as u8];
-        self.command("Chassis Control", code::NET_FN_CHASSIS, code::CHASSIS_CONTROL, &data)?;
+        self.command(CHASSIS_CONTROL, code::NET_FN_CHASSIS, code::CHASSIS_CONTROL, &data)?;
         Ok(())
     }
 }
@@ -171,8 +215,14 @@ impl Drop for Connection {
     /// Closes the session, because BMCs allow only a few.
     fn drop(&mut self) {
         self.client.close();
-        while let Some(datagram) = self.client.poll_transmit() {
-            let _ = self.socket.send(&datagram);
+        self.transmit();
+
+        let began = Instant::now();
+        while self.client.is_closing() && self.refused.is_none() && began.elapsed() < LINGER_TIME {
+            if self.receive(CANCEL_INTERVAL).is_err() {
+                return;
+            }
+            self.transmit();
         }
     }
 }

@@ -143,7 +143,8 @@ impl SessionKeys {
         [vector.as_slice(), encrypted].concat()
     }
 
-    /// Decrypts; `None` if the lengths or the pad are wrong.
+    /// Decrypts a signed payload; `None` if the lengths are wrong. OpenBMC pads with a whole block where no pad
+    /// is needed. The signature covers the pad, so its bytes are not checked.
     pub(crate) fn decrypt(&self, encrypted: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
         let (vector, blocks) = encrypted.split_at_checked(BLOCK)?;
         if blocks.is_empty() || !blocks.len().is_multiple_of(BLOCK) {
@@ -154,10 +155,9 @@ impl SessionKeys {
         let cipher = cbc::Decryptor::<Aes128>::new(&(*self.confidentiality).into(), &vector.into());
         cipher.decrypt_padded::<NoPadding>(&mut plain).ok()?;
         let pad = usize::from(*plain.last()?);
-        let length = plain.len().checked_sub(1 + pad).filter(|_| pad < BLOCK)?;
-        let padding_fits = plain[length..length + pad].iter().zip(1..).all(|(a, b)| *a == b);
+        let length = plain.len().checked_sub(1 + pad).filter(|_| pad <= BLOCK)?;
         plain.truncate(length);
-        padding_fits.then_some(plain)
+        Some(plain)
     }
 }
 

@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
-use fence_agents_power::Command;
+use fence_agents_power::{Command, Refusal};
 
 use crate::rakp::Privilege;
+
+/// The name of the command that switches the power.
+pub(crate) const CHASSIS_CONTROL: &str = "Chassis Control";
 
 /// Why the communication with a BMC failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -69,6 +72,9 @@ pub enum Error {
     /// The BMC ended the session.
     #[error("the session with the BMC is closed")]
     Closed,
+    /// The agent is being terminated.
+    #[error("the request to the BMC was cancelled")]
+    Cancelled,
     /// IPMI 2.0 does not support the configuration.
     #[error("{0}")]
     Unusable(String),
@@ -92,6 +98,20 @@ impl Error {
             // The host is still being switched.
             Self::Completion { code: 0xd5, .. } => command.is_some_and(Command::is_repeatable),
             _ => false,
+        }
+    }
+
+    /// What this error says about a power command.
+    pub(crate) fn refusal(&self) -> Refusal {
+        let Self::Completion { command: CHASSIS_CONTROL, code } = self else {
+            return Refusal::NotExecuted;
+        };
+        match code {
+            // "Not supported in the present state", an invalid parameter, or a code of this command.
+            0xd5 | 0xc9 | 0xcc | 0x80..=0xbe => Refusal::WrongState,
+            // A timeout within the BMC, no response from it, a vendor's code, or "unspecified".
+            0xc3 | 0xce | 0x01..=0x7e | 0xff => Refusal::Unspecified,
+            _ => Refusal::NotExecuted,
         }
     }
 

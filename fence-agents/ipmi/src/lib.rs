@@ -33,7 +33,7 @@ mod server;
 mod wire;
 
 pub use agent::{NAMES, run};
-pub use bmc::{Bmc, BmcConfig, PowerControl, PowerError, User};
+pub use bmc::{Bmc, BmcConfig, PowerControl, PowerError, SessionLimits, User};
 pub use chassis::{ChassisControl, ChassisStatus};
 pub use client::{Client, ClientConfig, Event, Timing};
 pub use connection::Connection;

@@ -1,64 +1,90 @@
 //! The embedded BMC's driver: a thread with a UDP socket, and faults for tests.
 
+use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, UdpSocket};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::bmc::{Bmc, BmcConfig, PowerControl, PowerError};
+use crate::bmc::{Bmc, BmcConfig, PowerControl, PowerError, SessionLimits};
 use crate::chassis::ChassisControl;
 use crate::crypto::OsEntropy;
 use crate::wire::DATAGRAM_BYTES_MAX;
 
 /// How a BMC misbehaves, for testing how the cluster reacts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[repr(u8)]
 pub enum BmcFault {
     /// No fault.
-    None = 0,
+    None,
     /// The BMC does not respond.
-    Frozen = 1,
+    Frozen,
     /// The BMC acknowledges power commands without executing them.
-    Lying = 2,
+    Lying,
     /// The BMC rejects power commands.
-    Failing = 3,
-}
-
-impl BmcFault {
-    fn from_number(number: u8) -> Self {
-        match number {
-            1 => Self::Frozen,
-            2 => Self::Lying,
-            3 => Self::Failing,
-            _ => Self::None,
-        }
-    }
+    Failing,
 }
 
 /// How often the thread checks whether it should end.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// Maximum number of delayed responses; further ones are dropped.
+const DELAYED_MAX: usize = 1024;
 
-#[derive(Debug)]
 struct Shared {
     ends: AtomicBool,
-    fault: AtomicU8,
+    state: Mutex<State>,
+}
+
+struct State {
+    bmc: Bmc,
+    fault: BmcFault,
+    reply_time: Duration,
+    /// The end of a restart.
+    silent_until: Instant,
+    /// Responses, with their time and receiver.
+    delayed: VecDeque<(Instant, SocketAddr, Vec<u8>)>,
 }
 
 /// Controls a running BMC from other threads.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct BmcHandle(Arc<Shared>);
 
 impl BmcHandle {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Makes the BMC misbehave, or work normally again.
     pub fn set_fault(&self, fault: BmcFault) {
-        self.0.fault.store(fault as u8, Ordering::Relaxed);
+        self.state().fault = fault;
     }
 
     /// The current fault.
     pub fn fault(&self) -> BmcFault {
-        BmcFault::from_number(self.0.fault.load(Ordering::Relaxed))
+        self.state().fault
+    }
+
+    /// Delays each response.
+    pub fn set_reply_time(&self, time: Duration) {
+        self.state().reply_time = time;
+    }
+
+    pub fn set_session_limits(&self, limits: SessionLimits) {
+        self.state().bmc.set_session_limits(limits);
+    }
+
+    /// Number of sessions, half-open ones included.
+    pub fn session_count(&self) -> usize {
+        self.state().bmc.session_count()
+    }
+
+    /// Makes the BMC forget its sessions, and not respond for some time.
+    pub fn restart(&self, time: Duration) {
+        let mut state = self.state();
+        state.bmc.forget_sessions();
+        state.delayed.clear();
+        state.silent_until = Instant::now() + time;
     }
 }
 
@@ -77,14 +103,19 @@ impl BmcServer {
         power: Box<dyn PowerControl + Send>,
     ) -> io::Result<Self> {
         let address = socket.local_addr()?;
-        socket.set_read_timeout(Some(CHECK_INTERVAL))?;
-        let shared = Arc::new(Shared { ends: AtomicBool::new(false), fault: AtomicU8::new(0) });
-        let handle = BmcHandle(shared);
+        let state = State {
+            bmc: Bmc::new(config, Box::new(OsEntropy)),
+            fault: BmcFault::None,
+            reply_time: Duration::ZERO,
+            silent_until: Instant::now(),
+            delayed: VecDeque::new(),
+        };
+        let shared = Shared { ends: AtomicBool::new(false), state: Mutex::new(state) };
+        let handle = BmcHandle(Arc::new(shared));
         let for_thread = handle.clone();
-        let bmc = Bmc::new(config, Box::new(OsEntropy));
         let thread = std::thread::Builder::new()
             .name("bmc".into())
-            .spawn(move || serve(&socket, bmc, power, &for_thread))?;
+            .spawn(move || serve(&socket, power, &for_thread))?;
         Ok(Self { handle, address, thread: Some(thread) })
     }
 
@@ -109,16 +140,14 @@ impl Drop for BmcServer {
     }
 }
 
-fn serve(
-    socket: &UdpSocket,
-    mut bmc: Bmc,
-    power: Box<dyn PowerControl + Send>,
-    handle: &BmcHandle,
-) {
+fn serve(socket: &UdpSocket, mut power: Box<dyn PowerControl + Send>, handle: &BmcHandle) {
     let epoch = Instant::now();
-    let mut power = Faulty { power, handle: handle.clone() };
     let mut buffer = [0; DATAGRAM_BYTES_MAX + 1];
     while !handle.0.ends.load(Ordering::Relaxed) {
+        let wait = send_due(socket, &mut handle.state());
+        if socket.set_read_timeout(Some(wait)).is_err() {
+            return;
+        }
         let (length, peer) = match socket.recv_from(&mut buffer) {
             Ok(received) => received,
             Err(error) => match error.kind() {
@@ -131,29 +160,49 @@ fn serve(
                 }
             },
         };
-        if handle.fault() == BmcFault::Frozen {
+
+        let mut state = handle.state();
+        if state.fault == BmcFault::Frozen || Instant::now() < state.silent_until {
             continue;
         }
-        let answer = bmc.handle_datagram(epoch.elapsed(), peer, &buffer[..length], &mut power);
-        if let Some(answer) = answer {
-            let _ = socket.send_to(&answer, peer);
+        let mut power = Faulty { power: power.as_mut(), fault: state.fault };
+        let due = Instant::now() + state.reply_time;
+        let answer =
+            state.bmc.handle_datagram(epoch.elapsed(), peer, &buffer[..length], &mut power);
+        if let Some(answer) = answer
+            && state.delayed.len() < DELAYED_MAX
+        {
+            state.delayed.push_back((due, peer, answer));
         }
     }
 }
 
-/// The power switch, subject to the current fault.
-struct Faulty {
-    power: Box<dyn PowerControl + Send>,
-    handle: BmcHandle,
+/// Sends the responses that are due. Returns how long to wait for the next request; never zero.
+fn send_due(socket: &UdpSocket, state: &mut State) -> Duration {
+    while let Some((due, peer, answer)) = state.delayed.front() {
+        let left = due.saturating_duration_since(Instant::now());
+        if !left.is_zero() {
+            return left.clamp(Duration::from_millis(1), CHECK_INTERVAL);
+        }
+        let _ = socket.send_to(answer, peer);
+        state.delayed.pop_front();
+    }
+    CHECK_INTERVAL
 }
 
-impl PowerControl for Faulty {
+/// The power switch, subject to a fault.
+struct Faulty<'a> {
+    power: &'a mut dyn PowerControl,
+    fault: BmcFault,
+}
+
+impl PowerControl for Faulty<'_> {
     fn is_on(&mut self) -> bool {
         self.power.is_on()
     }
 
     fn control(&mut self, control: ChassisControl) -> Result<(), PowerError> {
-        match self.handle.fault() {
+        match self.fault {
             BmcFault::None | BmcFault::Frozen => self.power.control(control),
             BmcFault::Lying => Ok(()),
             BmcFault::Failing => Err(PowerError::Failed),

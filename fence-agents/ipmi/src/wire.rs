@@ -87,7 +87,11 @@ fn parse_rmcp_plus(body: &[u8]) -> Option<Packet<'_>> {
     let session = u32_at(body, 2)?;
     let sequence = u32_at(body, 6)?;
     let length = usize::from(u16::from_le_bytes(body.get(10..12)?.try_into().ok()?));
-    let payload = body.get(12..12 + length)?;
+    // Some BMCs get the length of RAKP message 2 wrong. Its code has a known length, and is verified.
+    let payload = match kind {
+        payload::RAKP_2 => &body[12..],
+        _ => body.get(12..12 + length)?,
+    };
     if kind & 0xc0 == 0 {
         return (session == 0).then_some(Packet::Plain { kind: kind & 0x3f, payload });
     }

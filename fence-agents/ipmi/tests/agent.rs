@@ -2,7 +2,9 @@
 
 use crate::common;
 
-use common::{Switch, agent, bmc, lines};
+use std::time::{Duration, Instant};
+
+use common::{Switch, agent, bmc, lines, start_agent, tool};
 use fence_agents_ipmi::{BmcFault, CipherSuite};
 
 const SUITES: &[CipherSuite] = &[CipherSuite::Suite3, CipherSuite::Suite17];
@@ -23,7 +25,8 @@ fn off_on_reboot_status_monitor() {
         assert_eq!(run("reboot").1, "Success: Rebooted\n");
         assert_eq!(run("off"), (0, "Success: Powered OFF\n".into(), String::new()));
         assert_eq!(run("reboot").1, "Success: Rebooted\n");
-        assert_eq!(switch.log(), ["power on", "power off", "power on", "power off", "power on"]);
+        let log = switch.log().join(",").replace("power ", "");
+        assert_eq!(log, "off,on,off,on,off,off,on");
     }
 }
 
@@ -115,4 +118,30 @@ fn local_actions_need_no_bmc() {
     assert_eq!(agent("action=validate-all\nip=192.0.2.1\n").0, 0);
     assert_eq!(agent("action=validate-all\n").0, 1);
     assert_eq!(agent("action=list\nip=192.0.2.1\n").1, "N/A\n");
+}
+
+#[test]
+fn a_terminated_agent_logs_out() {
+    let until = |what: &str, condition: &dyn Fn() -> bool| {
+        let began = Instant::now();
+        while !condition() {
+            assert!(began.elapsed() < Duration::from_secs(8), "{what}");
+            std::thread::sleep(Duration::from_millis(2));
+        }
+    };
+    // During the login, and while the agent waits for the power to drop.
+    for (reply_ms, commands) in [(500, 0), (0, 1)] {
+        let switch = Switch::default();
+        let bmc = bmc(SUITES, &switch);
+        let handle = bmc.handle();
+        handle.set_reply_time(Duration::from_millis(reply_ms));
+        let child =
+            start_agent(&format!("{}power_wait=60\naction=off\n", lines(&bmc, "ADMIN", "secret")));
+        until("a session", &|| handle.session_count() == 1 && switch.log().len() == commands);
+
+        assert!(tool("sh", &["-c", &format!("kill -TERM {}", child.id())]).0);
+        let output = child.wait_with_output().unwrap();
+        assert_eq!((output.status.code(), &output.stdout[..]), (Some(1), &b""[..]));
+        until("no session", &|| handle.session_count() == 0);
+    }
 }

@@ -161,7 +161,9 @@ impl Simulator {
 
     fn options(&self, action: &str) -> String {
         let port = self.port;
-        format!("ip=127.0.0.1\nipport={port}\nusername=ADMIN\npassword=secret\naction={action}\n")
+        format!(
+            "ip=127.0.0.1\nipport={port}\nusername=ADMIN\npassword=secret\npower_wait=0\naction={action}\n"
+        )
     }
 
     fn wait_until_ready(&self) {

@@ -1,8 +1,10 @@
 //! Shared code for power fence agents: options, actions, output and exit codes. An agent adds its own options
 //! and a [`Device`] that reads and switches the power.
 //!
-//! Invariant: an action succeeds only once the device reports the requested state. An accepted command is not
-//! enough.
+//! Invariants:
+//! - an action succeeds only once the device reports the requested state; an accepted command is not enough;
+//! - a fence succeeds only after the device has received the command; a reading of "off" is not enough;
+//! - the agent logs out however it ends, except by SIGKILL.
 //!
 //! Interface: `FenceAgentAPI.md` of the fence-agents project.
 
@@ -12,8 +14,10 @@ mod limits;
 mod run;
 mod settings;
 mod switching;
+mod termination;
 
 pub use limits::{Limit, Limits};
 pub use run::run;
 pub use settings::{ACTIONS, Password, SPECS};
-pub use switching::{Command, Device, Power};
+pub use switching::{Command, Device, Power, Refusal, Retry};
+pub use termination::Logout;

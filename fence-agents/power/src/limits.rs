@@ -8,7 +8,7 @@ use std::time::Duration;
 use fence_agents_options::RawOptions;
 
 /// Timeouts are capped at this value so that their sums cannot overflow.
-const TIME_MAX: Duration = Duration::from_secs(86_400);
+pub(crate) const TIME_MAX: Duration = Duration::from_secs(86_400);
 const OPTIONS: [&str; 3] = ["login_timeout", "shell_timeout", "power_timeout"];
 
 /// One timeout.

@@ -9,6 +9,7 @@ use fence_agents_options::{Agent, RawOptions, metadata, usage};
 use crate::limits::{Caller, Limits};
 use crate::settings::{Action, Password, Settings, password};
 use crate::switching::{Device, Done, Failure, Fencing, Power, Runtime};
+use crate::termination;
 
 const SUCCESS: i32 = 0;
 const FAILURE: i32 = 1;
@@ -62,6 +63,11 @@ fn act<D: Device>(
         _ => {
             let device = device(given, settings.limits, password(given)?)?;
             let runtime = Process { began: Instant::now(), is_quiet: given.is_on("quiet") };
+            let name = name.to_owned();
+            termination::watch(device.logout(), move |signal| {
+                runtime.warn(&format!("{name}: terminated by {signal}"));
+                std::process::exit(FAILURE);
+            });
             return fence(&settings, device, runtime).map_err(|failure| failure.to_string());
         }
     }
@@ -95,13 +101,13 @@ fn fence<D: Device>(
         Action::Reboot if settings.cycle => fencing.cycle()?,
         Action::Reboot => fencing.reboot()?,
         Action::Diag => fencing.diagnostic()?,
-        Action::Monitor => return fencing.read(D::check).map(|()| SUCCESS),
+        Action::Monitor => return fencing.monitor().map(|()| SUCCESS),
         Action::SystemUuid => {
             print(fencing.read(D::system_uuid)?.as_deref().unwrap_or("N/A"));
             return Ok(SUCCESS);
         }
         _ => {
-            let is_off = fencing.power()? == Power::Off;
+            let is_off = fencing.status()? == Power::Off;
             print(if is_off { "Status: OFF" } else { "Status: ON" });
             return Ok(if is_off { STATUS_OFF } else { SUCCESS });
         }
@@ -126,6 +132,7 @@ fn fence<D: Device>(
     Ok(SUCCESS)
 }
 
+#[derive(Clone, Copy)]
 struct Process {
     began: Instant,
     is_quiet: bool,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use fence_agents_options::{RawOptions, Spec};
 use zeroize::Zeroizing;
 
-use crate::limits::{Caller, Limits};
+use crate::limits::{Caller, Limits, TIME_MAX};
 
 /// A password, which is wiped when it is dropped.
 pub type Password = Zeroizing<Vec<u8>>;
@@ -28,7 +28,13 @@ pub const SPECS: [Spec; 20] = [
         "Timeout for a power state change, and for retries while the BMC is busy; 0 disables it",
     )
     .by_default("20"),
-    Spec::seconds("power_wait", "Delay after a power command").by_default("0"),
+    // As in `fence_ipmilan`. It applies to Redfish too, because the early "off" comes from the BMC's state.
+    Spec::seconds(
+        "power_wait",
+        "Delay after a power command before the power state is trusted. Some BMCs report off \
+         before the power has dropped",
+    )
+    .by_default("2"),
     Spec::seconds(
         "stonith_status_sleep",
         "Initial polling interval for the power state; backs off to 1 s",
@@ -136,7 +142,7 @@ impl Settings {
             cycle,
             caller,
             limits: Limits::read(given, caller)?,
-            power_wait: seconds("power_wait")?,
+            power_wait: seconds("power_wait")?.min(TIME_MAX),
             status_sleep: seconds("stonith_status_sleep")?,
             delay: seconds("delay")?,
             retry_on: retry_on
@@ -188,7 +194,7 @@ mod tests {
         let settings = read("ip=x").unwrap();
         assert_eq!((settings.action, settings.cycle), (Action::Reboot, false));
         assert_eq!(settings.limits.power.time(None), Some(Duration::from_secs(20)));
-        assert_eq!(settings.power_wait, Duration::ZERO);
+        assert_eq!(settings.power_wait, Duration::from_secs(2));
     }
 
     #[test]

@@ -1,11 +1,18 @@
 //! The power actions, generic over device and clock. An action succeeds only once the device reports the
-//! requested state; an accepted command is not enough.
+//! requested state; an accepted command is not enough. Nor is a reading: a BMC may report "off" for a running host, so
+//! every fence sends its command.
+
+mod off_check;
 
 use std::fmt;
 use std::time::Duration;
 
 use crate::limits::Limit;
+use crate::termination::Logout;
+use off_check::{OffCheck, Verdict};
 
+/// Minimum polling interval.
+const POLL_MIN: Duration = Duration::from_millis(10);
 /// Maximum polling interval, unless a longer one is configured. The interval grows because some BMCs crash
 /// under frequent requests.
 const POLL_MAX: Duration = Duration::from_secs(1);
@@ -17,9 +24,17 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 const BUSY_ATTEMPTS_MIN: u32 = 3;
 /// How long a busy device is retried if there is no timeout.
 const BUSY_MAX: Duration = Duration::from_secs(120);
-/// The limit of waits that must end before a cluster kills the agent, and the time after which an ignored
-/// "power on" is repeated if there is no timeout.
+/// The limit of waits that must end before a cluster kills the agent.
 const STEP_TIME: Duration = Duration::from_secs(20);
+/// Polling interval during `power_wait`, which only serves to notice a reading that flips back.
+const POLL_UNTRUSTED: Duration = Duration::from_millis(500);
+/// The time after which "power on" is first repeated; it doubles each time. BMCs ignore the command for a few
+/// seconds after a power-off.
+const REPEAT_ON_AFTER: Duration = Duration::from_secs(1);
+/// How long a power cycle may take to read as off. Half of `STEP_TIME`, which leaves time for off and on.
+const CYCLE_TIME: Duration = Duration::from_secs(10);
+/// The shortest time without power in a power cycle (IPMI 2.0 §28.3).
+const CYCLE_OFF_MIN: Duration = Duration::from_secs(1);
 /// Delay before the agent logs what it is waiting for. If it is killed, that is the only diagnostic.
 const WARN_AFTER: Duration = Duration::from_secs(10);
 
@@ -28,8 +43,30 @@ const WARN_AFTER: Duration = Duration::from_secs(10);
 pub enum Power {
     On,
     Off,
-    /// In transition.
+    /// On its way to off.
     Changing,
+    /// The device responds, but reports no state.
+    Unknown,
+}
+
+/// When to repeat a request that a busy device has refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Retry {
+    /// With backoff, and no sooner than the device asks for.
+    After(Duration),
+    /// Without backoff: the request is cheap, and another client may be about to finish.
+    Promptly,
+}
+
+/// What an error says about a power command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Refusal {
+    /// The device has refused it, in the way that devices do if the host is already in the requested state.
+    WrongState,
+    /// The device has received it, and may have executed it in spite of an internal error.
+    Unspecified,
+    /// It may not have arrived, or the device was busy or did not permit it.
+    NotExecuted,
 }
 
 /// A power command.
@@ -66,17 +103,21 @@ pub trait Device {
     type Error: fmt::Display;
     /// Reads the state.
     fn power(&mut self) -> Result<Power, Self::Error>;
-    /// Checks that the device is usable.
-    fn check(&mut self) -> Result<(), Self::Error> {
-        self.power().map(|_| ())
+    /// Checks that the device is usable, and reads the state unless the device has several hosts.
+    fn check(&mut self) -> Result<Option<Power>, Self::Error> {
+        self.power().map(Some)
     }
     /// Issues a command, which may not have taken effect when this returns.
     fn command(&mut self, command: Command) -> Result<(), Self::Error>;
     /// The UUID of the host, if the device knows it.
     fn system_uuid(&mut self) -> Result<Option<String>, Self::Error>;
-    /// If the error means that the device is busy, and the request may be repeated: the pause that the device
-    /// asks for, or zero. `command` is `None` for a request that only reads.
-    fn retry_after(error: &Self::Error, command: Option<Command>) -> Option<Duration>;
+    /// When to repeat the request, if the error means that the device is busy. `command` is `None` for a request
+    /// that only reads.
+    fn retry(error: &Self::Error, command: Option<Command>) -> Option<Retry>;
+    /// Classifies an error of [`Device::command`].
+    fn refusal(error: &Self::Error) -> Refusal;
+    /// What to do if the agent is terminated.
+    fn logout(&self) -> Logout;
 }
 
 /// The clock and standard error, which tests simulate.
@@ -110,7 +151,9 @@ pub(crate) enum Failure<E> {
         /// Why the state could not be read, if the last attempt failed.
         last_error: Option<E>,
     },
-    /// The power cycle was accepted, but the power was never seen off.
+    /// The device reports no power state.
+    NoState,
+    /// The power cycle was accepted, and the device was unreachable when the power may have been off.
     NeverSeenOff {
         waited: Duration,
     },
@@ -122,6 +165,9 @@ impl<E: fmt::Display> fmt::Display for Failure<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Device(error) => error.fmt(f),
+            Self::NoState => f.write_str(
+                "the BMC reports no power state, so it could not confirm a fence: reset the BMC",
+            ),
             Self::LeftOff(failure) => {
                 write!(f, "the host is off, but could not be powered on again: {failure}")
             }
@@ -141,8 +187,9 @@ impl<E: fmt::Display> fmt::Display for Failure<E> {
             ),
             Self::NeverSeenOff { waited } => write!(
                 f,
-                "the BMC accepted \"power cycle\", but did not report the power off within {:.1} s, \
-                 so the host may still be running; use method=onoff",
+                "the BMC accepted \"power cycle\", but was unreachable for a while and did not report \
+                 the power off within {:.1} s, so the host may still be running; use method=onoff \
+                 if the BMC is reachable while the host is off, and another fence device otherwise",
                 waited.as_secs_f32()
             ),
         }
@@ -166,8 +213,22 @@ pub(crate) struct Fencing<D, R> {
 }
 
 impl<D: Device, R: Runtime> Fencing<D, R> {
-    pub(crate) fn power(&mut self) -> Result<Power, Failure<D::Error>> {
+    fn power(&mut self) -> Result<Power, Failure<D::Error>> {
         self.read(D::power)
+    }
+
+    pub(crate) fn status(&mut self) -> Result<Power, Failure<D::Error>> {
+        match self.power()? {
+            Power::Unknown => Err(Failure::NoState),
+            power => Ok(power),
+        }
+    }
+
+    pub(crate) fn monitor(&mut self) -> Result<(), Failure<D::Error>> {
+        match self.read(D::check)? {
+            Some(Power::Unknown) => Err(Failure::NoState),
+            _ => Ok(()),
+        }
     }
 
     /// Makes a request that changes nothing.
@@ -187,11 +248,11 @@ impl<D: Device, R: Runtime> Fencing<D, R> {
     }
 
     pub(crate) fn off(&mut self) -> Outcome<D> {
-        if self.power()? == Power::Off {
-            return Ok(Done::AlreadyOff);
-        }
-        self.command(Command::Off, self.step_limit())?;
-        self.confirm(Command::Off, self.power_timeout.time(None)).map(|()| Done::Off)
+        let before = self.power()?;
+        self.send_off(before)?;
+        let has_seen_power = self.confirm_off()?;
+
+        Ok(if before == Power::Off && !has_seen_power { Done::AlreadyOff } else { Done::Off })
     }
 
     pub(crate) fn reboot(&mut self) -> Outcome<D> {
@@ -199,25 +260,69 @@ impl<D: Device, R: Runtime> Fencing<D, R> {
         Ok(self.finish_reboot())
     }
 
-    /// Reboots using the BMC's own power cycle.
+    /// Reboots using the BMC's own power cycle, or by off and on if the cycle cannot be observed.
     pub(crate) fn cycle(&mut self) -> Outcome<D> {
-        if self.power()? == Power::Off {
-            return Ok(self.finish_reboot());
+        // BMCs refuse to cycle a host that they consider off.
+        if self.power()? != Power::On {
+            return self.reboot();
         }
+
         let limit = self.step_limit();
-        self.command(Command::Cycle, limit)?;
-        // The power may be off for only a second, so polling must not slow down.
-        if let Err((waited, _)) = self.wait_for(Power::Off, limit, Duration::ZERO) {
-            return Err(Failure::NeverSeenOff { waited });
+        let sent = self.while_busy(Some(Command::Cycle), limit, |bmc| bmc.command(Command::Cycle));
+        match sent {
+            Ok(()) => {}
+            Err(Failure::Device(error)) if D::refusal(&error) != Refusal::NotExecuted => {
+                return self.reboot();
+            }
+            Err(failure) => return Err(failure),
         }
-        Ok(match self.wait_for(Power::On, limit.or(Some(STEP_TIME)), POLL_MAX) {
+
+        let accepted = self.runtime.now();
+        if !self.is_cycle_seen()? {
+            self.runtime.warn("the power cycle was not observed: powering off and on instead");
+            return self.reboot();
+        }
+        self.runtime.sleep((accepted + self.power_wait).saturating_sub(self.runtime.now()));
+
+        Ok(match self.confirm_on(limit.unwrap_or(STEP_TIME)) {
             Ok(()) => Done::Rebooted,
-            Err(_) => self.finish_reboot(),
+            Err(failure) => Done::OffButNotOn(failure),
         })
     }
 
+    /// Whether the state reads as off soon after a power cycle was accepted.
+    fn is_cycle_seen(&mut self) -> Result<bool, Failure<D::Error>> {
+        let began = self.runtime.now();
+        let limit = self.step_limit().map_or(CYCLE_TIME, |limit| limit.min(CYCLE_TIME));
+        let mut was_unreachable = false;
+        let mut fastest = Duration::MAX;
+        while self.runtime.now() - began < limit {
+            let asked = self.runtime.now();
+            match self.device.power() {
+                Ok(Power::Off) => return Ok(true),
+                Ok(_) => {}
+                Err(error) => was_unreachable |= D::retry(&error, None).is_none(),
+            }
+
+            // Retransmissions hide a short outage, except for the delay.
+            let took = self.runtime.now() - asked;
+            fastest = fastest.min(took);
+            was_unreachable |= took - fastest >= CYCLE_OFF_MIN;
+
+            // The power may be off for only a second, so polling must not slow down.
+            self.runtime.sleep(self.status_sleep.max(POLL_MIN));
+        }
+
+        // A BMC whose network port depends on the host's power could neither confirm a power-off nor undo it.
+        if was_unreachable {
+            return Err(Failure::NeverSeenOff { waited: self.runtime.now() - began });
+        }
+        Ok(false)
+    }
+
     pub(crate) fn diagnostic(&mut self) -> Outcome<D> {
-        self.command(Command::Diagnostic, self.step_limit())?;
+        let command = Command::Diagnostic;
+        self.while_busy(Some(command), self.step_limit(), |device| device.command(command))?;
         Ok(Done::Interrupted)
     }
 
@@ -241,8 +346,11 @@ impl<D: Device, R: Runtime> Fencing<D, R> {
     ) -> Result<(), Failure<D::Error>> {
         let mut attempt = 1;
         loop {
-            let sent = self.command(Command::On, limit);
-            match sent.and_then(|()| self.confirm(Command::On, limit.or(Some(STEP_TIME)))) {
+            let confirmed = self.send_on(limit).and_then(|()| {
+                self.runtime.sleep(self.power_wait);
+                self.confirm_on(limit.unwrap_or(STEP_TIME))
+            });
+            match confirmed {
                 Ok(()) => return Ok(()),
                 Err(Failure::NotReached { .. }) if limit.is_none() => {}
                 Err(failure) if attempt >= attempts => return Err(failure),
@@ -252,18 +360,29 @@ impl<D: Device, R: Runtime> Fencing<D, R> {
         }
     }
 
-    /// Retries a command until the device accepts it.
-    fn command(
-        &mut self,
-        command: Command,
-        limit: Option<Duration>,
-    ) -> Result<(), Failure<D::Error>> {
-        self.while_busy(Some(command), limit, |device| {
-            device.command(command).or_else(|error| {
-                // Some BMCs reject a command for the current state, or report an error but execute it.
-                let is_reached = |goal| device.power().is_ok_and(|power| power == goal);
-                if goal(command).is_some_and(is_reached) { Ok(()) } else { Err(error) }
-            })
+    /// Retries "power off" until the device accepts it, or refuses it because the host is off. `before` is the
+    /// reading before the first attempt.
+    fn send_off(&mut self, before: Power) -> Result<(), Failure<D::Error>> {
+        self.while_busy(Some(Command::Off), self.step_limit(), |device| {
+            let Err(error) = device.command(Command::Off) else { return Ok(()) };
+            let is_harmless_if_off = match D::refusal(&error) {
+                Refusal::WrongState => true,
+                // Only a change of the reading shows that the command was executed.
+                Refusal::Unspecified => before != Power::Off,
+                Refusal::NotExecuted => false,
+            };
+            if is_harmless_if_off && device.power().is_ok_and(|power| power == Power::Off) {
+                return Ok(());
+            }
+            Err(error)
+        })
+    }
+
+    /// Retries "power on" until the device accepts it, or the host is on.
+    fn send_on(&mut self, limit: Option<Duration>) -> Result<(), Failure<D::Error>> {
+        self.while_busy(Some(Command::On), limit, |device| {
+            let Err(error) = device.command(Command::On) else { return Ok(()) };
+            if device.power().is_ok_and(|power| power == Power::On) { Ok(()) } else { Err(error) }
         })
     }
 
@@ -282,71 +401,124 @@ impl<D: Device, R: Runtime> Fencing<D, R> {
                 Err(error) => error,
             };
             let has_time = attempt < BUSY_ATTEMPTS_MIN || self.runtime.now() < until;
-            let Some(asked) = D::retry_after(&error, command).filter(|_| has_time) else {
+            let Some(retry) = D::retry(&error, command).filter(|_| has_time) else {
                 return Err(Failure::Device(error));
             };
-            if attempt == BUSY_ATTEMPTS_MIN || attempt == 1 && asked >= WARN_AFTER {
+            let wait = match retry {
+                Retry::After(asked) => pause.max(asked.min(RETRY_AFTER_MAX)),
+                Retry::Promptly => BUSY_PAUSES.0,
+            };
+            if attempt == BUSY_ATTEMPTS_MIN || attempt == 1 && wait >= WARN_AFTER {
                 self.runtime.warn(&format!("retrying: {error}"));
             }
-            self.runtime.sleep(pause.max(asked.min(RETRY_AFTER_MAX)));
+            self.runtime.sleep(wait);
             (attempt, pause) = (attempt + 1, (pause * 2).min(BUSY_PAUSES.1));
         }
     }
 
-    /// Waits until the power state reflects an on or off command.
-    fn confirm(
-        &mut self,
-        command: Command,
-        limit: Option<Duration>,
-    ) -> Result<(), Failure<D::Error>> {
-        self.runtime.sleep(self.power_wait);
-        let wanted = goal(command).expect("only on and off are confirmed");
-        self.wait_for(wanted, limit, POLL_MAX).map_err(|(waited, last_error)| Failure::NotReached {
-            command,
-            waited,
-            last_error,
-        })
+    /// Polls until the readings show that the power has dropped. Returns whether any of them showed power.
+    fn confirm_off(&mut self) -> Result<bool, Failure<D::Error>> {
+        let limit = self.power_timeout.time(None).map(|limit| limit + self.power_wait);
+        let mut wait = Wait::new(Command::Off, self.runtime.now(), limit);
+        let mut check = OffCheck::new(self.runtime.now(), self.power_wait);
+        let mut has_seen_power = false;
+        loop {
+            let asked = self.runtime.now();
+            let reading = self.device.power();
+            let answered = self.runtime.now();
+
+            match &reading {
+                Ok(power) => {
+                    has_seen_power |= *power != Power::Off;
+                    match check.read(asked, *power) {
+                        Verdict::Off => return Ok(has_seen_power),
+                        Verdict::Wait => {}
+                        Verdict::RepeatCommand => {
+                            self.send_off(*power)?;
+                            check.repeated(self.runtime.now());
+                        }
+                    }
+                }
+                Err(error) if D::retry(error, None).is_none() => check.lost_contact(),
+                Err(_) => {}
+            }
+
+            let is_error = reading.is_err();
+            let interval = self.next_interval(&mut wait, reading.err())?;
+            let untrusted = check.trusted_from().saturating_sub(self.runtime.now());
+            let pause = if is_error || asked >= check.trusted_from() {
+                interval
+            } else if untrusted > POLL_UNTRUSTED + (answered - asked) {
+                POLL_UNTRUSTED.max(self.status_sleep).min(untrusted)
+            } else {
+                // Another reading in between would delay the one that counts.
+                untrusted
+            };
+            self.runtime.sleep(pause);
+        }
     }
 
-    /// Polls the state until it is the requested one, at an interval that grows to `interval_max`. Errors are
-    /// ignored until the timeout, because some BMCs do not respond while they switch the power.
-    fn wait_for(
-        &mut self,
-        wanted: Power,
-        limit: Option<Duration>,
-        interval_max: Duration,
-    ) -> Result<(), (Duration, Option<D::Error>)> {
-        let (began, mut has_warned) = (self.runtime.now(), false);
+    /// Polls until the host is on, and repeats the command while it is off.
+    fn confirm_on(&mut self, limit: Duration) -> Result<(), Failure<D::Error>> {
+        let mut wait = Wait::new(Command::On, self.runtime.now(), Some(limit));
+        let mut repeat_after = REPEAT_ON_AFTER;
         loop {
-            let error = match self.device.power() {
-                Ok(power) if power == wanted => return Ok(()),
-                state => state.err(),
-            };
-            let waited = self.runtime.now() - began;
-            if limit.is_some_and(|limit| waited >= limit) {
-                return Err((waited, error));
+            let reading = self.device.power();
+            match reading {
+                Ok(Power::On) => return Ok(()),
+                Ok(Power::Off) if self.runtime.now() - wait.began >= repeat_after => {
+                    // The BMC may refuse it because the first command is in progress.
+                    let _ = self.device.command(Command::On);
+                    repeat_after *= 2;
+                }
+                _ => {}
             }
-            if waited >= WARN_AFTER && !std::mem::replace(&mut has_warned, true) {
-                let state = if wanted == Power::On { "off" } else { "on" };
-                self.runtime.warn(&match &error {
-                    Some(error) => format!("the power state cannot be read: {error}"),
-                    None => format!("the BMC accepted the command, but the power is still {state}"),
-                });
-            }
-            let asked = error.and_then(|error| D::retry_after(&error, None)).unwrap_or_default();
-            let interval = (waited / 2).min(interval_max).max(self.status_sleep);
-            self.runtime
-                .sleep(interval.max(asked.clamp(Duration::from_millis(10), RETRY_AFTER_MAX)));
+
+            let interval = self.next_interval(&mut wait, reading.err())?;
+            self.runtime.sleep(interval);
         }
+    }
+
+    /// The time until the next reading, or the failure if the wait has timed out. Errors are ignored until then,
+    /// because some BMCs do not respond while they switch the power.
+    fn next_interval(
+        &self,
+        wait: &mut Wait,
+        error: Option<D::Error>,
+    ) -> Result<Duration, Failure<D::Error>> {
+        let waited = self.runtime.now() - wait.began;
+        if wait.limit.is_some_and(|limit| waited >= limit) {
+            return Err(Failure::NotReached { command: wait.command, waited, last_error: error });
+        }
+
+        if waited >= WARN_AFTER && !wait.has_warned {
+            wait.has_warned = true;
+            let state = if wait.command == Command::On { "off" } else { "on" };
+            self.runtime.warn(&match &error {
+                Some(error) => format!("the power state cannot be read: {error}"),
+                None => format!("the BMC accepted the command, but the power is still {state}"),
+            });
+        }
+
+        let asked = match error.and_then(|error| D::retry(&error, None)) {
+            Some(Retry::After(asked)) => asked.min(RETRY_AFTER_MAX),
+            Some(Retry::Promptly) | None => Duration::ZERO,
+        };
+        Ok((waited / 2).clamp(POLL_MIN, POLL_MAX).max(self.status_sleep).max(asked))
     }
 }
 
-/// The final state that a command leads to, if any.
-fn goal(command: Command) -> Option<Power> {
-    match command {
-        Command::Off => Some(Power::Off),
-        Command::On => Some(Power::On),
-        Command::Cycle | Command::Diagnostic => None,
+/// A wait for the power state to follow a command.
+struct Wait {
+    command: Command,
+    began: Duration,
+    limit: Option<Duration>,
+    has_warned: bool,
+}
+
+impl Wait {
+    fn new(command: Command, began: Duration, limit: Option<Duration>) -> Wait {
+        Wait { command, began, limit, has_warned: false }
     }
 }
 

@@ -1,14 +1,12 @@
 //! A BMC as a device that switches the power of one system.
 
-use std::time::Duration;
-
-use fence_agents_power::{Command, Device, Limits, Power};
+use fence_agents_power::{Command, Device, Limits, Logout, Power, Refusal, Retry};
 use serde_json::{Value, json};
 
 use crate::client::Client;
 use crate::error::Error;
 use crate::options::Options;
-use crate::system::{choose, link, only_physical, power, reset, uuid};
+use crate::system::{choose, link, only_host, power, reset, uuid};
 
 /// The system behind a BMC.
 pub(crate) struct Bmc {
@@ -39,7 +37,7 @@ impl Bmc {
         let systems = self.client.get(&systems)?;
         let uri = match choose(&systems, self.plug.as_deref(), self.is_mapped) {
             Err(unclear @ Error::AmbiguousSystem { .. }) if !self.is_mapped => {
-                only_physical(&systems, |uri| self.client.get(uri))?.ok_or(unclear)?
+                only_host(&systems, |uri| self.client.get(uri))?.ok_or(unclear)?
             }
             chosen => chosen?,
         };
@@ -58,20 +56,20 @@ impl Device for Bmc {
     type Error = Error;
 
     fn power(&mut self) -> Result<Power, Error> {
-        power(&self.read()?.1)
+        Ok(power(&self.read()?.1))
     }
 
-    fn check(&mut self) -> Result<(), Error> {
+    fn check(&mut self) -> Result<Option<Power>, Error> {
         match self.power() {
             // A monitor applies to the whole device and names no node.
-            Err(Error::AmbiguousSystem { .. }) if self.plug.is_none() => Ok(()),
-            result => result.map(|_| ()),
+            Err(Error::AmbiguousSystem { .. }) if self.plug.is_none() => Ok(None),
+            result => result.map(Some),
         }
     }
 
     fn command(&mut self, command: Command) -> Result<(), Error> {
         let (uri, system) = self.read()?;
-        let (target, name) = reset(&uri, &system, command)?;
+        let (target, name) = reset(&uri, &system, command);
         self.client.post(&target, &json!({"ResetType": name}), command.is_repeatable())
     }
 
@@ -79,7 +77,15 @@ impl Device for Bmc {
         Ok(uuid(&self.read()?.1))
     }
 
-    fn retry_after(error: &Error, command: Option<Command>) -> Option<Duration> {
-        error.retry_after(command)
+    fn retry(error: &Error, command: Option<Command>) -> Option<Retry> {
+        error.retry(command)
+    }
+
+    fn refusal(error: &Error) -> Refusal {
+        error.refusal()
+    }
+
+    fn logout(&self) -> Logout {
+        self.client.logout()
     }
 }

@@ -2,7 +2,16 @@
 
 use std::time::Duration;
 
-use fence_agents_power::Command;
+use fence_agents_power::{Command, Refusal, Retry};
+
+/// What the message ids in a BMC's error say.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Condition {
+    Busy,
+    WrongState,
+    Denied,
+    Other,
+}
 
 /// Why a request could not be sent or was not executed.
 #[derive(Debug, thiserror::Error)]
@@ -21,9 +30,10 @@ pub(crate) enum Error {
     )]
     Untrusted { address: String, reason: String },
     #[error(
-        "TLS connection to BMC {address} failed: {reason}; check ipport. The built-in agent requires TLS \
-         1.2 or later with ECDHE key exchange: enable it on the BMC, or use fence_redfish from the \
-         fence-agents package"
+        "TLS connection to BMC {address} failed: {reason}; check ipport. The built-in agent needs TLS 1.3, \
+         or TLS 1.2 with ECDHE and either AES-GCM or ChaCha20; it has no CBC ciphers and no RSA key \
+         exchange. Enable such a cipher on the BMC, or use fence_systole_ipmi, or fence_redfish from \
+         the fence-agents package"
     )]
     Tls { address: String, reason: String },
     #[error(
@@ -40,10 +50,11 @@ pub(crate) enum Error {
     #[error("the BMC refused {request} with HTTP status {status}{message}")]
     Refused {
         request: String,
+        /// Whether the request was a power command.
+        is_action: bool,
         status: u16,
         message: String,
-        /// Whether the message indicates a temporary condition.
-        is_temporary: bool,
+        condition: Condition,
         retry_after: Duration,
     },
     #[error("the BMC's response to {request} is not valid: {reason}")]
@@ -60,24 +71,38 @@ pub(crate) enum Error {
     AmbiguousSystem { systems: String },
     #[error("the BMC manages no systems")]
     NoSystem,
-    #[error("the BMC reports the power state \"{state}\", which is neither on nor off")]
-    UnknownState { state: String },
-    #[error("the BMC does not support \"{wanted}\" for this system: it only allows {allowed}")]
-    NotAllowed { wanted: &'static str, allowed: String },
+    #[error("the BMC supports neither basic authentication nor sessions: enable one of them")]
+    NoAuthentication,
+    #[error("the request to the BMC was cancelled")]
+    Cancelled,
 }
 
 impl Error {
-    /// See [`fence_agents_power::Device::retry_after`].
-    pub(crate) fn retry_after(&self, command: Option<Command>) -> Option<Duration> {
-        let Error::Refused { status, is_temporary, retry_after, .. } = self else { return None };
+    /// See [`fence_agents_power::Device::retry`].
+    pub(crate) fn retry(&self, command: Option<Command>) -> Option<Retry> {
+        let Error::Refused { status, condition, retry_after, .. } = self else { return None };
         let is_busy = match status {
             409 | 429 | 503 => true,
             // The command may have been executed.
             408 | 500 | 502 | 504 => command.is_none_or(Command::is_repeatable),
+            400 if matches!(condition, Condition::Busy | Condition::WrongState) => true,
             // For a while after "power off", BMCs refuse "power on" with all kinds of messages.
-            400 => *is_temporary || command == Some(Command::On),
+            400 => command == Some(Command::On),
             _ => false,
         };
-        is_busy.then_some(*retry_after)
+        is_busy.then_some(Retry::After(*retry_after))
+    }
+
+    /// What this error says about a power command.
+    pub(crate) fn refusal(&self) -> Refusal {
+        let Error::Refused { is_action: true, status, condition, .. } = self else {
+            return Refusal::NotExecuted;
+        };
+        match (status, condition) {
+            (_, Condition::Busy | Condition::Denied) => Refusal::NotExecuted,
+            (400 | 409, _) | (_, Condition::WrongState) => Refusal::WrongState,
+            (500 | 502 | 504, _) => Refusal::Unspecified,
+            _ => Refusal::NotExecuted,
+        }
     }
 }

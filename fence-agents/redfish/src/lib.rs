@@ -1,7 +1,7 @@
 //! Fence agent for Redfish BMCs, with the options, actions, output and exit codes of `fence_redfish`.
 //!
-//! Layers, innermost first: interpretation of the BMC's resources (`system`, pure); HTTPS requests
-//! (`client`); the power device (`bmc`).
+//! Layers, innermost first: interpretation of the BMC's resources (`system`, `response`; pure); HTTPS requests
+//! (`transport`) and their authentication (`client`); the power device (`bmc`).
 //!
 //! Invariants:
 //! - the host counts as off only if the BMC reports `Off`, and it is powered off without a shutdown;
@@ -10,7 +10,8 @@
 //!
 //! Differences from `fence_redfish`:
 //! - with several systems behind one BMC, `systems_uri` or the plug must name the target, unless only one
-//!   system is physical;
+//!   system is a host that can be reset;
+//! - the power-off is sent even if the BMC reports `Off`, and `power_wait` defaults to 2 s;
 //! - a busy BMC is retried, and a reboot that leaves the host off is not reported as a reboot;
 //! - a self-signed certificate is only accepted with `ssl_insecure`, even if this system trusts it;
 //! - `ssl_insecure=0` means that the certificate is verified;
@@ -24,7 +25,9 @@ mod bmc;
 mod client;
 mod error;
 mod options;
+mod response;
 mod system;
+mod transport;
 
 use bmc::Bmc;
 use options::{AGENT, Options};

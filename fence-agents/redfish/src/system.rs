@@ -7,6 +7,7 @@ use crate::error::Error;
 
 /// Maximum number of systems listed in an error or read to find the host.
 const NAMED_MAX: usize = 8;
+const RESET: &str = "#ComputerSystem.Reset";
 
 /// The URI in a reference to another resource.
 pub(crate) fn link<'a>(resource: &'a Value, name: &str) -> Option<&'a str> {
@@ -24,9 +25,9 @@ fn is_complete(systems: &Value) -> bool {
     systems["Members@odata.nextLink"].is_null()
 }
 
-/// The only physical system, if all others are parts of it; OpenBMC also lists the hypervisor. `get` reads a
-/// system.
-pub(crate) fn only_physical(
+/// The system that is the host, if all others are parts of it: OpenBMC also lists the hypervisor, and GPU servers
+/// list boards that cannot be reset. `get` reads a system.
+pub(crate) fn only_host(
     systems: &Value,
     mut get: impl FnMut(&str) -> Result<Value, Error>,
 ) -> Result<Option<String>, Error> {
@@ -34,15 +35,26 @@ pub(crate) fn only_physical(
     if !is_complete(systems) || uris.len() > NAMED_MAX {
         return Ok(None);
     }
-    let mut host = None;
+
+    let mut candidates = Vec::new();
     for uri in uris {
-        match get(uri)?["SystemType"].as_str() {
-            Some("OS" | "DPU") => {}
-            Some("Physical") if host.is_none() => host = Some(uri.to_owned()),
-            _ => return Ok(None),
+        let system = get(uri)?;
+        // An empty slot may be that of the node, whose neighbour must not be fenced in its place.
+        if system["Status"]["State"] == "Absent" {
+            return Ok(None);
+        }
+        if !matches!(system["SystemType"].as_str(), Some("OS" | "DPU")) {
+            candidates.push((uri, system["Actions"][RESET].is_object()));
         }
     }
-    Ok(host)
+
+    if candidates.len() > 1 {
+        candidates.retain(|(_, is_resettable)| *is_resettable);
+    }
+    Ok(match candidates[..] {
+        [(uri, _)] => Some(uri.to_owned()),
+        _ => None,
+    })
 }
 
 /// The UUID of a system, if it has a well-formed one.
@@ -77,22 +89,18 @@ pub(crate) fn choose(
     }
 }
 
-/// The power state of a system.
-pub(crate) fn power(system: &Value) -> Result<Power, Error> {
+/// The power state of a system. Any state but `Off` may have power, such as `Sleeping` or iLO's `Reset`.
+pub(crate) fn power(system: &Value) -> Power {
     match system["PowerState"].as_str().map(str::trim) {
-        Some("On") => Ok(Power::On),
-        Some("Off") => Ok(Power::Off),
-        Some("PoweringOn" | "PoweringOff" | "Paused") => Ok(Power::Changing),
-        state => Err(Error::UnknownState { state: state.unwrap_or("unknown").to_owned() }),
+        Some("Off") => Power::Off,
+        Some("PoweringOff") => Power::Changing,
+        Some(_) => Power::On,
+        None => Power::Unknown,
     }
 }
 
 /// The reset action's URI and reset type for a command.
-pub(crate) fn reset<'a>(
-    uri: &str,
-    system: &'a Value,
-    command: Command,
-) -> Result<(String, &'static str), Error> {
+pub(crate) fn reset(uri: &str, system: &Value, command: Command) -> (String, &'static str) {
     let names: &[&str] = match command {
         // Not `GracefulShutdown`: the host may hang.
         Command::Off => &["ForceOff"],
@@ -100,22 +108,16 @@ pub(crate) fn reset<'a>(
         Command::Cycle => &["PowerCycle"],
         Command::Diagnostic => &["Nmi"],
     };
-    let action = &system["Actions"]["#ComputerSystem.Reset"];
-    let allowed: Option<Vec<&'a str>> = action["ResetType@Redfish.AllowableValues"]
-        .as_array()
-        .map(|values| values.iter().filter_map(Value::as_str).collect());
-    let name = match &allowed {
-        // Without a list, the BMC decides.
-        None => names.first(),
-        Some(allowed) => names.iter().find(|name| allowed.contains(name)),
-    };
-    let Some(name) = name else {
-        let allowed = allowed.unwrap_or_default().join(", ");
-        return Err(Error::NotAllowed { wanted: names[0], allowed });
-    };
+    let action = &system["Actions"][RESET];
+
+    // The list may be missing or incomplete, so the BMC decides.
+    let allowed = action["ResetType@Redfish.AllowableValues"].as_array();
+    let is_listed = |name: &&&str| allowed.is_some_and(|all| all.iter().any(|one| one == **name));
+    let name = names.iter().find(is_listed).unwrap_or(&names[0]);
+
     let target = action["target"].as_str().map(str::to_owned);
     let usual = || format!("{}/Actions/ComputerSystem.Reset", uri.trim_end_matches('/'));
-    Ok((target.unwrap_or_else(usual), name))
+    (target.unwrap_or_else(usual), name)
 }
 
 #[cfg(test)]
@@ -152,10 +154,27 @@ mod tests {
     #[test]
     fn only_off_state_counts_as_off() {
         let state = |state: Value| power(&json!({"PowerState": state}));
-        assert_eq!(state(json!("Off")).unwrap(), Power::Off);
-        assert_eq!(state(json!("PoweringOff")).unwrap(), Power::Changing);
-        for unknown in [json!("off"), json!(null), json!(0), json!("Unknown")] {
-            assert!(state(unknown).is_err());
+        assert_eq!(state(json!("Off")), Power::Off);
+        assert_eq!(state(json!("PoweringOff")), Power::Changing);
+        for other in ["On", "off", "Unknown", "Reset", "Sleeping", "Paused", ""] {
+            assert_eq!(state(json!(other)), Power::On, "{other}");
+        }
+        assert_eq!([json!(null), json!(0)].map(state), [Power::Unknown; 2]);
+    }
+
+    #[test]
+    fn the_host_is_the_only_system_that_can_be_reset() {
+        let host = json!({"SystemType": "Physical", "Actions": {RESET: {}}});
+        let collection = json!({"Members": [{"@odata.id": "/host"}, {"@odata.id": "/other"}]});
+        for (other, is_chosen) in [
+            (json!({"SystemType": "Physical"}), true),
+            (json!({"SystemType": "DPU", "Actions": {RESET: {}}}), true),
+            (json!({"Status": {"State": "Absent"}}), false),
+            (host.clone(), false),
+        ] {
+            let get = |uri: &str| Ok(if uri == "/host" { host.clone() } else { other.clone() });
+            let chosen = only_host(&collection, get).unwrap();
+            assert_eq!(chosen.as_deref(), is_chosen.then_some("/host"), "{other}");
         }
     }
 
@@ -166,10 +185,11 @@ mod tests {
                 "target": "/reset", "ResetType@Redfish.AllowableValues": allowed}}})
         };
         let soft = system(json!(["GracefulShutdown", "ForceOn"]));
-        let error = reset("/1", &soft, Command::Off).unwrap_err().to_string();
-        assert!(error.contains("only allows GracefulShutdown, ForceOn"), "{error}");
-        assert_eq!(reset("/1", &soft, Command::On).unwrap(), ("/reset".to_owned(), "ForceOn"));
-        let silent = reset("/1/", &json!({}), Command::Off).unwrap();
+        assert_eq!(reset("/1", &soft, Command::On), ("/reset".to_owned(), "ForceOn"));
+        for odd in [soft, system(json!([])), system(json!("ForceOff")), system(json!([7]))] {
+            assert_eq!(reset("/1", &odd, Command::Off), ("/reset".to_owned(), "ForceOff"));
+        }
+        let silent = reset("/1/", &json!({}), Command::Off);
         assert_eq!(silent, ("/1/Actions/ComputerSystem.Reset".to_owned(), "ForceOff"));
     }
 }

@@ -6,6 +6,7 @@ mod bmc;
 
 use std::io::Write;
 use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
 
 use bmc::{Bmc, Fault};
 
@@ -30,7 +31,11 @@ fn call(agent: &mut Command, input: &str) -> (i32, String, String) {
 /// Runs the agent against a BMC, whose certificate it trusts.
 fn agent(bmc: &Bmc, more: &str) -> (i32, String, String) {
     let login = format!("ip=127.0.0.1\nipport={}\nusername=ADMIN\npassword=secret\n", bmc.port);
-    run(&(login + more), concat!(env!("CARGO_MANIFEST_DIR"), "/tests/bmc/issuer.pem"))
+    // The mock switches instantly.
+    run(
+        &(login + "power_wait=0\n" + more),
+        concat!(env!("CARGO_MANIFEST_DIR"), "/tests/bmc/issuer.pem"),
+    )
 }
 
 #[track_caller]
@@ -57,7 +62,10 @@ fn off_on_reboot_status_monitor() {
         assert_eq!(run("reboot"), said("Success: Rebooted"));
         assert_eq!(run("diag"), said("Success: Diagnostic interrupt sent"));
         let state = bmc.state();
-        assert_eq!(state.commands, ["1 ForceOff", "1 On", "1 ForceOff", "1 On", "1 Nmi"]);
+        assert_eq!(
+            state.commands,
+            ["1 ForceOff", "1 ForceOff", "1 On", "1 ForceOff", "1 On", "1 Nmi"]
+        );
         assert_eq!(state.sessions, 0, "each one was ended");
     }
 }
@@ -137,6 +145,7 @@ fn temporary_refusals_are_retried() {
         ("ForceOff", 500, ""),
         ("ForceOff", 400, "iLO.2.14.InvalidOperationForSystemState"),
         ("GET", 400, "IDRAC.2.8.SYS518"),
+        ("ForceOff", 400, "IDRAC.2.8.SWC0700"),
         ("GET", 429, ""),
         ("Sessions", 503, ""),
     ] {
@@ -220,6 +229,67 @@ fn password_is_never_sent_to_another_host() {
     assert_eq!(agent(&bmc, "action=off\n").0, 0);
 }
 
+#[test]
+fn a_host_that_reads_off_is_fenced_only_if_the_command_was_received() {
+    for (status, id, is_fenced) in [
+        (409, "IDRAC.2.8.PSU502", true),
+        (400, "iLO.2.14.InvalidOperationForSystemState", true),
+        (400, "IDRAC.2.8.SWC0700", false),
+        (409, "Base.1.12.ResourceInUse", false),
+        (403, "", false),
+        (500, "", false),
+        (503, "", false),
+    ] {
+        let bmc = Bmc::start();
+        bmc.state().on = false;
+        bmc.state().fault = Fault::Refuses { containing: "ForceOff", times: u32::MAX, status, id };
+        let (code, _, err) = agent(&bmc, "action=off\npower_timeout=0.1\n");
+        assert_eq!(code == 0, is_fenced, "{status} {id}: {err}");
+    }
+}
+
+#[test]
+fn quirks_of_authentication_and_names_do_not_prevent_a_fence() {
+    let rejects = |containing, times| Fault::Refuses { containing, times, status: 401, id: "" };
+    for (basic, fault) in [
+        (true, rejects("Systems/1", 2)),
+        (true, rejects("ForceOff", 1)),
+        (true, rejects("/redfish", 2)),
+        (false, rejects("Sessions", 1)),
+        (false, rejects("ForceOff", 1)),
+        (false, Fault::OffersBasic),
+        (true, Fault::InsistsOnName("bmc.invalid")),
+        (false, Fault::InsistsOnName("bmc.invalid:8443")),
+    ] {
+        let bmc = Bmc::start();
+        bmc.state().basic = basic;
+        bmc.state().fault = fault.clone();
+        let (code, _, err) = agent(&bmc, "action=off\n");
+        let state = bmc.state();
+        assert_eq!((code, state.on, state.sessions), (0, false, 0), "{basic} {fault:?}: {err}");
+    }
+}
+
+#[test]
+fn a_terminated_agent_logs_out() {
+    let bmc = Bmc::start();
+    bmc.state().basic = false;
+    let mut agent = Command::new(env!("CARGO_BIN_EXE_fence_systole_redfish"));
+    agent.args(["-a", &format!("127.0.0.1:{}", bmc.port), "-l", "ADMIN", "-p", "secret"]);
+    let mut child =
+        agent.args(["--ssl-insecure", "--power-wait=60", "-qo", "off"]).spawn().unwrap();
+    let began = Instant::now();
+    while bmc.state().on {
+        assert!(began.elapsed() < Duration::from_secs(30));
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    assert_eq!(bmc.state().sessions, 1);
+
+    Command::new("sh").args(["-c", &format!("kill -TERM {}", child.id())]).status().unwrap();
+    assert_eq!(child.wait().unwrap().code(), Some(1));
+    assert_eq!(bmc.state().sessions, 0);
+}
+
 /// The names that Debian's `fence_redfish` 4.12.1 knows.
 #[test]
 fn every_option_of_fence_redfish_is_known() {
@@ -252,5 +322,7 @@ fn behaviour_matches_debian_fence_redfish() {
         let said = format!("{action}: {err}{their_err}");
         assert_eq!((code, out.trim()), (their_code, their_out.trim()), "{said}");
     }
+    // Only the built-in agent powers off a host that reads as off.
+    ours.state().commands.dedup();
     assert_eq!(ours.state().commands, theirs.state().commands);
 }

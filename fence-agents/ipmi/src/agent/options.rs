@@ -23,7 +23,7 @@ const AGENT_OPTIONS: [Spec; 14] = [
     Spec::text(
         "method",
         "method",
-        "Reboot method. cycle succeeds only if the BMC reports the power off",
+        "Reboot method. cycle is followed by off and on unless the BMC reports the power off",
     )
     .one_of(&["onoff", "cycle"])
     .short('m')

@@ -4,7 +4,6 @@
 //! random number for each copy and invalidate their first response. The handshake restarts instead, and only
 //! responses to the latest attempt count. Late responses to earlier attempts are used to adapt the timeout.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::crypto::CipherSuite;
@@ -30,6 +29,26 @@ pub(super) enum Step {
     Privilege,
 }
 
+impl Step {
+    /// The step as the object of "the BMC refused".
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Step::Open => "to open a session",
+            Step::Rakp1 => "RAKP message 1",
+            Step::Rakp3 => "RAKP message 3",
+            Step::Privilege => "to set the privilege level",
+        }
+    }
+}
+
+/// Identifies a request of the handshake. A response may lack the tag or the session id.
+#[derive(Clone, Copy)]
+pub(super) struct Request {
+    pub(super) step: Step,
+    pub(super) tag: u8,
+    pub(super) console_session: u32,
+}
+
 /// The attempts of one login.
 pub(super) struct Attempts {
     /// How long the login may make no progress.
@@ -39,12 +58,12 @@ pub(super) struct Attempts {
     furthest: Step,
     /// The suites that the BMC has not refused; the first one is in use.
     suites: Vec<CipherSuite>,
-    /// The status codes with which the BMC rejected the other suites.
-    pub(super) refusals: Vec<u8>,
+    /// The steps at which the BMC rejected the other suites, and its status codes.
+    refusals: Vec<(Step, u8)>,
     silences: u32,
     glitches: u32,
-    /// When the unanswered requests were sent, by tag.
-    sent: BTreeMap<u8, Duration>,
+    /// The unanswered requests, and when they were sent.
+    sent: Vec<(Request, Duration)>,
     /// The current response timeout.
     pub(super) wait: Duration,
     /// The longest response time observed.
@@ -64,7 +83,7 @@ impl Attempts {
             refusals: Vec::new(),
             silences: 0,
             glitches: 0,
-            sent: BTreeMap::new(),
+            sent: Vec::new(),
             wait: FIRST_WAIT.min(timeout / count.saturating_mul(SILENCES_PER_SUITE)),
             latency: Duration::ZERO,
         }
@@ -83,21 +102,32 @@ impl Attempts {
         (self.progressed + self.timeout).min(self.began + self.timeout * STEPS_MAX)
     }
 
-    /// Records a sent request; requests outside the session have a tag.
-    pub(super) fn sent(&mut self, now: Duration, step: Step, tag: Option<u8>) {
-        self.sent.extend(tag.map(|tag| (tag, now)));
+    /// Records a request of the handshake.
+    pub(super) fn sent(&mut self, now: Duration, request: Request) {
+        self.sent.push((request, now));
+        self.reached(now, request.step);
+    }
+
+    pub(super) fn reached(&mut self, now: Duration, step: Step) {
         if step > self.furthest {
             (self.furthest, self.progressed) = (step, now);
         }
     }
 
-    /// Records a response to this or an earlier attempt.
-    pub(super) fn record_response(&mut self, now: Duration, tag: u8) {
-        let Some(sent) = self.sent.remove(&tag) else { return };
+    /// Records a response to this or an earlier attempt. Returns whether it is the first one to a request.
+    pub(super) fn record_response(&mut self, now: Duration, to: Request) -> bool {
+        let is_answered = |(request, _): &(Request, Duration)| {
+            request.step == to.step
+                && (request.tag == to.tag || request.console_session == to.console_session)
+        };
+        let Some(at) = self.sent.iter().position(is_answered) else { return false };
+        let (_, sent) = self.sent.remove(at);
+
         self.latency = self.latency.max(now.saturating_sub(sent));
         if self.latency * 2 > self.wait {
             (self.wait, self.progressed) = (self.latency * 2, now);
         }
+        true
     }
 
     /// Records an unanswered attempt.
@@ -112,14 +142,22 @@ impl Attempts {
     }
 
     /// Records that the BMC rejected the current suite. Returns whether another is left.
-    pub(super) fn refused(&mut self, now: Duration, status: u8) -> bool {
-        self.refusals.push(status);
+    pub(super) fn refused(&mut self, now: Duration, step: Step, status: u8) -> bool {
+        self.refusals.push((step, status));
         if self.suites.len() == 1 {
             return false;
         }
         self.suites.remove(0);
         (self.furthest, self.progressed) = (Step::Open, now);
         true
+    }
+
+    /// The furthest step at which a suite was refused, and the status codes at that step. A suite that got
+    /// further says more about the cause.
+    pub(super) fn furthest_refusals(&self) -> (Step, Vec<u8>) {
+        let furthest = self.refusals.iter().map(|(step, _)| *step).max().unwrap_or(Step::Open);
+        let refusals = self.refusals.iter().filter(|(step, _)| *step == furthest);
+        (furthest, refusals.map(|(_, status)| *status).collect())
     }
 
     /// The two sides disagree about the state of the handshake. Returns whether to start over.

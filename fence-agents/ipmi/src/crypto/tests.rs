@@ -67,3 +67,12 @@ fn replay_window_rejects_duplicates() {
     assert!(window.accept(u32::MAX));
     assert!(!window.accept(u32::MAX));
 }
+
+#[test]
+fn a_pad_of_a_whole_block_is_accepted() {
+    let keys = SessionKeys::new(CipherSuite::Suite3, &[7; 20]);
+    let padded: Vec<u8> = [9; 15].into_iter().chain(1..=16).chain([16]).collect();
+    // Without the last block, which has the regular pad.
+    let encrypted = &keys.encrypt(&padded, &mut Counting(1))[..48];
+    assert_eq!(keys.decrypt(encrypted).unwrap().as_slice(), [9; 15]);
+}

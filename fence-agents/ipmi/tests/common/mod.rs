@@ -5,7 +5,7 @@
 
 use std::io::Write;
 use std::net::UdpSocket;
-use std::process::{Command, Output, Stdio};
+use std::process::{Child, Command, Output, Stdio};
 use std::sync::{Arc, Mutex};
 
 use fence_agents_ipmi::{
@@ -75,14 +75,14 @@ pub fn bmc(suites: &[CipherSuite], switch: &Switch) -> BmcServer {
     BmcServer::start(socket, config, Box::new(switch.clone())).unwrap()
 }
 
-/// The options every action needs, for the agent's standard input.
+/// The options every action needs, for the agent's standard input. The switch is instant, so nothing is waited for.
 pub fn lines(bmc: &BmcServer, user: &str, password: &str) -> String {
     let port = bmc.address().port();
-    format!("ip=127.0.0.1\nipport={port}\nusername={user}\npassword={password}\n")
+    format!("ip=127.0.0.1\nipport={port}\nusername={user}\npassword={password}\npower_wait=0\n")
 }
 
-/// Runs the agent and returns its exit code, stdout and stderr.
-pub fn agent(input: &str) -> (i32, String, String) {
+/// Starts the agent.
+pub fn start_agent(input: &str) -> Child {
     let mut child = Command::new(env!("CARGO_BIN_EXE_fence_systole_ipmi"))
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -90,7 +90,12 @@ pub fn agent(input: &str) -> (i32, String, String) {
         .spawn()
         .unwrap();
     child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
-    let output = child.wait_with_output().unwrap();
+    child
+}
+
+/// Runs the agent and returns its exit code, stdout and stderr.
+pub fn agent(input: &str) -> (i32, String, String) {
+    let output = start_agent(input).wait_with_output().unwrap();
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
     (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
 }

@@ -36,6 +36,10 @@ struct TestHost<'a> {
     ignores: u32,
     /// Whether to report an error for commands that are executed.
     complains: bool,
+    /// The error with which "power off" is refused.
+    refuses_off: Option<&'static str>,
+    /// Overrides the reading, by the time.
+    reading: fn(Duration) -> Option<Power>,
     reads: u32,
     log: Vec<Command>,
 }
@@ -69,6 +73,9 @@ impl Device for TestHost<'_> {
         self.reads += 1;
         self.speak()?;
         self.settle();
+        if let Some(power) = (self.reading)(self.clock.now()) {
+            return Ok(power);
+        }
         Ok(match self.on {
             _ if self.change.is_some() => Power::Changing,
             true => Power::On,
@@ -80,6 +87,9 @@ impl Device for TestHost<'_> {
         self.speak()?;
         self.log.push(command);
         let on = command == Command::On;
+        if let (Command::Off, Some(error)) = (command, self.refuses_off) {
+            return Err(error.to_owned());
+        }
         if on && self.refuses_on {
             return Err("refused".to_owned());
         }
@@ -88,6 +98,7 @@ impl Device for TestHost<'_> {
         }
         match self.ignores.checked_sub(1) {
             Some(left) => self.ignores = left,
+            None if self.change.is_some() || self.on == on => {}
             None => self.change = self.delay.map(|delay| (self.clock.now() + delay, on)),
         }
         if self.complains { Err("internal error".to_owned()) } else { Ok(()) }
@@ -97,8 +108,24 @@ impl Device for TestHost<'_> {
         Ok(None)
     }
 
-    fn retry_after(error: &String, _: Option<Command>) -> Option<Duration> {
-        (error == "busy").then_some(Duration::ZERO)
+    fn retry(error: &String, _: Option<Command>) -> Option<Retry> {
+        match error.as_str() {
+            "busy" => Some(Retry::After(Duration::ZERO)),
+            "no free session" => Some(Retry::Promptly),
+            _ => None,
+        }
+    }
+
+    fn refusal(error: &String) -> Refusal {
+        match error.as_str() {
+            "already off" => Refusal::WrongState,
+            "internal error" => Refusal::Unspecified,
+            _ => Refusal::NotExecuted,
+        }
+    }
+
+    fn logout(&self) -> Logout {
+        Box::new(|| ())
     }
 }
 
@@ -117,6 +144,8 @@ fn fencing<'a>(clock: &'a TestClock, on: bool) -> Fencing<TestHost<'a>, &'a Test
             settles_until: Duration::ZERO,
             ignores: 0,
             complains: false,
+            refuses_off: None,
+            reading: |_| None,
             reads: 0,
             log: Vec::new(),
         },
@@ -149,14 +178,111 @@ fn immediate_power_off_is_confirmed_quickly() {
 }
 
 #[test]
-fn a_host_in_the_wanted_state_is_left_alone() {
+fn a_host_that_is_on_is_left_alone_and_one_that_is_off_is_not() {
     let clock = clock();
     let mut off = fencing(&clock, false);
     assert_eq!(off.off(), Ok(Done::AlreadyOff));
-    assert!(off.device.log.is_empty());
+    assert_eq!(off.device.log, [Command::Off]);
     let mut on = fencing(&clock, true);
     assert_eq!(on.on(), Ok(Done::AlreadyOn));
     assert!(on.device.log.is_empty());
+}
+
+#[test]
+fn a_running_host_that_reads_off_is_powered_off_by_every_action() {
+    for act in [Fencing::off as fn(&mut _) -> _, Fencing::reboot, Fencing::cycle] {
+        let clock = Box::leak(Box::new(clock()));
+        let mut fencing = fencing(clock, true);
+        fencing.power_wait = S * 2;
+        fencing.device.reading = |now| (now < S * 2).then_some(Power::Off);
+
+        assert!(act(&mut fencing).is_ok());
+        assert_eq!(fencing.device.log[0], Command::Off);
+    }
+}
+
+#[test]
+fn off_is_not_believed_during_power_wait() {
+    let clock = clock();
+    let mut fencing = fencing(&clock, true);
+    fencing.power_wait = S * 2;
+    fencing.device.delay = Some(S * 18 / 10);
+    fencing.device.reading = |_| Some(Power::Off);
+
+    assert_eq!(fencing.off(), Ok(Done::AlreadyOff));
+    assert!(!fencing.device.on);
+    assert_eq!(clock.0.get(), S * 2);
+}
+
+#[test]
+fn after_a_reading_has_flipped_back_off_must_last() {
+    let clock = clock();
+    let mut fencing = fencing(&clock, true);
+    fencing.power_wait = S * 2;
+    fencing.device.delay = Some(S * 55 / 10);
+    fencing.device.reading = |now| match now.as_secs() {
+        1..4 => Some(Power::Changing),
+        _ => Some(Power::Off),
+    };
+
+    assert_eq!(fencing.off(), Ok(Done::Off));
+    assert!(!fencing.device.on);
+    assert_eq!(fencing.device.log, [Command::Off, Command::Off]);
+}
+
+#[test]
+fn the_command_is_repeated_after_the_device_was_unreachable() {
+    let clock = clock();
+    let mut fencing = fencing(&clock, true);
+    fencing.power_wait = S * 2;
+    // The BMC restarts, forgets the command, and reads off.
+    fencing.device.ignores = 1;
+    fencing.device.silent = (S / 20, S * 5);
+    fencing.device.reading = |now| (now > S).then_some(Power::Off);
+
+    assert_eq!(fencing.off(), Ok(Done::Off));
+    assert!(!fencing.device.on);
+}
+
+#[test]
+fn only_a_refusal_because_of_the_state_leaves_the_decision_to_the_reading() {
+    for (error, is_on, succeeds) in [
+        ("already off", false, true),
+        ("already off", true, false),
+        ("internal error", false, false),
+        ("busy", false, false),
+        ("no answer", false, false),
+        ("not permitted", false, false),
+    ] {
+        let clock = clock();
+        let mut fencing = fencing(&clock, is_on);
+        fencing.device.refuses_off = Some(error);
+        assert_eq!(fencing.off().is_ok(), succeeds, "{error} {is_on}");
+    }
+}
+
+#[test]
+fn a_host_without_a_power_state_is_powered_off_but_fails_the_monitor() {
+    let clock = clock();
+    let mut fencing = fencing(&clock, true);
+    fencing.device.reading = |now| (now < S).then_some(Power::Unknown);
+
+    assert_eq!(fencing.monitor(), Err(Failure::NoState));
+    assert_eq!(fencing.status(), Err(Failure::NoState));
+    assert_eq!(fencing.off(), Ok(Done::Off));
+}
+
+#[test]
+fn a_full_session_table_is_retried_without_backoff() {
+    let clock = clock();
+    let mut fencing = fencing(&clock, true);
+    let log_in = |host: &mut TestHost<'_>| match host.clock.now() < S * 9 {
+        true => Err("no free session".to_owned()),
+        false => Ok(()),
+    };
+
+    assert_eq!(fencing.read(log_in), Ok(()));
+    assert_eq!(clock.0.get(), S * 9);
 }
 
 #[test]
@@ -216,9 +342,30 @@ fn a_cycle_counts_only_if_seen_off() {
     // This host stays off after the cycle and must be powered on.
     assert_eq!(seen.cycle(), Ok(Done::Rebooted));
     assert_eq!(seen.device.log, [Command::Cycle, Command::On]);
-    let mut unseen = fencing(&clock, true);
-    unseen.device.delay = None;
-    assert!(matches!(unseen.cycle(), Err(Failure::NeverSeenOff { .. })));
+    let mut ignored = fencing(&clock, true);
+    ignored.device.delay = None;
+    assert!(matches!(ignored.cycle(), Err(Failure::NotReached { .. })));
+}
+
+#[test]
+fn a_cycle_that_is_not_seen_is_followed_by_off_and_on() {
+    let clock = clock();
+    let mut fencing = fencing(&clock, true);
+    fencing.device.ignores = 1;
+
+    assert_eq!(fencing.cycle(), Ok(Done::Rebooted));
+    assert_eq!(fencing.device.log, [Command::Cycle, Command::Off, Command::On]);
+}
+
+#[test]
+fn a_bmc_that_is_unreachable_during_a_cycle_gets_no_power_off() {
+    let clock = clock();
+    let mut fencing = fencing(&clock, true);
+    fencing.device.ignores = 1;
+    fencing.device.silent = (S, S * 5);
+
+    assert!(matches!(fencing.cycle(), Err(Failure::NeverSeenOff { .. })));
+    assert_eq!(fencing.device.log, [Command::Cycle]);
 }
 
 #[test]
@@ -277,6 +424,7 @@ fn an_ignored_power_on_is_repeated() {
         let mut fencing = fencing(&clock, false);
         (fencing.power_timeout, fencing.device.ignores) = (limit, ignores);
         assert_eq!(fencing.on(), Ok(Done::On), "{limit:?}");
+        assert!(clock.0.get() < S * 6, "{:?}", clock.0.get());
     }
 }
 

@@ -57,6 +57,10 @@ pub(crate) enum Fault {
     Lagging(u32),
     /// Expires its sessions with each command.
     Forgetful,
+    /// Redirects requests that do not carry this host name.
+    InsistsOnName(&'static str),
+    /// Offers basic authentication even if it is disabled.
+    OffersBasic,
 }
 
 pub(crate) struct State {
@@ -172,10 +176,15 @@ fn serve(
 
 fn answer(state: &mut State, head: &[String], body: &str) -> (u16, String, String) {
     let plain = |status: u16, text: &str| (status, String::new(), text.to_owned());
+    let is = |header: &str| head.iter().any(|line| line.to_ascii_lowercase() == header);
     state.requests += 1;
     match &mut state.fault {
         Fault::Garbage => return plain(200, "<html>{\"PowerState\": \"Off\"}"),
         Fault::Elsewhere(to) => return (307, format!("Location: {to}\r\n"), String::new()),
+        Fault::InsistsOnName(name) if !is(&format!("host: {name}")) => {
+            let path = head[0].split(' ').nth(1).unwrap();
+            return (302, format!("Location: https://{name}{path}\r\n"), String::new());
+        }
         Fault::Circle => return (307, "Location: /redfish/v1/\r\n".to_owned(), String::new()),
         Fault::Busy(times) if *times > 0 => {
             *times -= 1;
@@ -217,11 +226,11 @@ fn answer(state: &mut State, head: &[String], body: &str) -> (u16, String, Strin
         }
         _ => {}
     }
-    let is = |header: &str| head.iter().any(|line| line.to_ascii_lowercase() == header);
-    if state.basic && !is(LOGIN) {
+    let is_logged_in = state.basic && is(LOGIN) || state.sessions > 0 && is(TOKEN);
+    if !is_logged_in && (state.basic || state.fault == Fault::OffersBasic) {
         return (401, "WWW-Authenticate: Basic realm=\"BMC\"\r\n".to_owned(), String::new());
     }
-    if !state.basic && (state.sessions == 0 || !is(TOKEN)) {
+    if !is_logged_in {
         return plain(401, "");
     }
     let system = state.systems.iter().find(|id| request.contains(&format!("{SYSTEMS}/{id}")));

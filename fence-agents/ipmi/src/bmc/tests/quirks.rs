@@ -117,6 +117,7 @@ fn suite_3_is_used_however_suite_17_is_refused() {
             Some(status::INVALID_ROLE),
             Some(status::UNAUTHORIZED_ROLE),
             Some(ILLEGAL_PARAMETER),
+            Some(status::NO_RESOURCES),
             None,
         ] {
             let event = pair(BOTH).run_with(&mut |bmc, answer| {
@@ -138,7 +139,7 @@ fn a_bmc_that_loses_track_of_the_handshake_gets_three_attempts() {
         for times in [2, 3] {
             let mut left = times;
             let event = pair(BOTH).run_with(&mut |_, answer| {
-                if kind(answer) == step && left > 0 {
+                if kind(answer) == step && answer[PAYLOAD + 1] == status::OK && left > 0 {
                     left -= 1;
                     answer[PAYLOAD + 1] = code;
                 }
@@ -209,4 +210,150 @@ fn busy_answers_are_retried_unless_the_command_could_run_twice() {
     }
     assert!(is_busy(0xc0, Some(Cycle)) && !is_busy(0xc3, Some(Cycle)) && !is_busy(0xff, Some(Off)));
     assert!(Error::NoFreeSession.is_busy(None));
+}
+
+#[test]
+fn only_an_answer_to_the_power_command_can_mean_that_the_host_is_off() {
+    use fence_agents_power::Refusal;
+    let refusal = |command, code| Error::Completion { command, code }.refusal();
+    assert_eq!(refusal("Chassis Control", 0xd5), Refusal::WrongState);
+    assert_eq!(refusal("Chassis Control", 0xff), Refusal::Unspecified);
+    for code in [0xc0, 0xc1, 0xd2, 0xd4] {
+        assert_eq!(refusal("Chassis Control", code), Refusal::NotExecuted, "{code:#x}");
+    }
+    assert_eq!(refusal("Set Session Privilege Level", 0xd5), Refusal::NotExecuted);
+}
+
+#[test]
+fn suite_3_is_used_if_the_code_under_suite_17_is_wrong() {
+    for filler in [0, 0x5a] {
+        let event = pair(BOTH).run_with(&mut |bmc, answer| {
+            if kind(answer) == payload::RAKP_2 && uses_17(bmc) {
+                answer[PAYLOAD + 40..].fill(filler);
+            }
+            Some(MS)
+        });
+        assert_eq!(event, Event::Ready(CipherSuite::Suite3));
+    }
+}
+
+#[test]
+fn a_suite_that_is_refused_for_lack_of_resources_does_not_hide_the_real_error() {
+    let login = |user, password| {
+        Pair::new(config(user, password), &[CipherSuite::Suite17]).run_with(&mut |_, answer| {
+            if answer[PAYLOAD + 1] == status::NO_MATCHING_SUITE {
+                answer[PAYLOAD + 1] = status::NO_RESOURCES;
+            }
+            Some(MS)
+        })
+    };
+    assert!(matches!(login("ADMIN", "wrong"), Event::Failed(Error::WrongPassword { .. })));
+    assert!(matches!(login("viewer", "look"), Event::Failed(Error::InsufficientPrivilege { .. })));
+}
+
+#[test]
+fn a_full_bmc_has_no_free_session_whichever_suites_it_has() {
+    for suites in [&BOTH[..1], &BOTH[1..], BOTH] {
+        let mut pair = pair(suites);
+        pair.bmc.set_session_limits(SessionLimits { count: 0, ..SessionLimits::DEFAULT });
+        assert_eq!(pair.login(), Event::Failed(Error::NoFreeSession));
+    }
+}
+
+#[test]
+fn responses_with_tag_0_are_accepted() {
+    for delay in [1, 2000] {
+        let mut clear_tag = |_: &Bmc, answer: &mut Vec<u8>| {
+            if ![payload::RAKP_2, payload::RAKP_4].contains(&kind(answer)) {
+                return Some(MS);
+            }
+            answer[PAYLOAD] = 0;
+            if answer[PAYLOAD + 1] != status::OK {
+                answer[PAYLOAD + 4..].fill(0);
+            }
+            Some(MS * delay)
+        };
+        let event = pair(BOTH).run_with(&mut clear_tag);
+        assert!(matches!(event, Event::Ready(_)), "{delay}: {event:?}");
+
+        let event = Pair::new(config("nobody", "secret"), BOTH).run_with(&mut clear_tag);
+        assert!(matches!(event, Event::Failed(Error::UnknownUser { .. })), "{delay}: {event:?}");
+    }
+}
+
+#[test]
+fn the_length_field_of_rakp_2_may_be_off_by_one() {
+    for change in [1, -1] {
+        let event = pair(BOTH).run_with(&mut |_, answer| {
+            if kind(answer) == payload::RAKP_2 {
+                answer[PAYLOAD - 2] = answer[PAYLOAD - 2].wrapping_add_signed(change);
+            }
+            Some(MS)
+        });
+        assert_eq!(event, Event::Ready(CipherSuite::Suite17));
+    }
+}
+
+impl Pair {
+    /// Passes the client's datagrams to the BMC, and returns the responses.
+    fn transmit(&mut self) -> Vec<Vec<u8>> {
+        let mut answers = Vec::new();
+        while let Some(request) = self.client.poll_transmit() {
+            let peer = PEER.into();
+            answers.extend(self.bmc.handle_datagram(self.now, peer, &request, &mut self.power));
+        }
+        answers
+    }
+
+    fn receive(&mut self, answers: &[Vec<u8>]) {
+        answers.iter().for_each(|answer| self.client.handle_datagram(self.now, answer));
+    }
+}
+
+#[test]
+fn closing_at_any_step_of_the_login_frees_the_session() {
+    for steps in 0..=4 {
+        let mut pair = pair(BOTH);
+        let mut in_flight = pair.transmit();
+        for _ in 0..steps {
+            pair.receive(&in_flight);
+            in_flight = pair.transmit();
+        }
+        assert_eq!(pair.bmc.session_count(), 1);
+
+        pair.client.close();
+        assert_eq!(pair.client.is_closing(), steps == 0);
+        pair.receive(&in_flight);
+        pair.transmit();
+        assert_eq!((pair.bmc.session_count(), pair.client.is_closing()), (0, false), "{steps}");
+    }
+}
+
+#[test]
+fn a_timeout_frees_the_session() {
+    for lost in [payload::RAKP_2, payload::RAKP_4, payload::IPMI] {
+        let mut pair = pair(BOTH);
+        let event = pair.run_with(&mut |_, answer| (kind(answer) != lost).then_some(MS));
+        assert!(matches!(event, Event::Failed(Error::NoAnswer { .. })), "{event:?}");
+        assert_eq!(pair.bmc.session_count(), 0, "{lost:#x}");
+    }
+
+    let mut pair = pair(BOTH);
+    pair.login();
+    pair.client.command(pair.now, 0, 1, &[]);
+    assert!(matches!(pair.run_with(&mut |_, _| None), Event::Failed(Error::NoAnswer { .. })));
+    assert_eq!(pair.bmc.session_count(), 0);
+}
+
+#[test]
+fn an_attempt_that_took_the_last_session_does_not_block_the_next_one() {
+    let mut pair = pair(BOTH);
+    pair.bmc.set_session_limits(SessionLimits { count: 1, ..SessionLimits::DEFAULT });
+    let mut late = pair.transmit();
+    pair.now = pair.client.poll_timeout().unwrap();
+    pair.client.handle_timeout(pair.now);
+    late.extend(pair.transmit());
+
+    pair.receive(&late);
+    assert_eq!(pair.login(), Event::Ready(CipherSuite::Suite17));
 }
