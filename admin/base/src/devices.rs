@@ -38,6 +38,10 @@ pub fn installed() -> Vec<String> {
     names
 }
 
+fn installed_path(agent: &str) -> Option<PathBuf> {
+    AGENT_DIRS.iter().map(|dir| Path::new(dir).join(agent)).find(|path| path.exists())
+}
+
 pub(crate) fn command(agent: &str) -> Result<Command, ToolError> {
     if !is_agent_name(agent) {
         return Err(ToolError::new(
@@ -45,8 +49,7 @@ pub(crate) fn command(agent: &str) -> Result<Command, ToolError> {
             format!("'{agent}' is not a valid fence agent name"),
         ));
     }
-    let found = AGENT_DIRS.iter().map(|dir| Path::new(dir).join(agent)).find(|path| path.exists());
-    match found {
+    match installed_path(agent) {
         Some(path) => Ok(Command::new(path)),
         None if BUILT_IN.contains(&agent) => {
             let mut command = Command::new(program());
@@ -57,6 +60,40 @@ pub(crate) fn command(agent: &str) -> Result<Command, ToolError> {
             exit::NOSUCH,
             format!("the fence agent {agent} is not installed on this node"),
         )),
+    }
+}
+
+/// Validates a device's parameters if its agent is built in and does so without looking at this host's disks.
+pub(crate) fn validate(
+    agent: &str,
+    params: &[(String, String)],
+    time_limit: Duration,
+) -> Result<(), String> {
+    // The cluster supplies the target, which is the BMC's address with `port_as_ip`.
+    let (target, is_built_in) = match agent {
+        "fence_systole_ipmi" | "fence_systole_redfish" => ("plug", true),
+        "fence_ipmilan" | "fence_redfish" => ("plug", installed_path(agent).is_none()),
+        "fence_systole_kdump" => ("nodename", true),
+        "fence_kdump" => ("nodename", installed_path(agent).is_none()),
+        _ => return Ok(()),
+    };
+    if !is_built_in {
+        return Ok(());
+    }
+
+    let mut options = vec![(target.to_owned(), "node".to_owned())];
+    options.extend(params.iter().filter(|(name, _)| !name.starts_with("pcmk_")).cloned());
+    // The last occurrence wins.
+    options.push(("action".to_owned(), "validate-all".to_owned()));
+    options.push(("quiet".to_owned(), "0".to_owned()));
+
+    let mut command = Command::new(program());
+    let Ok(done) = child::run(command.arg(agent), &input(&options), Some(time_limit)) else {
+        return Ok(());
+    };
+    match failure_reason(&done).split_once(": Failed: ") {
+        Some((_, reason)) => Err(reason.to_owned()),
+        None => Ok(()),
     }
 }
 

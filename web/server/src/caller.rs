@@ -170,8 +170,8 @@ pub(crate) fn etag(version: &str) -> [(HeaderName, HeaderValue); 1] {
     [(header::ETAG, value.unwrap_or(HeaderValue::from_static("")))]
 }
 
-/// Agent lookups available to the unprivileged server. Of the built-in agents, only `vip` and `container`
-/// validate their parameters here: the others may need root, or files that this service cannot see.
+/// Agent lookups available to the unprivileged server. Of the built-in agents, only `vip`, `container` and fence
+/// agents validate their parameters here: the others may need root, or files that this service cannot see.
 pub(crate) struct Unprivileged;
 
 impl Agents for Unprivileged {
@@ -180,7 +180,7 @@ impl Agents for Unprivileged {
     }
 
     fn validate(&self, agent: &Agent, params: &[(String, String)]) -> Result<(), String> {
-        if matches!(&*agent.name, "vip" | "container") {
+        if matches!(&*agent.name, "vip" | "container") || agent.class == "stonith" {
             Installed.validate(agent, params)
         } else {
             Ok(())

@@ -112,6 +112,10 @@ impl Agent {
     /// # Errors
     /// The agent's error message.
     pub fn validate(&self, params: &[(String, String)]) -> Result<(), String> {
+        if self.class == "stonith" {
+            return devices::validate(&self.name, params, QUERY_TIMEOUT);
+        }
+
         let is_native = self.provider.as_deref() == Some(NATIVE_PROVIDER)
             && super::native().any(|name| name == self.name);
         let Some(done) = is_native.then(|| self.validate_all(params)).flatten() else {
