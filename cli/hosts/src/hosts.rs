@@ -9,7 +9,9 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use fence_agents_ipmi::{BmcConfig, BmcFault, BmcServer, Privilege, Secret, User};
+use fence_agents_ipmi::{
+    BmcConfig, BmcFault, BmcHandle, BmcServer, ChassisControl, PowerError, Privilege, Secret, User,
+};
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use nix::sys::signal::{Signal, kill};
@@ -23,7 +25,7 @@ use crate::namespace::NetworkNamespace;
 use crate::power::HostPower;
 use crate::power_log::PowerLog;
 use crate::switch::Switch;
-use crate::{Context, DiskFault, Error};
+use crate::{BmcBehavior, Context, DiskFault, Error};
 
 /// UDP port of the BMCs.
 const BMC_PORT: u16 = 623;
@@ -38,8 +40,8 @@ pub struct Hosts {
 }
 
 impl Hosts {
-    /// Creates the switch and the BMCs; all hosts are off. Kills leftovers of an earlier run in the same work
-    /// directory.
+    /// Creates the switch and the BMCs, with realistic timing; all hosts are off. Kills leftovers of an earlier
+    /// run in the same work directory.
     pub fn new(config: Config) -> Result<Self, Error> {
         config.check()?;
         fs::create_dir_all(&config.work).context(|| format!("create {}", config.work.display()))?;
@@ -57,6 +59,7 @@ impl Hosts {
         write_hosts_file(&config)?;
         let inner = Arc::new(Inner {
             switch: Mutex::new(Switch::new()?),
+            chassis: hosts.iter().map(|_| Mutex::default()).collect(),
             hosts,
             names,
             log: PowerLog::default(),
@@ -68,6 +71,7 @@ impl Hosts {
                 _ => None,
             };
             made.bmcs.push(bmc);
+            made.set_bmc_behavior(&host.name, BmcBehavior::REALISTIC)?;
         }
         Ok(made)
     }
@@ -147,12 +151,88 @@ impl Hosts {
         self.inner.names.iter().try_for_each(|name| self.power_on(name))
     }
 
-    /// Cuts the power of a host. When this returns, nothing on the host runs or responds any more.
+    /// Switches a host off; its BMC keeps running. When this returns, nothing on the host runs or responds.
     pub fn power_off(&self, name: &str) -> Result<(), Error> {
         self.inner.power_off(self.at(name)?, "operator")
     }
 
-    /// Switches the power, and records the initiator in the power log.
+    /// Cuts the power of a host and its BMC.
+    pub fn pull_cord(&self, name: &str) -> Result<(), Error> {
+        let at = self.at(name)?;
+        {
+            let mut chassis = lock(&self.inner.chassis[at]);
+            chassis.is_unplugged = true;
+            chassis.going_off = None;
+        }
+        lock(&self.inner.switch).remove_bmc_address(self.bmc_address(name)?)?;
+        if let Some(bmc) = &self.bmcs[at] {
+            bmc.handle().restart(Duration::ZERO);
+        }
+        self.inner.power_off(at, "power cord")
+    }
+
+    /// Undoes [`Hosts::pull_cord`]: the BMC responds again, and the host starts.
+    pub fn plug_in_cord(&self, name: &str) -> Result<(), Error> {
+        let at = self.at(name)?;
+        let was_unplugged = std::mem::take(&mut lock(&self.inner.chassis[at]).is_unplugged);
+        if was_unplugged {
+            self.add_bmc_address(name)?;
+        }
+        self.inner.power_on(at, "power cord")
+    }
+
+    /// Changes the timing and quirks of a host's BMC.
+    pub fn set_bmc_behavior(&self, name: &str, behavior: BmcBehavior) -> Result<(), Error> {
+        let at = self.at(name)?;
+        lock(&self.inner.chassis[at]).behavior = behavior;
+        if let Some(bmc) = &self.bmcs[at] {
+            bmc.handle().set_reply_time(behavior.reply_time);
+            bmc.handle().set_session_limits(behavior.sessions);
+        }
+        Ok(())
+    }
+
+    pub fn bmc_behavior(&self, name: &str) -> Result<BmcBehavior, Error> {
+        Ok(lock(&self.inner.chassis[self.at(name)?]).behavior)
+    }
+
+    /// Restarts a host's embedded BMC: it forgets its sessions and a power-off in progress, and does not respond
+    /// for this time. The host is not affected.
+    pub fn restart_bmc(&self, name: &str, time: Duration) -> Result<(), Error> {
+        self.embedded_bmc(name)?.restart(time);
+        lock(&self.inner.chassis[self.at(name)?]).going_off = None;
+        Ok(())
+    }
+
+    /// The number of sessions of a host's embedded BMC, as of its last request.
+    pub fn bmc_sessions(&self, name: &str) -> Result<usize, Error> {
+        Ok(self.embedded_bmc(name)?.session_count())
+    }
+
+    /// The power state that a host's BMC reports.
+    pub fn bmc_reads_on(&self, name: &str) -> Result<bool, Error> {
+        Ok(self.inner.reads_on(self.at(name)?))
+    }
+
+    /// Accepts a command on behalf of a host's external BMC, and records the initiator in the power log.
+    pub fn bmc_command(
+        &self,
+        name: &str,
+        control: ChassisControl,
+        by: &str,
+    ) -> Result<(), PowerError> {
+        let at = self.at(name).map_err(|_| PowerError::Failed)?;
+        self.inner.control(at, control, by.to_owned())
+    }
+
+    fn embedded_bmc(&self, name: &str) -> Result<BmcHandle, Error> {
+        match &self.bmcs[self.at(name)?] {
+            Some(bmc) => Ok(bmc.handle()),
+            None => Err(Error::Config(format!("host {name} has no embedded BMC"))),
+        }
+    }
+
+    /// Switches the power at once, and records the initiator in the power log.
     pub fn set_power(&self, name: &str, on: bool, by: &str) -> Result<(), Error> {
         let at = self.at(name)?;
         if on { self.inner.power_on(at, by) } else { self.inner.power_off(at, by) }
@@ -164,10 +244,7 @@ impl Hosts {
 
     /// Injects a fault into a host's BMC, or clears it.
     pub fn set_bmc_fault(&self, name: &str, fault: BmcFault) -> Result<(), Error> {
-        match &self.bmcs[self.at(name)?] {
-            Some(bmc) => bmc.handle().set_fault(fault),
-            None => return Err(Error::Config(format!("host {name} has no embedded BMC"))),
-        }
+        self.embedded_bmc(name)?.set_fault(fault);
         Ok(())
     }
 

@@ -6,14 +6,16 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::host::{Host, ProcessHandle};
+use crate::power::Chassis;
 use crate::power_log::PowerLog;
 use crate::switch::Switch;
 use crate::{Context, Error, exec};
 
-/// State shared by the BMC threads and the owner. Lock order: host before switch.
+/// State shared by the BMC threads and the owner. Lock order: chassis, host, switch.
 pub(crate) struct Inner {
     pub(crate) switch: Mutex<Switch>,
     pub(crate) hosts: Vec<Mutex<Host>>,
+    pub(crate) chassis: Vec<Mutex<Chassis>>,
     pub(crate) names: Vec<String>,
     pub(crate) log: PowerLog,
 }
@@ -29,6 +31,11 @@ impl Inner {
     }
 
     pub(crate) fn power_on(self: &Arc<Self>, at: usize, by: &str) -> Result<(), Error> {
+        let chassis = lock(&self.chassis[at]);
+        if chassis.is_unplugged {
+            return Err(Error::Unplugged(self.names[at].clone()));
+        }
+
         let mut host = lock(&self.hosts[at]);
         if host.init().is_some() {
             return Ok(());

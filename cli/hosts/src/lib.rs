@@ -11,13 +11,14 @@
 //!   `power_off` returns only after the last one has exited;
 //! - all hosts terminate with the creating process, however it exits: each PID 1 watches a pipe to that
 //!   process, and a namespace terminates with its PID 1, so Ctrl-C needs no handler;
-//! - a BMC is independent of its host: it responds while the host is off.
+//! - a BMC is independent of its host: it responds while the host is off, unless the power cord is pulled.
 //!
 //! Addresses, which only exist in the namespaces: host N has 10.77.0.N/24 and fd77::N/64 on `eth0` and
 //! 10.77.1.(100+N)/24 on `eth1`; its BMC is 10.77.1.N port 623.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
 
+mod behavior;
 mod config;
 mod exec;
 mod host;
@@ -32,6 +33,7 @@ mod power_log;
 mod stage;
 mod switch;
 
+pub use behavior::{BmcBehavior, PowerReading};
 pub use config::{BmcSettings, Config, HostConfig};
 pub use exec::Output;
 pub use hosts::Hosts;
@@ -60,6 +62,9 @@ pub enum Error {
     /// The host is powered off.
     #[error("host {0} is off")]
     Off(String),
+    /// The host cannot be powered on.
+    #[error("the power cord of host {0} is pulled")]
+    Unplugged(String),
     /// The configuration is invalid.
     #[error("{0}")]
     Config(String),

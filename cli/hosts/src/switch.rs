@@ -61,6 +61,8 @@ impl Switch {
                 // Otherwise a bridge uses the lowest MAC address of its ports, which changes as hosts come
                 // and go, leaving stale neighbour entries for the BMCs.
                 switch.netlink.set_mac(index, MANAGEMENT_MAC)?;
+                // Otherwise removing the first BMC's address removes all of them.
+                switch.netlink.promote_secondaries(index)?;
             }
             switch.netlink.set_up(index, true)?;
         }
@@ -139,6 +141,16 @@ impl Switch {
     pub(crate) fn add_bmc_address(&mut self, ip: Ipv4Addr) -> Result<(), Error> {
         let bridge = self.netlink.link_index(MANAGEMENT)?;
         Ok(self.netlink.add_address(&NewAddress::new(bridge, IpAddr::V4(ip), 24))?)
+    }
+
+    /// Removes a BMC's address, so that not even ARP is answered. Its sockets stay bound.
+    pub(crate) fn remove_bmc_address(&mut self, ip: Ipv4Addr) -> Result<(), Error> {
+        let bridge = self.netlink.link_index(MANAGEMENT)?;
+        match self.netlink.delete_address(bridge, IpAddr::V4(ip), 24) {
+            // The host has no BMC.
+            Err(error) if error.errno() == Some(libc::EADDRNOTAVAIL) => Ok(()),
+            done => Ok(done?),
+        }
     }
 
     /// A socket bound to an address of the switch.

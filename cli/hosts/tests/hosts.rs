@@ -7,9 +7,10 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use cli_hosts::{BmcSettings, Config, HostConfig, Hosts};
+use cli_hosts::{BmcBehavior, BmcSettings, Config, HostConfig, Hosts, PowerReading};
 use fence_agents_ipmi::{
-    BmcFault, ChassisControl, CipherSuite, ClientConfig, Connection, Privilege, Secret, Timing,
+    BmcFault, ChassisControl, CipherSuite, ClientConfig, Connection, Error, Privilege, Secret,
+    SessionLimits, Timing,
 };
 use nix::libc;
 use nix::sys::signal::Signal;
@@ -92,7 +93,7 @@ fn ask(hosts: &Hosts, from: &str, to: &str) -> Option<String> {
     hosts.network(from).unwrap().run(connect).unwrap()
 }
 
-fn log_in(hosts: &Hosts, from: &str, to: &str) -> Result<Connection, fence_agents_ipmi::Error> {
+fn log_in(hosts: &Hosts, from: &str, to: &str) -> Result<Connection, Error> {
     let config = ClientConfig {
         user: "admin".into(),
         password: Secret::new("secret"),
@@ -165,6 +166,7 @@ fn host_lifecycle_and_isolation() {
 fn bmc_controls_power_and_responds_while_host_is_off() {
     let directory = Directory::new("bmc");
     let hosts = Hosts::new(config(&directory)).unwrap();
+    hosts.set_bmc_behavior("beta", BmcBehavior::INSTANT).unwrap();
     hosts.power_on_all().unwrap();
     serve(&hosts, "beta");
     assert_eq!(ask(&hosts, "client", "beta").as_deref(), Some("beta"));
@@ -202,6 +204,59 @@ fn bmc_controls_power_and_responds_while_host_is_off() {
     assert!(log_in(&hosts, "alpha", "beta").is_err());
     hosts.set_bmc_fault("beta", BmcFault::None).unwrap();
     assert!(log_in(&hosts, "alpha", "beta").is_ok());
+}
+
+#[test]
+#[ignore = "needs root"]
+fn readings_and_power_follow_the_behavior() {
+    let directory = Directory::new("quirks");
+    let hosts = Hosts::new(config(&directory)).unwrap();
+    hosts.power_on_all().unwrap();
+    let mut bmc = log_in(&hosts, "alpha", "beta").unwrap();
+    let is_on = || hosts.is_on("beta").unwrap();
+
+    // The readings before the command, after it, and after the power has dropped.
+    for (reading, expected) in [
+        (PowerReading::True, [true, true, false]),
+        (PowerReading::Early, [true, false, false]),
+        (PowerReading::FalseOff, [false, true, false]),
+        (PowerReading::Late(WAIT), [true, true, true]),
+    ] {
+        hosts.power_on("beta").unwrap();
+        hosts.set_bmc_behavior("beta", BmcBehavior { reading, ..BmcBehavior::REALISTIC }).unwrap();
+        let before = bmc.chassis_status().unwrap().power_on;
+        bmc.chassis_control(ChassisControl::PowerDown).unwrap();
+        let during = bmc.chassis_status().unwrap().power_on;
+        assert!(is_on());
+
+        bmc.chassis_control(ChassisControl::PowerUp).unwrap();
+        until("the power drops", || !is_on());
+        let after = bmc.chassis_status().unwrap().power_on;
+        assert_eq!([before, during, after], expected, "{reading:?}");
+    }
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_bmc_loses_its_sessions_in_a_restart_and_its_power_with_the_cord() {
+    let directory = Directory::new("cord");
+    let hosts = Hosts::new(config(&directory)).unwrap();
+    hosts.power_on_all().unwrap();
+    let sessions = SessionLimits { count: 1, ..SessionLimits::DEFAULT };
+    hosts.set_bmc_behavior("alpha", BmcBehavior { sessions, ..BmcBehavior::INSTANT }).unwrap();
+
+    let _first = log_in(&hosts, "client", "alpha").unwrap();
+    assert_eq!(log_in(&hosts, "client", "alpha").err(), Some(Error::NoFreeSession));
+    hosts.restart_bmc("alpha", Duration::ZERO).unwrap();
+    let _second = log_in(&hosts, "client", "alpha").unwrap();
+
+    hosts.pull_cord("alpha").unwrap();
+    assert!(!hosts.is_on("alpha").unwrap() && hosts.power_on("alpha").is_err());
+    assert!(log_in(&hosts, "client", "alpha").is_err());
+    assert!(log_in(&hosts, "client", "beta").is_ok());
+
+    hosts.plug_in_cord("alpha").unwrap();
+    assert!(log_in(&hosts, "beta", "alpha").unwrap().chassis_status().unwrap().power_on);
 }
 
 #[test]

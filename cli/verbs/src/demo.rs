@@ -1,7 +1,7 @@
 //! `systole demo`: runs a real three-node cluster on this machine and shows a failover.
 //!
-//! Every node is a simulated host (namespaces) with its own BMC, and runs the real daemon. It requires
-//! neither other programs nor root.
+//! Every node is a simulated host (namespaces) with its own BMC, which has realistic timing, and runs the real daemon.
+//! It requires neither other programs nor root.
 
 mod database;
 mod steps;
@@ -333,11 +333,14 @@ impl Demo {
                 }
             }
         });
-        print_line(&format!("Cutting the power of {holder}, which holds the VIP.\n"));
-        let cut_ms = now_ms();
+        print_line(&format!(
+            "Switching off {holder}, which holds the VIP. Its BMC keeps running. The fence agent sends \
+             the power-off anyway,\nand waits 2 s before it believes the result.\n"
+        ));
+        let off_ms = now_ms();
         self.hosts.power_off(&holder)?;
-        let mut steps = Steps::new(cut_ms, &holder);
-        print_line(&steps::line(0, &format!("power of {holder} cut")));
+        let mut steps = Steps::new(off_ms, &holder);
+        print_line(&steps::line(0, &format!("{holder} switched off")));
         let begun = Instant::now();
         while !steps.complete() {
             self.check_stop()?;

@@ -1,7 +1,8 @@
 //! OpenIPMI's `ipmi_sim` as the BMC of a host.
 //!
 //! For each chassis command it runs a script that passes the arguments through a pipe to a thread
-//! of the lab. That thread switches the host and replies through another pipe.
+//! of the lab. That thread switches the host and replies through another pipe. The BMC's behaviour
+//! therefore applies to chassis commands only: logins are instant, and sessions are those of `ipmi_sim`.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{Read, Write};
@@ -17,7 +18,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use cli_hosts::Hosts;
-use fence_agents_ipmi::{CipherSuite, ClientConfig, Connection, Privilege, Secret, Timing};
+use fence_agents_ipmi::{
+    ChassisControl, CipherSuite, ClientConfig, Connection, Privilege, Secret, Timing,
+};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -194,22 +197,27 @@ impl Switch {
         let number = words.next().unwrap_or("0");
         let words: Vec<&str> = words.collect();
         let Some(hosts) = self.hosts.upgrade() else { return format!("{number} 1\n") };
-        let set = |on: bool| {
+        let set = |control| {
             let by = format!("ipmi_sim: {}", words.join(" "));
-            self.shared.lies.load(Ordering::Relaxed) || hosts.set_power(&self.host, on, &by).is_ok()
+            self.shared.lies.load(Ordering::Relaxed)
+                || hosts.bmc_command(&self.host, control, &by).is_ok()
         };
         let (done, text) = match words[..] {
             ["get", "power"] => {
-                let on = hosts.is_on(&self.host).unwrap_or(false);
+                let on = hosts.bmc_reads_on(&self.host).unwrap_or(false);
                 (true, format!("power:{}", u8::from(on)))
             }
             ["get", "boot"] => (true, "boot:none".to_owned()),
-            ["set", "power", "0"] | ["set", "shutdown", _] => (set(false), String::new()),
-            ["set", "power", "1"] => (set(true), String::new()),
-            ["set", "reset", _] => (set(false) && set(true), String::new()),
+            ["set", "power", "0"] | ["set", "shutdown", _] => {
+                (set(ChassisControl::PowerDown), String::new())
+            }
+            ["set", "power", "1"] => (set(ChassisControl::PowerUp), String::new()),
+            ["set", "reset", _] => (set(ChassisControl::HardReset), String::new()),
             ["check", ..] | ["set", "boot", _] => (true, String::new()),
             _ => (false, String::new()),
         };
+
+        std::thread::sleep(hosts.bmc_behavior(&self.host).unwrap_or_default().reply_time);
         format!("{number} {} {text}\n", u8::from(!done))
     }
 }

@@ -41,7 +41,7 @@ mod web;
 mod writers;
 
 pub use certificates::Certificates;
-pub use cli_hosts::DiskFault;
+pub use cli_hosts::{BmcBehavior, DiskFault, PowerReading};
 pub use cluster::{ADD_SECOND_LINK, corosync_conf, systole};
 pub use database::Database;
 pub use delay::DelayedCable;
@@ -110,6 +110,7 @@ pub struct LabBuilder {
     lossy: Vec<PathBuf>,
     files: Vec<(PathBuf, PathBuf)>,
     bmc: Bmc,
+    bmc_behavior: BmcBehavior,
     /// Symlinks in a directory that comes first in the hosts' PATH: name and target.
     tools: Vec<(String, PathBuf)>,
     /// Files on each host's disk: path, content, and whether they are world-readable.
@@ -162,6 +163,12 @@ impl LabBuilder {
     /// Selects the BMCs; the default is the embedded one.
     pub fn bmc(mut self, bmc: Bmc) -> Self {
         self.bmc = bmc;
+        self
+    }
+
+    /// Sets the timing and quirks of all BMCs; the default is [`BmcBehavior::REALISTIC`].
+    pub fn bmc_behavior(mut self, behavior: BmcBehavior) -> Self {
+        self.bmc_behavior = behavior;
         self
     }
 
@@ -251,6 +258,7 @@ impl LabBuilder {
         };
         for name in &names {
             self.fill_disk(&lab, name)?;
+            lab.set_bmc_behavior(name, self.bmc_behavior)?;
             if self.bmc == Bmc::IpmiSim {
                 lab.simulators.push(Simulator::start(&lab.hosts, name)?);
             }
@@ -316,6 +324,7 @@ impl Lab {
             lossy: Vec::new(),
             files: Vec::new(),
             bmc: Bmc::Embedded,
+            bmc_behavior: BmcBehavior::REALISTIC,
             tools: Vec::new(),
             contents: Vec::new(),
             links: Vec::new(),

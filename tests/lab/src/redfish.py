@@ -1,7 +1,9 @@
 """A BMC with Redfish for all hosts of the lab: passes commands on to their BMCs with IPMI.
 
-Arguments: port, certificate, key, and NAME=OPTIONS for each host, where OPTIONS are those of the fence
-agent, separated by commas.
+So each system has the timing and quirks of its BMC, and answers 503 while that is unreachable.
+
+Arguments: port, certificate, key, the PowerState of a running host, and NAME=OPTIONS for each
+host, where OPTIONS are those of the fence agent, separated by commas.
 """
 
 import http.server
@@ -11,13 +13,17 @@ import subprocess
 import sys
 
 SYSTEMS = "/redfish/v1/Systems"
-port, certificate, key, *hosts = sys.argv[1:]
+port, certificate, key, running, *hosts = sys.argv[1:]
 hosts = dict(host.split("=", 1) for host in hosts)
 
 
-def ipmi(host, action):
-    options = hosts[host].replace(",", "\n") + f"\naction={action}\n"
-    return subprocess.run(["fence_systole_ipmi"], input=options.encode()).returncode
+def ipmi(host: str, action: str) -> subprocess.CompletedProcess[str]:
+    """Runs the agent, which reads the state once after a command instead of waiting for it."""
+    options = hosts[host].split(",")
+    options += [f"action={action}", "power_wait=0", "power_timeout=0.001", "retry_on=0"]
+    return subprocess.run(
+        ["fence_systole_ipmi"], input="\n".join(options), text=True, capture_output=True
+    )
 
 
 class Bmc(http.server.BaseHTTPRequestHandler):
@@ -34,8 +40,9 @@ class Bmc(http.server.BaseHTTPRequestHandler):
         host = self.path.rsplit("/", 1)[-1]
         if host in hosts:
             reset = {"target": f"{SYSTEMS}/{host}/Actions/ComputerSystem.Reset"}
-            power = "Off" if ipmi(host, "status") == 2 else "On"
-            self.answer(200, {"PowerState": power, "Actions": {"#ComputerSystem.Reset": reset}})
+            power = {0: running, 2: "Off"}.get(ipmi(host, "status").returncode)
+            system = {"PowerState": power, "Actions": {"#ComputerSystem.Reset": reset}}
+            self.answer(200 if power else 503, system)
         elif self.path == SYSTEMS:
             self.answer(200, {"Members": [{"@odata.id": f"{SYSTEMS}/{host}"} for host in hosts]})
         else:
@@ -45,8 +52,9 @@ class Bmc(http.server.BaseHTTPRequestHandler):
         length = int(self.headers["Content-Length"])
         reset = json.loads(self.rfile.read(length))["ResetType"]
         host = self.path.split("/")[-3]
-        failed = ipmi(host, "on" if reset == "On" else "off")
-        self.answer(500 if failed else 200, {})
+        result = ipmi(host, "on" if reset == "On" else "off")
+        is_accepted = result.returncode == 0 or "the BMC accepted" in result.stderr
+        self.answer(200 if is_accepted else 503, {})
 
 
 server = http.server.ThreadingHTTPServer(("", int(port)), Bmc)

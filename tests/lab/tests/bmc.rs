@@ -5,7 +5,10 @@ use std::net::Ipv4Addr;
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 
-use tests_lab::{ArpWatch, BMC_PASSWORD, Cluster, Fencing};
+use fence_agents_ipmi::SessionLimits;
+use tests_lab::{
+    ArpWatch, BMC_PASSWORD, BMC_USER, Bmc, BmcBehavior, CLIENT, Cluster, Fencing, PowerReading,
+};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 /// How long to check that nothing happens after fencing has failed.
@@ -145,6 +148,90 @@ fn recovery_does_not_wait_for_a_bmc_that_cannot_power_on() {
     cluster.must(&other, &format!("stonith fence {owner}"));
     cluster.wait_formed();
     assert!(!is_reported());
+}
+
+/// Three nodes with embedded BMCs, and the owner of their address.
+fn embedded_cluster(name: &str) -> (Cluster, ArpWatch, String) {
+    let cluster = Cluster::start_lab(Cluster::lab(name, 3).bmc(Bmc::Embedded).build().unwrap());
+    cluster.make_fence_devices();
+    cluster.make_vip("vip", VIP, "");
+    let watch = cluster.watch(VIP);
+    let owner = cluster.wait_owner(&watch, None);
+    cluster.settle();
+    (cluster, watch, owner)
+}
+
+#[test]
+fn the_address_moves_only_after_the_power_has_dropped_if_off_is_read_early() {
+    let (cluster, watch, owner) = embedded_cluster("early-off");
+    let behavior = BmcBehavior {
+        reading: PowerReading::Early,
+        power_off_time: Duration::from_millis(1800),
+        ignores_on_for: Duration::from_secs(2),
+        ..BmcBehavior::REALISTIC
+    };
+    cluster.set_bmc_behavior(&owner, behavior).unwrap();
+
+    let since = Instant::now();
+    cluster.freeze(&owner).unwrap();
+    cluster.taken_over(&watch, &owner, since);
+    // The first "power on" is ignored.
+    cluster.wait_formed();
+}
+
+#[test]
+fn the_clusters_own_checks_leave_the_last_session_to_the_fence() {
+    let (cluster, watch, owner) = embedded_cluster("last-session");
+    // A leaked session outlasts the test.
+    let sessions = SessionLimits { count: 1, idle_timeout: Duration::from_secs(3600) };
+    let reply_time = Duration::from_millis(900);
+    let behavior = BmcBehavior { sessions, reply_time, ..BmcBehavior::REALISTIC };
+    cluster.set_bmc_behavior(&owner, behavior).unwrap();
+
+    let since = Instant::now();
+    cluster.freeze(&owner).unwrap();
+    cluster.taken_over(&watch, &owner, since);
+}
+
+#[test]
+fn a_host_in_an_unusual_power_state_is_powered_off() {
+    let cluster = Cluster::start_lab(Cluster::lab("state", 3).bmc(Bmc::Embedded).build().unwrap());
+    cluster.start_redfish_reading(443, "Reset").unwrap();
+    let ip = cluster.address(CLIENT).unwrap();
+    let ask = format!("curl --silent --insecure --max-time 5 https://{ip}/redfish/v1");
+    cluster.wait("the BMC answers", || cluster.sh(CLIENT, &ask).is_ok());
+    let create = format!(
+        "stonith create bmcs fence_systole_redfish ip={ip} username={BMC_USER} \
+         password={BMC_PASSWORD} ssl_insecure=1 pcmk_host_map=node1:node1;node2:node2;node3:node3"
+    );
+    cluster.must("node1", &create);
+    cluster.make_vip("vip", VIP, "");
+    let watch = cluster.watch(VIP);
+    let owner = cluster.wait_owner(&watch, None);
+
+    let since = Instant::now();
+    cluster.freeze(&owner).unwrap();
+    cluster.taken_over(&watch, &owner, since);
+    cluster.wait_formed();
+}
+
+#[test]
+fn a_fence_survives_a_restart_of_the_bmc_that_leaves_a_false_reading() {
+    let (cluster, watch, owner) = embedded_cluster("bmc-restart");
+    let slow = BmcBehavior {
+        reading: PowerReading::Early,
+        power_off_time: Duration::from_secs(3600),
+        ..BmcBehavior::REALISTIC
+    };
+    cluster.set_bmc_behavior(&owner, slow).unwrap();
+
+    let since = Instant::now();
+    cluster.freeze(&owner).unwrap();
+    cluster.wait("the power-off has begun", || !cluster.bmc_reads_on(&owner).unwrap());
+    cluster.restart_bmc(&owner, Duration::from_secs(2)).unwrap();
+    let confused = BmcBehavior { reading: PowerReading::FalseOff, ..BmcBehavior::REALISTIC };
+    cluster.set_bmc_behavior(&owner, confused).unwrap();
+    cluster.taken_over(&watch, &owner, since);
 }
 
 /// Replaces a script atomically, because it may be running.

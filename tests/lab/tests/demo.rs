@@ -187,8 +187,8 @@ fn time_of(text: &str, step: &str) -> f64 {
 fn shows_a_failover(text: &str) {
     assert!(text.contains("The VIP 10.77.0.100 responded"), "{text}");
     assert!(text.contains("rejoined the cluster after"), "{text}");
-    let [cut, detected, membership, fenced, started, answers] = [
-        "cut",
+    let [off, detected, membership, fenced, started, answers] = [
+        "switched off",
         "loss detected",
         "new membership formed",
         "fence confirmed by the BMC",
@@ -196,7 +196,7 @@ fn shows_a_failover(text: &str) {
         "VIP answers again, from ",
     ]
     .map(|step| time_of(text, step));
-    assert!(cut == 0.0 && cut < detected && detected <= membership, "{text}");
+    assert!(off == 0.0 && off < detected && detected <= membership, "{text}");
     assert!(membership <= fenced && fenced <= started && fenced <= answers, "{text}");
     assert!(text.contains("username=admin password=… "), "{text}");
 }
@@ -247,7 +247,7 @@ fn is_tried(user: u32) {
 
     // Interrupted during the failover.
     let mut demo = Demo::start(&place, &[]);
-    demo.wait_for(|text| text.contains("Cutting the power of"), "the power cut");
+    demo.wait_for(|text| text.contains("Switching off"), "the fault");
     demo.signal(Signal::SIGINT);
     assert!(demo.end().success(), "{}", demo.text());
     assert_eq!(place.leftovers(), [""; 0]);

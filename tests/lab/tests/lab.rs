@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
-use tests_lab::{BMC_PASSWORD, BMC_USER, Bmc, CLIENT, Lab};
+use tests_lab::{BMC_PASSWORD, BMC_USER, Bmc, BmcBehavior, CLIENT, Lab};
 
 const WAIT: Duration = Duration::from_secs(10);
 const STEP: Duration = Duration::from_millis(5);
@@ -13,6 +13,7 @@ const STEP: Duration = Duration::from_millis(5);
 fn ipmitool_switches_hosts_through_ipmi_sim() {
     let lab = Lab::builder("ipmi", 2)
         .bmc(Bmc::IpmiSim)
+        .bmc_behavior(BmcBehavior::INSTANT)
         .persistent("/var/lib/lab-test")
         .command(["sh", "-c", "echo boot >>/var/lib/lab-test/boots; exec sleep 1000"])
         .build()

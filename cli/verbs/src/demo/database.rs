@@ -90,7 +90,7 @@ impl Demo {
                     std::thread::sleep(Duration::from_millis(10));
                 }
             });
-            let result = self.cut_power(primary, last);
+            let result = self.switch_off(primary, last);
             is_over.store(true, Ordering::Relaxed);
             result
         })?;
@@ -117,20 +117,20 @@ impl Demo {
     }
 
     /// `last` is when the latest acknowledged insert began.
-    fn cut_power(&self, primary: &str, last: impl Fn() -> Option<Instant>) -> anyhow::Result<()> {
+    fn switch_off(&self, primary: &str, last: impl Fn() -> Option<Instant>) -> anyhow::Result<()> {
         let began = Instant::now();
         self.wait("the client to write", |_| {
             last().is_some_and(|at| at > began + Duration::from_secs(1))
         })?;
         print_line(&format!(
-            "\nA client is inserting rows. Cutting the power of {primary}, the primary."
+            "\nA client is inserting rows. Switching off {primary}, the primary; its BMC keeps running."
         ));
         self.hosts.power_off(primary)?;
-        let cut = Instant::now();
-        self.wait("the client to write again", |_| last().is_some_and(|at| at > cut))?;
+        let off = Instant::now();
+        self.wait("the client to write again", |_| last().is_some_and(|at| at > off))?;
         print_line(&format!(
             "The client resumed writing after {:.2} s.",
-            cut.elapsed().as_secs_f64()
+            off.elapsed().as_secs_f64()
         ));
         Ok(())
     }

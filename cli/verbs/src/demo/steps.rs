@@ -6,7 +6,7 @@ use super::Observation;
 
 /// Tracks which steps have occurred.
 pub(super) struct Steps {
-    cut_ms: u64,
+    off_ms: u64,
     lost: String,
     seen: Vec<Step>,
 }
@@ -24,9 +24,9 @@ enum Step {
 const STEPS: usize = 5;
 
 impl Steps {
-    /// The power of the host `lost` was cut at `cut_ms`.
-    pub(super) fn new(cut_ms: u64, lost: &str) -> Steps {
-        Steps { cut_ms, lost: lost.to_owned(), seen: Vec::new() }
+    /// The host `lost` was switched off at `off_ms`.
+    pub(super) fn new(off_ms: u64, lost: &str) -> Steps {
+        Steps { off_ms, lost: lost.to_owned(), seen: Vec::new() }
     }
 
     /// Returns the output line for a step on its first occurrence.
@@ -36,7 +36,7 @@ impl Steps {
             return None;
         }
         self.seen.push(step);
-        Some(line(at_ms.saturating_sub(self.cut_ms), &text))
+        Some(line(at_ms.saturating_sub(self.off_ms), &text))
     }
 
     fn step(&self, seen: &Observation) -> Option<(u64, Step, String)> {
