@@ -12,7 +12,7 @@ use cib_xml::Doc;
 use crm_fencer::{Configuration, Finding, Host, Readiness, Ready, Severity, Site};
 use membership_conf::Config;
 
-use crate::{Cluster, advice};
+use crate::{Cluster, advice, drill};
 
 const PRIORITY_DELAY: &str = "priority-fencing-delay";
 
@@ -62,8 +62,9 @@ fn found(cib: Doc, conf: Option<&Config>) -> Vec<Finding> {
     let names = config.devices.values().map(|device| device.agent.as_str());
     let agents: BTreeMap<String, FenceAgent> =
         names.filter_map(|name| Some((name.to_owned(), metadata(name)?))).collect();
+    let drilled = drill::fence_times(&cib);
     let model = Model::from_doc(&Arc::new(cib), now);
-    crm_fencer::audit(&config, &agents, &site(&model, conf))
+    crm_fencer::audit(&config, &agents, &Site { drilled, ..site(&model, conf) })
 }
 
 /// A fence agent's metadata, if it is installed locally.
@@ -97,6 +98,8 @@ fn site(model: &Model, conf: Option<&Config>) -> Site {
         timeout: duration("fencing-timeout"),
         priority_delay: model.options.raw(PRIORITY_DELAY).map(|_| duration(PRIORITY_DELAY)),
         has_priorities: is_priority(&model.rsc_defaults.0) || has_priority(&model.resources),
+        race_margin: duration("fencing-race-margin"),
+        drilled: BTreeMap::new(),
         served: resources.filter_map(|def| address("ip", def)).collect(),
     }
 }

@@ -2,13 +2,14 @@
 //!
 //! The result is stored as a permanent node attribute, so it is replicated and survives restarts.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use admin_base::dates::Date;
 use anyhow::ensure;
 use cib_xml::Doc;
 use crm_procedures::guard::{Rule, listed};
-use crm_procedures::kinds::drill::{ATTRIBUTE, BACK_MS, FENCED_MS};
+use crm_procedures::kinds::drill::{ATTRIBUTE, BACK_MS, FENCED_MS, fenced_after};
 use crm_procedures::kinds::{Drill, Work};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -48,6 +49,12 @@ pub fn last(cib: &Doc, every: u32) -> Vec<Last> {
         Some(recorded(node.attr("uname")?, text.as_deref(), now, every))
     });
     last.collect()
+}
+
+/// By node, the time until the fence was confirmed, if its last drill has passed.
+pub(crate) fn fence_times(cib: &Doc) -> BTreeMap<String, Duration> {
+    let time = |last: Last| Some((last.node, fenced_after(&last.result?)?));
+    last(cib, EVERY_DAYS).into_iter().filter_map(time).collect()
 }
 
 /// Parses the drill attribute, which may hold arbitrary user-written text.
@@ -129,6 +136,25 @@ mod tests {
         assert!(is_overdue(Some("2026-12-01 05:00:00Z failed: what has passed is wrong")));
         assert!(is_overdue(Some("last week")));
         assert_eq!(Date::from_epoch(now).text(true), "2026-12-20 05:00:00Z", "as it is recorded");
+    }
+
+    #[test]
+    fn only_a_passed_drill_has_a_fence_time() {
+        let node = |name: &str, result: &str| {
+            format!(
+                "<node id='{name}' uname='{name}'><instance_attributes id='{name}-a'><nvpair id='{name}-d' \
+                 name='fence-drill' value='2026-12-01 05:00:00Z {result}'/></instance_attributes></node>"
+            )
+        };
+        let nodes = [
+            node("a", "passed: fenced after 12.5 s, back after 90.0 s"),
+            node("b", "failed: the node was fenced after 3.0 s, but did not rejoin"),
+            node("c", "passed: fenced after 1e300 s"),
+        ];
+        let xml =
+            format!("<cib><configuration><nodes>{}</nodes></configuration></cib>", nodes.concat());
+        let times = fence_times(&Doc::parse(&xml).unwrap());
+        assert_eq!(times, [("a".to_owned(), Duration::from_millis(12_500))].into());
     }
 
     #[test]

@@ -244,6 +244,10 @@ pub const OPTIONS: &[OptionDef] = &[
         Part::Fencer,
         "Interval at which each node verifies that it can use the other nodes' fence devices, 0 to disable",
     ),
+    option("fencing-race-margin", "25s", Check::Duration).about(
+        Part::Fencer,
+        "Time that a node leaves its peer to power it off, if both may have quorum and the peer fences first",
+    ),
     option("readiness-check-interval", "5min", Check::Duration).about(
         Part::Controller,
         "Interval at which each node checks that it could take over resources, 0 to disable",

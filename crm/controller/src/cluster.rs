@@ -266,12 +266,9 @@ impl Cluster {
         self.missing.remove(&node).is_some()
     }
 
-    /// Whether a missing node may also have quorum and fence this partition. Mutual fencing would leave no
-    /// survivor, so the side with the lowest node id goes first.
-    pub(crate) fn yields_to(&self, node: NodeId) -> bool {
-        !self.view.sole
-            && self.missing.contains_key(&node)
-            && self.view.members.iter().all(|member| *member > node)
+    /// Whether a missing node may also have quorum, and fence this partition.
+    pub(crate) fn is_rival(&self, node: NodeId) -> bool {
+        !self.view.sole && self.missing.contains_key(&node)
     }
 
     pub(crate) fn is_member(&self, node: NodeId) -> bool {

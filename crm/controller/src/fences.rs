@@ -9,7 +9,7 @@ use membership_base::{Incarnation, Instant};
 
 use crate::cluster::Cluster;
 use crate::fence_limit::{FenceLimiter, PRESENT, Verdict};
-use crate::{Effect, Level, MemberFence, Message, NEVER, Subject};
+use crate::{Effect, Level, MemberFence, Message, NEVER, Rival, Subject};
 
 /// Maximum backoff between attempts to fence the same node.
 const FENCE_PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -55,6 +55,8 @@ pub(crate) struct Fence {
     failed: Option<String>,
     /// `priority-fencing-delay`, if it applies to the node.
     delay_ms: u64,
+    /// `priority-fencing-delay`, if the node would apply it to this partition.
+    rival_delay_ms: u64,
     /// Node attributes that record for later plans which devices and parameters unfenced the node.
     unfenced_by: Vec<(&'static str, String)>,
     /// This DC's in-flight request for the target. There is at most one, because its effect on a later
@@ -133,7 +135,10 @@ impl Fences {
         let retry = self.failures.get(&key).map_or(now, |(_, at)| *at);
         let back = self.returns.get(target).map_or(now, |expected| expected.until);
         let failed = action.reason.as_deref().and_then(crm_graph::parse_failed_resource);
-        let delay_s = action.attribute("CRM_meta_priority_fencing_delay");
+        let delay_ms = |name: &str| {
+            let seconds: u64 = action.attribute(name).and_then(|s| s.parse().ok()).unwrap_or(0);
+            seconds.saturating_mul(1000)
+        };
         let digests = [
             ("#digests-all", "CRM_meta_digests_all"),
             ("#digests-secure", "CRM_meta_digests_secure"),
@@ -147,7 +152,8 @@ impl Fences {
             action_id: Some(action.id),
             not_before: retry.max(back),
             failed: failed.map(|id| cib_model::base_name(id).to_owned()),
-            delay_ms: delay_s.and_then(|s| s.parse().ok()).unwrap_or(0u64).saturating_mul(1000),
+            delay_ms: delay_ms("CRM_meta_priority_fencing_delay"),
+            rival_delay_ms: delay_ms("CRM_meta_rival_fencing_delay"),
             unfenced_by: unfenced_by.collect(),
             request: self.fences.remove(&key).and_then(|fence| fence.request),
         };
@@ -245,7 +251,10 @@ impl Fences {
             let ticket = self.tickets;
             let id = cluster.node_id(target);
             let missing = !id.is_some_and(|id| cluster.is_member(id));
-            let yields = id.is_some_and(|id| cluster.yields_to(id));
+            let rival = id.filter(|id| cluster.is_rival(*id)).map(|id| Rival {
+                has_lowest_id: cluster.view.members.iter().all(|member| *member > id),
+                delay_ms: fence.rival_delay_ms,
+            });
             let unfenced_by = fence.unfenced_by.clone();
             fence.request =
                 Some(Request { ticket, at: now, withdrawn: false, missing, unfenced_by });
@@ -266,7 +275,7 @@ impl Fences {
                 incarnation,
                 timeout_ms,
                 delay_ms,
-                yields,
+                rival,
             });
         }
         effects

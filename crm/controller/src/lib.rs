@@ -394,6 +394,15 @@ pub struct WireReport {
     pub queued_ms: u64,
 }
 
+/// A missing node that may also have quorum, and fence this partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Rival {
+    /// Whether its id is lower than that of every member.
+    pub has_lowest_id: bool,
+    /// The `priority-fencing-delay` that it applies to this partition.
+    pub delay_ms: u64,
+}
+
 /// The result of a fencing operation, as the controller needs it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fenced {
@@ -603,8 +612,8 @@ pub enum Effect {
         timeout_ms: u64,
         /// Initial delay, in addition to the devices' configured delays.
         delay_ms: u64,
-        /// The target may also have quorum and be fencing this node; let it go first.
-        yields: bool,
+        /// Set if the target may also have quorum and be fencing this node.
+        rival: Option<Rival>,
     },
     /// Query the power state of a missing node. If it is off, it cannot return, and is fenced immediately.
     CheckPower {

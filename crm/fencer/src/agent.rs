@@ -19,6 +19,22 @@ pub const BUILT_IN: [&str; 12] = [
     "fence_watchdog",
 ];
 
+/// Further agents for BMCs of a single host, which ignore the plug.
+const OTHER_BMCS: [&str; 12] = [
+    "fence_alom",
+    "fence_amt",
+    "fence_amt_ws",
+    "fence_drac",
+    "fence_ilo",
+    "fence_ilo2",
+    "fence_ilo_ssh",
+    "fence_ilo3_ssh",
+    "fence_ilo4_ssh",
+    "fence_ilo5_ssh",
+    "fence_rsa",
+    "fence_rsb",
+];
+
 /// Whether `name` is a valid fence agent name. The name is used as a path component.
 pub fn is_agent_name(name: &str) -> bool {
     let is_plain = name.bytes().all(|b| b.is_ascii_alphanumeric() || b"_-.".contains(&b));
@@ -40,6 +56,11 @@ pub(crate) fn built_in_for_bmc(agent: &str) -> Option<&'static str> {
         REDFISH | "fence_redfish" => Some(REDFISH),
         _ => None,
     }
+}
+
+/// Whether the agent controls the BMC of a single host.
+pub fn is_bmc_agent(agent: &str) -> bool {
+    built_in_for_bmc(agent).is_some() || OTHER_BMCS.contains(&agent)
 }
 
 /// Whether this is a call of `fence_sbd` that relies on `SBD_DEVICE`, as crmsh configures it. The stock agent

@@ -14,6 +14,10 @@ use serde::Serialize;
 use crate::device::{Configuration, Device};
 use crate::targets::SharedTarget;
 
+/// The time to allow for a power-off that no drill has measured: the stock agents wait 5 s for the login and 20 s
+/// for the power to drop. It is also the default of `fencing-race-margin`.
+const SLOW_POWER_OFF: Duration = Duration::from_secs(25);
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
@@ -61,6 +65,10 @@ pub struct Site {
     pub priority_delay: Option<Duration>,
     /// Whether any resource has a `priority`.
     pub has_priorities: bool,
+    /// `fencing-race-margin`.
+    pub race_margin: Duration,
+    /// By node, the time until the fence of its last passed drill was confirmed.
+    pub drilled: BTreeMap<String, Duration>,
     /// Addresses provided by cluster resources, as (resource, address).
     pub served: Vec<(String, String)>,
 }
@@ -273,7 +281,8 @@ impl<'a> Audit<'a> {
                          than fencing-timeout ({} s)",
                         self.site.timeout.as_secs()
                     ),
-                    "a few seconds of difference between the nodes are enough; shorten the delays",
+                    "shorten the delays: they only have to decide which node goes first, and fencing-race-margin \
+                     keeps the other one behind it",
                 );
             }
         }
@@ -295,29 +304,66 @@ impl<'a> Audit<'a> {
                 "remove 'wait_for_all: 0' from the quorum section of corosync.conf",
             );
         }
-        let delay = |node: &Host| {
-            let ways = self.ways(&node.name);
-            let devices = ways.first().into_iter().flatten();
-            let delays = devices.map(|device| device.delay(&node.name, &mut Rng::new(0)));
-            delays.map(|delay| (delay.base, delay.max)).max().unwrap_or_default()
+        self.race_margin(&a.name, &b.name);
+    }
+
+    /// Checks that the node which fences second is off before it sends its own command.
+    fn race_margin(&mut self, a: &str, b: &str) {
+        let schedule = |node, requested| self.config.schedule(node, self.agents, requested);
+        let (Some(of_a), Some(of_b)) = (schedule(a, Duration::ZERO), schedule(b, Duration::ZERO))
+        else {
+            return;
         };
-        let (first, second) = (delay(a), delay(b));
-        let is_random = first.0 != first.1;
-        // Without any configured delay, not even one of 0, the node with the higher id waits.
-        let by_id = !self.config.has_delays() && self.site.priority_delay.is_none();
-        let by_priority =
-            self.site.priority_delay.is_some_and(|d| !d.is_zero()) && self.site.has_priorities;
-        if first == second && !is_random && !by_id && !by_priority {
-            self.add(
-                Severity::Warning,
-                format!("nodes {} and {} may power each other off (fence race)", a.name, b.name),
-                "when they lose contact, both have quorum and fence each other at the same time because \
-                 their delays are equal"
-                    .to_owned(),
-                "set pcmk_delay_base=5s for the device of the node that should survive, or remove \
-                 priority-fencing-delay, and pcmk_delay_base and pcmk_delay_max from all devices",
-            );
+
+        // The priority delay applies to either node, or to none if their priorities are equal.
+        let mut distance = of_a.distance(&of_b);
+        if let Some(delay) = self.site.priority_delay
+            && self.site.has_priorities
+            && let (Some(late_a), Some(late_b)) = (schedule(a, delay), schedule(b, delay))
+        {
+            distance = distance.min(late_a.distance(&of_b)).min(late_b.distance(&of_a));
         }
+        let margin = distance.max(self.site.race_margin);
+
+        let mut slowest = (Duration::ZERO, String::new());
+        for (node, schedule) in [(a, of_a), (b, of_b)] {
+            slowest = slowest.max(self.power_off_needs(node, schedule.first.0));
+        }
+        let (needed, evidence) = slowest;
+        if margin >= needed {
+            return;
+        }
+
+        self.add(
+            Severity::Warning,
+            format!("nodes {a} and {b} may power each other off (fence race)"),
+            format!(
+                "when they lose contact, both have quorum, and one fences only {} s after the other, but \
+                 {evidence}",
+                margin.as_secs()
+            ),
+            &format!(
+                "run 'systole property set fencing-race-margin={}s'",
+                needed.as_secs_f64().ceil()
+            ),
+        );
+    }
+
+    /// The margin that a node's power-off needs, and the evidence for it. `delay` precedes the command.
+    fn power_off_needs(&self, node: &str, delay: Duration) -> (Duration, String) {
+        let Some(drilled) = self.site.drilled.get(node) else {
+            let evidence = format!(
+                "a BMC may need {} s to power its host off, and no drill has measured {node} ('systole \
+                 stonith drill {node}')",
+                SLOW_POWER_OFF.as_secs()
+            );
+            return (SLOW_POWER_OFF, evidence);
+        };
+
+        // A drill is one sample of a healthy host, so allow half as much again.
+        let measured = drilled.saturating_sub(delay);
+        let evidence = format!("the drill of {node} needed {:.1} s", measured.as_secs_f64());
+        (measured + measured / 2, evidence)
     }
 
     /// Reports single points of failure that leave nodes unfenceable.

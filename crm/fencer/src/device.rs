@@ -6,13 +6,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cib_model::{FenceAgent, FenceDevice, FenceLevel as Level, FenceTarget as Target, Fencing};
+use cib_model::{
+    FenceAgent, FenceDevice, FenceLevel as Level, FenceTarget as Target, Fencing, WATCHDOG_AGENT,
+};
 use membership_base::Rng;
 
-use crate::agent::{SYSTEM_UUID, built_in_for_bmc};
+use crate::agent::{SYSTEM_UUID, built_in_for_bmc, is_bmc_agent};
 
 /// Maximum number of attempts of one action on one node.
 const TRIES_MAX: u32 = 100;
+
+/// Keeps sums of delays far from overflowing.
+const AGENT_SECONDS_MAX: f64 = 86_400.0;
 
 /// Passive agents: they succeed once the node reports that it is writing a crash dump.
 const LISTENERS: [&str; 2] = ["fence_kdump", "fence_systole_kdump"];
@@ -72,14 +77,6 @@ pub struct Configuration {
     pub levels: Vec<Level>,
     /// Permanent node attributes, for levels by attribute: (node, name) to value.
     pub node_attributes: BTreeMap<(String, String), String>,
-}
-
-impl Configuration {
-    /// Whether the delays of the devices decide which of two nodes is fenced first.
-    pub fn has_delays(&self) -> bool {
-        let delays = ["pcmk_delay_base", "pcmk_delay_max"];
-        self.devices.values().any(|device| delays.iter().any(|name| device.param(name).is_some()))
-    }
 }
 
 impl From<Fencing> for Configuration {
@@ -304,14 +301,23 @@ impl Device {
         lacks.then_some("the agent doesn't support 'on'")
     }
 
+    /// Whether the agent is the built-in one for IPMI or Redfish. A stock agent of the same name replaces it.
+    fn has_built_in_bmc_agent(&self, agent: Option<&FenceAgent>) -> bool {
+        built_in_for_bmc(&self.agent).is_some() && agent.is_some_and(|agent| agent.has(SYSTEM_UUID))
+    }
+
+    /// Whether this is a BMC with any other agent. Those send no power-off if the BMC reads "off", and leave
+    /// their session open if they are killed.
+    pub(crate) fn has_stock_bmc_agent(&self, agent: Option<&FenceAgent>) -> bool {
+        is_bmc_agent(&self.agent) && !self.has_built_in_bmc_agent(agent)
+    }
+
     /// Whether a reboot is executed as `off`, with `on` deferred until fencing has completed. This requires
     /// an agent whose reboot is known to be equivalent: a built-in BMC agent with no action override.
     pub(crate) fn powers_on_later(&self, agent: Option<&FenceAgent>) -> bool {
-        let is_built_in = built_in_for_bmc(&self.agent).is_some()
-            && agent.is_some_and(|agent| agent.has(SYSTEM_UUID));
         let is_plain =
             |action: &&str| self.renamed(action).is_none_or(|renamed| renamed == *action);
-        is_built_in
+        self.has_built_in_bmc_agent(agent)
             && ["reboot", "off", "on"].iter().all(is_plain)
             && !self.param("method").is_some_and(|method| method.eq_ignore_ascii_case("cycle"))
             && !self.must_unfence(agent)
@@ -332,20 +338,34 @@ impl Device {
                 out.push((name.clone(), value.clone()));
             }
         }
-        if let Some(target) = target {
+        let Some(target) = target else { return out };
+
+        if self.agent == WATCHDOG_AGENT {
+            // The cluster itself waits for the node of this name.
+            out.retain(|(name, _)| name != "nodename");
             out.push(("nodename".to_owned(), target.to_owned()));
-            let port = self.port(target);
-            let arguments = match (self.param("pcmk_host_argument"), agent) {
-                (Some("none"), _) => vec![],
-                (Some(argument), _) => vec![argument],
-                // `plug` and `port` are aliases, and the agent would use the last one.
-                (None, _) if self.param("plug").or(self.param("port")).is_some() => vec![],
-                (None, Some(agent)) => agent.host_argument.into_iter().collect(),
-                (None, None) => vec!["plug", "port"],
-            };
-            arguments.into_iter().for_each(|name| self.default_option(&mut out, name, &port));
+        } else {
+            // A configured value has precedence, as in Pacemaker: `fence_pve` takes it as the hypervisor.
+            self.default_option(&mut out, "nodename", target);
+        }
+
+        let port = self.port(target);
+        for name in self.host_arguments(agent) {
+            self.default_option(&mut out, name, &port);
         }
         out
+    }
+
+    /// The agent's parameters that get the target's port.
+    fn host_arguments(&self, agent: Option<&FenceAgent>) -> Vec<&str> {
+        match (self.param("pcmk_host_argument"), agent) {
+            (Some(argument), _) if argument.eq_ignore_ascii_case("none") => vec![],
+            (Some(argument), _) => vec![argument],
+            // `plug` and `port` are aliases, and the agent would use the last one.
+            (None, _) if self.param("plug").or(self.param("port")).is_some() => vec![],
+            (None, Some(agent)) => agent.host_argument.into_iter().collect(),
+            (None, None) => vec!["plug", "port"],
+        }
     }
 
     fn default_option(&self, out: &mut Vec<(String, String)>, name: &str, value: &str) {
@@ -399,6 +419,12 @@ impl Device {
         let max = Duration::from_millis(max.unwrap_or(base));
         let base = Duration::from_millis(base).min(max);
         Delay { base, max, drawn: rng.between(base, max) }
+    }
+
+    /// A parameter that the agent reads as a number of seconds, such as `delay`.
+    pub(crate) fn agent_seconds(&self, name: &str) -> Option<Duration> {
+        let seconds: f64 = self.param(name)?.trim().parse().ok()?;
+        Duration::try_from_secs_f64(seconds.min(AGENT_SECONDS_MAX)).ok()
     }
 }
 

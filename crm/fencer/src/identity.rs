@@ -10,7 +10,7 @@ use crate::{Effect, Fencer, Message};
 
 /// The permanent node attribute that overrides a node's UUID. Any value that is not a UUID, such as `none`,
 /// disables the comparison.
-const ATTRIBUTE: &str = "fence-uuid";
+pub(crate) const ATTRIBUTE: &str = "fence-uuid";
 
 /// Placeholder values reported by boards without a UUID.
 const PLACEHOLDERS: [u128; 3] = [0, u128::MAX, 0x0300_0200_0400_0500_0006_0007_0008_0009];

@@ -177,8 +177,8 @@ pub enum Input {
     },
     /// These nodes are running: discard the earlier queries of their power state.
     Running(Vec<String>),
-    /// Query the power state of a missing node. If its devices report it as off, [`Effect::PoweredOff`]
-    /// follows.
+    /// Query the power state of a missing node. If devices that can be trusted report it as off,
+    /// [`Effect::PoweredOff`] follows.
     CheckPower {
         target: String,
         /// Time after which the result is no longer needed.
@@ -243,6 +243,6 @@ pub enum Effect {
     Log(String),
     /// The fence readiness of these members has changed.
     Readiness(Vec<Readiness>),
-    /// Kill the agent of this run, which only reads a state or powers a node on; [`Input::Finished`] is still expected.
+    /// End the agent of this run, whose result no fence depends on; [`Input::Finished`] is still expected.
     EndRun { run: RunId },
 }

@@ -14,10 +14,12 @@
 //! - an operation that has run an agent is never cancelled; it can be withdrawn only before that, and only if
 //!   it has no other requester;
 //! - every request ends in exactly one [`Record`] that is not pending;
-//! - device verification is read-only and runs only while no node is being fenced.
+//! - device verification is read-only and runs only while no node is being fenced;
+//! - a device that verification has contradicted is not used for that node.
 
 #![forbid(unsafe_code)]
 
+mod advance;
 mod agent;
 mod audit;
 mod coverage;
@@ -29,29 +31,34 @@ mod methods;
 mod operation;
 mod power;
 mod power_on;
+mod race;
 mod readiness;
 mod record;
 mod steps;
 mod targets;
+mod trust;
 mod verify;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Incarnation, Instant, Rng};
 
-pub use agent::{AGENT_DIRS, BUILT_IN, is_agent_name, lacks_sbd_disks};
+pub use agent::{AGENT_DIRS, BUILT_IN, is_agent_name, is_bmc_agent, lacks_sbd_disks};
 pub use audit::{Finding, Host, Severity, Site, audit};
 pub use cib_model::FenceLevel as Level;
 use coverage::Query;
 use device::Agents;
 pub use device::{Configuration, Device, HostCheck, complaint, listens_for_dumps};
 pub use interface::{AgentFailure, Effect, Input, Message, RunId};
-use operation::{Known, Operation, Step};
+use operation::Operation;
+pub use race::Race;
 pub use readiness::{Check, Problem, Readiness, Ready, Verdict};
 use record::MANUAL;
 pub use record::{Cause, OperationId, Record, State};
 pub use targets::SharedTarget;
+use trust::Trust;
 use verify::Verifier;
 
 /// The exit status of a fence agent's `status` if the target is off.
@@ -106,6 +113,7 @@ pub struct Fencer {
     /// have ended by then.
     accepts_pending: bool,
     verifier: Verifier,
+    trust: Trust,
     effects: VecDeque<Effect>,
 }
 
@@ -113,6 +121,8 @@ pub struct Fencer {
 enum RunFor {
     /// An attempt of an operation owned by any member; `what` is for the log.
     Attempt { id: OperationId, attempt: u64, what: String },
+    /// The wait for a watchdog beside the attempts of an operation that this node owns.
+    Watchdog(OperationId),
     /// A query whether a device can fence a node.
     Query(Query),
     /// The metadata of an agent.
@@ -128,6 +138,15 @@ impl RunFor {
     fn verified_device(&self) -> Option<&Device> {
         match self {
             RunFor::Verification { device, .. } => Some(device),
+            _ => None,
+        }
+    }
+
+    /// The id of the device whose state a run reads, if that is its purpose.
+    fn read_device(&self) -> Option<&str> {
+        match self {
+            RunFor::Verification { device, .. } => Some(&device.id),
+            RunFor::Power { device, .. } => Some(device),
             _ => None,
         }
     }
@@ -165,6 +184,7 @@ impl Fencer {
             history: VecDeque::new(),
             accepts_pending: false,
             verifier: Verifier::default(),
+            trust: Trust::default(),
             effects: VecDeque::new(),
         }
     }
@@ -232,7 +252,10 @@ impl Fencer {
                 self.effects.push_back(Effect::Broadcast(Message::Forget { target }));
             }
             Input::Running(nodes) => self.discard_power_checks(&nodes),
-            Input::CheckPower { target, timeout_ms } => self.check_power(&target, timeout_ms),
+            Input::CheckPower { target, timeout_ms } => {
+                let left = Duration::from_millis(timeout_ms);
+                self.check_power(&target, power::Wait::GracePeriod, left);
+            }
             Input::Finished { run, result } => self.finished(now, run, result),
             Input::VerifyEvery(every) => self.verify_every(now, every),
         }
@@ -333,6 +356,7 @@ impl Fencer {
         }
 
         self.outdate_operations_on(names);
+        self.end_late_attempts(names);
         self.send_checks(names);
         self.report_lockouts(names);
     }
@@ -424,6 +448,7 @@ impl Fencer {
             }
             Message::Run { id, attempt, executor, device, action, target, timeout_ms } => {
                 self.note_attempt(&device, &action, &target);
+                self.end_power_checks_of(&device);
                 if executor == self.local {
                     self.run(id, attempt, &device, &action, &target, timeout_ms);
                 }
@@ -591,6 +616,7 @@ impl Fencer {
     fn add_pending(&mut self, record: Record) {
         self.begun += 1;
         self.order.insert(record.id.clone(), self.begun);
+        self.end_late_attempts(std::slice::from_ref(&record.target));
         self.pending.insert(record.id.clone(), record);
         self.interrupt_verification();
     }
@@ -671,7 +697,7 @@ impl Fencer {
         match self.running.remove(&run) {
             Some(RunFor::Power { target, device }) => {
                 let code = result.err().and_then(|failure| failure.code);
-                self.power_checked(target, device, code == Some(STATUS_OFF));
+                self.power_checked(now, target, device, code == Some(STATUS_OFF));
             }
             Some(RunFor::Attempt { id, attempt, what }) => {
                 let error = result.err();
@@ -690,6 +716,11 @@ impl Fencer {
                     self.effects.push_back(Effect::Broadcast(Message::Ran { id, attempt, error }));
                 }
             }
+            Some(RunFor::Watchdog(id)) => {
+                if let Some(operation) = self.owned.get_mut(&id) {
+                    operation.watchdog_ended(result.err());
+                }
+            }
             Some(RunFor::Query(query)) => self.queried(query, result),
             Some(RunFor::Metadata(agent)) => {
                 self.agent_read(agent, &result.unwrap_or_default());
@@ -702,143 +733,15 @@ impl Fencer {
         }
     }
 
-    /// Advances every operation that this node owns, in request order. Starts over when one releases a
-    /// device, because an earlier operation may be waiting for it.
-    fn advance(&mut self, now: Instant) {
-        self.suspend_power_ons();
-        while self.advance_until_release(now) {}
-        if self.begin_power_ons(now) {
-            while self.advance_until_release(now) {}
-        }
-    }
-
-    /// Returns true as soon as an operation releases a device, without advancing the later ones.
-    fn advance_until_release(&mut self, now: Instant) -> bool {
-        let mut ids: Vec<OperationId> =
-            self.owned.keys().filter(|id| self.may_advance(id)).cloned().collect();
-        // Power-ons have no request order and come last, so fencing gets a device first.
-        ids.sort_by_key(|id| self.order.get(id).copied().unwrap_or(u64::MAX));
-
-        for id in &ids {
-            let used_before = self.device_used_by(id);
-            self.advance_one(now, id);
-            if used_before.is_some() && used_before != self.device_used_by(id) {
-                return true;
-            }
-        }
-        false
-    }
-
-    fn device_used_by(&self, id: &OperationId) -> Option<String> {
-        self.owned.get(id)?.device_in_use().map(str::to_owned)
-    }
-
-    /// Carries out the steps of an operation until it waits or ends.
-    fn advance_one(&mut self, now: Instant, id: &OperationId) {
-        if !self.prepare(now, id) {
-            return;
-        }
-
-        let others = self.owned.keys().filter(|other| *other != id);
-        let in_use: Vec<String> = others.filter_map(|other| self.device_used_by(other)).collect();
-        let is_busy = |device: &Device| {
-            in_use.iter().filter(|used| **used == device.id).count() >= device.action_limit()
-        };
-
-        while let Some(operation) = self.owned.get_mut(id) {
-            let id = id.clone();
-            let target = operation.target().to_owned();
-            let step = operation.next(now, is_busy);
-            self.effects.extend(operation.pending_logs().into_iter().map(Effect::Log));
-
-            match step {
-                Step::Wait => return,
-                Step::Ask { device, executor } => {
-                    if executor == self.local {
-                        self.ask(id, device, target);
-                    } else {
-                        let message = Message::Ask { id, executor, device, target };
-                        self.effects.push_back(Effect::Broadcast(message));
-                    }
-                }
-                Step::Run { attempt, executor, device, action, timeout_ms } => {
-                    self.note_attempt(&device, &action, &target);
-                    if executor == self.local {
-                        self.run(id, attempt, &device, &action, &target, timeout_ms);
-                    } else {
-                        let message = Message::Run {
-                            id,
-                            attempt,
-                            executor,
-                            device,
-                            action,
-                            target,
-                            timeout_ms,
-                        };
-                        self.effects.push_back(Effect::Broadcast(message));
-                    }
-                }
-                Step::End { state, cause, device, executor } => {
-                    let operation = self.owned.remove(&id);
-                    if state == State::Done
-                        && let Some(operation) = &operation
-                    {
-                        self.power_on_later(&id, operation);
-                    }
-
-                    // Only a power-on has no record.
-                    let Some(record) = self.pending.get(&id) else {
-                        return self.power_on_ended(now, &id, (state, cause), executor);
-                    };
-
-                    // The operation stays pending, and blocks later ones, until its end is delivered.
-                    let at_s = self.wall_s(now);
-                    let record = Record { state, cause, device, executor, at_s, ..record.clone() };
-                    self.effects.push_back(Effect::Broadcast(Message::End(record)));
-                }
-            }
-        }
-    }
-
-    /// Gives a new operation the current configuration. Returns whether the operation can take steps.
-    fn prepare(&mut self, now: Instant, id: &OperationId) -> bool {
-        let Some(operation) = self.owned.get(id) else { return false };
-        if !operation.is_new() {
-            return true;
-        }
-        let is_off = self.is_off(operation.target());
-        let is_reading_agents = self.is_reading_agents();
-
-        let Some(operation) = self.owned.get_mut(id) else { return false };
-        if is_reading_agents && operation.waits_for_agents(now) {
-            return false;
-        }
-        let known =
-            Known { config: &self.config, agents: &self.agents, listed: &self.listed, is_off };
-        operation.prepare(&known, &mut self.rng);
-        true
-    }
-
-    /// Serializes the operations on one target, whichever members own them.
-    fn may_advance(&self, id: &OperationId) -> bool {
-        // A withdrawn operation only has to end.
-        if self.owned.get(id).is_some_and(Operation::is_withdrawn) {
-            return true;
-        }
-        // A power-on has no record, and is suspended instead.
-        let Some(record) = self.pending.get(id) else { return true };
-
-        let is_earlier = |other: &Record| self.order.get(&other.id) < self.order.get(id);
-        !self.pending.values().any(|other| other.target == record.target && is_earlier(other))
-    }
-
     /// Moves an operation to the history, and answers this node's requests for it.
     fn end(&mut self, record: Record) {
         let was_pending = self.pending.remove(&record.id).is_some();
         let has_target_returned = self.outdated.remove(&record.id);
         self.order.remove(&record.id);
         self.shared.remove(&record.id);
-        self.owned.remove(&record.id);
+        if !self.owned.get(&record.id).is_some_and(Operation::is_finishing) {
+            self.owned.remove(&record.id);
+        }
 
         // If this node joined after the operation began, it may have missed a return of the target.
         let outdated = has_target_returned || (!was_pending && record.is_by_device());

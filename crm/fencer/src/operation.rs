@@ -1,10 +1,12 @@
 //! One fencing operation from its owner's point of view: levels, devices, attempts.
 //!
-//! An operation finds the devices that can fence its target, and plans them as levels of tasks. It tries each
-//! task on one member after another. A failed task fails its level, and the first level that completes is the
-//! only way to succeed.
+//! An operation finds the devices that can fence its target, and plans them as levels of tasks. A level succeeds
+//! if all of its tasks do. If one member fails at a task, the other levels are tried before the next member, so
+//! that a dead device delays them only once. The first level that completes is the only way to succeed.
 
-use std::cmp::Reverse;
+mod plan;
+mod watchdog;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -12,8 +14,9 @@ use cib_model::FenceAgent;
 use membership_base::{Instant, Rng};
 
 use crate::device::{Agents, Configuration, Delay, Device, HostCheck};
-use crate::steps::{Split, Steps, Task};
+use crate::steps::{Steps, Task};
 use crate::{AgentFailure, Cause, State};
+use watchdog::Fallback;
 
 /// Minimum grace period beyond an agent's timeout before an unresponsive executor is abandoned.
 const GRACE_MIN: Duration = Duration::from_secs(3);
@@ -26,6 +29,9 @@ const AGENTS_WAIT: Duration = Duration::from_secs(6);
 const QUERY_GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// Minimum remaining time for another attempt.
 const ATTEMPT_MIN: Duration = Duration::from_secs(1);
+/// Interval at which a missing target's power state is read during the requested delay. Nearly always the first
+/// reading decides.
+const POWER_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Whether a node can run the action on itself.
 fn is_harmless(action: &str) -> bool {
@@ -51,6 +57,16 @@ pub(crate) struct Known<'a> {
     pub(crate) listed: &'a BTreeMap<String, Vec<String>>,
     /// Whether the target's devices report it as off.
     pub(crate) is_off: bool,
+    /// The devices that must not be used for the target, with the reasons.
+    pub(crate) refused: BTreeMap<String, String>,
+}
+
+/// What else is using the devices.
+pub(crate) struct Usage {
+    /// The device of each other operation's running attempt.
+    pub(crate) fencing: Vec<String>,
+    /// The devices whose state is being read.
+    pub(crate) reading: Vec<String>,
 }
 
 /// The owner's next step.
@@ -64,6 +80,16 @@ pub(crate) enum Step {
     Run {
         attempt: u64,
         executor: String,
+        device: String,
+        action: String,
+        timeout_ms: u64,
+    },
+    /// Read the power state of the target, if that takes less than the rest of the delay.
+    CheckPower {
+        left: Duration,
+    },
+    /// Wait for the target's watchdog on this member, beside the other runs.
+    AwaitWatchdog {
         device: String,
         action: String,
         timeout_ms: u64,
@@ -91,6 +117,16 @@ struct AttemptCount {
     /// Deadline for all of these attempts.
     until: Instant,
     attempts: u32,
+    /// The member lacks the agent or the device, so it has not used any of the time.
+    is_unable: bool,
+}
+
+/// The requested delay of a missing target's fence. Its only purpose is to let the target fence first.
+#[derive(Clone, Copy, Debug)]
+struct RaceDelay {
+    length: Duration,
+    /// When to read the target's power state next.
+    check_at: Instant,
 }
 
 /// A query whether a device can fence the target.
@@ -112,8 +148,10 @@ pub(crate) struct Operation {
     members: BTreeSet<String>,
     config: Configuration,
     agents: Agents,
-    /// Whether the target was off when the operation started.
+    /// Whether the target's devices have reported it as off.
     is_off: bool,
+    /// See [`Known::refused`].
+    refused: BTreeMap<String, String>,
     /// Deadline for agent metadata.
     agents_until: Option<Instant>,
     prepared: bool,
@@ -129,7 +167,10 @@ pub(crate) struct Operation {
     executors: VecDeque<String>,
     fresh_task: bool,
     not_before: Instant,
-    /// The current task is waiting for another operation to release its device.
+    /// Part of the wait until `not_before`.
+    race_delay: Option<RaceDelay>,
+    fallback: Fallback,
+    /// The current task is waiting for another run to release its device.
     held: bool,
     attempts: u64,
     run: Option<AgentRun>,
@@ -158,6 +199,7 @@ impl Operation {
             config: Configuration::default(),
             agents: Agents::new(),
             is_off: false,
+            refused: BTreeMap::new(),
             agents_until: None,
             prepared: false,
             questions: Vec::new(),
@@ -169,6 +211,8 @@ impl Operation {
             executors: VecDeque::new(),
             fresh_task: true,
             not_before: now,
+            race_delay: None,
+            fallback: Fallback::None,
             held: false,
             attempts: 0,
             run: None,
@@ -223,11 +267,12 @@ impl Operation {
 
     /// Starts the operation by determining which devices can fence the target. A device in a topology level
     /// is not queried: only its own configuration can exclude the target.
-    pub(crate) fn prepare(&mut self, known: &Known<'_>, rng: &mut Rng) {
+    pub(crate) fn prepare(&mut self, known: Known<'_>, rng: &mut Rng) {
         self.prepared = true;
         self.config = known.config.clone();
         self.agents = known.agents.clone();
         self.is_off = known.is_off;
+        self.refused = known.refused;
 
         let target = &self.order.target;
         let levels = known.config.usable_levels(target, known.agents).map(|(usable, _)| usable);
@@ -294,7 +339,11 @@ impl Operation {
         }
         if self.planned {
             // The release of the device advances a held operation.
-            return if self.held { None } else { Some(self.not_before) };
+            if self.held {
+                return None;
+            }
+            let check_at = self.race_delay.map_or(self.not_before, |delay| delay.check_at);
+            return Some(self.not_before.min(check_at));
         }
 
         let in_flight = self.questions.iter().filter_map(|question| question.asking.as_ref());
@@ -331,6 +380,14 @@ impl Operation {
     /// Whether the operation was requested because its target was missing.
     pub(crate) fn is_for_missing(&self) -> bool {
         self.order.if_missing
+    }
+
+    /// Ends the requested delay: a node that is off fences nobody.
+    pub(crate) fn target_is_off(&mut self, now: Instant) {
+        self.is_off = true;
+        if let Some(delay) = self.race_delay.take() {
+            self.not_before = now + self.not_before.since(now).saturating_sub(delay.length);
+        }
     }
 
     /// Cancels the operation, unless an agent has already run for it.
@@ -387,6 +444,9 @@ impl Operation {
         }
         self.note(format!("{} on {}: {}", task.device, run.executor, failure.reason));
 
+        if let Some(spent) = &mut self.spent {
+            spent.is_unable = failure.cause == Cause::Missing;
+        }
         let attempts = self.spent.as_ref().map_or(0, |spent| spent.attempts);
         let will_retry = self.executors.front() == Some(&run.executor);
         if attempts > 1 && !will_retry {
@@ -461,6 +521,32 @@ impl Operation {
         }
     }
 
+    /// Call when the next attempt would be another member's. Returns whether the level was moved behind the others.
+    fn postpone_level(&mut self, task: &Task) -> bool {
+        let Some(spent) = &self.spent else { return false };
+        if self.executors.front() == Some(&spent.executor) {
+            return false;
+        }
+        let has_other_levels = self.levels.len() > 1;
+        let Some(level) = self.levels.front_mut() else { return false };
+        level.tried.insert((task.device.clone(), spent.executor.clone()));
+        if !has_other_levels || spent.is_unable || task.optional {
+            return false;
+        }
+
+        // The level starts over, because another one may switch its devices meanwhile. Its delays are over.
+        let tried = level.tried.clone();
+        let devices = level.devices.clone();
+        let mut again = Steps { tried, ..self.steps(&devices) };
+        for task in &mut again.tasks {
+            task.delay = Delay::default();
+        }
+
+        self.task_failed("the other levels are tried first");
+        self.levels.push_back(again);
+        true
+    }
+
     fn level_ended(&mut self) {
         let target = &self.order.target;
         if self.levels.front().is_some_and(|level| level.split.is_some()) {
@@ -500,8 +586,7 @@ impl Operation {
         }
     }
 
-    /// `is_busy` returns whether other operations have reached a device's concurrency limit.
-    pub(crate) fn next(&mut self, now: Instant, is_busy: impl Fn(&Device) -> bool) -> Step {
+    pub(crate) fn next(&mut self, now: Instant, usage: &Usage) -> Step {
         self.held = false;
         loop {
             if let Some(state) = self.outcome.take() {
@@ -513,6 +598,9 @@ impl Operation {
                     return step;
                 }
                 self.plan(now);
+            }
+            if let Some(step) = self.watchdog_step() {
+                return step;
             }
 
             // One agent runs at a time, and silence counts as its failure.
@@ -541,13 +629,17 @@ impl Operation {
 
             // An attempt needs the end of the delay, a member and the device.
             if now < self.not_before {
-                return Step::Wait;
+                return self.delay_step(now);
             }
+            self.race_delay = None;
             if self.executors.is_empty() {
                 self.task_failed("no capable peers");
                 continue;
             }
-            if is_busy(&self.config.devices[&task.device]) {
+            if self.postpone_level(&task) {
+                continue;
+            }
+            if self.must_wait_for_device(now, &task, usage) {
                 self.held = true;
                 return Step::Wait;
             }
@@ -555,6 +647,25 @@ impl Operation {
                 return step;
             }
         }
+    }
+
+    fn delay_step(&mut self, now: Instant) -> Step {
+        match &mut self.race_delay {
+            Some(delay) if delay.check_at <= now => {
+                delay.check_at = now + POWER_CHECK_INTERVAL;
+                Step::CheckPower { left: self.not_before.since(now) }
+            }
+            _ => Step::Wait,
+        }
+    }
+
+    fn must_wait_for_device(&self, now: Instant, task: &Task, usage: &Usage) -> bool {
+        let users = usage.fencing.iter().filter(|used| **used == task.device).count();
+        let is_at_limit = users >= self.config.devices[&task.device].action_limit();
+
+        // The first attempt never waits for a reading. If it fails, the reading may have had the only session.
+        let is_retry = self.spent.as_ref().is_some_and(|spent| now < spent.until);
+        is_at_limit || (is_retry && usage.reading.contains(&task.device))
     }
 
     /// Whether a device can be used without waiting for the other queries. Unfencing uses all devices that
@@ -627,8 +738,17 @@ impl Operation {
         }
 
         self.executors = self.executors_for(device, action, &task.configured_as);
+        if let Some(level) = self.levels.front() {
+            self.executors.retain(|member| !level.tried.contains(&(id.clone(), member.clone())));
+        }
         self.spent = None;
-        let wait = delay.drawn + *requested;
+
+        let is_race = self.order.if_missing && !requested.is_zero();
+        let requested = if is_race && self.is_off { Duration::ZERO } else { *requested };
+        if is_race && !self.is_off {
+            self.race_delay = Some(RaceDelay { length: requested, check_at: now });
+        }
+        let wait = delay.drawn + requested;
         self.not_before = now + wait;
 
         if self.executors.is_empty() {
@@ -661,6 +781,7 @@ impl Operation {
                 executor: executor.clone(),
                 until: now + task.timeout(),
                 attempts: 0,
+                is_unable: false,
             }),
         };
         let remaining = spent.until.since(now);
@@ -698,7 +819,11 @@ impl Operation {
         Some(Step::Run { attempt, executor, device: id, action, timeout_ms })
     }
 
-    fn end(&self, state: State) -> Step {
+    fn end(&mut self, state: State) -> Step {
+        if self.fallback == Fallback::Expired {
+            self.keep_running_attempt();
+        }
+
         let cause = match state {
             State::Failed(_) => Some(self.cause.unwrap_or(Cause::Missing)),
             State::Done | State::Pending => None,
@@ -716,204 +841,5 @@ impl Operation {
             );
         }
         self.errors.join("; ")
-    }
-
-    /// Returns the executors in order: the owner, with the device's retries, then each other member once. A
-    /// node never powers itself off, because the agent would die before powering it back on. Members banned
-    /// from the device by their location score are excluded.
-    fn executors_for(
-        &self,
-        device: &Device,
-        action: &str,
-        configured_as: &str,
-    ) -> VecDeque<String> {
-        let target = &self.order.target;
-        let may_use_device =
-            |node: &String| self.members.contains(node) && !device.banned.contains(node);
-        let tries = device.tries(configured_as) as usize;
-        let mut executors = VecDeque::new();
-
-        if device.works_on_target_only(action, self.agents.get(&device.agent)) {
-            if may_use_device(target) {
-                executors.extend(std::iter::repeat_n(target.clone(), tries));
-            }
-            return executors;
-        }
-
-        if self.local != *target && may_use_device(&self.local) {
-            executors.extend(std::iter::repeat_n(self.local.clone(), tries));
-        }
-        for member in &self.members {
-            if *member != self.local && member != target && may_use_device(member) {
-                executors.push_back(member.clone());
-            }
-        }
-        if is_harmless(action) && may_use_device(target) {
-            executors.push_back(target.clone());
-        }
-
-        // The target notifies all members, so one listener is enough.
-        if device.listens_for_dumps() {
-            executors.truncate(1);
-        }
-        executors
-    }
-
-    /// Explains why an action has no executor.
-    fn no_executor_reason(&self, device: &Device, action: &str) -> String {
-        let id = &device.id;
-        let target = &self.order.target;
-        if device.works_on_target_only(action, self.agents.get(&device.agent)) {
-            return format!(
-                "'{action}' of {id} must run on node {target} itself, which is not a member or is not \
-                 allowed to use the device"
-            );
-        }
-        if self.members.iter().any(|member| member != target) {
-            return format!("location constraints prevent all members from using {id}");
-        }
-        format!(
-            "no other node is available to run {id}, and a node that powers itself off cannot power itself \
-             on again"
-        )
-    }
-
-    /// Whether the device has to unfence nodes.
-    fn must_unfence(&self, device: &str) -> bool {
-        let device = &self.config.devices[device];
-        device.must_unfence(self.agents.get(&device.agent))
-    }
-
-    /// Turns the capable devices into levels of tasks.
-    fn plan(&mut self, now: Instant) {
-        self.planned = true;
-        self.not_before = now;
-        let target = self.order.target.clone();
-
-        for devices in self.choose_levels() {
-            if let Some(listener) = devices.iter().find(|device| self.listens_for_dumps(device))
-                && let Some(why) = self.writes_no_dump()
-            {
-                let text = format!(
-                    "skipping {listener}: {target} is not writing a crash dump, because {why}"
-                );
-                self.pending_logs.push(text.clone());
-                self.note(text);
-                continue;
-            }
-            self.levels.push_back(self.steps(&devices));
-        }
-
-        // The requested delay applies once, even if the operation is planned again.
-        if let Some(first) = self.levels.front_mut().and_then(|level| level.tasks.front_mut()) {
-            let delay_ms = self.order.delay_ms.as_mut().map_or(0, std::mem::take);
-            first.requested = Duration::from_millis(delay_ms);
-        }
-
-        if !self.levels.is_empty() {
-            let total_s = self.total().as_secs();
-            self.pending_logs.push(format!(
-                "Total timeout set to {total_s}s for peer's fencing targeting {target}"
-            ));
-        }
-    }
-
-    /// Takes the capable devices, and returns the devices of each level in the order in which they are tried.
-    fn choose_levels(&mut self) -> Vec<Vec<String>> {
-        let mut capable = Vec::from_iter(std::mem::take(&mut self.capable));
-
-        // Unfencing uses exactly the devices that require it, and all of them have to succeed.
-        if self.order.action == "on" && capable.iter().any(|id| self.must_unfence(id)) {
-            capable.retain(|id| self.must_unfence(id));
-            return vec![capable];
-        }
-
-        if let Some((levels, flaws)) = self.config.usable_levels(&self.order.target, &self.agents) {
-            self.errors.extend(flaws);
-            return levels.into_iter().map(|level| level.devices).collect();
-        }
-
-        // Without a topology, any one device is enough. Those of equal priority stay sorted by id.
-        capable.sort_by_key(|id| Reverse(self.config.devices[id].priority()));
-        capable.into_iter().map(|id| vec![id]).collect()
-    }
-
-    /// The runs of a level.
-    fn steps(&self, devices: &[String]) -> Steps {
-        let action = &self.order.action;
-        let powers_on_later = |id: &&String| {
-            let device = &self.config.devices[*id];
-            action == "reboot" && device.powers_on_later(self.agents.get(&device.agent))
-        };
-        let left_off: Vec<String> = devices.iter().filter(powers_on_later).cloned().collect();
-
-        if action == "reboot" && devices.len() > 1 {
-            return self.split_reboot(devices, left_off);
-        }
-
-        // The `off` stands in for the reboot, and uses its settings.
-        if let [id] = &left_off[..] {
-            let device = &self.config.devices[id];
-            let reboot = self.task(id, "reboot", false);
-            let configured_ms = device.timeout_ms("reboot").or(device.timeout_ms("off"));
-            let timeout_ms = configured_ms.unwrap_or(reboot.timeout_ms);
-            let off = Task { action: "off".to_owned(), timeout_ms, ..reboot };
-            return Steps { tasks: [off].into(), split: None, left_off };
-        }
-
-        let tasks = devices.iter().map(|id| self.task(id, action, false)).collect();
-        Steps { tasks, split: None, left_off }
-    }
-
-    /// A node would keep running if its redundant power supplies were cycled one after another.
-    fn split_reboot(&self, devices: &[String], left_off: Vec<String>) -> Steps {
-        let mut split = Split::new(devices.len());
-        let mut tasks: VecDeque<Task> =
-            devices.iter().map(|id| self.task(id, "off", false)).collect();
-
-        for id in devices {
-            // An unfencing device runs `on` only after the node has rejoined.
-            if self.must_unfence(id) || left_off.contains(id) {
-                continue;
-            }
-            let device = &self.config.devices[id];
-            match device.stays_off(self.agents.get(&device.agent)) {
-                Some(why) => split.stay_off.push((id.clone(), why)),
-                None => tasks.push_back(self.task(id, "on", true)),
-            }
-        }
-        Steps { tasks, split: Some(split), left_off }
-    }
-
-    /// Total timeout of all agent runs, plus 20% for overhead.
-    fn total(&self) -> Duration {
-        let mut total = Duration::ZERO;
-        for task in self.levels.iter().flat_map(|level| &level.tasks) {
-            let device = &self.config.devices[&task.device];
-            let executors = self.executors_for(device, &task.action, &task.configured_as);
-
-            // The attempts of one member share a timeout, and only the first member waits for the delay.
-            for index in 0..BTreeSet::from_iter(executors).len() {
-                let longest = if index == 0 { task.longest() } else { task.timeout() };
-                total = total.saturating_add(longest);
-            }
-        }
-        total.saturating_add(total / 5)
-    }
-
-    fn task(&self, device: &str, action: &str, optional: bool) -> Task {
-        let config = &self.config.devices[device];
-        let action = config.possible(action, self.agents.get(&config.agent));
-        let is_delayed = !optional && action != "on" && self.order.delay_ms.is_some();
-        let delay = if is_delayed { self.delays.get(device) } else { None };
-        Task {
-            device: device.to_owned(),
-            action: action.to_owned(),
-            configured_as: action.to_owned(),
-            timeout_ms: config.timeout_ms(action).unwrap_or(self.order.timeout_ms),
-            delay: delay.copied().unwrap_or_default(),
-            requested: Duration::ZERO,
-            optional,
-        }
     }
 }

@@ -1,35 +1,76 @@
-//! Queries fence devices for the power state of a missing node.
+//! Queries fence devices for the power state of a missing node, so that a node that is off is not waited for.
+//!
+//! Invariants:
+//! - a reading only shortens a wait. The node is fenced all the same;
+//! - before the token timeout, only a device is asked that verification has confirmed, and that is either no BMC or
+//!   has an agent that sends the power-off whatever it reads;
+//! - a query is started only if it should end before the fence begins, and is ended early only if that frees its
+//!   session.
+
+use std::time::Duration;
+
+use membership_base::Instant;
+use membership_base::mutant::{Mutant, mutant};
 
 use crate::device::Device;
-use crate::{Effect, Fencer, Level, RunFor};
+use crate::verify::TIMEOUT_MS;
+use crate::{Effect, Fencer, RunFor, RunId};
 
-/// Timeout of a query whether a node is off, unless the device sets one.
-const STATUS_TIMEOUT_MS: u64 = 5000;
 /// Agents whose `status` reports the last command sent to the node rather than its actual state.
 const STATUS_ECHOES_COMMAND: [&str; 3] = ["external/sbd", "fence_sbd", "fence_systole_sbd"];
 
+/// The wait that an "off" reading would end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Wait {
+    /// The node may still return.
+    GracePeriod,
+    /// The token timeout has expired, and the fence is delayed to let the node go first.
+    RaceDelay,
+}
+
 impl Fencer {
-    /// Queries the devices that would fence the node, unless a query is already in flight. Fencing does not wait
+    /// Queries the devices that would fence the node, if they can answer within `left`. Fencing does not wait
     /// for these queries, so they do not count towards `pcmk_action_limit`.
-    pub(crate) fn check_power(&mut self, target: &str, limit_ms: u64) {
+    pub(crate) fn check_power(&mut self, target: &str, wait: Wait, left: Duration) {
         self.off.retain(|(node, _)| node != target);
 
-        let levels = self.config.usable_levels(target, &self.agents).map(|(usable, _)| usable);
-        let devices = self.config.devices.values().filter(|device| {
-            !device.banned.contains(&self.local)
-                && self.reports_power(device)
-                && self.is_known_to_cover(device, target, levels.as_deref())
-        });
-        let devices: Vec<Device> = devices.cloned().collect();
+        let refused = self.refused_devices(target);
+        let mut devices: Vec<Device> = Vec::new();
+        for device in self.config.ways(target, &self.agents, |_| true).concat() {
+            let Some(takes) = self.trust.reading_takes(&device.id, target) else { continue };
+            // Half as much again allows for a device that is slower than at its last check.
+            let ends_in_time = takes + takes / 2 <= left;
+            if ends_in_time && self.may_ask(device, wait) && !refused.contains_key(&device.id) {
+                devices.push(device.clone());
+            }
+        }
 
         for device in devices {
             let purpose = RunFor::Power { target: target.to_owned(), device: device.id.clone() };
             if self.running.values().any(|known| *known == purpose) {
                 continue;
             }
-            let timeout_ms = device.timeout_ms("status").unwrap_or(STATUS_TIMEOUT_MS);
-            self.start_run(purpose, &device, "status", Some(target), timeout_ms.min(limit_ms));
+            let timeout_ms = device.timeout_ms("status").unwrap_or(TIMEOUT_MS);
+            self.start_run(purpose, &device, "status", Some(target), timeout_ms);
         }
+    }
+
+    /// Whether this member may ask the device, and end the wait if it reads "off".
+    fn may_ask(&self, device: &Device, wait: Wait) -> bool {
+        let agent = self.agents.get(&device.agent);
+
+        // For a storage device, "off" only means that the node has no access to the storage.
+        let reports_power = !device.must_unfence(agent)
+            && agent.is_none_or(|agent| agent.has("status"))
+            && !STATUS_ECHOES_COMMAND.contains(&device.agent.as_str());
+
+        // A BMC may have begun to read "off" wrongly since its last check. A stock agent would then confirm the
+        // fence of a running node, which it does under Pacemaker too, but only after the token timeout.
+        let would_skip_command = wait == Wait::GracePeriod
+            && device.has_stock_bmc_agent(agent)
+            && !mutant(Mutant::ReadingFences);
+
+        reports_power && !would_skip_command && !device.banned.contains(&self.local)
     }
 
     /// A slow answer must not count for a later outage of the node.
@@ -40,23 +81,36 @@ impl Fencer {
         );
     }
 
-    /// Whether the status "off" means that a node is not running. It may run without access to its storage.
-    fn reports_power(&self, device: &Device) -> bool {
-        let agent = self.agents.get(&device.agent);
-        !device.must_unfence(agent)
-            && agent.is_none_or(|agent| agent.has("status"))
-            && !STATUS_ECHOES_COMMAND.contains(&device.agent.as_str())
+    /// Frees a device for an attempt to fence, which may need its only session.
+    pub(crate) fn end_power_checks_of(&mut self, device: &str) {
+        let mut runs = Vec::new();
+        for (run, purpose) in &self.running {
+            if matches!(purpose, RunFor::Power { device: asked, .. } if asked == device) {
+                runs.push(*run);
+            }
+        }
+        for run in runs {
+            self.end_reading(run);
+        }
     }
 
-    /// A device may report a node that it does not know as off.
-    fn is_known_to_cover(&self, device: &Device, target: &str, levels: Option<&[Level]>) -> bool {
-        if let Some(levels) = levels {
-            return levels.iter().any(|level| level.devices.contains(&device.id));
+    /// Ends a run that only reads a state, unless its session would stay open until the BMC's idle timeout.
+    pub(crate) fn end_reading(&mut self, run: RunId) {
+        let device = self.running.get(&run).and_then(RunFor::read_device);
+        let device = device.and_then(|id| self.config.devices.get(id));
+        let keeps_session =
+            device.is_some_and(|device| device.has_stock_bmc_agent(self.agents.get(&device.agent)));
+
+        if !keeps_session || mutant(Mutant::KilledCheck) {
+            self.effects.push_back(Effect::EndRun { run });
         }
-        if let Some(covers) = device.covers(target, self.agents.get(&device.agent)) {
-            return covers;
-        }
-        self.listed.get(&device.id).is_some_and(|hosts| device.listed_covers(hosts, target))
+    }
+
+    /// Whether a query or any member's verification is using the device.
+    pub(crate) fn is_being_read(&self, device: &str) -> bool {
+        let is_query =
+            |run: &RunFor| matches!(run, RunFor::Power { device: asked, .. } if asked == device);
+        self.is_claimed(device) || self.running.values().any(is_query)
     }
 
     /// Whether the device results show that a node is off. A node with several power supplies has a level
@@ -69,15 +123,28 @@ impl Fencer {
         }
     }
 
-    pub(crate) fn power_checked(&mut self, target: String, device: String, off: bool) {
+    pub(crate) fn power_checked(
+        &mut self,
+        now: Instant,
+        target: String,
+        device: String,
+        off: bool,
+    ) {
         let supply = (target.clone(), device);
         if !off {
             self.off.remove(&supply);
             return;
         }
         self.off.insert(supply);
-        if self.is_off(&target) {
-            self.effects.push_back(Effect::PoweredOff { target });
+        if !self.is_off(&target) {
+            return;
         }
+
+        for operation in self.owned.values_mut() {
+            if operation.target() == target {
+                operation.target_is_off(now);
+            }
+        }
+        self.effects.push_back(Effect::PoweredOff { target });
     }
 }

@@ -15,7 +15,7 @@ use membership_base::Instant;
 
 use crate::operation::{Operation, Order};
 use crate::record::POWER_ON_CLIENT;
-use crate::{Cause, Effect, Fencer, Message, OperationId, Record, RunFor, State};
+use crate::{Cause, Effect, Fencer, Message, OperationId, Record, State};
 
 /// How long other members stay ready to take over without a completion message. An owner that ran a stock
 /// agent or runs an older release sends none.
@@ -129,12 +129,8 @@ impl Fencer {
     }
 
     fn interrupt(&mut self, stage: &Stage) {
-        let Stage::Running(own) = stage else { return };
-        self.owned.remove(own);
-        for (run, purpose) in &self.running {
-            if matches!(purpose, RunFor::Attempt { id, .. } if id == own) {
-                self.effects.push_back(Effect::EndRun { run: *run });
-            }
+        if let Stage::Running(own) = stage {
+            self.cancel(own);
         }
     }
 

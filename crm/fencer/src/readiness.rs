@@ -8,9 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::device::{Agents, Configuration, Device};
 use crate::targets::SharedTarget;
+use crate::trust::Refusals;
 
-/// Marker in every reason which means that a device works but controls another host. Members exchange reasons
-/// as text.
+/// Marker in every reason which contradicts a device: it works, but not for this node. Members exchange reasons
+/// as text, also with earlier releases.
 pub(crate) const WRONG_HOST: &str = "it would fence another host";
 
 /// The result of one member's device check.
@@ -189,6 +190,7 @@ pub(crate) struct Evidence<'a> {
     pub(crate) members: &'a BTreeSet<String>,
     pub(crate) checks: &'a Checks,
     pub(crate) shared: &'a [SharedTarget],
+    pub(crate) refusals: &'a Refusals,
 }
 
 impl Evidence<'_> {
@@ -210,14 +212,17 @@ impl Evidence<'_> {
             problems: Vec::new(),
             verified_s: None,
         };
-        let (mut best, mut is_misdirected) = (DeviceHealth::No, false);
+        let mut best = DeviceHealth::No;
+        let mut is_misdirected = false;
         for way in &ways {
             // Evaluate every device, so that all problems are found.
             let works = way.iter().map(|device| self.works(device, node, &mut out));
             let works = works.fold(DeviceHealth::Yes, DeviceHealth::min);
+
             // A device that controls the wrong host reports success, so later methods are never tried.
-            is_misdirected |=
-                best == DeviceHealth::No && way.iter().any(|device| self.is_wrong(device, &out));
+            let is_used = way.iter().all(|device| self.refusal(device, node).is_none());
+            let is_shared = way.iter().any(|device| self.shared_by(device, node).is_some());
+            is_misdirected |= best == DeviceHealth::No && is_used && is_shared;
             best = best.max(works);
         }
         if is_misdirected {
@@ -243,12 +248,9 @@ impl Evidence<'_> {
         })
     }
 
-    /// Whether a device may control the wrong host, according to the problems found so far.
-    fn is_wrong(&self, device: &Device, found: &Readiness) -> bool {
-        let says_so = |problem: &Problem| {
-            problem.device.as_ref() == Some(&device.id) && problem.reason.contains(WRONG_HOST)
-        };
-        self.shared_by(device, &found.node).is_some() || found.problems.iter().any(says_so)
+    /// Why the fencer does not use a device for a node.
+    fn refusal(&self, device: &Device, node: &str) -> Option<&String> {
+        self.refusals.get(node)?.get(&device.id)
     }
 
     /// Handles a node for which no fencing method exists or is known yet.
@@ -293,6 +295,10 @@ impl Evidence<'_> {
 
     /// Whether at least one member can use a device to fence a node.
     fn works(&self, device: &Device, node: &str, out: &mut Readiness) -> DeviceHealth {
+        if let Some(reason) = self.refusal(device, node) {
+            out.note(Some(&device.id), None, &format!("it is not used, because {reason}"));
+            return DeviceHealth::No;
+        }
         if let Some(shared) = self.shared_by(device, node) {
             out.note(Some(&device.id), None, &format!("{shared}, so {}", shared.consequence()));
             return DeviceHealth::No;

@@ -1,6 +1,6 @@
 //! The sequence of agent runs for a fencing level.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::device::Delay;
@@ -35,10 +35,19 @@ impl Task {
 /// The runs of one level. All of them have to succeed, except for optional ones.
 #[derive(Clone, Debug)]
 pub(crate) struct Steps {
+    pub(crate) devices: Vec<String>,
     pub(crate) tasks: VecDeque<Task>,
     pub(crate) split: Option<Split>,
     /// Devices that power the node back on after the operation has ended.
     pub(crate) left_off: Vec<String>,
+    /// The members that have had their turn at a device of this level, as (device, member).
+    pub(crate) tried: BTreeSet<(String, String)>,
+}
+
+impl Steps {
+    pub(crate) fn new(devices: &[String], tasks: VecDeque<Task>, left_off: Vec<String>) -> Steps {
+        Steps { devices: devices.to_vec(), tasks, split: None, left_off, tried: BTreeSet::new() }
+    }
 }
 
 /// A reboot by several devices that power the node redundantly: all must be off before any is switched back

@@ -10,24 +10,9 @@ use std::net::IpAddr;
 
 use cib_model::WATCHDOG_AGENT;
 
-use crate::agent::{IPMI, REDFISH, built_in_for_bmc};
+use crate::agent::{IPMI, REDFISH, built_in_for_bmc, is_bmc_agent};
 use crate::device::{Configuration, Device, HostCheck};
 
-/// Further agents for BMCs of a single host, which ignore the plug.
-const OTHER_BMCS: [&str; 12] = [
-    "fence_alom",
-    "fence_amt",
-    "fence_amt_ws",
-    "fence_drac",
-    "fence_ilo",
-    "fence_ilo2",
-    "fence_ilo_ssh",
-    "fence_ilo3_ssh",
-    "fence_ilo4_ssh",
-    "fence_ilo5_ssh",
-    "fence_rsa",
-    "fence_rsb",
-];
 /// Parameters that do not select the host, or that are compared separately.
 const NOT_SELECTING: [&str; 12] = [
     "action",
@@ -123,10 +108,16 @@ impl Configuration {
                 let is_used = match levels {
                     Some(levels) => levels.iter().any(|level| level.devices.contains(&device.id)),
                     // The BMC of a single host cannot list nodes, and answers for any name.
-                    None => check != HostCheck::DynamicList || is_bmc(device),
+                    None => check != HostCheck::DynamicList || is_bmc_agent(&device.agent),
                 };
                 served.extend(is_used.then(|| (*node).clone()));
             }
+            // With two nodes, a ban from the device's own host is enough to select its target.
+            served.retain(|node| {
+                let mut others = nodes.iter().filter(|other| !other.eq_ignore_ascii_case(node));
+                nodes.len() < 2 || others.any(|other| !device.banned.contains(other))
+            });
+
             for node in served {
                 let Some((endpoint, plugs)) = target(device, &node) else { continue };
                 let used = plugs.into_iter().map(|plug| Use { node: node.clone(), device, plug });
@@ -153,10 +144,6 @@ impl Configuration {
         }
         found
     }
-}
-
-fn is_bmc(device: &Device) -> bool {
-    built_in_for_bmc(&device.agent).is_some() || OTHER_BMCS.contains(&device.agent.as_str())
 }
 
 /// Whether two uses of an endpoint control the same host for different nodes.
@@ -205,7 +192,7 @@ fn target<'a>(device: &'a Device, node: &str) -> Option<(Endpoint<'a>, Vec<Optio
         return None;
     }
     let protocol = built_in_for_bmc(&device.agent);
-    if !is_bmc(device) {
+    if !is_bmc_agent(&device.agent) {
         let selects = |name: &str| {
             let is_login = address.is_some() && LOGIN.contains(&name);
             !(is_login

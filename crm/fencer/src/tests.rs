@@ -4,11 +4,14 @@ use super::*;
 
 mod devices;
 mod dumps;
+mod levels;
 mod lockout;
 mod members;
 mod power_on;
+mod races;
 mod requests;
 mod targets;
+mod trust;
 mod verify;
 
 fn at(ms: u64) -> Instant {
@@ -37,6 +40,10 @@ fn device(id: &str, params: &str) -> String {
 fn device_of(agent: &str, id: &str, params: &str) -> String {
     device(id, params).replace("fence_x", agent)
 }
+
+/// The metadata of a built-in BMC agent.
+const BUILT_IN_BMC: &str = "<resource-agent><actions><action name='on'/><action name='off'/>\
+    <action name='reboot'/><action name='status'/><action name='system-uuid'/></actions></resource-agent>";
 
 /// A mock agent, called with the executor and the options.
 type Agent<'a> = &'a mut dyn FnMut(&str, &str) -> Result<String, String>;
@@ -104,6 +111,63 @@ impl Bench {
                 delay_ms: Some(delay_ms),
             },
         );
+    }
+
+    /// Requests the fence of a missing node, as the DC does.
+    fn request_for_missing(&mut self, target: &str, delay_ms: u64) {
+        let request = Input::Request {
+            ticket: 1,
+            target: target.into(),
+            action: "reboot".into(),
+            incarnation: Some(Incarnation(1)),
+            client: "test".into(),
+            timeout_ms: 60_000,
+            unless_returned: true,
+            delay_ms: Some(delay_ms),
+        };
+        self.fencers[0].handle(at(self.now), request);
+    }
+
+    /// Lets the first member know that all devices have read `target` as on, while it was a member.
+    fn confirm_devices(&mut self, target: &str) {
+        self.confirm_devices_taking(target, Duration::ZERO);
+    }
+
+    fn confirm_devices_taking(&mut self, target: &str, took: Duration) {
+        let fencer = &mut self.fencers[0];
+        for device in fencer.config.devices.keys() {
+            let check = Check {
+                device: device.clone(),
+                target: Some(target.to_owned()),
+                lists: Vec::new(),
+                problem: None,
+                at_s: 0,
+            };
+            fencer.trust.learn(&check, Some(took));
+        }
+    }
+
+    /// Delivers messages, and returns the runs that the first member starts or is told to end, without completing
+    /// them. Each is `DEVICE ACTION`, or `end`.
+    fn started(&mut self) -> Vec<(RunId, String)> {
+        let mut runs = Vec::new();
+        while let Some(effect) = self.fencers[0].poll_effect() {
+            match effect {
+                Effect::Run { run, device, options, .. } => {
+                    runs.push((run, format!("{device} {}", options[0].1)));
+                }
+                Effect::EndRun { run } => runs.push((run, "end".to_owned())),
+                effect => self.carry_out(0, effect, &mut |_, _| unreachable!("it is no run")),
+            }
+        }
+        runs
+    }
+
+    /// Completes a run of the first member with this exit status.
+    fn finish(&mut self, run: RunId, code: i32) {
+        let failure = AgentFailure { code: Some(code), cause: Cause::Refused, reason: "no".into() };
+        let result = if code == 0 { Ok(String::new()) } else { Err(failure) };
+        self.fencers[0].handle(at(self.now), Input::Finished { run, result });
     }
 
     /// Runs until nothing is left to do; `agent` is called with (executor, options) for each run.
@@ -193,6 +257,11 @@ impl Bench {
     }
 }
 
+/// The descriptions of [`Bench::started`].
+fn described(runs: &[(RunId, String)]) -> Vec<&str> {
+    runs.iter().map(|(_, what)| what.as_str()).collect()
+}
+
 #[test]
 fn the_host_map_names_the_port_and_all_members_keep_the_history() {
     let config = config(&format!("<resources>{}</resources>", device("d", "pcmk_host_map=n3:7")));
@@ -233,6 +302,7 @@ fn missing_node_is_off_if_all_devices_of_a_level_report_off() {
     {
         let config = config(&format!("<resources>{devices}</resources>{levels}"));
         let mut bench = Bench::new(&["n1", "n2"], &config);
+        bench.confirm_devices("n3");
         bench.fencers[0].handle(at(0), Input::CheckPower { target: "n3".into(), timeout_ms: 3000 });
         bench.settle(|_, line| {
             let ip = line.split("ip=").nth(1).and_then(|rest| rest.chars().next());

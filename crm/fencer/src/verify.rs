@@ -4,7 +4,8 @@
 //! [`Input::VerifyEvery`](crate::Input::VerifyEvery). For a shared device, it checks one target per round; if
 //! that fails, it checks the device itself, because a dead device affects all of its targets. Members claim a
 //! device in the total order before using it, because some PDUs accept only one login at a time. Verification
-//! pauses while a node is being fenced, and a single failure is not reported.
+//! pauses while a node is being fenced, and a single failure is not reported. What no member has checked yet is
+//! checked at once, because [`trust`](crate::trust) depends on it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,11 +15,12 @@ use membership_base::Instant;
 
 use crate::agent::SYSTEM_UUID;
 use crate::device::{Configuration, Device, HostCheck, listed_hosts};
+use crate::identity;
 use crate::readiness::{Check, Checks, Evidence, Readiness, Ready, WRONG_HOST};
 use crate::{AgentFailure, Effect, Fencer, Message, RunFor, RunId, STATUS_OFF};
 
 /// Timeout of a check, unless the device sets its own.
-const TIMEOUT_MS: u64 = 20_000;
+pub(crate) const TIMEOUT_MS: u64 = 20_000;
 /// Grace period for the agent to exit after the timeout. An agent that hangs in the kernel cannot be killed.
 const ENDS_WITHIN: Duration = Duration::from_secs(10);
 /// Number of consecutive failures before a device counts as failed.
@@ -44,6 +46,8 @@ const SETTLE: Duration = Duration::from_secs(120);
 const CHECKS_MAX: usize = 4096;
 /// Maximum length of a broadcast reason, in characters.
 const REASON_MAX: usize = 300;
+/// Part of the reason if a device reads "off" for a member.
+const READS_OFF: &str = "is off, but the node is up";
 
 /// A check: a device and the node whose state is read from it. Without a node, the device itself is checked.
 pub(crate) type Key = (String, Option<String>);
@@ -53,6 +57,30 @@ struct Task {
     due: Instant,
     /// Failures in a row.
     failures: u32,
+    /// The last result contradicted the device, and the node has not restarted since.
+    was_contradicted: bool,
+}
+
+impl Task {
+    fn new(due: Instant) -> Task {
+        Task { due, failures: 0, was_contradicted: false }
+    }
+
+    /// Counts a result, and returns whether it is certain enough to be reported.
+    ///
+    /// A contradiction makes the device unusable, so it has to be seen twice in a row. Between the two checks,
+    /// the ring has delivered messages with the node as a member, so the node was running after the first one.
+    fn count(&mut self, problem: Option<&str>) -> bool {
+        let is_contradicted = problem.is_some_and(|reason| reason.contains(WRONG_HOST));
+        let was_contradicted = std::mem::replace(&mut self.was_contradicted, is_contradicted);
+        self.failures = if problem.is_some() { self.failures.saturating_add(1) } else { 0 };
+
+        match problem {
+            None => true,
+            Some(_) if is_contradicted => was_contradicted,
+            Some(_) => self.failures >= FAILURES,
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -93,6 +121,10 @@ fn count<T>(items: impl Iterator<Item = T>) -> u32 {
     u32::try_from(items.count()).unwrap_or(u32::MAX)
 }
 
+fn is_same_check(one: &Check, other: &Check) -> bool {
+    one.device == other.device && one.target == other.target
+}
+
 impl Fencer {
     /// Whether each member can be fenced by the others; empty if verification is disabled.
     pub fn readiness(&self) -> Vec<Readiness> {
@@ -107,6 +139,7 @@ impl Fencer {
             agents: &self.agents,
             members: &self.members,
             checks: &self.verifier.checks,
+            refusals: &self.refusals(&members),
         };
         self.members.iter().map(|node| evidence.readiness(node)).collect()
     }
@@ -118,19 +151,28 @@ impl Fencer {
             if every.is_none() {
                 // The results would be stale when verification is enabled again.
                 self.verifier.checks.clear();
+                self.trust.retain(|_, _| false);
             }
             self.plan_checks(now);
         }
     }
 
-    /// Discards the results for devices that have changed since `before`.
+    /// Discards the results for devices, and for nodes' expected UUIDs, that have changed since `before`.
     pub(crate) fn devices_changed(&mut self, now: Instant, before: &Configuration) {
         let config = &self.config;
-        let same = |id: &String| before.devices.get(id) == config.devices.get(id);
-        self.verifier.tasks.retain(|(device, _), _| same(device));
+        let same_uuid = |node: &String| {
+            let attribute = (node.clone(), identity::ATTRIBUTE.to_owned());
+            before.node_attributes.get(&attribute) == config.node_attributes.get(&attribute)
+        };
+        let is_current = |device: &String, node: Option<&String>| {
+            before.devices.get(device) == config.devices.get(device) && node.is_none_or(same_uuid)
+        };
+
+        self.verifier.tasks.retain(|(device, node), _| is_current(device, node.as_ref()));
         for checks in self.verifier.checks.values_mut() {
-            checks.retain(|check| same(&check.device));
+            checks.retain(|check| is_current(&check.device, check.target.as_ref()));
         }
+        self.trust.retain(|device, node| is_current(device, Some(node)));
         self.plan_checks(now);
     }
 
@@ -141,17 +183,26 @@ impl Fencer {
             return;
         }
         self.forget_lists(newcomers);
+
         // A device that reported a restarted node as off was right.
         for ((_, target), task) in &mut self.verifier.tasks {
-            if task.failures < FAILURES
-                && target.as_ref().is_some_and(|node| newcomers.contains(node))
-            {
-                task.failures = 0;
+            if target.as_ref().is_some_and(|node| newcomers.contains(node)) {
+                task.was_contradicted = false;
+                if task.failures < FAILURES {
+                    task.failures = 0;
+                }
             }
         }
-        let own = self.verifier.checks.get(&self.local).filter(|own| !own.is_empty());
-        if let Some(own) = own {
-            self.effects.push_back(Effect::Broadcast(Message::Verified(own.clone())));
+
+        // A contradiction may concern an absent node, or have been found by one.
+        let mut results = self.trust.contradictions();
+        for own in self.verifier.checks.get(&self.local).into_iter().flatten() {
+            if !results.iter().any(|known| is_same_check(known, own)) {
+                results.push(own.clone());
+            }
+        }
+        if !results.is_empty() {
+            self.effects.push_back(Effect::Broadcast(Message::Verified(results)));
         }
     }
 
@@ -195,12 +246,34 @@ impl Fencer {
         for key in &wanted {
             // Members start with different nodes, so that every node is checked in each round.
             let turn = |key: &Key| (key.1.as_ref() < Some(&self.local), key.clone());
-            let earlier = |other: &&Key| other.0 == key.0 && turn(other) < turn(key);
-            let rounds = count(wanted.iter().filter(earlier));
+            let earlier =
+                |other: &&Key| other.0 == key.0 && other.1.is_some() && turn(other) < turn(key);
+            let rounds = if key.1.is_some() { count(wanted.iter().filter(earlier)) } else { 0 };
             let due = now
                 + self.rng.between(Duration::ZERO, soon)
                 + self.verifier.every.unwrap_or_default().saturating_mul(rounds);
-            self.verifier.tasks.entry(key.clone()).or_insert(Task { due, failures: 0 });
+
+            let is_urgent = self.is_first_to_check(key);
+            let task = self.verifier.tasks.entry(key.clone()).or_insert(Task::new(due));
+            if is_urgent && task.failures == 0 {
+                task.due = task.due.min(now);
+            }
+        }
+    }
+
+    /// Whether no member has a result for this check, and this member is the one to get the first. Each member
+    /// takes the next node, and the first member takes the lists.
+    fn is_first_to_check(&self, (device, target): &Key) -> bool {
+        let mut checks = self.verifier.checks.values().flatten();
+        if checks.any(|check| check.device == *device && check.target == *target) {
+            return false;
+        }
+
+        let first = self.members.first();
+        let next = self.members.iter().find(|member| **member > self.local).or(first);
+        match target {
+            Some(node) => next == Some(node),
+            None => first == Some(&self.local),
         }
     }
 
@@ -210,6 +283,7 @@ impl Fencer {
         if self.verifier.every.is_none() {
             return wanted;
         }
+
         for target in self.members.iter().filter(|member| **member != self.local) {
             // For a device that must be queried, the check also determines whether it covers the node.
             for device in self.config.ways(target, &self.agents, |_| true).concat() {
@@ -217,14 +291,35 @@ impl Fencer {
                 if device.agent == WATCHDOG_AGENT || !device.serves(&self.local, target, agent) {
                     continue;
                 }
-                let is_listed = device.covers(target, agent).is_none()
-                    && device.host_check(agent) == HostCheck::DynamicList;
+
+                let has_list = self.has_list(&device.id);
                 let has_state = agent.is_none_or(|agent| agent.has("status"));
-                let target = Some(target.clone()).filter(|_| has_state && !is_listed);
-                wanted.insert((device.id.clone(), target));
+                if has_list || !has_state {
+                    wanted.insert((device.id.clone(), None));
+                }
+                // A listed name may belong to another machine, such as a stopped copy of the node.
+                if has_state && (!has_list || self.is_listed(&device.id, target)) {
+                    wanted.insert((device.id.clone(), Some(target.clone())));
+                }
             }
         }
         wanted
+    }
+
+    /// Whether a device is asked for the list of its targets.
+    fn has_list(&self, id: &str) -> bool {
+        let Some(device) = self.config.devices.get(id) else { return false };
+        device.host_check(self.agents.get(&device.agent)) == HostCheck::DynamicList
+    }
+
+    fn is_listed(&self, device: &str, node: &String) -> bool {
+        let mut checks = self.verifier.checks.values().flatten();
+        checks.any(|check| check.device == device && check.lists.contains(node))
+    }
+
+    /// Whether a member is verifying this device.
+    pub(crate) fn is_claimed(&self, device: &str) -> bool {
+        self.verifier.claims.contains_key(device)
     }
 
     /// The next check and its due time. Checks of devices that other members are using are deferred.
@@ -240,9 +335,10 @@ impl Fencer {
             runs.filter_map(RunFor::verified_device).any(|hanging| Some(hanging) == device)
         };
         let is_free = |device: &String| !claims.contains_key(device) && !hangs(device);
-        // Per-node checks are redundant while the device itself is being checked.
-        let is_useful = |(device, target): &Key| {
-            target.is_none() || !tasks.contains_key(&(device.clone(), None))
+        // Per-node checks are redundant while the device itself is in doubt.
+        let is_useful = |(device, target): &Key| match tasks.get(&(device.clone(), None)) {
+            Some(itself) if target.is_some() => itself.failures == 0 && self.has_list(device),
+            _ => true,
         };
         let free = tasks.iter().filter(|(key, _)| is_free(&key.0) && is_useful(key));
         let due = |(device, _): &Key, task: &Task| rests.get(device).max(Some(&task.due)).copied();
@@ -322,12 +418,12 @@ impl Fencer {
         self.verifier.stage = Stage::Running { run, until, interrupted: false, identifies };
     }
 
-    /// Aborts the current check before fencing, because the device may accept only one login at a time.
+    /// Ends the current check before fencing, because the device may accept only one login at a time.
     pub(crate) fn interrupt_verification(&mut self) {
-        if let Stage::Running { run, interrupted, .. } = &mut self.verifier.stage
-            && !std::mem::replace(interrupted, true)
-        {
-            self.effects.push_back(Effect::EndRun { run: *run });
+        let Stage::Running { run, interrupted, .. } = &mut self.verifier.stage else { return };
+        let run = *run;
+        if !std::mem::replace(interrupted, true) {
+            self.end_reading(run);
         }
     }
 
@@ -372,23 +468,25 @@ impl Fencer {
         }
     }
 
-    /// The result of a check that read the device's UUID. If the UUID is unavailable, the previous result is
-    /// kept: the built-in agent may be unable to use a BMC that the configured agent can.
+    /// The result of a check that read the device's UUID. If the UUID is unavailable, an earlier mismatch
+    /// stands: the built-in agent may be unable to use a BMC that the configured agent can.
     fn identified(
         &self,
-        key: &Key,
+        (device, target): &Key,
         result: Result<String, AgentFailure>,
     ) -> Result<String, AgentFailure> {
-        let problem = match (result, &key.1) {
-            (Ok(output), Some(node)) => self.mismatch(node, &output),
-            _ => {
-                let mut own = self.verifier.checks.get(&self.local).into_iter().flatten();
-                let last = own.find(|check| check.device == key.0 && check.target == key.1);
-                last.and_then(|check| check.problem.clone())
-                    .filter(|problem| problem.contains(WRONG_HOST))
-            }
+        let Some(node) = target else { return Ok(String::new()) };
+        let mismatch = match result {
+            Ok(output) => self.mismatch(node, &output),
+            Err(_) => match self.trust.contradiction(device, node) {
+                Some(reason) if !reason.contains(READS_OFF) => Some(reason.to_owned()),
+                _ => None,
+            },
         };
-        problem.map_or_else(|| Ok(String::new()), |problem| Err(problem.into()))
+        match mismatch {
+            Some(reason) => Err(reason.into()),
+            None => Ok(String::new()),
+        }
     }
 
     /// Records the result of a check.
@@ -404,37 +502,52 @@ impl Fencer {
         let has_answered =
             result.as_ref().err().is_none_or(|failure| failure.code == Some(STATUS_OFF));
         let problem = self.problem_of(&key, device, result);
-        let is_current = self.config.devices.get(&device.id) == Some(device);
-        let (at_s, every) = (self.wall_s(now), self.verifier.every.unwrap_or_default());
-        let pause = self.rng.between(every * 9 / 10, every);
-        // Stretch the interval, so that a device with many targets is not saturated.
-        let turns = count(self.verifier.tasks.keys().filter(|(id, _)| *id == device.id));
-        let task = self.verifier.tasks.get_mut(&key).filter(|_| is_current);
+
         let mut found = Vec::new();
-        if let Some(task) = task {
-            let failed = problem.is_some();
-            task.failures = if failed { task.failures + 1 } else { 0 };
-            let is_certain = !failed || task.failures >= FAILURES;
-            task.due = now
-                + match (failed, is_certain) {
-                    (true, false) => AGAIN,
-                    (true, true) => pause.min(REPAIR),
-                    _ => pause.saturating_mul(turns),
-                };
+        if self.config.devices.get(&device.id) == Some(device)
+            && let Some(task) = self.verifier.tasks.get_mut(&key)
+        {
+            let is_certain = task.count(problem.as_deref());
+            self.plan_next_check(now, &key, is_certain, has_answered);
+
             let (device, target) = key;
-            if target.is_some() && turns > 1 && !has_answered && !is_certain {
-                // The failure may concern all nodes of the device.
-                task.due = task.due + AGAIN;
-                let (itself, due) = ((device.clone(), None), now + AGAIN);
-                self.verifier.tasks.insert(itself, Task { due, failures: 1 });
-            } else if target.is_none() && turns > 1 && !failed {
-                self.verifier.tasks.remove(&(device.clone(), None));
+            if let (Some(node), Some(_)) = (&target, &problem) {
+                self.trust.doubt(&device, node);
             }
             if is_certain {
-                found.push(Check { device, target, lists, problem, at_s });
+                found.push(Check { device, target, lists, problem, at_s: self.wall_s(now) });
             }
         }
         self.effects.push_back(Effect::Broadcast(Message::Verified(found)));
+    }
+
+    /// Schedules the repetition of a check whose result has just been counted.
+    fn plan_next_check(&mut self, now: Instant, key: &Key, is_certain: bool, has_answered: bool) {
+        let (device, target) = key;
+        let itself = (device.clone(), None);
+        let is_list = target.is_none() && self.has_list(device);
+        let every = self.verifier.every.unwrap_or_default();
+        let pause = self.rng.between(every * 9 / 10, every);
+
+        // Stretch the interval, so that a device with many targets is not saturated.
+        let tasks = &mut self.verifier.tasks;
+        let turns = if is_list { 1 } else { count(tasks.keys().filter(|(id, _)| id == device)) };
+        let Some(task) = tasks.get_mut(key) else { return };
+        let has_failed = task.failures > 0;
+        task.due = now
+            + match (has_failed, is_certain) {
+                (true, false) => AGAIN,
+                (true, true) => pause.min(REPAIR),
+                (false, _) => pause.saturating_mul(turns),
+            };
+
+        if target.is_some() && turns > 1 && !has_answered && !is_certain {
+            // The failure may concern all nodes of the device.
+            task.due = task.due + AGAIN;
+            tasks.insert(itself, Task { failures: 1, ..Task::new(now + AGAIN) });
+        } else if target.is_none() && turns > 1 && !has_failed {
+            tasks.remove(&itself);
+        }
     }
 
     /// The members that a device can fence, if it must be queried. While it does not respond, its last list
@@ -451,6 +564,7 @@ impl Fencer {
             result.as_ref().map_or_else(|failure| off(failure).then_some(""), |text| Some(text));
         match (device.host_check(agent), answer) {
             (HostCheck::None | HostCheck::StaticList, _) => Vec::new(),
+            (HostCheck::DynamicList, _) if key.1.is_some() => Vec::new(),
             (HostCheck::Status, Some(_)) => key.1.iter().cloned().collect(),
             (HostCheck::DynamicList, Some(text)) => {
                 let listed = listed_hosts(text);
@@ -478,8 +592,8 @@ impl Fencer {
             // For an unfencing device, "off" only means that the node has no storage access.
             Some(_) if device.must_unfence(self.agents.get(&device.agent)) => None,
             Some(node) if self.members.contains(node) => Some(format!(
-                "the device reports that node {node} is off, but the node is up: {WRONG_HOST}. Correct its \
-                 address, pcmk_host_list or pcmk_host_map"
+                "the device reports that node {node} {READS_OFF}: {WRONG_HOST}, or its reading is wrong. \
+                 Correct its address, pcmk_host_list or pcmk_host_map, or reset the BMC"
             )),
             Some(_) => None,
             None => Some(failure.reason.chars().take(REASON_MAX).collect()),
@@ -489,7 +603,9 @@ impl Fencer {
     /// Handles a member's check results and releases its claim.
     pub(crate) fn learn_checks(&mut self, now: Instant, member: &str, found: Vec<Check>) {
         let Verifier { claims, rests, .. } = &mut self.verifier;
+        let mut took = None;
         for (device, (_, since)) in claims.extract_if(.., |_, (owner, _)| owner == member) {
+            took = Some(now.since(since));
             let longest = (now.since(since) * REST).min(REST_MAX);
             // Jitter keeps the same member from always winning the next claim.
             rests.insert(device, now + self.rng.between(longest / 2, longest));
@@ -497,10 +613,20 @@ impl Fencer {
         if found.is_empty() || self.verifier.every.is_none() {
             return;
         }
+
+        for check in found.iter().take(CHECKS_MAX) {
+            // A check that ends after its node has left proves nothing about the device.
+            let is_member = check.target.as_ref().is_some_and(|node| self.members.contains(node));
+            if self.config.devices.contains_key(&check.device) && (is_member || took.is_none()) {
+                self.trust.learn(check, took);
+            }
+        }
+        self.forget_refuted_contradictions(member);
+        let has_lists = found.iter().any(|check| check.target.is_none() && !check.lists.is_empty());
+
         let known = self.verifier.checks.entry(member.to_owned()).or_default();
-        let same = |a: &Check, b: &Check| (&a.device, &a.target) == (&b.device, &b.target);
         let has_changed = |new: &&Check| {
-            let old = known.iter().find(|old| same(old, new));
+            let old = known.iter().find(|old| is_same_check(old, new));
             old.is_some_and(|old| old.problem.is_some()) != new.problem.is_some()
         };
         let changed: Vec<(Key, bool)> = found
@@ -508,7 +634,7 @@ impl Fencer {
             .filter(has_changed)
             .map(|check| ((check.device.clone(), check.target.clone()), check.problem.is_some()))
             .collect();
-        known.retain(|old| !found.iter().any(|new| same(old, new)));
+        known.retain(|old| !found.iter().any(|new| is_same_check(old, new)));
         known.extend(found);
         known.truncate(CHECKS_MAX);
         // Recheck a device that has just failed or recovered, unless this member already has that result: a
@@ -521,10 +647,30 @@ impl Fencer {
                     task.due = task.due.min(soon);
                 }
             } else if has_failed && key.1.is_none() && tasks.keys().any(|(id, _)| *id == key.0) {
-                tasks.insert(key, Task { due: soon, failures: 0 });
+                tasks.insert(key, Task::new(soon));
             }
         }
+
+        if has_lists {
+            self.plan_checks(now);
+        }
         self.report(now);
+    }
+
+    /// Keeps readiness from reporting what a later check by `member` has refuted.
+    fn forget_refuted_contradictions(&mut self, member: &str) {
+        let is_refuted = |check: &Check| match (&check.target, &check.problem) {
+            (Some(node), Some(reason)) => {
+                reason.contains(WRONG_HOST)
+                    && self.trust.contradiction(&check.device, node).is_none()
+            }
+            _ => false,
+        };
+        for (owner, checks) in &mut self.verifier.checks {
+            if owner != member {
+                checks.retain(|check| !is_refuted(check));
+            }
+        }
     }
 
     /// Reports nodes whose readiness has changed. A partial result is delayed, because other members may be

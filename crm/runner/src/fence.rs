@@ -10,7 +10,9 @@ use std::time::Duration;
 use cib_model::EXIT_REASON_MAX;
 use common_text::shortened;
 use crm_executor::Operation;
-use crm_fencer::{AGENT_DIRS, BUILT_IN, Cause, Device, complaint, is_agent_name, lacks_sbd_disks};
+use crm_fencer::{
+    AGENT_DIRS, BUILT_IN, Cause, Device, complaint, is_agent_name, is_bmc_agent, lacks_sbd_disks,
+};
 use crm_node::AgentFailure;
 use crm_settings::environment::{Environment, VARIABLES};
 use fence_agents_sbd::disks_named;
@@ -30,6 +32,10 @@ const SERVICE: [(&str, &str); 2] =
 const SYSTEM_UUID: &str = "/sys/class/dmi/id/product_uuid";
 /// Part of the failure reason of a killed agent; precedes the agent's last output.
 const KILLED: &str = "was killed before it finished";
+
+/// The time that a BMC's agent gets to log out before it is killed: one slow reply. A BMC has few sessions, and
+/// keeps an abandoned one for a minute. The fencer waits at least 3 s beyond an agent's timeout.
+const LOGOUT_TIME: Duration = Duration::from_secs(2);
 
 /// The settings of this node. A stand-alone fencer loads them on first use.
 static ENVIRONMENT: OnceLock<Environment> = OnceLock::new();
@@ -129,10 +135,15 @@ async fn call(
         let value = value.replace(['\n', '\r'], " ");
         input.extend_from_slice(format!("{name}={value}\n").as_bytes());
     }
-    let ended = process::run(command, input, kill)
+
+    let grace = if is_bmc_agent(agent) { LOGOUT_TIME } else { Duration::ZERO };
+    let ended = process::run_terminable(command, input, kill, grace)
         .await
         .map_err(|error| format!("the fence agent {agent} cannot be run: {error}"))?;
-    match ended.status.code() {
+
+    // An agent that exits with 0 on SIGTERM has not fenced anything.
+    let code = if ended.was_terminated { None } else { ended.status.code() };
+    match code {
         Some(0) => Ok(ended.stdout),
         Some(code) => {
             let said = [&ended.stderr, &ended.stdout].map(|text| stderr::masked(secrets, text));
@@ -297,6 +308,27 @@ mod tests {
             run_script("fence_x", "echo busy for sesame >&2; kill -9 $$", None).await.unwrap_err();
         let reason = timed_out("fence_x", 5, &killed).reason;
         assert_eq!(reason, "fence_x did not respond within 5 ms: busy for ***");
+    }
+
+    #[tokio::test]
+    async fn an_ended_bmc_agent_may_log_out_but_does_not_succeed() {
+        let directory = tempfile::tempdir().unwrap();
+        let session = directory.path().join("session");
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", "trap 'rm session; exit 0' TERM; : >session; sleep 600 & wait"]);
+        command.current_dir(directory.path());
+
+        let (kill, killed) = oneshot::channel();
+        let end = async {
+            while !session.exists() {
+                sleep(Duration::from_millis(5)).await;
+            }
+            kill.send(()).unwrap();
+        };
+        let (result, ()) = tokio::join!(call("fence_ipmilan", command, vec![], &[], killed), end);
+
+        assert!(result.unwrap_err().reason.contains(KILLED));
+        assert!(!session.exists());
     }
 
     #[test]

@@ -34,6 +34,8 @@ pub struct Ended {
     pub status: ExitStatus,
     pub stdout: String,
     pub stderr: String,
+    /// The process was asked to terminate, so its status is no result.
+    pub was_terminated: bool,
 }
 
 /// The handles that kill running agents, by run id.
@@ -71,7 +73,17 @@ pub(crate) async fn run(
     input: Vec<u8>,
     kill: oneshot::Receiver<()>,
 ) -> io::Result<Ended> {
-    run_recorded(orphans::of_daemon(), command, input, kill, None).await
+    run_recorded(orphans::of_daemon(), command, input, kill, None, Duration::ZERO).await
+}
+
+/// Like `run`, but the kill begins with SIGTERM, and leaves the process `grace` to clean up.
+pub(crate) async fn run_terminable(
+    command: Command,
+    input: Vec<u8>,
+    kill: oneshot::Receiver<()>,
+    grace: Duration,
+) -> io::Result<Ended> {
+    run_recorded(orphans::of_daemon(), command, input, kill, None, grace).await
 }
 
 /// Like `run`, and sends the process's id to `spawned`.
@@ -80,7 +92,8 @@ pub(crate) async fn run_announced(
     kill: oneshot::Receiver<()>,
     spawned: oneshot::Sender<Pid>,
 ) -> io::Result<Ended> {
-    run_recorded(orphans::of_daemon(), command, Vec::new(), kill, Some(spawned)).await
+    run_recorded(orphans::of_daemon(), command, Vec::new(), kill, Some(spawned), Duration::ZERO)
+        .await
 }
 
 /// Runs `work`, and kills it through its channel when `trigger` completes. Also returns the trigger's output
@@ -117,6 +130,7 @@ async fn run_recorded(
     input: Vec<u8>,
     mut kill: oneshot::Receiver<()>,
     spawned: Option<oneshot::Sender<Pid>>,
+    grace: Duration,
 ) -> io::Result<Ended> {
     if let Some(actions) = actions {
         tokio::select! {
@@ -151,10 +165,17 @@ async fn run_recorded(
     }
     let stdout = child.stdout.take().map(capture);
     let stderr = child.stderr.take().map(capture);
+    let mut was_terminated = false;
     let status = tokio::select! {
         status = child.wait() => status?,
         _ = kill => {
             if let Some(group) = group {
+                if !grace.is_zero() {
+                    was_terminated = true;
+                    let _ = killpg(group, Signal::SIGTERM);
+                    // The leader is not reaped yet, so no other group can get its id.
+                    let _ = tokio::time::timeout(grace, has_ended(group)).await;
+                }
                 // The group may have just exited.
                 let _ = killpg(group, Signal::SIGKILL);
             }
@@ -166,7 +187,10 @@ async fn run_recorded(
         }
     };
     record.into_iter().for_each(Recorded::end);
-    Ok(Ended { status, stdout: collected(stdout).await, stderr: collected(stderr).await })
+
+    let stdout = collected(stdout).await;
+    let stderr = collected(stderr).await;
+    Ok(Ended { status, stdout, stderr, was_terminated })
 }
 
 fn spawn(mut command: Command) -> io::Result<Child> {
@@ -333,9 +357,16 @@ mod tests {
         std::fs::write(dir.path().join("child"), "echo $$ >$1; exec sleep 600").unwrap();
         let first = Actions::open(dir.path().join("actions")).unwrap();
         let (_kill, killed) = oneshot::channel();
-        run_recorded(Some(&first), agent("sh child service &"), Vec::new(), killed, None)
-            .await
-            .unwrap();
+        run_recorded(
+            Some(&first),
+            agent("sh child service &"),
+            Vec::new(),
+            killed,
+            None,
+            Duration::ZERO,
+        )
+        .await
+        .unwrap();
         let service = process_in(&dir.path().join("service")).await;
 
         let script = "echo $$ >agent
@@ -354,7 +385,7 @@ mod tests {
         };
         // The daemon dies: its task ends, and the kernel kills the agent only.
         let processes = tokio::select! {
-            _ = run_recorded(Some(&first), agent(script), Vec::new(), killed, None) => panic!("it ended"),
+            _ = run_recorded(Some(&first), agent(script), Vec::new(), killed, None, Duration::ZERO) => panic!("it ended"),
             processes = spawned => processes,
         };
         nix::sys::signal::kill(processes[0].pid(), Signal::SIGKILL).unwrap();
@@ -374,8 +405,15 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let actions = Actions::open(dir.path().into()).unwrap();
         let (_kill, killed) = oneshot::channel();
-        let ended =
-            run_recorded(Some(&actions), Command::new("/nowhere"), Vec::new(), killed, None).await;
+        let ended = run_recorded(
+            Some(&actions),
+            Command::new("/nowhere"),
+            Vec::new(),
+            killed,
+            None,
+            Duration::ZERO,
+        )
+        .await;
         assert_eq!(ended.err().map(|error| error.kind()), Some(io::ErrorKind::NotFound));
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
     }

@@ -500,6 +500,7 @@ mod tests {
     #[test]
     fn the_reason_of_a_failure_has_no_secrets() {
         let ended = Ended {
+            was_terminated: false,
             status: std::process::ExitStatus::from_raw(1 << 8),
             stdout: String::new(),
             stderr: "ocf-exit-reason:login with sesame failed\n".to_owned(),

@@ -38,6 +38,16 @@ mutants! {
     Diverging = "replica-diverges",
     /// A failed fence counts as confirmed.
     FailedFence = "failed-fence-succeeds",
+    /// A device that verification has contradicted is used and believed.
+    ContradictedDevice = "contradicted-device-used",
+    /// Two nodes fence each other without a margin for a slow power-off.
+    NoRaceMargin = "no-race-margin",
+    /// A check of a BMC is killed before a fence, although its agent does not log out.
+    KilledCheck = "killed-check-keeps-session",
+    /// A stock agent's "off" reading ends the grace period, although that agent then sends no command.
+    ReadingFences = "reading-replaces-command",
+    /// The watchdog's level is reached only after the devices before it have failed.
+    LateWatchdog = "watchdog-waits-for-dead-bmc",
     /// An operation starts before the CIB records it as pending.
     NoPending = "no-pending-entry",
     /// Operations do not wait for those started by earlier transitions.

@@ -33,6 +33,7 @@ fn site(nodes: &[&str]) -> Site {
         wait_for_all: true,
         enabled: true,
         timeout: Duration::from_secs(60),
+        race_margin: SLOW_POWER_OFF,
         ..Site::default()
     }
 }
@@ -172,31 +173,57 @@ fn reports_storage_as_single_point_of_failure_without_another_method() {
     }
 }
 
+/// Two devices for the nodes `a` and `b`, the first with these parameters.
+fn pair(params: &str) -> String {
+    let device = |id, net, more| device(id, &format!("ip=10.{net}.0.1 pcmk_host_list=a,b {more}"));
+    format!("<resources>{}{}</resources>", device("one", 1, params), device("two", 2, ""))
+}
+
+const RACE: &str = "Warning: nodes a and b may power each other off (fence race)";
+
 #[test]
-fn two_nodes_need_different_delays_and_wait_for_all() {
-    let devices = |delay: &str| {
-        let device =
-            |id, net, more| device(id, &format!("ip=10.{net}.0.1 pcmk_host_list=a,b {more}"));
-        format!("<resources>{}{}</resources>", device("one", 1, delay), device("two", 2, ""))
-    };
+fn two_nodes_need_wait_for_all_and_delays_within_the_timeout() {
     let mut site = site(&["a", "b"]);
-    check(&devices(""), &site, &[]);
-    let both = "Warning: nodes a and b may power each other off (fence race)";
-    check(&devices("pcmk_delay_base=0"), &site, &[both]);
-    check(&devices("pcmk_delay_base=a:5s"), &site, &[]);
-    check(&devices("pcmk_delay_max=5s"), &site, &[]);
-    site.priority_delay = Some(Duration::ZERO);
-    check(&devices(""), &site, &[both]);
-    site.priority_delay = Some(Duration::from_secs(5));
-    check(&devices(""), &site, &[both]);
-    site.has_priorities = true;
-    check(&devices(""), &site, &[]);
-    site.priority_delay = None;
     let late = "Warning: fencing of node a may be delayed by 90 s";
-    check(&devices("pcmk_delay_base=a:90s"), &site, &[late]);
+    check(&pair("pcmk_delay_base=a:90s"), &site, &[late]);
     site.wait_for_all = false;
-    let endless = "Error: nodes a and b may fence each other in a loop";
-    check(&devices("pcmk_delay_max=5s"), &site, &[endless]);
+    check(&pair(""), &site, &["Error: nodes a and b may fence each other in a loop"]);
+}
+
+#[test]
+fn without_the_margin_the_delays_must_keep_two_nodes_apart() {
+    let mut site = site(&["a", "b"]);
+    for delays in ["", "pcmk_delay_base=0", "pcmk_delay_base=a:5s", "pcmk_delay_max=40s"] {
+        site.race_margin = SLOW_POWER_OFF;
+        check(&pair(delays), &site, &[]);
+        site.race_margin = Duration::ZERO;
+        check(&pair(delays), &site, &[RACE]);
+    }
+    check(&pair("pcmk_delay_base=a:30s"), &site, &[]);
+
+    // The priority delay of `b` would cancel the device's delay of `a`.
+    site.priority_delay = Some(Duration::from_secs(30));
+    site.has_priorities = true;
+    check(&pair("pcmk_delay_base=a:30s"), &site, &[RACE]);
+}
+
+#[test]
+fn the_margin_is_compared_with_the_drills() {
+    let mut site = site(&["a", "b"]);
+    site.drilled.insert("a".to_owned(), Duration::from_secs(4));
+    site.drilled.insert("b".to_owned(), Duration::from_secs(22));
+    let found = audit(&config(&pair("")), &BTreeMap::new(), &site);
+    assert!(found[0].why.contains("the drill of b needed 22.0 s"), "{found:?}");
+    assert!(found[0].remedy.contains("fencing-race-margin=33s"), "{found:?}");
+
+    // The drill's time includes the device's delay.
+    check(&pair("pcmk_delay_base=b:10s"), &site, &[]);
+
+    site.race_margin = Duration::from_secs(6);
+    site.drilled.insert("b".to_owned(), Duration::from_secs(3));
+    check(&pair(""), &site, &[]);
+    site.drilled.remove("b");
+    check(&pair(""), &site, &[RACE]);
 }
 
 #[test]

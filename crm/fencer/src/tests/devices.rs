@@ -469,6 +469,7 @@ fn storage_fencing_device_is_not_queried_for_power_state() {
     );
     let config = config(&format!("<resources>{scsi}</resources>"));
     let mut bench = Bench::new(&["n1", "n2"], &config);
+    bench.confirm_devices("n3");
     let power = Input::CheckPower { target: "n3".into(), timeout_ms: 3000 };
     bench.fencers[0].handle(at(0), power);
     bench.settle(|_, _| Ok(String::new()));
@@ -480,6 +481,7 @@ fn sbd_device_is_not_queried_for_power_state() {
     let disk = device("disk", "pcmk_host_list=n3").replace("fence_x", "fence_sbd");
     assert!(disk.contains("fence_sbd"), "{disk}");
     let mut bench = Bench::new(&["n1", "n2"], &config(&format!("<resources>{disk}</resources>")));
+    bench.confirm_devices("n3");
     let power = Input::CheckPower { target: "n3".into(), timeout_ms: 3000 };
     bench.fencers[0].handle(at(0), power);
     bench.settle(|_, _| Ok("Status: OFF".into()));
@@ -502,6 +504,7 @@ fn a_device_in_a_level_is_not_used_for_a_node_that_it_does_not_cover() {
             "<resources>{devices}</resources><fencing-topology>{levels}</fencing-topology>"
         ));
         let mut bench = Bench::new(&["n1", "n2"], &config);
+        bench.confirm_devices("n3");
         let power = Input::CheckPower { target: "n3".into(), timeout_ms: 3000 };
         bench.fencers[0].handle(at(0), power);
         bench.settle(|_, _| Ok("Status: ON".into()));

@@ -66,6 +66,7 @@ fn dump_listener_is_skipped_for_a_member() {
 #[test]
 fn dump_listener_is_skipped_for_a_powered_off_node() {
     let mut bench = bench(&["n1", "n2"]);
+    bench.confirm_devices("n3");
     bench.fencers[0].handle(at(0), Input::CheckPower { target: "n3".into(), timeout_ms: 3000 });
     bench.settle(|_, _| Err("off".into()));
     bench.log.clear();

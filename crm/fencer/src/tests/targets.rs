@@ -102,6 +102,16 @@ fn a_configured_plug_is_not_overridden_under_its_other_name() {
     );
 }
 
+/// `fence_pve` takes `nodename` as the hypervisor.
+#[test]
+fn a_configured_nodename_is_not_overridden() {
+    let config = config(&format!("<resources>{}</resources>", device("d", "nodename=pve1")));
+    let options = config.devices["d"].options("off", Some("a"), None);
+    let options: Vec<String> =
+        options.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    assert_eq!(options, ["action=off", "nodename=pve1", "plug=a", "port=a"]);
+}
+
 fn uuid(node: &str) -> String {
     format!("4c4c4544-0042-3510-8052-b4c04f4a313{node}")
 }
@@ -148,22 +158,36 @@ fn verify(bench: &mut Bench, tells_uuid: bool) -> Vec<Ready> {
 
 const ABC: [&str; 3] = ["a", "b", "c"];
 
-#[test]
-fn nodes_with_the_same_bmc_are_not_ready_although_the_second_level_works() {
-    let mut bench = cluster(ABC, ["a", "b", "b"], "");
-    assert_eq!(verify(&mut bench, false), [Ready::Yes, Ready::No, Ready::No]);
-    assert!(bench.said.concat().contains("nodes b and c have the same BMC b"), "{:?}", bench.said);
+/// The device that confirms an operator's fence of the node.
+fn fenced_by(bench: &mut Bench, node: &str) -> String {
+    bench.request(node, "off");
+    bench.run_until(bench.now, |_, _| Ok(String::new()));
+    let (_, record) = bench.ended.pop().unwrap();
+    assert_eq!(record.state, State::Done);
+    record.device.unwrap()
 }
 
 #[test]
-fn a_bmc_with_another_system_uuid_is_not_ready() {
+fn a_bmc_of_two_nodes_is_used_for_neither_until_its_uuid_shows_the_owner() {
+    let mut bench = cluster(ABC, ["a", "b", "b"], "");
+    assert_eq!(verify(&mut bench, false), [Ready::Yes, Ready::Reduced, Ready::Reduced]);
+    assert!(bench.said.concat().contains("nodes b and c have the same BMC b"), "{:?}", bench.said);
+    assert_eq!(["b", "c"].map(|node| fenced_by(&mut bench, node)), ["pdu", "pdu"]);
+
+    verify(&mut bench, true);
+    assert_eq!(["b", "c"].map(|node| fenced_by(&mut bench, node)), ["f-b", "pdu"]);
+}
+
+#[test]
+fn a_bmc_with_another_system_uuid_is_not_used() {
     for (address, reason) in
         [("b.example", "the device is the BMC of node b"), ("f", "reports the system UUID")]
     {
         let mut bench = cluster(ABC, ["a", "b", address], "");
-        assert_eq!(verify(&mut bench, true), [Ready::Yes, Ready::Yes, Ready::No]);
+        assert_eq!(verify(&mut bench, true), [Ready::Yes, Ready::Yes, Ready::Reduced]);
         assert!(bench.said.concat().contains(reason), "{:?}", bench.said);
-        assert_eq!(verify(&mut bench, false)[2], Ready::No, "silence does not clear it");
+        assert_eq!(verify(&mut bench, false)[2], Ready::Reduced, "silence does not clear it");
+        assert_eq!(fenced_by(&mut bench, "c"), "pdu");
     }
 }
 
@@ -175,7 +199,7 @@ fn uuids_are_only_compared_if_both_are_known() {
         assert_eq!(verify(&mut cluster(hosts, wrong, ""), true), [Ready::Yes; 3], "{hosts:?}");
     }
     for (value, state) in
-        [(uuid("f"), Ready::Yes), ("none".to_owned(), Ready::Yes), (uuid("e"), Ready::No)]
+        [(uuid("f"), Ready::Yes), ("none".to_owned(), Ready::Yes), (uuid("e"), Ready::Reduced)]
     {
         let nodes = format!(
             "<nodes><node id='3' uname='c'><instance_attributes id='i'>\
@@ -186,8 +210,32 @@ fn uuids_are_only_compared_if_both_are_known() {
 }
 
 #[test]
+fn setting_the_uuid_makes_the_device_usable_at_once() {
+    let mut bench = cluster(ABC, ["a", "b", "f"], "");
+    verify(&mut bench, true);
+
+    let mut config = bench.fencers[0].config.clone();
+    config.node_attributes.insert(("c".into(), "fence-uuid".into()), "none".into());
+    bench.fencers[0].handle(at(bench.now), Input::Configure(config));
+    assert_eq!(fenced_by(&mut bench, "c"), "f-c");
+}
+
+#[test]
 fn a_bmc_without_a_host_list_serves_all_nodes() {
     assert_eq!(shared(&["ipmilan ip=10.0.1.2"], "").len(), 2);
     assert_eq!(shared(&["ipmilan port_as_ip=1"], ""), [""; 0]);
     assert_eq!(shared(&["apc ip=10.0.1.2 plug=1"], ""), [""; 0]);
+}
+
+#[test]
+fn two_bmcs_that_are_banned_from_their_own_hosts_need_no_host_lists() {
+    let mut text = String::from("<nodes><node id='1' uname='a'/><node id='2' uname='b'/></nodes>");
+    let bmc = |node| device_of("fence_ipmilan", node, &format!("ip={node} pcmk_host_check=none"));
+    let ban =
+        |node| format!("<rsc_location id='l{node}' rsc='{node}' node='{node}' score='-INFINITY'/>");
+    text += &format!("<resources>{}</resources>", ["a", "b"].map(bmc).concat());
+    text += &format!("<constraints>{}</constraints>", ["a", "b"].map(ban).concat());
+
+    let mut bench = Bench::new(&["a", "b"], &config(&text));
+    assert_eq!(fenced_by(&mut bench, "b"), "b");
 }

@@ -201,7 +201,8 @@ fn dynamic_host_list_is_queried_during_verification() {
     let mut bench = verified(&["a", "b"], &devices, metadata);
     bench.run_until(EVERY_MS, |_, _| Ok("a,\nx,\n".into()));
     check(&bench, &[("a", Ready::Yes), ("b", Ready::No)]);
-    assert!(bench.log.iter().all(|line| line.contains("action=list")), "{:?}", bench.log);
+    let states: Vec<&String> = bench.log.iter().filter(|line| !line.contains("=list")).collect();
+    assert_eq!(states, ["b: action=status ip=hypervisor plug=a"], "only a listed node is read");
     bench.run_until(EVERY_MS * 3, |_, _| Err("wrong password".into()));
     check(&bench, &[("a", Ready::No), ("b", Ready::No)]);
     let known = |r: &Readiness| r.problems[0].reason == "wrong password";

@@ -1,5 +1,7 @@
 //! Routes each machine's effects to the other machines or to the driver.
 
+use std::time::Duration;
+
 use cib_model::write::Update;
 use cib_store::disk::Save;
 use cib_store::{ErrorKind, Operation, StoreError};
@@ -14,10 +16,6 @@ use crate::query::refusal;
 use crate::secrets::{self, Secrets};
 use crate::watchdog::{self, Watchdogs};
 use crate::{Effect, Exit, Message, cib, history, host_waits};
-
-/// Fencing delay of one side in a two-node split, to avoid a fence race, unless the configuration has its own
-/// delays. An agent needs a few seconds to cut the power.
-const YIELD_MS: u64 = 5000;
 
 impl Node {
     /// Calls the secrets machine, and routes its effects at once.
@@ -375,9 +373,11 @@ impl Node {
             E::RemoteNode { node, up } => self.alert_remote_node(now, node, up),
             E::Schedule { plan } => self.plan_wanted = Some(plan),
             E::KeepInput => self.effects.push_back(Effect::KeepInput),
-            E::Fence { ticket: own, target, action, incarnation, timeout_ms, delay_ms, yields } => {
-                let yields = yields && !self.configured_delays(now);
-                let delay_ms = if yields { delay_ms.max(YIELD_MS) } else { delay_ms };
+            E::Fence { ticket: own, target, action, incarnation, timeout_ms, delay_ms, rival } => {
+                let delay_ms = match rival {
+                    Some(rival) => self.race_delay_ms(now, &target, delay_ms, rival),
+                    None => delay_ms,
+                };
                 let input = crm_fencer::Input::Request {
                     ticket: self.new_ticket(Originator::Controller(own)),
                     target,
@@ -428,9 +428,31 @@ impl Node {
         }
     }
 
-    /// Whether the configuration determines which node wins a two-node fence race.
-    fn configured_delays(&self, now: Instant) -> bool {
+    /// The delay before fencing a node that may be fencing this one. It includes the planned `delay_ms`.
+    fn race_delay_ms(
+        &mut self,
+        now: Instant,
+        target: &str,
+        delay_ms: u64,
+        rival: crm_controller::Rival,
+    ) -> u64 {
         let options = cib_model::cluster_options(self.cib().root(), self.local_time(now));
-        options.raw("priority-fencing-delay").is_some() || self.fencer.configuration().has_delays()
+        let race = crm_fencer::Race {
+            rival_wins_ties: rival.has_lowest_id,
+            own_delay: Duration::from_millis(delay_ms),
+            rival_delay: Duration::from_millis(rival.delay_ms),
+            margin: Duration::from_millis(options.duration_ms("fencing-race-margin").into()),
+        };
+
+        let delay = self.fencer.race_delay(target, race);
+        if delay > race.own_delay {
+            let text = format!(
+                "node {target} may have quorum too, and fences first: its fence waits {} s, unless its \
+                 device reports it as off (fencing-race-margin)",
+                delay.as_secs()
+            );
+            self.log(Level::Notice, text);
+        }
+        u64::try_from(delay.as_millis()).unwrap_or(u64::MAX)
     }
 }

@@ -1,6 +1,7 @@
 //! A fence drill: drains a node, fences it, and waits until it is back.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use cib_store::Operation;
 use cib_xml::Doc;
@@ -22,6 +23,8 @@ pub const ATTRIBUTE: &str = "fence-drill";
 pub const FENCED_MS: &str = "fenced_ms";
 pub const BACK_MS: &str = "back_ms";
 
+/// The beginning of a passed drill's result. Results are stored, and read by later releases.
+const PASSED: &str = "passed: fenced after ";
 const TAG: &str = "drill";
 /// The time limit for all devices and levels together.
 const FENCE_S: u64 = 900;
@@ -60,7 +63,14 @@ enum Phase {
 }
 
 fn seconds(ms: u64) -> f64 {
-    std::time::Duration::from_millis(ms).as_secs_f64()
+    Duration::from_millis(ms).as_secs_f64()
+}
+
+/// The time until the fence was confirmed, from the recorded result of a passed drill.
+pub fn fenced_after(result: &str) -> Option<Duration> {
+    let (seconds, _) = result.strip_prefix(PASSED)?.split_once(" s")?;
+    let seconds: f64 = seconds.parse().ok()?;
+    Duration::try_from_secs_f64(seconds).ok().filter(|time| time.as_secs() <= FENCE_S)
 }
 
 fn is_settling(seen: &Observation<'_>, age: Age) -> bool {
@@ -192,7 +202,7 @@ impl Drill {
 
     fn passed(&self) -> String {
         format!(
-            "passed: fenced after {:.1} s, back after {:.1} s",
+            "{PASSED}{:.1} s, back after {:.1} s",
             seconds(self.fenced_ms),
             seconds(self.back_ms)
         )

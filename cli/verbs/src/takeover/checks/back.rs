@@ -20,11 +20,12 @@ const RELEASES: [([u32; 3], &str, &str); 8] = [
 /// The release that renamed the `stonith-*` and `stop-orphan-*` options.
 const NEW_NAMES: [u32; 3] = [3, 0, 2];
 
-const OWN_SETTINGS: [&str; 8] = [
+const OWN_SETTINGS: [&str; 9] = [
     "disruption-min-running",
     "failover-readiness",
     "fence-limit",
     "fence-limit-interval",
+    "fencing-race-margin",
     "fencing-verify-interval",
     "readiness-check",
     "readiness-check-interval",

@@ -73,6 +73,12 @@ impl Status {
         if self.config.priority_fencing_ms > 0 && delayed {
             let delay = self.priority_delay(node).to_string();
             self[action].meta.set("priority-fencing-delay", &delay);
+
+            // To keep the two fences apart, the DC must also know how long the other side waits.
+            if self.config.production_mode && self.has_priority_online() {
+                let delay = cib_model::seconds_of_ms(self.config.priority_fencing_ms).to_string();
+                self[action].meta.set("rival-fencing-delay", &delay);
+            }
         }
         let possible = self.can_fence(node) && (&*op != "on" || self.may_unfence());
         if !optional && possible {
@@ -117,6 +123,13 @@ impl Status {
                 into.push(rsc);
             }
         }
+    }
+
+    /// Whether the lost nodes would apply `priority-fencing-delay` to a node of this partition.
+    fn has_priority_online(&self) -> bool {
+        let members = || self.nodes.iter().filter(|n| n.kind == NodeKind::Cluster);
+        let top = members().map(|n| n.priority).max().unwrap_or(0);
+        members().any(|n| n.priority < top) && members().any(|n| n.online && n.priority == top)
     }
 
     /// `priority-fencing-delay` in seconds, if it applies: in a split, the node with the highest
