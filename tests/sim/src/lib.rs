@@ -36,18 +36,18 @@ mod world;
 pub use case::Case;
 pub use disk::Forgetting;
 pub use world::{
-    Fault, Kind, Often, Planned, Report, Scenario, Told, all_stops_fail, cut_off_migration,
-    deployment, draw, fence_that_does_nothing, forgetful_node, incompatible_release,
-    one_stop_fails_everywhere, play, play_recorded, procedure_pairs, refused_everywhere,
-    rolling_update, rolling_upgrade, run, run_with_readiness, short_outages, slow_start,
-    two_nodes_apart,
+    Fault, Kind, Often, Planned, Quirk, Report, Scenario, Told, all_stops_fail, bad_devices,
+    cut_off_migration, deployment, draw, fence_that_does_nothing, forgetful_node,
+    incompatible_release, one_stop_fails_everywhere, play, play_recorded, procedure_pairs,
+    refused_everywhere, rolling_update, rolling_upgrade, run, run_with_readiness, short_outages,
+    slow_start, two_nodes_apart,
 };
 
 /// A run with predefined events.
 pub type Script = fn(&Scenario) -> Report;
 
 /// Scripts by name. The first [`HUNTERS`] expose defects that random runs rarely find.
-pub const SCRIPTS: [(&str, Script); 9] = [
+pub const SCRIPTS: [(&str, Script); 10] = [
     ("cut-off-migration", cut_off_migration),
     ("short-outages", short_outages),
     ("forgetful-node", forgetful_node),
@@ -57,6 +57,7 @@ pub const SCRIPTS: [(&str, Script); 9] = [
     ("rolling-update", rolling_update),
     ("procedures", procedure_pairs),
     ("deployment", deployment),
+    ("bad-devices", bad_devices),
 ];
 
 /// The number of scripts used to detect mutants.

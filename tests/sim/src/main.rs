@@ -199,9 +199,18 @@ fn record(file: &str, job: &Job) -> std::io::Result<()> {
 
 /// The runs for detecting a mutant: random ones, and for each seed a script.
 fn hunts(options: &Options, mutant: Mutant) -> Vec<Job> {
-    // No other run has procedures.
-    if matches!(mutant, Mutant::NoClaims | Mutant::NoUndo) {
-        let script = SCRIPTS.into_iter().find(|(name, _)| *name == "procedures");
+    // Other runs have no procedures, and rarely the right quirk at the right time.
+    let own_script = match mutant {
+        Mutant::NoClaims | Mutant::NoUndo => Some("procedures"),
+        Mutant::ContradictedDevice
+        | Mutant::NoRaceMargin
+        | Mutant::KilledCheck
+        | Mutant::ReadingFences
+        | Mutant::LateWatchdog => Some("bad-devices"),
+        _ => None,
+    };
+    if let Some(wanted) = own_script {
+        let script = SCRIPTS.into_iter().find(|(name, _)| *name == wanted);
         let scenario = |seed| Scenario { nodes: 3, seed, chaos_ms: 0, trace: options.trace };
         let seeds = options.from..options.from + MUTANT_RUNS;
         return seeds.map(|seed| Job { scenario: scenario(seed), script }).collect();

@@ -2,6 +2,8 @@
 
 mod agents;
 mod alerts;
+mod bad_devices;
+mod bmc;
 mod corosync;
 mod deployments;
 mod disks;
@@ -54,6 +56,8 @@ use membership_totem as totem;
 use crate::check::{Checker, Mark};
 
 pub(crate) use agents::Run;
+pub use bad_devices::bad_devices;
+pub use bmc::Quirk;
 pub use deployments::deployment;
 use event::{Event, What};
 pub use failover::run_with_readiness;
@@ -263,12 +267,12 @@ pub fn run(scenario: &Scenario) -> Report {
 
 /// Runs a scenario with these faults.
 pub(crate) fn run_with(scenario: &Scenario, faults: &[Planned]) -> Report {
-    World::new(scenario.clone()).run(faults)
+    World::random(scenario.clone()).run(faults)
 }
 
 /// Runs a scenario with these faults and prints the events.
 pub(crate) fn narrate(scenario: &Scenario, faults: &[Planned]) -> Report {
-    let mut world = World::new(scenario.clone());
+    let mut world = World::random(scenario.clone());
     world.teller = scenario::Teller::printing();
     world.run(faults)
 }
@@ -314,6 +318,11 @@ impl World {
         }
     }
 
+    /// The world of a run with random faults. Unlike that of a script, it may have BMCs.
+    fn random(scenario: Scenario) -> World {
+        World { workload: resources::Workload::of(scenario.seed), ..World::new(scenario) }
+    }
+
     fn new(scenario: Scenario) -> World {
         let (names, on_corosync) = (scenario.names(), corosync::is_used(&scenario));
         let mut network = Network::of(scenario.seed);
@@ -324,7 +333,7 @@ impl World {
             rules.tie_breaker.take_if(|_| !scenario.seed.is_multiple_of(2));
         }
         World {
-            workload: resources::Workload::of(scenario.seed),
+            workload: resources::Workload::of(scenario.seed).without_bmcs(),
             rng: randomness::Luck::of(scenario.seed),
             now: Instant(0),
             seq: 0,
@@ -498,6 +507,7 @@ impl World {
                     Surroundings::of(self, host).finish(exit);
                 }
             }
+            What::Bmc(step) => self.bmc_step(step),
             What::Witness(step) => self.witness_step(step),
             What::Far(step) => self.far_step(step),
             What::Fault(fault) if !self.faults.over => self.strike(&fault),
@@ -531,6 +541,7 @@ impl World {
         let watchdog = self.workload.has_watchdogs().then_some(watchdog::WITHIN);
         let has_disks = self.workload.has_disks();
         self.faults.dumps.remove(&id);
+        self.host(id).bmc.is_unplugged = false;
         if !std::mem::replace(&mut self.host(id).power, true) {
             self.host(id).powered_at = Some(now);
         }

@@ -7,7 +7,7 @@ use crm_node::{AlertCallId, Exit, Input, Query, SecretJob};
 use membership_base::{Instant, NodeId};
 
 use super::fault::Fault;
-use super::{remote_host, witness};
+use super::{bmc, remote_host, witness};
 
 /// An event without its time.
 pub(super) enum What {
@@ -121,6 +121,8 @@ pub(super) enum What {
         incarnation: u64,
         exit: Exit,
     },
+    /// An event of a BMC or its agent.
+    Bmc(bmc::Step),
     /// An event of the witness or its connections.
     Witness(witness::Step),
     /// An event of the remote host or its connection.
@@ -163,6 +165,7 @@ impl What {
             | What::Listened { host, .. }
             | What::End { host, .. }
             | What::FenceDone { host, .. } => Some(*host),
+            What::Bmc(step) => step.host(),
             What::Witness(_) | What::Far(_) => None,
             What::Boot(_) | What::Watchdog(_) | What::Fault(_) | What::Heal | What::Write => None,
         }

@@ -15,7 +15,7 @@ use super::{Report, Scenario, WALL_MS, What, World, draw, replicas};
 /// Like [`super::run`], with readiness checks, which fail on the second node. In the end, all members must
 /// have the same complete results.
 pub fn run_with_readiness(scenario: &Scenario) -> Report {
-    let mut world = World::new(scenario.clone());
+    let mut world = World::random(scenario.clone());
     world.enable_readiness();
     world.host(NodeId(2)).readiness = Some(lacking());
     world.run(&draw(scenario))

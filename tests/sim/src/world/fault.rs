@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use membership_base::NodeId;
 
+use super::bmc::Quirk;
 use super::releases::Release;
 use crate::disk::Forgetting;
 
@@ -56,6 +57,10 @@ pub enum Fault {
     LiveDevice(NodeId),
     /// `NODE fence device is unreliable`: it may hang, or cut the power and report a failure.
     UnreliableDevice(NodeId),
+    /// `NODE bmc QUIRK`. Only in runs with BMCs.
+    Bmc(NodeId, Quirk),
+    /// `pull the cord of NODE`: its BMC loses power too, until `power on`. Only in runs with BMCs.
+    PullCord(NodeId),
     /// `NODE is not ready`: every start fails there, and its agent blames the host.
     NotReady(NodeId),
     /// `NODE is ready`
@@ -187,7 +192,7 @@ impl Fault {
             Fault::WitnessCut(_) | Fault::WitnessReached(_) => Kind::Cut,
             Fault::RingFull(_) | Fault::Install(..) => Kind::Daemon,
             Fault::DeadDevice(_) | Fault::LiveDevice(_) | Fault::SlowDevices(_) => Kind::Devices,
-            Fault::UnreliableDevice(_) => Kind::Devices,
+            Fault::UnreliableDevice(_) | Fault::Bmc(..) | Fault::PullCord(_) => Kind::Devices,
             Fault::DiskFull(_) | Fault::DiskHangs(_) => Kind::Disks,
             Fault::DiskFree(_) | Fault::SlowDisks(_) => Kind::Disks,
             Fault::Often(Often::AgentsFail | Often::AgentsSlow | Often::AgentsHang, _) => {
@@ -276,6 +281,8 @@ impl Fault {
             [name, "fence", "device", "fails"] => Fault::DeadDevice(node(name)?),
             [name, "fence", "device", "works"] => Fault::LiveDevice(node(name)?),
             [name, "fence", "device", "is", "unreliable"] => Fault::UnreliableDevice(node(name)?),
+            [name, "bmc", ref quirk @ ..] => Fault::Bmc(node(name)?, Quirk::parse(quirk)?),
+            ["pull", "the", "cord", "of", name] => Fault::PullCord(node(name)?),
             ["disk", "of", name, "is", "full"] => Fault::DiskFull(node(name)?),
             ["disk", "of", name, "hangs"] => Fault::DiskHangs(node(name)?),
             ["disk", "of", name, "has", "room"] => Fault::DiskFree(node(name)?),
@@ -374,6 +381,8 @@ impl fmt::Display for Fault {
             Fault::DeadDevice(id) => write!(f, "node{id} fence device fails"),
             Fault::LiveDevice(id) => write!(f, "node{id} fence device works"),
             Fault::UnreliableDevice(id) => write!(f, "node{id} fence device is unreliable"),
+            Fault::Bmc(id, quirk) => write!(f, "node{id} bmc {quirk}"),
+            Fault::PullCord(id) => write!(f, "pull the cord of node{id}"),
             Fault::DiskFull(id) => write!(f, "disk of node{id} is full"),
             Fault::DiskHangs(id) => write!(f, "disk of node{id} hangs"),
             Fault::DiskFree(id) => write!(f, "disk of node{id} has room"),

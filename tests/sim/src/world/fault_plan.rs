@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use membership_base::{NodeId, Rng};
 
+use super::bmc::{BmcAgent, POWER_WAIT, Quirk};
 use super::fault::{Fault, Often};
 use super::releases::Release;
 use super::resources::Workload;
@@ -77,6 +78,12 @@ pub(super) fn draw_with(scenario: &Scenario, forgets: bool) -> Vec<Planned> {
         let size = 550 + draw.rng.below(850) as usize;
         let at = draw.rng.between(ms(CALM_MS), end);
         draw.all.push(Planned { at, fault: Fault::BlackHole(node, size) });
+    }
+    if let Some(agent) = Workload::of(scenario.seed).bmc_agent() {
+        // No software survives a false "off" that it has not noticed yet if the agent sends no command then, or
+        // if a witness has already given the node's vote away.
+        let has_witness = votes::has_device(scenario.nodes as usize, scenario.seed);
+        draw.give_bmcs_quirks(end, agent == BmcAgent::BuiltIn && !has_witness);
     }
     // One run in five has only one kind of fault, from which the cluster must recover sooner.
     if scenario.seed.is_multiple_of(5) && !draw.all.is_empty() {
@@ -271,6 +278,31 @@ impl Draw {
     fn pass(&mut self, low_ms: u64, high_ms: u64) {
         let time = self.within(low_ms, high_ms);
         self.at += time;
+    }
+
+    /// Gives BMCs the quirks of real ones, and pulls power cords.
+    fn give_bmcs_quirks(&mut self, end: Duration, may_read_off: bool) {
+        self.at = ms(CALM_MS);
+        while self.at < end {
+            let id = self.node();
+            let quirk = match self.rng.below(9) {
+                0 => Quirk::RepliesAfter(self.within(100, 1500)),
+                1 | 2 => Quirk::PowersOffAfter(self.within(0, 15_000)),
+                3 => Quirk::ReadsOffEarly(self.within(0, POWER_WAIT.as_millis() as u64 - 1)),
+                4 => Quirk::ReadsOffLate(self.within(500, 5000)),
+                5 if may_read_off => Quirk::ReadsOffUntilCommand,
+                5 | 6 => Quirk::OneSession,
+                7 => Quirk::Restarts(self.within(2000, 20_000)),
+                _ => {
+                    let back = self.within(500, 20_000);
+                    self.add(Fault::PullCord(id));
+                    self.add_after(back, Fault::PowerOn(vec![id]));
+                    continue;
+                }
+            };
+            self.add(Fault::Bmc(id, quirk));
+            self.pass(0, 6000);
+        }
     }
 
     /// Intermittently keeps resources from starting on one host, or on all.

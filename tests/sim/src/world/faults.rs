@@ -160,7 +160,10 @@ impl World {
             Fault::LiveDevice(id) => {
                 self.faults.dead_bmcs.remove(id);
                 self.faults.moody_bmcs.remove(id);
+                self.repair_bmc(*id);
             }
+            Fault::Bmc(id, quirk) => self.give_quirk(*id, *quirk),
+            Fault::PullCord(id) => self.pull_cord(*id),
             Fault::UnreliableDevice(id) => _ = self.faults.moody_bmcs.insert(*id),
             Fault::SlowDevices(time) => self.faults.slow_bmc_ms = millis(*time),
             Fault::FastBoots(fast) => self.faults.fast_boots = *fast,
@@ -243,6 +246,8 @@ impl World {
         self.start_witness();
         self.checker.healed(self.now);
         for id in self.names.keys().copied().collect::<Vec<_>>() {
+            self.repair_bmc(id);
+            self.complete_power_off(id);
             self.after(0, 1000, What::Boot(id));
         }
     }

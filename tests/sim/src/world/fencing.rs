@@ -1,10 +1,11 @@
-//! The simulated fence devices.
+//! The simulated fence devices. Those here act within a fraction of a second; [`bmc`](super::bmc) has real BMCs.
 
 use crm_api::EventKind;
 use crm_node::{AgentFailure, Input};
 use membership_base::NodeId;
 use std::time::Duration;
 
+use super::bmc::BmcAgent;
 use super::remote_host::FAR;
 use super::{What, World, watchdog};
 
@@ -94,6 +95,12 @@ impl World {
         if action != "status" {
             self.tell_fence(id, target, &action);
         }
+        if self.workload.bmc_agent().is_some() && self.hosts.contains_key(&target) {
+            let delay = Duration::from_secs(get("delay").parse().unwrap_or(0));
+            let timeout = Duration::from_millis(timeout_ms);
+            return self.call_bmc((id, incarnation, run), action, target, delay, timeout);
+        }
+
         let slow = self.faults.slow_bmc_ms;
         let is_bmc = !self.workload.has_disks();
         let moody = is_bmc && self.faults.moody_bmcs.contains(&target) && action != "status";
@@ -114,6 +121,7 @@ impl World {
         incarnation: u64,
         run: crm_fencer::RunId,
     ) {
+        self.end_bmc_call(id, incarnation, run);
         let (action, target) = (KILLED.to_owned(), NodeId(0));
         self.after(0, 1500, What::PowerSwitched { host: id, incarnation, run, action, target });
     }
@@ -131,6 +139,12 @@ impl World {
         let was_off = |since| host.powered_at.is_some_and(|at| at > since);
         let is_cut = |since| host.cut_at.is_some_and(|at| at + noticed > since) || was_off(since);
         let Some(since) = since.filter(|since| !is_cut(*since)) else { return };
+        // Until verification has noticed a false "off", the built-in agent makes it true.
+        let has_lied = host.bmc.lied_at.is_some_and(|at| at >= since);
+        if has_lied && self.workload.bmc_agent() == Some(BmcAgent::BuiltIn) {
+            return;
+        }
+
         let waited = self.now.since(since);
         // A node without a configured name counts as absent until it has announced its name, and absences
         // accumulate.
@@ -176,8 +190,8 @@ impl World {
             return;
         }
         if action == "metadata" {
-            return self
-                .input(id, Input::FenceAgentFinished { run, result: Ok(METADATA.to_owned()) });
+            let metadata = self.bmc_metadata().unwrap_or_else(|| METADATA.to_owned());
+            return self.input(id, Input::FenceAgentFinished { run, result: Ok(metadata) });
         }
         if action == "monitor" {
             return self.input(id, Input::FenceAgentFinished { run, result: Ok(String::new()) });
@@ -240,6 +254,12 @@ impl World {
         );
     }
 
+    /// A device has powered a host on.
+    pub(super) fn boot_soon(&mut self, id: NodeId) {
+        let (low, high) = if self.faults.fast_boots { (50, 300) } else { (500, 3000) };
+        self.after(low, high, What::Boot(id));
+    }
+
     pub(super) fn fence_done(
         &mut self,
         id: NodeId,
@@ -257,8 +277,7 @@ impl World {
             self.check_message(target);
             self.checker.fenced(target);
             if action == "reboot" {
-                let (low, high) = if self.faults.fast_boots { (50, 300) } else { (500, 3000) };
-                self.after(low, high, What::Boot(target));
+                self.boot_soon(target);
             }
         }
         self.input(id, Input::FenceAgentFinished { run, result: Ok(String::new()) });

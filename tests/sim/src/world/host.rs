@@ -13,6 +13,7 @@ use membership_base::{Incarnation, Instant, NodeId, View};
 use membership_quorum::Rules;
 
 use super::alerts::LastAlert;
+use super::bmc::Bmc;
 use super::corosync::Member;
 use super::releases::Release;
 use super::ring::Ring;
@@ -104,6 +105,7 @@ pub(crate) struct Daemon {
 pub(crate) struct Host {
     pub(crate) id: NodeId,
     pub(crate) power: bool,
+    pub(crate) bmc: Bmc,
     /// The number of power losses.
     pub(crate) outages: u32,
     /// The time at which the watchdog was last fed, if it is armed.
@@ -162,6 +164,7 @@ impl Host {
         Host {
             id,
             power: true,
+            bmc: Bmc::default(),
             outages: 0,
             cut_at: None,
             powered_at: None,

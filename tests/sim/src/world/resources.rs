@@ -1,12 +1,14 @@
 //! The resources of the simulated cluster, and its configuration.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use cib_store::{Operation, Target};
 use crm_api::Request;
 use crm_api::secret::MARK;
 use membership_base::{NodeId, Rng};
 
+use super::bmc::{self, BmcAgent};
 use super::dumps::LISTENER;
 use super::fencing::FABRIC;
 use super::remote_host::FAR;
@@ -35,6 +37,9 @@ const NUMBERED: [&str; 3] = ["lb:0", "lb:1", "lb:2"];
 /// tolerated pauses.
 pub(super) const PLAYED: u64 = 30;
 
+/// The seeds in `seeds.txt` that were found before the simulator had BMCs.
+const RECORDED: Range<u64> = 1_798_000_000_000..1_798_600_000_000;
+
 /// The optional resources of a run. Enabling all of them would make every run too slow.
 #[derive(Clone, Copy)]
 pub(super) struct Workload {
@@ -48,6 +53,8 @@ pub(super) struct Workload {
     watchdogs: bool,
     /// Hosts with watchdogs and SBD fencing.
     disks: bool,
+    /// The fence devices are BMCs, with this agent.
+    bmc_agent: Option<BmcAgent>,
     /// Nodes may write a crash dump before they are powered off; only in text scenarios.
     dumps: bool,
     /// There is a remote node.
@@ -77,7 +84,15 @@ impl Workload {
         let extra =
             if far && seed > PLAYED { Rng::new(seed ^ 0x636c_6f6e_6573).below(5) } else { 0 };
         let bundle = guest && extra == 4;
+        // The seeds of recorded defects keep their devices.
+        let has_bmcs = seed > PLAYED && !RECORDED.contains(&seed) && !disks;
+        let bmc_agent = match Rng::new(seed ^ 0x626d_6373).below(4) {
+            0 | 1 if has_bmcs => Some(BmcAgent::BuiltIn),
+            2 if has_bmcs => Some(BmcAgent::Stock),
+            _ => None,
+        };
         Workload {
+            bmc_agent,
             shop: is(0),
             net: is(1) || extra == 1,
             pg: is(2) || extra == 2,
@@ -101,7 +116,13 @@ impl Workload {
         let (storage, watchdogs) = (has("storage"), has("watchdogs"));
         let (disks, dumps) = (has("disks"), has("dumps"));
         let guest = has("guest") || has("bundle");
+        let bmc_agent = match (has("bmcs"), has("stock-bmcs")) {
+            (true, _) => Some(BmcAgent::BuiltIn),
+            (_, true) => Some(BmcAgent::Stock),
+            _ => None,
+        };
         Workload {
+            bmc_agent,
             shop: has("shop"),
             net: has("net"),
             pg: has("pg"),
@@ -153,6 +174,15 @@ impl Workload {
     /// Whether hosts are fenced through SBD.
     pub(super) fn has_disks(self) -> bool {
         self.disks
+    }
+
+    pub(super) fn bmc_agent(self) -> Option<BmcAgent> {
+        self.bmc_agent
+    }
+
+    /// The same workload with fence devices that act at once, for scripts with fixed times.
+    pub(super) fn without_bmcs(self) -> Workload {
+        Workload { bmc_agent: None, ..self }
     }
 
     /// Whether there is a remote node.
@@ -435,9 +465,10 @@ pub(super) fn load(workload: Workload, names: &BTreeMap<NodeId, String>) -> Requ
         "<cluster_property_set id=\"o\">{options}<nvpair id=\"o-v\" name=\"fencing-verify-interval\" \
          value=\"20s\"/></cluster_property_set>"
     );
+    let agent = if workload.bmc_agent.is_some() { bmc::AGENT } else { "fence_sim" };
     let xml = format!(
         "<configuration><crm_config>{options}</crm_config><nodes>{nodes}</nodes><resources>{resources}<primitive \
-         id=\"fence\" class=\"stonith\" type=\"fence_sim\"><instance_attributes id=\"fence-p\">\
+         id=\"fence\" class=\"stonith\" type=\"{agent}\"><instance_attributes id=\"fence-p\">\
          <nvpair id=\"fence-h\" name=\"pcmk_host_list\" value=\"{hosts}\"/>\
          <nvpair id=\"fence-l\" name=\"pcmk_action_limit\" value=\"-1\"/></instance_attributes>\
          </primitive></resources><constraints>{constraints}</constraints>{rest}</configuration>"

@@ -7,7 +7,7 @@
 //! `on-corosync`, `with shop|net|pg|lb` (resources in addition to `vip`, `temp`, `db` and `web`, which
 //! starts after `db`; see `resources.rs`), `with far|guest|bundle` (a remote or guest node, the latter in a
 //! VM or in a container with `app`), `with dumps` (`fence_kdump` before the fence devices),
-//! `with watchdogs`, `readiness-checks`, `option NAME=VALUE`. The steps begin once that cluster is up and
+//! `with bmcs|stock-bmcs` (real BMCs with the built-in or a stock agent), `with watchdogs`, `readiness-checks`, `option NAME=VALUE`. The steps begin once that cluster is up and
 //! idle:
 //!
 //! - `at SECONDSs STEP`: an event, see [`World::step_of`]
@@ -114,7 +114,7 @@ fn modify(section: &str, xml: String) -> Request {
 }
 
 /// A resource with a meta-attribute, as XML.
-fn meta(id: &str, name: &str, value: &str) -> Request {
+pub(super) fn meta(id: &str, name: &str, value: &str) -> Request {
     let element = match id {
         "shop" => "group",
         _ if id.ends_with("-clone") => "clone",
@@ -129,7 +129,7 @@ fn meta(id: &str, name: &str, value: &str) -> Request {
 }
 
 /// A primitive with a parameter, as XML.
-fn parameter(id: &str, (name, value): (&str, &str)) -> Request {
+pub(super) fn parameter(id: &str, (name, value): (&str, &str)) -> Request {
     let xml = format!(
         "<resources><primitive id=\"{id}\"><instance_attributes id=\"{id}-params\"><nvpair \
          id=\"{id}-{name}\" name=\"{name}\" value=\"{value}\"/></instance_attributes></primitive>\

@@ -252,7 +252,7 @@ impl World {
         self.now = self.now.max(end);
     }
 
-    fn home(&self, resource: &str) -> NodeId {
+    pub(super) fn home(&self, resource: &str) -> NodeId {
         self.checker.active(resource).first().copied().unwrap_or_default()
     }
 

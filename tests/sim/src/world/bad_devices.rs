@@ -1,0 +1,201 @@
+//! Scripts in which a BMC's quirk meets the fault that makes it dangerous. Random runs rarely combine them.
+
+use std::time::Duration;
+
+use crm_api::Request;
+use crm_node::Input;
+use membership_base::NodeId;
+
+use super::bmc::Quirk;
+use super::fault::Fault;
+use super::resources::Workload;
+use super::{Network, Report, Scenario, World, ms, operator, option, scenario, votes};
+use crate::check::Checker;
+
+/// Plays one of the scripts, with random times. The seed chooses the script, and the script the number of nodes.
+pub fn bad_devices(scenario: &Scenario) -> Report {
+    let script = match scenario.seed % 5 {
+        0 => known_false_reading,
+        1 => new_false_reading,
+        2 => split_of_two,
+        3 => fence_during_a_check,
+        _ => pulled_cord,
+    };
+    script(scenario).report()
+}
+
+/// A started cluster with plain quorum rules, whose devices have been verified.
+fn cluster(scenario: &Scenario, nodes: u32, workload: &[&str]) -> World {
+    let mut world = World::new(Scenario { nodes, ..scenario.clone() });
+    world.workload = Workload::with(workload);
+    world.on_corosync = false;
+    world.network = Network { tolerated: Duration::ZERO, ..world.network };
+    world.rules = votes::rules(&world.names, 1);
+    world.checker = Checker::new(world.rules.clone());
+
+    world.boot_all();
+    world.pass(10_000, 30_000);
+    world.require_well("at the beginning");
+    world
+}
+
+fn either_agent(scenario: &Scenario) -> &'static str {
+    if (scenario.seed / 5).is_multiple_of(2) { "bmcs" } else { "stock-bmcs" }
+}
+
+/// A BMC keeps reading "off", and verification notices. Its node is not fenced through it, however long it is away.
+fn known_false_reading(scenario: &Scenario) -> World {
+    let mut world = cluster(scenario, 3, &[either_agent(scenario)]);
+    let node = world.home("vip");
+    world.strike(&Fault::Bmc(node, Quirk::PowersOffAfter(ms(8000))));
+    world.strike(&Fault::Bmc(node, Quirk::AlwaysReadsOff));
+    world.pass(90_000, 100_000);
+
+    world.isolate(node, 500, 15_000);
+    world.require_fences(0);
+    world.strike(&Fault::LiveDevice(node));
+    world.pass(60_000, 60_000);
+    world.require_well("after the repair");
+    world
+}
+
+/// A BMC begins to read "off" just before a short cut. No fence is confirmed for the running host.
+fn new_false_reading(scenario: &Scenario) -> World {
+    let mut world = cluster(scenario, 3, &[either_agent(scenario)]);
+    let node = world.home("vip");
+    let power_off = world.rng.between(ms(0), ms(10_000));
+    world.strike(&Fault::Bmc(node, Quirk::PowersOffAfter(power_off)));
+    world.strike(&Fault::Bmc(node, Quirk::ReadsOffUntilCommand));
+
+    world.isolate(node, 1500, 2500);
+    world.pass(60_000, 60_000);
+    world.require_well("after the cut");
+    world
+}
+
+/// Two nodes with slow BMCs and any delays are split. Exactly one survives (invariant 14).
+fn split_of_two(scenario: &Scenario) -> World {
+    let mut world = cluster(scenario, 2, &[either_agent(scenario)]);
+    world.configure_delays();
+    for node in [NodeId(1), NodeId(2)] {
+        let power_off = world.rng.between(ms(0), ms(20_000));
+        let reply = world.rng.between(ms(10), ms(800));
+        world.strike(&Fault::Bmc(node, Quirk::PowersOffAfter(power_off)));
+        world.strike(&Fault::Bmc(node, Quirk::RepliesAfter(reply)));
+    }
+    world.pass(5000, 10_000);
+
+    world.isolate(NodeId(1), 90_000, 90_000);
+    let survivors = world.hosts.values().filter(|host| host.outages == 0).count();
+    world.checker.require(survivors == 1, || {
+        format!("invariant 14: {survivors} of two nodes have survived a split")
+    });
+    world.pass(30_000, 30_000);
+    world.require_well("after the split");
+    world
+}
+
+/// A node is fenced while verification has the only session of its BMC.
+fn fence_during_a_check(scenario: &Scenario) -> World {
+    let mut world = cluster(scenario, 3, &[either_agent(scenario)]);
+    let node = NodeId(3);
+    world.strike(&Fault::Bmc(node, Quirk::OneSession));
+    world.strike(&Fault::Bmc(node, Quirk::RepliesAfter(ms(900))));
+    for _ in 0..1000 {
+        if world.hosts[&node].bmc.is_being_read() {
+            break;
+        }
+        world.pass(100, 100);
+    }
+    let is_read = world.hosts[&node].bmc.is_being_read();
+    world.checker.require(is_read, || "the BMC is never verified".to_owned());
+
+    world.operate(Request::Fence {
+        target: world.names[&node].clone(),
+        action: "reboot".to_owned(),
+        timeout_ms: 60_000,
+        delay_ms: Some(0),
+        tag: None,
+    });
+    world.pass(15_000, 15_000);
+    world.require_fences(1);
+    world.pass(30_000, 30_000);
+    world.require_well("after the fence");
+    world
+}
+
+/// A host and its BMC lose power. The watchdog's time is not added to that of the attempts on the BMC.
+fn pulled_cord(scenario: &Scenario) -> World {
+    let nodes = if (scenario.seed / 10).is_multiple_of(2) { 3 } else { 5 };
+    let mut world = cluster(scenario, nodes, &[either_agent(scenario), "watchdogs"]);
+    let node = world.home("vip");
+    world.strike(&Fault::PullCord(node));
+
+    // The agent's timeout is 60 s.
+    world.pass(25_000, 25_000);
+    let is_recovered = world.checker.active("vip").len() == 1;
+    world.checker.require(is_recovered, || {
+        format!("invariant 12: vip waits for the BMC of node {node}, which has no power")
+    });
+
+    world.pass(0, 60_000);
+    world.strike(&Fault::PowerOn(vec![node]));
+    world.pass(40_000, 40_000);
+    world.require_well("after the power has returned");
+    world
+}
+
+impl World {
+    /// Runs for a random time.
+    fn pass(&mut self, low_ms: u64, high_ms: u64) {
+        let time = self.rng.between(ms(low_ms), ms(high_ms));
+        self.until((self.now + time).as_millis());
+    }
+
+    fn isolate(&mut self, node: NodeId, low_ms: u64, high_ms: u64) {
+        self.strike(&Fault::Partition(vec![vec![node]]));
+        self.pass(low_ms, high_ms);
+        self.strike(&Fault::Heal);
+    }
+
+    fn operate(&mut self, request: Request) {
+        self.writes += 1;
+        let id = self.writes;
+        self.checker.asked(id, NodeId(1), self.now, None);
+        self.input(NodeId(1), Input::Client { id, who: operator(), request });
+    }
+
+    /// Sets each of the ways to prefer a node with a probability of one half.
+    fn configure_delays(&mut self) {
+        let seconds = |world: &mut World| world.rng.below(4) * 5;
+        let base = format!("node1:{}s;node2:{}s", seconds(self), seconds(self));
+        let max = format!("{}s", seconds(self));
+        let in_agent = seconds(self).to_string();
+        for parameter in
+            [("pcmk_delay_base", &*base), ("pcmk_delay_max", &max), ("delay", &in_agent)]
+        {
+            if self.rng.chance(500) {
+                self.operate(scenario::parameter("fence", parameter));
+            }
+        }
+
+        if self.rng.chance(500) {
+            let delay = format!("{}s", seconds(self));
+            self.operate(option("priority-fencing-delay", &delay));
+            let important = if self.rng.chance(500) { "vip" } else { "web" };
+            self.operate(scenario::meta(important, "priority", "10"));
+        }
+    }
+
+    fn require_fences(&mut self, expected: u64) {
+        let fences = self.counts[2];
+        self.checker
+            .require(fences == expected, || format!("{fences} fences instead of {expected}"));
+    }
+
+    fn require_well(&mut self, when: &str) {
+        let is_well = self.is_well();
+        let places = self.places().join(", ");
+        self.checker.require(is_well, || format!("not everything runs {when}: {places}"));
+    }
+}
