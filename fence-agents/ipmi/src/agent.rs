@@ -6,7 +6,7 @@
 //! - `stonith_status_sleep` defaults to 0.1 s. It and `power_wait` accept fractions.
 //! - `method=cycle` succeeds only if the power was observed off, and otherwise powers off and on; the BMC
 //!   accepting the command is not sufficient.
-//! - Bridging (`target`) is rejected, because ignoring it would fence the wrong machine.
+//! - Only cipher suites that sign each packet are supported: 2, 3 and 17.
 //! - A reboot that leaves the host off is not reported as a reboot. It succeeds only when run by a cluster,
 //!   for which the node is fenced.
 
@@ -56,7 +56,13 @@ pub fn run(name: &str, args: &[String]) -> i32 {
             privilege: options.privilege,
             timing,
         };
-        Ok(RemoteBmc { host: options.ip, port: options.port, config, session: Arc::default() })
+        Ok(RemoteBmc {
+            host: options.ip,
+            port: options.port,
+            target: options.target,
+            config,
+            session: Arc::default(),
+        })
     })
 }
 
@@ -64,6 +70,7 @@ pub fn run(name: &str, args: &[String]) -> i32 {
 struct RemoteBmc {
     host: String,
     port: u16,
+    target: Option<u8>,
     config: ClientConfig,
     session: Arc<Session>,
 }
@@ -100,6 +107,7 @@ impl RemoteBmc {
             }
         };
 
+        connection.bridge_to(self.target);
         let result = call(&mut connection);
         if connection.is_open() {
             *slot = Some(connection);

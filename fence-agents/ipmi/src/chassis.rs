@@ -8,6 +8,7 @@ pub(crate) mod code {
     pub(crate) const GET_CHASSIS_STATUS: u8 = 0x01;
     pub(crate) const CHASSIS_CONTROL: u8 = 0x02;
     pub(crate) const GET_DEVICE_ID: u8 = 0x01;
+    pub(crate) const SEND_MESSAGE: u8 = 0x34;
     pub(crate) const GET_SYSTEM_GUID: u8 = 0x37;
     pub(crate) const GET_AUTH_CAPABILITIES: u8 = 0x38;
     pub(crate) const SET_SESSION_PRIVILEGE: u8 = 0x3b;

@@ -13,6 +13,7 @@
 //! However an attempt or a session ends, the client releases what it occupies on the BMC.
 
 mod attempts;
+mod bridge;
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -153,6 +154,8 @@ pub struct Client {
     /// The BMC's ids of sessions that it opened for earlier attempts. They are not released during a handshake,
     /// because some BMCs keep only one handshake for each client.
     abandoned: Vec<u32>,
+    /// See [`Client::bridge_to`].
+    target: Option<u8>,
     outbox: VecDeque<Vec<u8>>,
     events: VecDeque<Event>,
 }
@@ -187,6 +190,7 @@ impl Client {
             pending: None,
             tag: 0,
             abandoned: Vec::new(),
+            target: None,
             outbox: VecDeque::new(),
             events: VecDeque::new(),
         };
@@ -212,6 +216,11 @@ impl Client {
         matches!(self.state, State::Idle(_))
     }
 
+    /// Makes the BMC forward all commands to the controller with this IPMB address. Call it before the first one.
+    pub(crate) fn bridge_to(&mut self, target: Option<u8>) {
+        self.target = target;
+    }
+
     /// Sends a command.
     ///
     /// # Panics
@@ -220,7 +229,10 @@ impl Client {
         let State::Idle(mut session) = std::mem::replace(&mut self.state, State::Ended) else {
             panic!("a command was sent while the session was not idle");
         };
-        let request = session.request(net_fn, command, data);
+        let mut request = session.request(net_fn, command, data);
+        if let Some(target) = self.target {
+            request = bridge::wrap(&request, target);
+        }
         self.state = State::Busy { session, request };
         self.begin(now, Vec::new(), "waiting for the response to a command");
     }
@@ -611,6 +623,7 @@ impl Client {
 
     fn handle_sealed(&mut self, _now: Duration, sealed: &Sealed<'_>) {
         let console_session = self.console_session;
+        let is_bridged = self.target.is_some() && matches!(self.state, State::Busy { .. });
         let (State::Privilege { session, request } | State::Busy { session, request }) =
             &mut self.state
         else {
@@ -623,11 +636,21 @@ impl Client {
         if !session.window.accept(sealed.sequence) {
             return;
         }
-        let Some(answer) = Message::parse_signed(&bytes) else { return };
-        let belongs = answer.net_fn == request.net_fn | 1
-            && answer.number == request.number
-            && answer.command == request.command;
-        let (true, Some((code, data))) = (belongs, answer.data.split_first()) else { return };
+        let Some(received) = Message::parse_signed(&bytes) else { return };
+        let answer = match is_bridged {
+            true => bridge::unwrap(request, received),
+            false => Ok(Some(received).filter(|received| received.answers(request))),
+        };
+        let answer = match answer {
+            Ok(Some(answer)) => answer,
+            Ok(None) => return,
+            Err(code) => {
+                return self
+                    .fail(Error::Completion { command: "to forward the request to target", code });
+            }
+        };
+
+        let Some((code, data)) = answer.data.split_first() else { return };
         if *code == DUPLICATE_REQUEST {
             return;
         }

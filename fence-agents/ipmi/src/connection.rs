@@ -84,6 +84,11 @@ impl Connection {
         self.suite
     }
 
+    /// See [`Client::bridge_to`].
+    pub(crate) fn bridge_to(&mut self, target: Option<u8>) {
+        self.client.bridge_to(target);
+    }
+
     /// Whether the session can take further commands.
     pub(crate) fn is_open(&self) -> bool {
         self.client.is_idle()

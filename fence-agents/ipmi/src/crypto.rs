@@ -29,6 +29,8 @@ impl Entropy for OsEntropy {
 /// The supported cipher suites (IPMI 2.0 table 22-20).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CipherSuite {
+    /// Suite 3 without encryption. Commands are signed and contain no secrets.
+    Suite2,
     /// RAKP-HMAC-SHA1, HMAC-SHA1-96, AES-CBC-128.
     Suite3,
     /// RAKP-HMAC-SHA256, HMAC-SHA256-128, AES-CBC-128.
@@ -39,6 +41,7 @@ impl CipherSuite {
     /// The suite with this number, if it is supported.
     pub fn from_number(number: u8) -> Option<Self> {
         match number {
+            2 => Some(Self::Suite2),
             3 => Some(Self::Suite3),
             17 => Some(Self::Suite17),
             _ => None,
@@ -48,6 +51,7 @@ impl CipherSuite {
     /// Number of the suite.
     pub fn number(self) -> u8 {
         match self {
+            Self::Suite2 => 2,
             Self::Suite3 => 3,
             Self::Suite17 => 17,
         }
@@ -56,19 +60,22 @@ impl CipherSuite {
     /// Numbers of the authentication, integrity and confidentiality algorithms.
     pub(crate) fn algorithms(self) -> [u8; 3] {
         match self {
+            Self::Suite2 => [1, 1, 0],
             Self::Suite3 => [1, 1, 1],
             Self::Suite17 => [3, 4, 1],
         }
     }
 
     pub(crate) fn from_algorithms(algorithms: [u8; 3]) -> Option<Self> {
-        [Self::Suite3, Self::Suite17].into_iter().find(|suite| suite.algorithms() == algorithms)
+        [Self::Suite2, Self::Suite3, Self::Suite17]
+            .into_iter()
+            .find(|suite| suite.algorithms() == algorithms)
     }
 
     /// Length of the integrity code of a packet and of RAKP message 4.
     pub(crate) fn code_len(self) -> usize {
         match self {
-            Self::Suite3 => 12,
+            Self::Suite2 | Self::Suite3 => 12,
             Self::Suite17 => 16,
         }
     }
@@ -76,7 +83,7 @@ impl CipherSuite {
     /// The keyed hash of the suite over all parts in turn.
     pub(crate) fn hash(self, key: &[u8], parts: &[&[u8]]) -> Zeroizing<Vec<u8>> {
         match self {
-            Self::Suite3 => hash_with::<Hmac<Sha1>>(key, parts),
+            Self::Suite2 | Self::Suite3 => hash_with::<Hmac<Sha1>>(key, parts),
             Self::Suite17 => hash_with::<Hmac<Sha256>>(key, parts),
         }
     }
@@ -121,6 +128,10 @@ impl SessionKeys {
 
     pub(crate) fn code_len(&self) -> usize {
         self.suite.code_len()
+    }
+
+    pub(crate) fn encrypts(&self) -> bool {
+        self.suite != CipherSuite::Suite2
     }
 
     pub(crate) fn verify(&self, signed: &[u8], code: &[u8]) -> bool {

@@ -24,7 +24,7 @@ pub(crate) mod payload {
 }
 
 /// Address of the BMC and of a remote console in IPMI messages.
-const BMC_ADDRESS: u8 = 0x20;
+pub(crate) const BMC_ADDRESS: u8 = 0x20;
 const CONSOLE_ADDRESS: u8 = 0x81;
 
 /// A parsed datagram.
@@ -108,8 +108,8 @@ fn parse_rmcp_plus(body: &[u8]) -> Option<Packet<'_>> {
 }
 
 impl Sealed<'_> {
-    /// Verifies and decrypts. `None` unless the packet is signed with these keys, encrypted, and
-    /// carries an IPMI message.
+    /// Verifies and decrypts. `None` unless the packet is signed with these keys, is encrypted if the suite
+    /// says so, and carries an IPMI message.
     pub(crate) fn open(&self, keys: &SessionKeys) -> Option<Vec<u8>> {
         let signed_len = self.whole.len().checked_sub(keys.code_len())?;
         let (signed, code) = self.whole.split_at(signed_len);
@@ -118,10 +118,14 @@ impl Sealed<'_> {
         }
         let trailer = self.trailer.get(..self.trailer.len().checked_sub(keys.code_len())?)?;
         let [pad @ .., pad_len, 7] = trailer else { return None };
-        let fits = pad.len() == usize::from(*pad_len) && self.encrypted;
-        (fits && self.kind == payload::IPMI)
-            .then(|| keys.decrypt(self.payload))?
-            .map(|p| p.to_vec())
+        let fits = pad.len() == usize::from(*pad_len) && self.encrypted == keys.encrypts();
+        if !fits || self.kind != payload::IPMI {
+            return None;
+        }
+        match self.encrypted {
+            true => keys.decrypt(self.payload).map(|plain| plain.to_vec()),
+            false => Some(self.payload.to_vec()),
+        }
     }
 }
 
@@ -150,7 +154,7 @@ pub(crate) fn pong(tag: u8) -> Vec<u8> {
     out
 }
 
-/// An encrypted and signed datagram inside a session.
+/// A signed datagram inside a session, encrypted if the suite says so.
 pub(crate) fn sealed(
     keys: &SessionKeys,
     session: u32,
@@ -158,12 +162,15 @@ pub(crate) fn sealed(
     message: &[u8],
     entropy: &mut dyn Entropy,
 ) -> Vec<u8> {
-    let encrypted = keys.encrypt(message, entropy);
-    let mut body = vec![AUTH_RMCP_PLUS, 0xc0 | payload::IPMI];
+    let (flags, content) = match keys.encrypts() {
+        true => (0xc0, keys.encrypt(message, entropy)),
+        false => (0x40, message.to_vec()),
+    };
+    let mut body = vec![AUTH_RMCP_PLUS, flags | payload::IPMI];
     body.extend(session.to_le_bytes());
     body.extend(sequence.to_le_bytes());
-    body.extend((encrypted.len() as u16).to_le_bytes());
-    body.extend(encrypted);
+    body.extend((content.len() as u16).to_le_bytes());
+    body.extend(content);
     let pad = (4 - (body.len() + 2) % 4) % 4;
     body.extend(std::iter::repeat_n(0xff, pad));
     body.extend([pad as u8, 7]);
@@ -191,11 +198,20 @@ fn checksum(bytes: &[u8]) -> u8 {
 impl Message {
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         let is_response = self.net_fn & 1 == 1;
-        let (to, from) = if is_response {
-            (CONSOLE_ADDRESS, BMC_ADDRESS)
-        } else {
-            (BMC_ADDRESS, CONSOLE_ADDRESS)
-        };
+        match is_response {
+            true => self.addressed(CONSOLE_ADDRESS, BMC_ADDRESS),
+            false => self.addressed(BMC_ADDRESS, CONSOLE_ADDRESS),
+        }
+    }
+
+    /// Whether this is the response to `request`.
+    pub(crate) fn answers(&self, request: &Message) -> bool {
+        self.net_fn == request.net_fn | 1
+            && self.number == request.number
+            && self.command == request.command
+    }
+
+    pub(crate) fn addressed(&self, to: u8, from: u8) -> Vec<u8> {
         let mut out = vec![to, self.net_fn << 2];
         out.push(checksum(&out));
         out.extend([from, self.number << 2, self.command]);

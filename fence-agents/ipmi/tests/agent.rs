@@ -46,7 +46,7 @@ fn failures_report_reason_and_leave_power_unchanged() {
     refused("nobody", "secret", "", "does not exist on the BMC");
     refused("viewer", "look-only", "", "insufficient privilege");
     refused("viewer", "look-only", "privlvl=user\n", "insufficient privilege");
-    refused("ADMIN", "secret", "target=0x20\n", "bridging");
+    refused("ADMIN", "secret", "target=0x82\n", "refused to forward the request");
     assert!(switch.log().is_empty());
 }
 

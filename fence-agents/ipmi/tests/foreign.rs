@@ -13,12 +13,12 @@ use std::time::{Duration, Instant};
 use common::{Switch, agent, bmc, tool};
 use fence_agents_ipmi::CipherSuite;
 
-const SUITES: &[CipherSuite] = &[CipherSuite::Suite3, CipherSuite::Suite17];
+const SUITES: &[CipherSuite] = &[CipherSuite::Suite2, CipherSuite::Suite3, CipherSuite::Suite17];
 
 #[test]
 #[ignore = "needs ipmitool, freeipmi-tools and openipmi"]
 fn ipmitool_as_console() {
-    for suite in ["3", "17"] {
+    for suite in ["2", "3", "17"] {
         let switch = Switch::default();
         let bmc = bmc(SUITES, &switch);
         let port = bmc.address().port().to_string();
@@ -102,6 +102,7 @@ struct Simulator {
 
 const CHASSIS: &str = r#"#!/bin/sh
 cd "$(dirname "$0")" || exit 1
+[ "$1" = 0x20 ] || cd blade || exit 1
 shift
 while [ $# -gt 0 ]; do
     op=$1; name=$2; shift 2
@@ -124,7 +125,10 @@ impl Simulator {
         std::fs::write(&script, CHASSIS).unwrap();
         let mode = std::os::unix::fs::PermissionsExt::from_mode(0o755);
         std::fs::set_permissions(&script, mode).unwrap();
-        std::fs::write(directory.join("power"), "1\n").unwrap();
+        std::fs::create_dir(directory.join("blade")).unwrap();
+        for file in ["power", "blade/power"] {
+            std::fs::write(directory.join(file), "1\n").unwrap();
+        }
         std::fs::write(
             directory.join("lan.conf"),
             format!(
@@ -134,10 +138,11 @@ impl Simulator {
                  \x20   allowed_auths_operator none md2 md5 straight\n\
                  \x20   allowed_auths_admin none md2 md5 straight\n\
                  \x20   guid a123456789abcdefa123456789abcdef\n  endlan\n\
-                 \x20 chassis_control \"{} 0x20\"\n\
+                 \x20 chassis_control \"{0} 0x20\"\n\
                  \x20 user 1 true \"\" \"\" user 10 none md2 md5 straight\n\
                  \x20 user 2 true \"ADMIN\" \"secret\" admin 10 none md2 md5 straight\n\
-                 \x20 user 3 true \"viewer\" \"look\" user 10 none md2 md5 straight\n",
+                 \x20 user 3 true \"viewer\" \"look\" user 10 none md2 md5 straight\n\
+                 set_working_mc 0x82\n  chassis_control \"{0} 0x82\"\n",
                 script.display()
             ),
         )
@@ -145,7 +150,8 @@ impl Simulator {
         std::fs::write(
             directory.join("node.emu"),
             "mc_setbmc 0x20\nmc_add 0x20 0 no-device-sdrs 0x23 9 8 0x9f 0x1291 0xf02 persist_sdr\n\
-             sel_enable 0x20 1000 0x0a\nmc_enable 0x20\n",
+             sel_enable 0x20 1000 0x0a\nmc_enable 0x20\n\
+             mc_add 0x82 0 no-device-sdrs 0x23 9 8 0x9f 0x1291 0xf02 persist_sdr\nmc_enable 0x82\n",
         )
         .unwrap();
         let child = Command::new("ipmi_sim")
@@ -191,14 +197,14 @@ impl Drop for Simulator {
     }
 }
 
-/// The simulator supports only suite 3, so this also tests the fallback from 17.
+/// The simulator lacks suite 17, so this also tests the fallback from 17.
 #[test]
 #[ignore = "needs ipmitool, freeipmi-tools and openipmi"]
 fn ipmi_sim_as_bmc() {
     let simulator = Simulator::start("bmc");
     simulator.wait_until_ready();
     let run = |action: &str, more: &str| agent(&format!("{}{more}", simulator.options(action)));
-    for cipher in ["", "cipher=3\n"] {
+    for cipher in ["", "cipher=2\n", "cipher=3\n"] {
         assert_eq!(run("status", cipher).1, "Status: ON\n");
         let (code, out, err) = run("off", cipher);
         assert_eq!((code, out.as_str()), (0, "Success: Powered OFF\n"), "{err}");
@@ -206,7 +212,7 @@ fn ipmi_sim_as_bmc() {
         assert_eq!(run("on", cipher).1, "Success: Powered ON\n");
         assert_eq!(run("reboot", cipher).1, "Success: Rebooted\n");
     }
-    assert_eq!(simulator.log(), "0\n1\n0\n1\n".repeat(2));
+    assert_eq!(simulator.log(), "0\n1\n0\n1\n".repeat(3));
     let (code, _, err) = run("off", "cipher=17\n");
     assert!(code == 1 && err.contains("none of the cipher suites 17"), "{err}");
     let (code, _, err) = run("off", "password=wrong\n");
@@ -219,4 +225,18 @@ fn ipmi_sim_as_bmc() {
     std::fs::write(simulator.file("lies"), "").unwrap();
     let (code, out, err) = run("off", "power_timeout=0.5\n");
     assert!(code == 1 && out.is_empty() && err.contains("still on"), "{err}");
+}
+
+#[test]
+#[ignore = "needs ipmitool, freeipmi-tools and openipmi"]
+fn a_bridged_command_switches_only_its_target() {
+    let simulator = Simulator::start("bridge");
+    simulator.wait_until_ready();
+    let off = |target: &str| agent(&format!("{}target={target}\n", simulator.options("off")));
+
+    let (code, out, err) = off("0x82");
+    assert_eq!((code, out.as_str()), (0, "Success: Powered OFF\n"), "{err}");
+    assert_eq!(std::fs::read_to_string(simulator.file("blade/log")).unwrap(), "0\n");
+    assert_eq!(off("0x84").0, 1, "there is no such controller");
+    assert_eq!(simulator.log(), "");
 }

@@ -5,6 +5,7 @@ use fence_agents_options::{RawOptions, Spec, join};
 use crate::crypto::CipherSuite;
 use crate::rakp::Privilege;
 use crate::secret::Secret;
+use crate::wire::BMC_ADDRESS;
 
 /// The options that only this agent has.
 const AGENT_OPTIONS: [Spec; 14] = [
@@ -14,7 +15,7 @@ const AGENT_OPTIONS: [Spec; 14] = [
     Spec::text(
         "cipher",
         "cipher",
-        "Cipher suite, 3 or 17. Defaults to 17, or 3 if the BMC rejects 17",
+        "Cipher suite: 2, 3 or 17. Defaults to 17, or 3 if the BMC rejects 17",
     )
     .short('C'),
     Spec::text("hexadecimal_kg", "key", "BMC key (Kg) in hexadecimal"),
@@ -39,7 +40,11 @@ const AGENT_OPTIONS: [Spec; 14] = [
         .one_of(&["callback", "user", "operator", "administrator"])
         .short('L')
         .by_default("administrator"),
-    Spec::text("target", "address", "Bridging; not supported"),
+    Spec::text(
+        "target",
+        "address",
+        "IPMB address, such as 0x82, of the controller to which the BMC forwards commands",
+    ),
     Spec::seconds("shell_timeout", "Command timeout; 0 disables it").by_default("3"),
     Spec::text("ipmitool_path", "path", "Ignored: no external tool is used"),
     Spec::text("ipmitool_timeout", "timeout", "Ignored"),
@@ -55,6 +60,8 @@ pub(super) const SPECS: &[Spec] = &join::<34>(&fence_agents_power::SPECS, &AGENT
 pub(super) struct Options {
     pub(super) ip: String,
     pub(super) port: u16,
+    /// The controller behind the BMC, if it is not the BMC itself.
+    pub(super) target: Option<u8>,
     pub(super) username: String,
     pub(super) bmc_key: Secret,
     pub(super) suites: Vec<CipherSuite>,
@@ -66,14 +73,12 @@ impl Options {
         let text = |name| given.text(name);
         let ip = if given.is_on("port_as_ip") { text("plug") } else { text("ip") };
         let ip = ip.filter(|ip| !ip.is_empty()).ok_or("the BMC's address is missing: set ip")?;
-        if text("target").is_some() {
-            return Err("bridging is not supported: remove target".into());
-        }
         let port = text("ipport").unwrap_or_default();
         let level = text("privlvl").unwrap_or_default();
         Ok(Self {
             ip: ip.to_owned(),
             port: port.parse().map_err(|_| format!("ipport={port} is not a valid port"))?,
+            target: target(text("target").unwrap_or_default())?,
             username: text("username").unwrap_or_default().to_owned(),
             bmc_key: hexadecimal(text("hexadecimal_kg").unwrap_or_default())?,
             suites: suites(text("cipher"))?,
@@ -83,12 +88,29 @@ impl Options {
     }
 }
 
+/// Reads an address as `ipmitool` does: hexadecimal after `0x`, and octal after `0`.
+fn target(text: &str) -> Result<Option<u8>, String> {
+    let address = match text.to_ascii_lowercase().strip_prefix("0x") {
+        _ if text.is_empty() => return Ok(None),
+        Some(digits) => u8::from_str_radix(digits, 16),
+        None if text.starts_with('0') => u8::from_str_radix(text, 8),
+        None => text.parse(),
+    };
+    match address {
+        Ok(0 | BMC_ADDRESS) => Ok(None),
+        Ok(address) => Ok(Some(address)),
+        Err(_) => Err(format!("target={text} is not an IPMB address, such as 0x82")),
+    }
+}
+
 fn suites(cipher: Option<&str>) -> Result<Vec<CipherSuite>, String> {
     match cipher {
         None | Some("") => Ok(vec![CipherSuite::Suite17, CipherSuite::Suite3]),
         Some(text) => {
             let suite = text.parse().ok().and_then(CipherSuite::from_number);
-            Ok(vec![suite.ok_or_else(|| format!("cipher={text} is not supported: use 3 or 17"))?])
+            Ok(vec![
+                suite.ok_or_else(|| format!("cipher={text} is not supported: use 2, 3 or 17"))?,
+            ])
         }
     }
 }

@@ -143,8 +143,9 @@ const BOTH: &[CipherSuite] = &[CipherSuite::Suite3, CipherSuite::Suite17];
 
 #[test]
 fn power_is_switched_and_read_back_with_each_suite() {
-    for suite in [CipherSuite::Suite3, CipherSuite::Suite17] {
-        let mut pair = Pair::new(config("ADMIN", "secret"), &[suite]);
+    for suite in [CipherSuite::Suite2, CipherSuite::Suite3, CipherSuite::Suite17] {
+        let config = ClientConfig { suites: vec![suite], ..config("ADMIN", "secret") };
+        let mut pair = Pair::new(config, &[suite]);
         assert_eq!(pair.login(), Event::Ready(suite));
         let (code, status) = pair.command(1, &[]);
         assert_eq!((code, status[0] & 1), (0, 1));

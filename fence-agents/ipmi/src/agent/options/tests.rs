@@ -68,11 +68,18 @@ fn wrong_values_are_named() {
     assert!(error("cipher=5").contains('5'));
     assert!(error("ipport=x").contains("ipport"));
     assert!(error("privlvl=king").contains("king"));
-    assert!(error("target=0x20").contains("bridging"));
+    assert!(error("target=0x200").contains("target=0x200"));
     assert!(refusal("").contains("set ip"));
     assert!(arguments("-Z").is_err());
     assert!(arguments("--ip").is_err());
     assert!(arguments("stray").is_err());
+}
+
+#[test]
+fn the_target_is_read_like_a_number_in_c() {
+    let target = |text: &str| lines(&format!("ip=x\ntarget={text}")).target;
+    assert_eq!(["0x82", "130", "0202"].map(target), [Some(0x82); 3]);
+    assert_eq!(["", "0", "0x20"].map(target), [None; 3]);
 }
 
 #[test]
