@@ -19,6 +19,7 @@ mod dry_runs;
 mod ending;
 mod failover_readiness;
 mod failures;
+mod fence_margins;
 mod fencing;
 mod guests;
 mod health;
