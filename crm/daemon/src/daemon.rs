@@ -6,6 +6,7 @@ mod full_disk;
 mod ignored_settings;
 mod library_clients;
 mod load;
+mod own_bmc;
 mod readiness;
 mod reboot_worker;
 mod requests;

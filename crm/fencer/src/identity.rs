@@ -1,16 +1,33 @@
 //! Checks that a BMC belongs to the node that it is configured for.
 //!
 //! Members announce the system UUID of their host, and device verification compares it with the UUID that the
-//! BMC reports. Stock agents cannot read the UUID, so the built-in agents do it for them.
+//! BMC reports. Stock agents cannot read the UUID, so the built-in agents do it for them. Members also report
+//! the addresses of their own BMCs, which are compared with the device's.
+//!
+//! A contradiction makes the device unusable, so the evidence is weighed in this order:
+//! 1. A member's UUID decides. It shows which BMC has really answered, even if an address is used twice.
+//! 2. An address that exactly one member reports decides. An unrelated UUID is then a quirk of the firmware.
+//! 3. An unrelated UUID contradicts the device. An address that no member reports proves nothing.
+
+use std::net::Ipv4Addr;
 
 use crate::agent::built_in_for_bmc;
 use crate::device::Device;
 use crate::readiness::WRONG_HOST;
-use crate::{Effect, Fencer, Message};
+use crate::targets::bmc_address;
+use crate::{BmcAddresses, Effect, Fencer, Message};
 
 /// The permanent node attribute that overrides a node's UUID. Any value that is not a UUID, such as `none`,
 /// disables the comparison.
 pub(crate) const ATTRIBUTE: &str = "fence-uuid";
+
+/// The permanent node attribute that replaces the addresses that a node reports for its BMC.
+const ADDRESS_ATTRIBUTE: &str = "fence-address";
+
+/// Parts of the reasons for a contradiction. Members exchange reasons as text.
+const UUID_OF_MEMBER: &str = "according to its system UUID";
+const UNRELATED_UUID: &str = "the device reports the system UUID";
+const ADDRESS_OF_MEMBER: &str = "is that of the BMC of node";
 
 /// Placeholder values reported by boards without a UUID.
 const PLACEHOLDERS: [u128; 3] = [0, u128::MAX, 0x0300_0200_0400_0500_0006_0007_0008_0009];
@@ -85,28 +102,90 @@ impl Fencer {
         self.expected_uuid(node).and(built_in_for_bmc(&device.agent))
     }
 
-    /// Returns the reason if the identifying agent's output shows that the device belongs to another host.
-    pub(crate) fn mismatch(&self, node: &str, output: &str) -> Option<String> {
-        let (expected, reported) = (self.expected_uuid(node)?, Uuid::parse(output)?);
-        if reported.matches(expected) {
-            return None;
-        }
-        let owner = self
-            .members
-            .iter()
-            .find(|member| self.expected_uuid(member).is_some_and(|uuid| reported.matches(uuid)));
-        Some(match owner {
-            Some(owner) => format!(
-                "the device is the BMC of node {owner}, according to its system UUID: {WRONG_HOST}. \
-                 Correct its address"
-            ),
-            None => format!(
-                "the device reports the system UUID {reported}, but node {node} has {expected}: \
-                 {WRONG_HOST}. Correct its address; if the address is correct, set the node attribute \
-                 {ATTRIBUTE} to the reported UUID"
-            ),
-        })
+    /// Sets what the members report in [`BmcAddresses::ATTRIBUTE`].
+    pub fn set_bmc_addresses(&mut self, reported: BmcAddresses) {
+        self.bmc_addresses = reported;
     }
+
+    /// The only member whose BMC has this address.
+    fn owner_of(&self, address: Ipv4Addr) -> Option<String> {
+        let mut addresses = self.bmc_addresses.clone();
+        for ((node, name), value) in &self.config.node_attributes {
+            if name == ADDRESS_ATTRIBUTE {
+                addresses.set(node, value);
+            }
+        }
+        addresses.owner(address).filter(|owner| self.members.contains(*owner)).map(str::to_owned)
+    }
+
+    /// Returns the reason if a working device belongs to another host than `node`. `output` is that of the
+    /// identifying agent; `None` if that has failed or was not needed.
+    pub(crate) fn mismatch(
+        &self,
+        device: &Device,
+        node: &str,
+        output: Option<&str>,
+    ) -> Option<String> {
+        let expected = self.expected_uuid(node);
+        let uuids = expected.zip(output.and_then(Uuid::parse));
+        let earlier = self.trust.contradiction(&device.id, node).unwrap_or_default();
+        // The built-in agent may be unable to use a BMC that the configured agent can.
+        let is_uuid_unread = expected.is_some() && output.is_none();
+
+        if let Some((expected, reported)) = uuids {
+            if reported.matches(expected) {
+                return None;
+            }
+            if let Some(owner) = self.member_with(reported) {
+                return Some(format!(
+                    "the device is the BMC of node {owner}, {UUID_OF_MEMBER}: {WRONG_HOST}. Correct its \
+                     address"
+                ));
+            }
+        } else if is_uuid_unread && earlier.contains(UUID_OF_MEMBER) {
+            return Some(earlier.to_owned());
+        }
+
+        if let Some(address) = bmc_address(device, node) {
+            match self.owner_of(address) {
+                Some(owner) if owner == node => return None,
+                Some(owner) => return Some(wrong_address(address, &owner, node)),
+                None if self.is_owner_absent(earlier, address, node) => {
+                    return Some(earlier.to_owned());
+                }
+                None => {}
+            }
+        }
+
+        if let Some((expected, reported)) = uuids {
+            return Some(format!(
+                "{UNRELATED_UUID} {reported}, but node {node} has {expected}: {WRONG_HOST}. Correct its \
+                 address; if the address is correct, set the node attribute {ATTRIBUTE} to the reported UUID"
+            ));
+        }
+        (is_uuid_unread && earlier.contains(UNRELATED_UUID)).then(|| earlier.to_owned())
+    }
+
+    fn member_with(&self, uuid: Uuid) -> Option<&String> {
+        let has_it = |member: &&String| {
+            self.expected_uuid(member).is_some_and(|expected| uuid.matches(expected))
+        };
+        self.members.iter().find(has_it)
+    }
+
+    /// Whether an earlier contradiction names a node that has left. A node stops reporting its address when
+    /// its daemon stops, but its BMC keeps it.
+    fn is_owner_absent(&self, earlier: &str, address: Ipv4Addr, node: &str) -> bool {
+        let is_named = |member: &String| earlier == wrong_address(address, member, node);
+        earlier.contains(ADDRESS_OF_MEMBER) && !self.members.iter().any(is_named)
+    }
+}
+
+fn wrong_address(address: Ipv4Addr, owner: &str, node: &str) -> String {
+    format!(
+        "the device's address {address} {ADDRESS_OF_MEMBER} {owner}: {WRONG_HOST}. Correct it; if it is \
+         correct, set {node}'s node attribute {ADDRESS_ATTRIBUTE} to it"
+    )
 }
 
 #[cfg(test)]

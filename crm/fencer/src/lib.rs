@@ -22,6 +22,7 @@
 mod advance;
 mod agent;
 mod audit;
+mod bmc_addresses;
 mod coverage;
 mod device;
 mod identity;
@@ -47,6 +48,7 @@ use membership_base::{Incarnation, Instant, Rng};
 
 pub use agent::{AGENT_DIRS, BUILT_IN, is_agent_name, is_bmc_agent, lacks_sbd_disks};
 pub use audit::{Finding, Host, Severity, Site, audit};
+pub use bmc_addresses::BmcAddresses;
 pub use cib_model::FenceLevel as Level;
 use coverage::Query;
 use device::Agents;
@@ -107,6 +109,8 @@ pub struct Fencer {
     power_ons: BTreeMap<power_on::Supply, power_on::PowerOn>,
     /// The system UUIDs of the members; see [`identity`].
     uuids: BTreeMap<String, identity::Uuid>,
+    /// What the members have read from their own BMCs.
+    bmc_addresses: BmcAddresses,
     history: VecDeque<Record>,
     /// Whether to accept pending operations from other members' histories. True only in the view in which the
     /// members merged, and not after history entries were deleted, because an operation listed as pending may
@@ -181,6 +185,7 @@ impl Fencer {
             locked_out: BTreeSet::new(),
             power_ons: BTreeMap::new(),
             uuids: BTreeMap::new(),
+            bmc_addresses: BmcAddresses::default(),
             history: VecDeque::new(),
             accepts_pending: false,
             verifier: Verifier::default(),

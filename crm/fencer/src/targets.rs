@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use cib_model::WATCHDOG_AGENT;
 
@@ -226,6 +226,16 @@ fn target<'a>(device: &'a Device, node: &str) -> Option<(Endpoint<'a>, Vec<Optio
         Endpoint { agent: None, address: Some(canonical(host)), selectors },
         vec![system.map(str::to_owned)],
     ))
+}
+
+/// The IPv4 address of the BMC that a device uses for a node. `None` if the address alone does not select the
+/// host: behind another port, a bridge or a Redfish system, there may be any host.
+pub(crate) fn bmc_address(device: &Device, node: &str) -> Option<Ipv4Addr> {
+    let (endpoint, plugs) = target(device, node)?;
+    if endpoint.agent.is_some() || !endpoint.selectors.is_empty() || plugs != [None] {
+        return None;
+    }
+    endpoint.address?.parse().ok()
 }
 
 /// Normalizes an address or host name.

@@ -46,8 +46,6 @@ const SETTLE: Duration = Duration::from_secs(120);
 const CHECKS_MAX: usize = 4096;
 /// Maximum length of a broadcast reason, in characters.
 const REASON_MAX: usize = 300;
-/// Part of the reason if a device reads "off" for a member.
-const READS_OFF: &str = "is off, but the node is up";
 
 /// A check: a device and the node whose state is read from it. Without a node, the device itself is checked.
 pub(crate) type Key = (String, Option<String>);
@@ -460,7 +458,7 @@ impl Fencer {
                 } else if let Some(agent) = next {
                     self.start_check(now, key, device, SYSTEM_UUID, agent);
                 } else {
-                    let result = if identifies { self.identified(&key, result) } else { result };
+                    let result = self.identified(&key, device, result, identifies);
                     self.conclude(now, key, device, result);
                 }
             }
@@ -468,22 +466,23 @@ impl Fencer {
         }
     }
 
-    /// The result of a check that read the device's UUID. If the UUID is unavailable, an earlier mismatch
-    /// stands: the built-in agent may be unable to use a BMC that the configured agent can.
+    /// The result of a check, including whether the device belongs to its node. `result` is that of the last
+    /// run, which has read the UUID if `identifies`.
     fn identified(
         &self,
-        (device, target): &Key,
+        (_, target): &Key,
+        device: &Device,
         result: Result<String, AgentFailure>,
+        identifies: bool,
     ) -> Result<String, AgentFailure> {
-        let Some(node) = target else { return Ok(String::new()) };
-        let mismatch = match result {
-            Ok(output) => self.mismatch(node, &output),
-            Err(_) => match self.trust.contradiction(device, node) {
-                Some(reason) if !reason.contains(READS_OFF) => Some(reason.to_owned()),
-                _ => None,
-            },
+        let Some(node) = target else { return result };
+        let uuid = match result {
+            _ if identifies => result.ok(),
+            Ok(_) => None,
+            Err(failure) => return Err(failure),
         };
-        match mismatch {
+
+        match self.mismatch(device, node, uuid.as_deref()) {
             Some(reason) => Err(reason.into()),
             None => Ok(String::new()),
         }
@@ -592,8 +591,8 @@ impl Fencer {
             // For an unfencing device, "off" only means that the node has no storage access.
             Some(_) if device.must_unfence(self.agents.get(&device.agent)) => None,
             Some(node) if self.members.contains(node) => Some(format!(
-                "the device reports that node {node} {READS_OFF}: {WRONG_HOST}, or its reading is wrong. \
-                 Correct its address, pcmk_host_list or pcmk_host_map, or reset the BMC"
+                "the device reports that node {node} is off, but the node is up: {WRONG_HOST}, or its \
+                 reading is wrong. Correct its address, pcmk_host_list or pcmk_host_map, or reset the BMC"
             )),
             Some(_) => None,
             None => Some(failure.reason.chars().take(REASON_MAX).collect()),

@@ -611,6 +611,7 @@ impl Node {
         };
         self.attributes.handle(now, attributes);
         self.report_failed_disks(&newcomers);
+        self.pass_on_bmc_addresses();
         // Order matters: `View` sends the new members the operations that remain valid after `Newcomers`.
         self.fencer.handle(now, crm_fencer::Input::Newcomers(newcomers));
         self.fencer.handle(now, crm_fencer::Input::View(members));
@@ -655,6 +656,7 @@ impl Node {
                 self.note_failed_disk(&name, &message);
                 let is_own = self.concerns_own_attributes(&message);
                 self.attributes.handle(now, crm_attributes::Input::Delivered(name, message));
+                self.pass_on_bmc_addresses();
                 if is_own {
                     self.save_attributes();
                     self.observations.is_stale = true;

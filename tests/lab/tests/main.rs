@@ -41,6 +41,7 @@ mod mistakes;
 mod operator;
 mod oracle;
 mod orphans;
+mod own_bmc;
 mod package;
 mod pages;
 mod parameters;

@@ -140,6 +140,9 @@ const FOR_FULL: &[(&str, &str)] = &[
     ("zsh", "/usr/bin/zsh"),
 ];
 
+/// The kernel for emulated guests. This package only depends on the one with the current version in its name.
+const KERNEL: &str = "linux-image-amd64";
+
 /// Packages that are only unpacked, because they depend on Pacemaker's tools or on many unneeded packages, or
 /// change this machine's settings.
 const UNPACKED: &[&str] = &[
@@ -183,6 +186,7 @@ const UNPACKED: &[&str] = &[
     "liburcu8",
     "libvotequorum-dev",
     "libwrap0",
+    KERNEL,
     "lvm2",
     "lvm2-lockd",
     "multipath-tools",
@@ -283,10 +287,14 @@ fn unpack(package: &str) -> anyhow::Result<()> {
     let downloads = Path::new(UNPACKED_IN).join("downloads");
     let make = || format!("cannot make {}", downloads.display());
     std::fs::create_dir_all(&downloads).with_context(make)?;
+    let source = match package {
+        KERNEL => format!("$(apt-cache depends {KERNEL} | sed -n 's/^ *Depends: //p')"),
+        _ => package.to_owned(),
+    };
     // A partly unpacked package must not count as complete.
     let script = format!(
-        "set -e; cd {}; rm -rf {package} {package}_*; apt-get download -q {package}; \
-         dpkg -x {package}_*.deb {package}; mv {package} {UNPACKED_IN}/",
+        "set -e; cd {}; name={source}; rm -rf {package} \"$name\"_*; apt-get download -q \"$name\"; \
+         dpkg -x \"$name\"_*.deb {package}; mv {package} {UNPACKED_IN}/",
         downloads.display()
     );
     let status = Command::new("sh")

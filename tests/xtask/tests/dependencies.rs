@@ -267,7 +267,7 @@ fn only_an_explicit_feature_of_the_simulator_enables_mutants() {
 }
 
 /// Crates that make system calls for which no safe interface is sufficient.
-const UNSAFE: [&str; 14] = [
+const UNSAFE: [&str; 15] = [
     "cli-hosts",
     "cli-systole",
     "cli-tools",
@@ -275,6 +275,7 @@ const UNSAFE: [&str; 14] = [
     "crm-runner",
     "crm-tls",
     "database-postgresql",
+    "fence-agents-local",
     "fence-agents-scsi",
     "membership-corosync",
     // C programs pass pointers to it.

@@ -17,7 +17,8 @@ use anyhow::{Context, anyhow, ensure};
 use cib_model::{AgentMetadata, SUPPLIED_FENCE_PARAMETERS, is_secret_name};
 use cib_store::Operation;
 use cib_xml::{Doc, Style};
-use crm_fencer::Configuration;
+use crm_api::{Request, Response};
+use crm_fencer::{BmcAddresses, Configuration};
 use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
 
 use crate::session::Session;
@@ -190,6 +191,10 @@ pub(super) fn ask(
                 continue;
             }
         };
+        if crm_fencer::is_bmc_agent(&agent) && !answers.contains_key("ip") {
+            propose_address(node, &bmc_addresses(session)?, answers);
+        }
+
         let mut given = Vec::new();
         for name in parameters {
             let value = question(&name, &name, answers)?;
@@ -221,6 +226,30 @@ pub(super) fn ask(
             Ok(()) => return Ok(()),
             Err(error) => errln!("{error:#}"),
         }
+    }
+}
+
+/// What the nodes have read from their own BMCs.
+fn bmc_addresses(session: &mut Session) -> anyhow::Result<BmcAddresses> {
+    let name = Some(BmcAddresses::ATTRIBUTE.to_owned());
+    let response = session.ask(Request::QueryAttributes { name, node: None })?;
+    let Response::Attributes(values) = response else {
+        anyhow::bail!("unexpected response from the daemon");
+    };
+
+    let mut addresses = BmcAddresses::default();
+    for (_, node, value) in values {
+        addresses.set(&node, &value);
+    }
+    Ok(addresses)
+}
+
+/// Makes the first address of a node's BMC the default answer.
+fn propose_address(node: &str, reported: &BmcAddresses, answers: &mut BTreeMap<String, String>) {
+    let addresses = reported.of(node);
+    if let Some(first) = addresses.first() {
+        errln!("  The BMC of {node} reports the address {}.", BmcAddresses::encode(&addresses));
+        answers.insert("ip".to_owned(), first.to_string());
     }
 }
 
@@ -345,6 +374,19 @@ mod tests {
         let mut answers = answers.map(|(key, answer)| (key.to_owned(), answer.to_owned())).into();
         keep_shared(&mut answers);
         assert_eq!(answers.into_keys().collect::<Vec<_>>(), ["username"]);
+    }
+
+    #[test]
+    fn an_address_is_proposed_only_to_the_one_node_that_reports_it() {
+        let mut reported = BmcAddresses::default();
+        reported.set("a", "192.168.0.120,10.0.1.1,10.0.2.1");
+        reported.set("b", "192.168.0.120");
+
+        for (node, proposal) in [("a", Some("10.0.1.1")), ("b", None), ("c", None)] {
+            let mut answers = BTreeMap::new();
+            propose_address(node, &reported, &mut answers);
+            assert_eq!(answers.get("ip").map(String::as_str), proposal, "{node}");
+        }
     }
 
     #[test]

@@ -72,6 +72,7 @@ impl Daemon {
                 .context("cannot read the boot id of this host")?;
         super::saved_edits::watch(options.config.clone(), sender.inputs())
             .context("cannot start a thread")?;
+        super::own_bmc::watch(sender.inputs()).context("cannot start a thread")?;
         let vips = Vips::start(sender.inputs(), started.values());
         let node = Node::new(crm_node::Setup {
             local: prepared.local,

@@ -239,3 +239,122 @@ fn two_bmcs_that_are_banned_from_their_own_hosts_need_no_host_lists() {
     let mut bench = Bench::new(&["a", "b"], &config(&text));
     assert_eq!(fenced_by(&mut bench, "b"), "b");
 }
+
+const UNKNOWN: [&str; 3] = ["unknown"; 3];
+const OWN_ADDRESSES: [&str; 3] = ["10.0.1.1", "10.0.1.2", "10.0.1.3"];
+
+/// Lets the nodes report these addresses of their BMCs.
+fn report(bench: &mut Bench, addresses: [&str; 3]) {
+    let mut reported = BmcAddresses::default();
+    for (node, value) in ABC.into_iter().zip(addresses) {
+        reported.set(node, value);
+    }
+    for fencer in &mut bench.fencers {
+        fencer.set_bmc_addresses(reported.clone());
+    }
+}
+
+/// Whether `c` is ready after a while, if its device has this UUID, or cannot tell it.
+fn state_of_c(bench: &mut Bench, host: Option<&str>) -> Ready {
+    bench.run_until(bench.now + 400_000, |_, line| {
+        match (line.strip_prefix("action=system-uuid ip="), host) {
+            (Some(ip), _) if ip.starts_with(['a', 'b']) => Ok(uuid(&ip[..1])),
+            (Some(_), Some(host)) => Ok(uuid(host)),
+            (Some(_), None) => Err("no answer".to_owned()),
+            (None, _) => Ok(String::new()),
+        }
+    });
+    let readiness = bench.fencers[0].readiness();
+    readiness.iter().find(|readiness| readiness.node == "c").unwrap().state
+}
+
+#[test]
+fn a_device_with_the_address_of_another_members_bmc_is_refused_until_that_changes() {
+    for hosts in [UNKNOWN, ABC] {
+        for own in ["10.0.1.3", ""] {
+            let mut bench = cluster(hosts, ["a", "b", "10.0.2.2"], "");
+            report(&mut bench, ["10.0.1.1", "10.0.1.2,10.0.2.2", own]);
+            assert_ne!(state_of_c(&mut bench, None), Ready::Yes);
+            let refused = bench.fencers[0].refused_devices("c");
+            assert!(
+                refused["f-c"].contains("10.0.2.2 is that of the BMC of node b"),
+                "{refused:?}"
+            );
+
+            report(&mut bench, ["10.0.1.1", "10.0.1.2", own]);
+            assert_eq!(state_of_c(&mut bench, None), Ready::Yes);
+        }
+    }
+}
+
+#[test]
+fn an_address_that_only_differs_from_the_nodes_own_proves_nothing() {
+    for (address, reported) in [
+        ("192.0.2.3", OWN_ADDRESSES),
+        ("fd00::3", OWN_ADDRESSES),
+        ("c.example", OWN_ADDRESSES),
+        ("10.0.1.2 ipport=6233", OWN_ADDRESSES),
+        ("10.0.1.2 target=0x82", OWN_ADDRESSES),
+        ("10.0.1.3", ["0.0.0.0"; 3]),
+        ("10.0.1.3", ["10.0.1.3"; 3]),
+        ("10.0.1.3", ["10.0.1.3", "10.0.1.3", ""]),
+        ("169.254.0.17", ["169.254.0.17", "", ""]),
+    ] {
+        let mut bench = cluster(UNKNOWN, ["a", "b", address], "");
+        report(&mut bench, reported);
+        assert_eq!(state_of_c(&mut bench, None), Ready::Yes, "{address} {reported:?}");
+    }
+}
+
+#[test]
+fn a_members_uuid_outweighs_an_address_which_outweighs_an_unrelated_uuid() {
+    for (address, host, is_ready) in [
+        ("10.0.1.3", "f", true),
+        ("10.0.1.3", "b", false),
+        ("10.0.1.2", "c", true),
+        ("10.0.1.2", "f", false),
+        ("192.0.2.3", "f", false),
+    ] {
+        let mut bench = cluster(ABC, ["a", "b", address], "");
+        report(&mut bench, OWN_ADDRESSES);
+        assert_eq!(state_of_c(&mut bench, Some(host)) == Ready::Yes, is_ready, "{address} {host}");
+    }
+}
+
+#[test]
+fn a_late_report_of_the_address_only_clears_an_unrelated_uuid() {
+    for (host, is_cleared) in [("f", true), ("b", false)] {
+        let mut bench = cluster(ABC, ["a", "b", "10.0.1.3"], "");
+        assert_ne!(state_of_c(&mut bench, Some(host)), Ready::Yes);
+
+        report(&mut bench, OWN_ADDRESSES);
+        assert_eq!(state_of_c(&mut bench, None) == Ready::Yes, is_cleared, "{host}");
+    }
+}
+
+#[test]
+fn a_wrong_address_stays_wrong_while_its_owner_is_away() {
+    let mut bench = cluster(UNKNOWN, ["a", "b", "10.0.1.2"], "");
+    report(&mut bench, OWN_ADDRESSES);
+    assert_ne!(state_of_c(&mut bench, None), Ready::Yes);
+
+    bench.fencers.remove(1);
+    report(&mut bench, ["10.0.1.1", "", "10.0.1.3"]);
+    for fencer in &mut bench.fencers {
+        fencer.handle(at(bench.now), Input::View(vec!["a".to_owned(), "c".to_owned()]));
+    }
+    assert_ne!(state_of_c(&mut bench, None), Ready::Yes);
+}
+
+#[test]
+fn a_node_attribute_replaces_the_reported_addresses() {
+    for (node, value) in [("b", "none"), ("c", "10.0.1.2")] {
+        let nodes = format!(
+            "<nodes><node id='9' uname='{node}'><instance_attributes id='i'>\
+             <nvpair id='u' name='fence-address' value='{value}'/></instance_attributes></node></nodes>"
+        );
+        let mut bench = cluster(UNKNOWN, ["a", "b", "10.0.1.2"], &nodes);
+        report(&mut bench, OWN_ADDRESSES);
+        assert_eq!(state_of_c(&mut bench, None), Ready::Yes, "{node}");
+    }
+}

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use crm_attributes::{Change, Message, Update};
+use crm_fencer::BmcAddresses;
 
 use super::Node;
 use crate::Observed;
@@ -33,6 +34,17 @@ impl Node {
             .retain(|old| observed.iter().all(|new| new.prefix != old.prefix));
         self.observations.observed.extend(observed);
         self.observations.is_stale = true;
+    }
+
+    /// Gives the fencer the addresses that the members have read from their own BMCs.
+    pub(super) fn pass_on_bmc_addresses(&mut self) {
+        let mut reported = BmcAddresses::default();
+        for member in self.view.members.iter().filter_map(|id| self.setup.nodes.get(id)) {
+            if let Some(value) = self.attributes.get(member, BmcAddresses::ATTRIBUTE) {
+                reported.set(member, value);
+            }
+        }
+        self.fencer.set_bmc_addresses(reported);
     }
 
     pub(super) fn publish_observations(&mut self) {
