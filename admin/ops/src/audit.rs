@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use admin_base::agents::Agent;
 use admin_base::dates::Date;
-use cib_model::{Block, FenceAgent, Model, NodeType, ResourceDef};
+use cib_model::{Block, FenceAgent, Model, NodeType, ResourceDef, WATCHDOG_AGENT};
 use cib_xml::Doc;
 use crm_fencer::{Configuration, Finding, Host, Readiness, Ready, Severity, Site};
 use membership_conf::Config;
@@ -22,10 +22,20 @@ const PRIORITY_DELAY: &str = "priority-fencing-delay";
 /// As [`Cluster::ask`].
 pub fn audit(cluster: &mut Cluster, conf: Option<&Config>) -> anyhow::Result<Vec<Finding>> {
     let (cib, readiness) = (cluster.cib()?, cluster.readiness()?);
-    let mut found = found(cib, conf);
+    let (config, agents, site) = facts(cib, conf, &readiness);
+    let mut found = crm_fencer::audit(&config, &agents, &site);
     found.extend(readiness.iter().filter_map(failing));
     found.sort_by_key(|finding| finding.severity);
     Ok(found)
+}
+
+/// The finding about nodes whose resources would stay down after they lose power, if there are any.
+///
+/// # Errors
+/// As [`Cluster::ask`].
+pub fn power_loss(cluster: &mut Cluster, conf: Option<&Config>) -> anyhow::Result<Option<Finding>> {
+    let (config, agents, site) = facts(cluster.cib()?, conf, &cluster.readiness()?);
+    Ok(crm_fencer::power_loss(&config, &agents, &site))
 }
 
 /// Reports fencing that currently fails, regardless of the configuration.
@@ -56,15 +66,28 @@ pub fn read_conf(path: &Path) -> anyhow::Result<Config> {
     Ok(membership_conf::parse_named(&path.display().to_string(), &text)?)
 }
 
-fn found(cib: Doc, conf: Option<&Config>) -> Vec<Finding> {
+fn facts(
+    cib: Doc,
+    conf: Option<&Config>,
+    readiness: &[Readiness],
+) -> (Configuration, BTreeMap<String, FenceAgent>, Site) {
     let now = Date::now().time();
-    let config = Configuration::from(cib_model::fencing(cib.root(), now));
+    let mut config = Configuration::from(cib_model::fencing(cib.root(), now));
+    for Readiness { node, problems, .. } in readiness {
+        for problem in problems {
+            let device = problem.device.as_ref().and_then(|id| config.devices.get(id));
+            if device.is_some_and(|device| device.agent == WATCHDOG_AGENT) {
+                config.without_watchdog.insert(node.clone(), problem.reason.clone());
+            }
+        }
+    }
+
     let names = config.devices.values().map(|device| device.agent.as_str());
     let agents: BTreeMap<String, FenceAgent> =
         names.filter_map(|name| Some((name.to_owned(), metadata(name)?))).collect();
     let drilled = drill::fence_times(&cib);
     let model = Model::from_doc(&Arc::new(cib), now);
-    crm_fencer::audit(&config, &agents, &Site { drilled, ..site(&model, conf) })
+    (config, agents, Site { drilled, ..site(&model, conf) })
 }
 
 /// A fence agent's metadata, if it is installed locally.

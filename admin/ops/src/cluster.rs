@@ -323,6 +323,7 @@ fn is_read_only(request: &Request) -> bool {
         | Request::CibProblems
         | Request::Procedures
         | Request::Incidents
+        | Request::Watchdogs { .. }
         | Request::ResourceLog(_)
         | Request::Log { .. } => true,
         _ => false,

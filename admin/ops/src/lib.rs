@@ -54,6 +54,7 @@ pub mod transaction;
 pub mod undo;
 pub mod update;
 pub mod verify;
+pub mod watchdog;
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -26,7 +26,9 @@ const RESOURCES: &str = "/cib/configuration/resources";
 /// The pseudo-agent for the fencing target's watchdog.
 pub const WATCHDOG_AGENT: &str = "fence_watchdog";
 /// Name of the implicit watchdog device, as in Pacemaker.
-const WATCHDOG_DEVICE: &str = "watchdog";
+pub const WATCHDOG_DEVICE: &str = "watchdog";
+/// The index of the implicit level for watchdogs. The schema allows 1 to 9.
+const WATCHDOG_LEVEL: u32 = 10;
 /// Grace period for [`WATCHDOG_AGENT`] beyond `fencing-watchdog-timeout`.
 const WATCHDOG_GRACE: Duration = Duration::from_secs(180);
 
@@ -156,6 +158,9 @@ pub fn fencing_on(cib: Node<'_>, now: Time, node: Option<&str>) -> Fencing {
     }
     let levels = section("fencing-topology").into_iter();
     out.levels = levels.flat_map(|n| n.children_named("fencing-level")).filter_map(level).collect();
+    if options.watchdog_device().is_some() {
+        add_watchdog_levels(&mut out);
+    }
     let input = RuleInput { now: Some(now), ..RuleInput::default() };
     for node in section("nodes").map(|n| read_nodes(&reader, n)).unwrap_or_default() {
         let mut attrs = Attrs::new();
@@ -242,6 +247,21 @@ fn add_watchdog(devices: &mut Vec<FenceDevice>, timeout: Duration) {
         ];
         for (name, value) in defaults {
             device.params.entry(name.to_owned()).or_insert_with(|| value.to_owned());
+        }
+    }
+}
+
+/// Ends the levels of each target with the watchdog, because levels exclude all devices that they do not name.
+fn add_watchdog_levels(fencing: &mut Fencing) {
+    let watchdog = fencing.devices.iter().find(|device| device.agent == WATCHDOG_AGENT);
+    let Some(watchdog) = watchdog else { return };
+
+    let devices = vec![watchdog.id.clone()];
+    for target in fencing.levels.clone().into_iter().map(|level| level.target) {
+        let is_there = |level: &FenceLevel| level.target == target && level.devices == devices;
+        if !fencing.levels.iter().any(is_there) {
+            let devices = devices.clone();
+            fencing.levels.push(FenceLevel { target, index: WATCHDOG_LEVEL, devices });
         }
     }
 }
@@ -457,6 +477,25 @@ mod tests {
         </instance_attributes></primitive></group><primitive id='k' template='u'/></resources>\
         <constraints><rsc_location id='l' rsc='f' node='a' score='-5'/></constraints><alerts><alert \
         id='m' path='/a'/></alerts></configuration><status/></cib>";
+
+    #[test]
+    fn watchdogs_that_the_cluster_arms_follow_the_levels_of_each_target() {
+        let levels = |device: &str| {
+            let configured = format!(
+                "<crm_config><cluster_property_set id='o'><nvpair id='o1' name='fencing-watchdog-timeout' \
+                 value='-1'/><nvpair id='o2' name='fencing-watchdog-device' value='{device}'/>\
+                 </cluster_property_set></crm_config><fencing-topology><fencing-level id='l1' target='a' \
+                 index='1' devices='f'/><fencing-level id='l2' target='a' index='9' devices='i'/>\
+                 <fencing-level id='l3' target='b' index='1' devices='watchdog'/></fencing-topology>"
+            );
+            let doc = Doc::parse(&CIB.replace("<crm_config/>", &configured)).unwrap();
+            fencing(doc.root(), Time::from_epoch(0)).levels.split_off(3)
+        };
+        let target = FenceTarget::Name("a".to_owned());
+        let last = FenceLevel { target, index: 10, devices: vec!["watchdog".to_owned()] };
+        assert_eq!(levels("auto"), [last]);
+        assert_eq!(levels("none"), []);
+    }
 
     #[test]
     fn keeps_devices_and_alerts_is_sound() {

@@ -19,6 +19,10 @@ pub(crate) enum Check {
     Duration,
     /// A duration for which ISO 8601 is accepted but ignored.
     PlainDuration,
+    /// A duration, which may be negative to select an automatic value.
+    Timeout,
+    /// `none`, `auto`, or a path below `/dev`.
+    Device,
     /// Plain durations, each with an optional `node:` prefix.
     Delays,
     Integer,
@@ -79,7 +83,8 @@ impl OptionDef {
     /// The value type, as named in agent metadata.
     pub fn kind(&self) -> &'static str {
         match self.check {
-            Check::Any | Check::Date | Check::Delays => "string",
+            Check::Any | Check::Date | Check::Delays | Check::Device => "string",
+            Check::Timeout => "timeout",
             Check::Bool => "boolean",
             Check::Duration | Check::PlainDuration => "duration",
             Check::Integer | Check::Count | Check::PositiveInteger => "integer",
@@ -99,7 +104,7 @@ impl OptionDef {
     /// The default unit of the value.
     pub fn unit(&self) -> Option<&'static str> {
         match self.check {
-            Check::Duration | Check::PlainDuration => Some("seconds"),
+            Check::Duration | Check::PlainDuration | Check::Timeout => Some("seconds"),
             Check::Percentage => Some("percent"),
             _ => None,
         }
@@ -123,6 +128,7 @@ impl OptionDef {
         match self.check {
             _ if !self.check.accepts(value) => None,
             Check::Duration => misread_duration(value),
+            Check::Timeout if !value.trim_start().starts_with('-') => misread_duration(value),
             Check::Delays if value.contains(':') => {
                 let mut delays = value.split([';', ' ']).filter_map(|entry| entry.split_once(':'));
                 delays.find_map(|(node, delay)| {
@@ -142,7 +148,10 @@ impl OptionDef {
             return None;
         }
         Some(match self.check {
-            Check::Any | Check::Delays => return None,
+            Check::Any => return None,
+            Check::Delays => "a duration, or pairs such as node1:5s;node2:0s".to_owned(),
+            Check::Timeout => "a duration, such as 30s, or -1".to_owned(),
+            Check::Device => "none, auto, or a device such as /dev/watchdog0".to_owned(),
             Check::Bool => "true or false".to_owned(),
             Check::Duration | Check::PlainDuration => "a duration, such as 30s".to_owned(),
             Check::Integer => "an integer or INFINITY".to_owned(),
@@ -287,9 +296,13 @@ pub const OPTIONS: &[OptionDef] = &[
         .about(Part::Scheduler, "Timeout for fencing a node"),
     option("have-watchdog", "false", Check::Bool)
         .about(Part::Scheduler, "Whether nodes have a watchdog (set by the cluster)"),
-    renamed("fencing-watchdog-timeout", "stonith-watchdog-timeout", "0", Check::Any)
-        .about(Part::Controller, "Time after which a lost node is assumed to have been reset by its \
-            watchdog"),
+    renamed("fencing-watchdog-timeout", "stonith-watchdog-timeout", "0", Check::Timeout)
+        .about(Part::Controller, "Minimum time after which a lost node counts as reset by its watchdog; 0 \
+            to not rely on watchdogs, -1 for the time that the node's watchdog needs"),
+    option("fencing-watchdog-device", "none", Check::Device).about(
+        Part::Controller,
+        "Watchdog that each node arms unless it has one configured: none, auto, or the path of the device",
+    ),
     renamed("fencing-max-attempts", "stonith-max-attempts", "10", Check::PositiveInteger).about(
         Part::Controller,
         "Maximum number of fencing attempts before the cluster waits for an event to retry",
@@ -362,7 +375,20 @@ impl Check {
     fn accepts(self, value: &str) -> bool {
         let infinite = matches!(value, "INFINITY" | "+INFINITY" | "-INFINITY");
         match self {
-            Check::Any | Check::Delays => true,
+            Check::Any => true,
+            Check::Delays if value.contains(':') => {
+                let mut pairs = value.split([';', ' ']).filter(|pair| !pair.is_empty());
+                pairs.all(|pair| pair.split_once(':').is_some_and(|(_, delay)| is_interval(delay)))
+            }
+            Check::Delays => is_interval(value),
+            Check::Timeout => {
+                let value = value.trim();
+                is_interval(value.strip_prefix('-').unwrap_or(value))
+            }
+            Check::Device => {
+                let is_path = value.starts_with("/dev/") && !value.contains("..");
+                is_path || eq_ci(value, "none") || eq_ci(value, "auto")
+            }
             Check::Bool => parse_bool(value).is_some(),
             Check::Duration | Check::PlainDuration => is_interval(value),
             Check::Integer => infinite || scan_int(value).is_some(),
@@ -453,6 +479,12 @@ impl Options {
         }
         let ms = parse_interval_ms(Some(text));
         (ms > 0).then(|| Duration::from_millis(u64::from(ms)))
+    }
+
+    /// `fencing-watchdog-device`: `auto` or a path. `None` if the cluster arms no watchdog.
+    pub fn watchdog_device(&self) -> Option<&str> {
+        let device = self.get("fencing-watchdog-device").filter(|text| !eq_ci(text, "none"))?;
+        Some(if eq_ci(device, "auto") { "auto" } else { device })
     }
 
     /// `no-quorum-policy` as configured.
@@ -572,6 +604,26 @@ mod tests {
             }
         }
         assert!(kept > 100 && changed > 20, "{kept} kept, {changed} changed");
+    }
+
+    #[test]
+    fn special_values_do_not_hide_typing_errors() {
+        for (check, good, bad) in [
+            (
+                Check::Timeout,
+                &["0", "10s", "-1", "-5s", "PT1M"][..],
+                &["1O", "5x", "ten", "-", "-x"][..],
+            ),
+            (Check::Delays, &["5", "5s", "a:5s;b:0", "a:1 b:2;"], &["5x", "a:5x", "a:5s;b", "a=5"]),
+            (Check::Device, &["none", "Auto", "/dev/watchdog1"], &["yes", "atuo", "/dev/../etc/x"]),
+        ] {
+            for value in good {
+                assert!(check.accepts(value), "{value}");
+            }
+            for value in bad {
+                assert!(!check.accepts(value), "{value}");
+            }
+        }
     }
 
     #[test]

@@ -73,7 +73,7 @@ pub const META: &[OptionDef] = &[
     ),
     option("readiness-check", "auto", Check::OneOf(&["auto", "validate", "basic", "none"]))
         .about(Part::Controller, "How nodes check that they could take over the resource"),
-    plain("container-attribute-target").about(
+    option("container-attribute-target", "", Check::OneOf(&["host", "container"])).without_default().about(
         Part::Scheduler,
         "Whether resources in a container use the node attributes of the container or of its host",
     ),
@@ -122,7 +122,7 @@ pub const CLONE_META: &[OptionDef] = &[
         .about(Part::Scheduler, "Maximum number of promoted instances per node"),
     option("collocated", "true", Check::Bool)
         .about(Part::Scheduler, "Whether the members of a group run on the same node"),
-    plain("provides").about(
+    option("provides", "", Check::OneOf(&["unfencing", "fencing"])).without_default().about(
         Part::Scheduler,
         "Set to unfencing on a fence device that must unfence nodes before they start resources",
     ),

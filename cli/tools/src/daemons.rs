@@ -250,7 +250,7 @@ fn parameter(name: &str, option: &OptionDef) -> Element {
         long = format!("{long}  Allowed values: {}", option.choices().join(", "));
     }
     // The metadata has a single type for all durations.
-    let kind = if option.kind() == "duration" { "time" } else { option.kind() };
+    let kind = if matches!(option.kind(), "duration" | "timeout") { "time" } else { option.kind() };
     let mut content = Element::new("content").attr("type", kind).maybe("default", option.default);
     option.choices().iter().for_each(|c| content.push(Element::new("option").attr("value", c)));
     Element::new("parameter")

@@ -16,7 +16,7 @@ use membership_conf::{Config, Node};
 use serde::Serialize;
 
 use crate::print_json;
-pub(crate) use facts::{ON_COROSYNC, others, running};
+pub(crate) use facts::{others, running};
 
 /// Free space thresholds in MiB: for a warning, and below which the daemon may fail to start.
 const SPACE_LOW: u64 = 500;

@@ -84,6 +84,7 @@ mod ticket;
 mod tool_tables;
 mod update;
 mod verify;
+mod watchdog;
 mod web;
 
 use std::ffi::OsString;

@@ -3,8 +3,8 @@
 use admin_ops::readiness::{self, Effort, State};
 use crm_api::exit;
 
-use crate::print_json;
 use crate::session::Session;
+use crate::{print_json, watchdog};
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -33,5 +33,6 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
         }
         outln!("{}", report.summary());
     }
+    watchdog::warn_of_power_loss(session);
     Ok(if report.worst() < State::Unknown { exit::DEGRADED } else { exit::OK })
 }

@@ -15,7 +15,7 @@ use crate::apply::prompt_yes_no;
 use crate::outcome::DECLINED;
 use crate::preview::paragraphs;
 use crate::session::Session;
-use crate::{agents, audit, drill, objects, print_done, print_list};
+use crate::{agents, audit, drill, objects, print_done, print_list, watchdog};
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
@@ -50,6 +50,9 @@ pub(crate) enum Verb {
     /// Manage fencing levels: the devices that fence a node, and their fallbacks
     #[command(subcommand)]
     Level(Level),
+    /// Manage watchdogs, which recover a node that has lost power together with its BMC
+    #[command(subcommand)]
+    Watchdog(watchdog::Verb),
     /// List fence devices, or those that can fence a given node
     List {
         /// The node
@@ -164,6 +167,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         }),
         Verb::Describe { agent } => agents::describe(&named_device(&agent), session.json),
         Verb::Level(verb) => level(session, verb),
+        Verb::Watchdog(verb) => watchdog::run(session, &verb),
         Verb::List { node } => {
             let ids = session.fence_devices(node)?;
             print_list(session.json, &ids, Clone::clone);
@@ -211,6 +215,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
                 let at = at.map_or_else(String::new, |at| format!(" (last success: {at})"));
                 format!("{readiness}{at}")
             });
+            watchdog::warn_of_power_loss(session);
             Ok(())
         }
         Verb::Drill(args) => drill::run(session, &args).map(|_| ()),

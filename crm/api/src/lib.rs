@@ -9,6 +9,7 @@
 pub mod alone;
 pub mod faults;
 pub mod secret;
+pub mod watchdog;
 
 use std::fmt;
 
@@ -184,6 +185,12 @@ pub enum Request {
     /// Answered with the progress once the order is stored. Fails with [`exit::PROTOCOL`] while a member cannot
     /// carry out procedures, and with [`exit::UNSAFE`] if another procedure has a conflicting claim.
     OrderProcedure(ProcedureOrder),
+    /// The watchdog of each node. Requires protocol version [`watchdog::SINCE`], and fails with
+    /// [`exit::PROTOCOL`] while a member runs an earlier release.
+    Watchdogs {
+        /// Nodes without an armed watchdog test this value of `fencing-watchdog-device`. Root only.
+        test: Option<String>,
+    },
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -286,6 +293,8 @@ pub enum Response {
     CibProblems(CibProblems),
     /// Each a `crm_procedures::Progress` as JSON.
     Procedures(Vec<String>),
+    /// Answer to [`Request::Watchdogs`], by node name.
+    Watchdogs(Vec<(String, watchdog::State)>),
 }
 
 /// The consequences of nodes having lost their stored CIB. Each text includes the remedy.

@@ -6,9 +6,11 @@ use std::time::Duration;
 use cib_model::write::{NodeIdentity, Presence};
 use crm_history::Absence;
 use membership_base::mutant::{Mutant, mutant};
+use membership_base::timers::{self, AbsenceMeter};
 use membership_base::{Incarnation, Instant, NodeId, View};
 
 use crate::remotes::Remotes;
+use crate::watchdogs::Watchdogs;
 use crate::{Fenced, Hello, IncarnationState, Load, Options, Seen, Setup, WatchdogOf};
 
 /// A member's view of the cluster. The DC machine only reads it.
@@ -41,8 +43,7 @@ pub(crate) struct Cluster {
     pub(crate) loads: BTreeMap<NodeId, Load>,
     /// The last known incarnation of each node.
     incarnations: BTreeMap<NodeId, Incarnation>,
-    /// [`Setup::watchdog`] from each node's last join message.
-    watchdogs: BTreeMap<NodeId, Option<Duration>>,
+    pub(crate) watchdogs: Watchdogs,
     /// Nodes that have joined from another view since their last join message, so their incarnation may have
     /// changed.
     awaiting_hello: BTreeSet<NodeId>,
@@ -54,8 +55,19 @@ pub(crate) struct Cluster {
     /// Members evicted for missing the join timeout, if such nodes are fenced; each with the time at which it
     /// became a member, in seconds since the epoch.
     expelled: BTreeMap<NodeId, u64>,
-    /// Nodes that have returned, with the time of their return and the duration of their absence.
-    returned: BTreeMap<NodeId, (Instant, Duration)>,
+    /// The recent absences of each node from a partition with quorum.
+    absence_meters: BTreeMap<NodeId, AbsenceMeter>,
+    /// The last time at which this partition lost quorum.
+    quorum_lost_at: Option<Instant>,
+    /// The last time at which it gained quorum, unless all nodes have been members since.
+    pub(crate) quorum_gained_at: Option<Instant>,
+    /// Missing nodes whose grace period began again because this partition gained quorum, with that time.
+    /// This happens once per absence, so that unstable quorum cannot postpone a fence indefinitely.
+    reprieved: BTreeMap<NodeId, Instant>,
+    /// See [`crate::Input::Joining`].
+    pub(crate) joining: Vec<NodeId>,
+    /// See [`crate::Input::Unprotected`].
+    pub(crate) has_unprotected: bool,
     /// The recent outages, as broadcast by the DC.
     pub(crate) absences: Vec<Absence>,
     /// Members whose shutdown is blocked, with the DC's reason.
@@ -98,12 +110,17 @@ impl Cluster {
             removed: BTreeSet::new(),
             loads: BTreeMap::new(),
             incarnations: BTreeMap::new(),
-            watchdogs: BTreeMap::new(),
+            watchdogs: Watchdogs::default(),
             awaiting_hello: BTreeSet::new(),
             missing: BTreeMap::new(),
             voter_missing: None,
             expelled: BTreeMap::new(),
-            returned: BTreeMap::new(),
+            absence_meters: BTreeMap::new(),
+            quorum_lost_at: None,
+            quorum_gained_at: None,
+            reprieved: BTreeMap::new(),
+            joining: Vec::new(),
+            has_unprotected: false,
             absences: Vec::new(),
             detained: BTreeMap::new(),
             remotes: Remotes::default(),
@@ -121,6 +138,7 @@ impl Cluster {
         self.missing.retain(|node, _| self.setup.nodes.contains_key(node));
         self.removed.extend(old.into_keys());
         self.removed.retain(|node| !self.setup.nodes.contains_key(node));
+        self.note_complete();
     }
 
     /// The name of a configured node.
@@ -170,17 +188,9 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn watchdog(&self, node: NodeId) -> WatchdogOf {
-        match self.watchdogs.get(&node) {
-            Some(Some(within)) => WatchdogOf::Armed(*within),
-            Some(None) => WatchdogOf::None,
-            None => WatchdogOf::Unknown,
-        }
-    }
-
     /// Whether each node had an armed watchdog when it was last a member.
     pub(crate) fn all_have_watchdogs(&self) -> bool {
-        self.setup.nodes.keys().all(|node| match self.watchdog(*node) {
+        self.setup.nodes.keys().all(|node| match self.watchdogs.of(*node) {
             WatchdogOf::Armed(_) => true,
             WatchdogOf::None => false,
             WatchdogOf::Unknown => self.options.have_watchdog,
@@ -188,22 +198,48 @@ impl Cluster {
     }
 
     /// The missing nodes that may still return, and the end of their grace period. Planning waits until then,
-    /// so a node that was only paused or briefly partitioned causes neither fencing nor failover. A partition
-    /// without quorum waits half as long, counted from the first node that it lost, so that it stops its
-    /// resources before the others can start them. That first node may be vote-only: it affects the deadline,
-    /// but is not in the list.
+    /// so a node that was only paused or briefly partitioned causes neither fencing nor failover.
     pub(crate) fn awaited(&self, now: Instant) -> Option<(Vec<NodeId>, Instant)> {
-        let quorate = self.view.quorate;
-        let grace_period = self.setup.grace_period / if quorate { 1 } else { 2 };
-        let missing = self.lost();
-        let (nodes, since): (Vec<NodeId>, Vec<Instant>) =
-            missing.filter(|(_, since)| !quorate || now < **since + grace_period).unzip();
-        let since = match quorate {
-            true => since.iter().max(),
-            false => since.iter().chain(&self.voter_missing).min(),
-        };
-        let until = *since? + grace_period;
-        (now < until && !mutant(Mutant::NoGracePeriod)).then_some((nodes, until))
+        if mutant(Mutant::NoGracePeriod) {
+            return None;
+        }
+        if !self.view.quorate {
+            let until = self.stops_at().filter(|until| now < *until)?;
+            return Some((self.lost().map(|(node, _)| *node).collect(), until));
+        }
+
+        let ends = self.lost().map(|(node, since)| (*node, self.grace_ends(*node, *since)));
+        let (nodes, ends): (Vec<NodeId>, Vec<Instant>) = ends.filter(|(_, end)| now < *end).unzip();
+        Some((nodes, ends.into_iter().max()?))
+    }
+
+    /// When a partition with quorum stops waiting for a missing node. After an outage of the whole network,
+    /// the node cannot be blamed for the time until quorum returned.
+    fn grace_ends(&self, node: NodeId, missing_since: Instant) -> Instant {
+        let grace_period = self.setup.grace_period;
+        let since = self.reprieved.get(&node).map_or(missing_since, |at| missing_since.max(*at));
+        if self.joining.contains(&node) {
+            return since + grace_period + timers::joining(grace_period);
+        }
+        since + grace_period
+    }
+
+    /// When a partition without quorum stops waiting for the nodes that it has lost, which may be vote-only.
+    fn stops_at(&self) -> Option<Instant> {
+        let first_loss = self.lost().map(|(_, since)| *since).chain(self.voter_missing).min()?;
+        let grace_period = self.setup.grace_period;
+        let is_protected = self.options.fences && !self.has_unprotected;
+        let wait = timers::without_quorum(grace_period, is_protected);
+        if !is_protected {
+            // The other partition has counted since the first loss.
+            return Some(first_loss + wait);
+        }
+
+        let since = self.quorum_lost_at.map_or(first_loss, |at| first_loss.max(at));
+        if self.lost().any(|(node, _)| self.joining.contains(node)) {
+            return Some(since + wait + timers::joining(grace_period));
+        }
+        Some(since + wait)
     }
 
     /// The missing nodes that are not known to be down, with the time at which they left. This includes nodes
@@ -307,13 +343,22 @@ impl Cluster {
         let returned: Vec<(NodeId, Duration)> =
             returned.map(|(node, since)| (node, now.since(since))).collect();
         let grace_period = self.setup.grace_period;
-        self.returned.retain(|_, (at, _)| now.since(*at) < grace_period);
-        let in_time = returned.iter().filter(|(_, away)| *away < grace_period);
-        self.returned.extend(in_time.map(|(node, away)| (*node, (now, *away))));
+        self.reprieved.retain(|node, _| !view.members.contains(node));
+        if !view.quorate {
+            // The fault may be this partition's own.
+            self.absence_meters.clear();
+        }
+        for (node, meter) in &mut self.absence_meters {
+            if view.members.contains(node) {
+                meter.returned(now, grace_period);
+            }
+        }
         for node in &lost {
-            // The absences of a flapping node accumulate.
-            let away = self.returned.remove(node).map_or(Duration::ZERO, |(_, away)| away);
-            self.missing.insert(*node, before(now, away));
+            let mut used = Duration::ZERO;
+            if view.quorate {
+                used = self.absence_meters.entry(*node).or_default().left(now, grace_period);
+            }
+            self.missing.insert(*node, before(now, used));
         }
         self.added.retain(|node| !view.members.contains(node));
         self.expelled.retain(|node, _| !view.members.contains(node));
@@ -337,18 +382,35 @@ impl Cluster {
         self.detained.clear();
         self.synced = None;
         self.since_quorum.retain(|node| view.transitional_members.contains(node));
-        self.set_view(view);
+        self.set_view(now, view);
         Difference { lost, newcomers, returned }
     }
 
     /// Replaces the view. Unless called by [`Self::enter`], only its quorum has changed.
-    pub(crate) fn set_view(&mut self, view: View) {
+    pub(crate) fn set_view(&mut self, now: Instant, view: View) {
+        if self.view.quorate && !view.quorate {
+            self.quorum_lost_at = Some(now);
+        }
+        if view.quorate && !self.view.quorate {
+            self.quorum_gained_at = Some(now);
+            for node in self.missing.keys() {
+                self.reprieved.entry(*node).or_insert(now);
+            }
+        }
         if view.quorate {
             self.since_earlier_quorum =
                 std::mem::replace(&mut self.since_quorum, view.members.clone());
         }
         self.was_quorate = self.view.quorate;
         self.view = view;
+        self.note_complete();
+    }
+
+    /// A partition that has all nodes waits for no further ones.
+    fn note_complete(&mut self) {
+        if self.view.members.len() >= self.setup.nodes.len() {
+            self.quorum_gained_at = None;
+        }
     }
 
     /// Treats the view as if it had begun without quorum.
@@ -391,7 +453,6 @@ impl Cluster {
         let mut restarted = Vec::new();
         for (node, hello) in &self.hellos {
             let old = self.incarnations.insert(*node, hello.incarnation);
-            self.watchdogs.insert(*node, hello.watchdog);
             restarted.extend(old.filter(|old| *old != hello.incarnation).map(|_| *node));
         }
         restarted
@@ -580,7 +641,6 @@ mod tests {
     #[test]
     fn grace_period_ends_on_rejoin_power_off_or_timeout() {
         let ids = |nodes: &[u32]| nodes.iter().copied().map(NodeId).collect::<Vec<_>>();
-        let at = |s: u64| Instant(s * 1_000_000_000);
         let seen = |node| Seen { node: NodeId(node), down: node == 4 };
         let mut cluster = cluster();
         let mut enter = |s, members: &[u32], quorate| {
@@ -601,26 +661,58 @@ mod tests {
         assert_eq!(cluster.awaited(at(27)), None);
     }
 
+    fn at(s: u64) -> Instant {
+        Instant(s * 1_000_000_000)
+    }
+
+    /// Enters a view in which one node has no quorum, and returns the end of the grace period.
+    fn awaited_until(cluster: &mut Cluster, s: u64, members: &[u32]) -> Option<Instant> {
+        cluster.enter(at(s), View { quorate: members.len() > 1, ..view(members, &[1]) });
+        cluster.synced = Some(Vec::new());
+        cluster.awaited(at(s)).map(|(_, until)| until)
+    }
+
     #[test]
-    fn absences_of_a_flapping_node_accumulate() {
-        let at = |s: u64| Instant(s * 1_000_000_000);
+    fn only_a_node_that_is_mostly_absent_loses_part_of_its_grace_period() {
+        for (present_s, last_grace_s) in [(4, 3), (2, 2)] {
+            let mut cluster = cluster();
+            awaited_until(&mut cluster, 0, &[1, 2, 3]);
+            let mut now_s = 10;
+            for _ in 0..4 {
+                awaited_until(&mut cluster, now_s, &[1, 2]);
+                awaited_until(&mut cluster, now_s + 2, &[1, 2, 3]);
+                now_s += 2 + present_s;
+            }
+            let until = awaited_until(&mut cluster, now_s, &[1, 2]);
+            assert_eq!(until, Some(at(now_s + last_grace_s)), "present for {present_s} s");
+        }
+    }
+
+    #[test]
+    fn the_grace_period_begins_again_once_when_quorum_returns() {
         let mut cluster = cluster();
-        let mut awaited_until = |s, members: &[u32]| {
-            cluster.enter(at(s), view(members, &[1]));
-            cluster.synced = Some(vec![Seen { node: NodeId(3), down: false }]);
-            cluster.awaited(at(s)).map(|(_, until)| until)
-        };
-        assert_eq!(awaited_until(1, &[1, 2, 3]), None);
-        assert_eq!(awaited_until(10, &[1, 2]), Some(at(13)));
-        assert_eq!(awaited_until(12, &[1, 2, 3]), None);
-        assert_eq!(awaited_until(13, &[1, 2]), Some(at(14)), "it was away for 2 s");
-        assert_eq!(awaited_until(14, &[1, 2, 3]), None);
-        assert_eq!(awaited_until(20, &[1, 2]), Some(at(23)), "it was back for a while");
+        awaited_until(&mut cluster, 0, &[1, 2, 3]);
+        awaited_until(&mut cluster, 10, &[1]);
+        assert_eq!(awaited_until(&mut cluster, 20, &[1, 2]), Some(at(23)));
+        assert_eq!(awaited_until(&mut cluster, 21, &[1, 2]), Some(at(23)), "in another view");
+        assert_eq!(awaited_until(&mut cluster, 30, &[1]), Some(at(33)), "from the loss of quorum");
+        assert_eq!(awaited_until(&mut cluster, 31, &[1, 2]), None);
+    }
+
+    #[test]
+    fn a_node_that_is_joining_gets_more_time_but_not_forever() {
+        for members in [&[1, 2][..], &[1]] {
+            let mut cluster = cluster();
+            awaited_until(&mut cluster, 0, &[1, 2, 3]);
+            assert_eq!(awaited_until(&mut cluster, 10, members), Some(at(13)));
+            cluster.joining = vec![NodeId(3)];
+            assert_eq!(cluster.awaited(at(13)).map(|(_, until)| until), Some(at(16)));
+            assert_eq!(cluster.awaited(at(16)), None);
+        }
     }
 
     #[test]
     fn grace_period_is_shared_with_joining_members() {
-        let at = |s: u64| Instant(s * 1_000_000_000);
         let mut cluster = cluster();
         cluster.enter(at(50), view(&[1, 2], &[1]));
         cluster.synced = Some(vec![Seen { node: NodeId(3), down: false }]);
@@ -640,22 +732,29 @@ mod tests {
     }
 
     #[test]
-    fn without_quorum_a_missing_node_is_awaited_for_half_of_the_time() {
-        let mut cluster = cluster();
-        cluster.enter(Instant(0), view(&[1, 2, 3], &[1]));
-        cluster.enter(Instant(0), View { quorate: false, ..view(&[1], &[1]) });
-        cluster.synced = Some(vec![Seen { node: NodeId(2), down: true }]);
+    fn without_quorum_resources_that_fencing_does_not_protect_get_half_of_the_time() {
         let half = Instant(1_500_000_000);
-        assert_eq!(cluster.awaited(Instant(0)), Some((vec![NodeId(3)], half)), "node 2 was to go");
-        assert_eq!(cluster.awaited(half), None);
+        for (fences, has_unprotected, until) in
+            [(true, false, at(3)), (true, true, half), (false, false, half)]
+        {
+            let mut cluster = cluster();
+            cluster.options.fences = fences;
+            cluster.has_unprotected = has_unprotected;
+            cluster.enter(Instant(0), view(&[1, 2, 3], &[1]));
+            cluster.enter(Instant(0), View { quorate: false, ..view(&[1], &[1]) });
+            cluster.synced = Some(vec![Seen { node: NodeId(2), down: true }]);
+            assert_eq!(cluster.awaited(at(0)), Some((vec![NodeId(3)], until)), "node 2 was to go");
+            assert_eq!(cluster.awaited(until), None);
+        }
     }
 
     /// No other partition has quorum, so nothing can be started elsewhere in the meantime.
     #[test]
-    fn vote_only_node_gets_half_the_grace_period_without_quorum() {
-        let (begin, half) = (Instant(0), Instant(1_500_000_000));
-        for (down, quorate, until) in
-            [(true, false, Some(half)), (true, true, None), (false, false, None)]
+    fn vote_only_node_gets_the_grace_period_without_quorum() {
+        let begin = Instant(0);
+        let (only_voter, also_others) = (Vec::new(), vec![NodeId(2), NodeId(3)]);
+        for (down, quorate, nodes) in
+            [(true, false, Some(only_voter)), (true, true, None), (false, false, Some(also_others))]
         {
             let mut cluster = cluster();
             cluster.enter(begin, view(&[1, 2, 3], &[1]));
@@ -664,7 +763,7 @@ mod tests {
             cluster.lose_voter(later);
             cluster.enter(later, View { quorate, ..view(&[1], &[1]) });
             cluster.synced = Some([2, 3].map(|node| Seen { node: NodeId(node), down }).into());
-            let until = until.map(|half| (Vec::new(), Instant(later.0 + half.0)));
+            let until = nodes.map(|nodes| (nodes, at(63)));
             assert_eq!(cluster.awaited(later), until, "others are down: {down}, quorum: {quorate}");
         }
     }

@@ -17,7 +17,7 @@ use cib_model::write as cib;
 use cib_model::write::Presence;
 use crm_graph::{Action, Transition};
 use crm_history::{Absence, Note, Outcome, Reason, TransitionId};
-use membership_base::{Instant, NodeId, Rng};
+use membership_base::{Instant, NodeId, Rng, timers};
 
 use crate::cluster::Cluster;
 use crate::connecting::Connecting;
@@ -35,10 +35,6 @@ use crate::transition::Execution;
 use crate::{
     CibChange, Effect, Fenced, InFlightOperation, Level, Message, NEVER, Phase, Setup, WireReport,
 };
-
-/// Grace period for missing nodes after a partition gains quorum. When a network recovers, the nodes do not
-/// all reconnect at once, and the first two would otherwise fence a third that is about to join.
-const SETTLE: Duration = Duration::from_secs(1);
 
 /// Initial backoff after a failed plan; doubles each time, up to an hour.
 const PLAN_PAUSE: Duration = Duration::from_secs(60);
@@ -350,8 +346,9 @@ impl Dc {
                 self.pending.learn(now, *node, what.clone(), now + timeout);
             }
         }
-        let gained = cluster.view.quorate && !cluster.was_quorate;
-        let settles = gained && cluster.view.members.len() < cluster.setup.nodes.len();
+        // Counted from the gain of quorum, so that the view of the next node does not end the wait.
+        let settled_at = cluster.quorum_gained_at.map(|at| at + timers::SETTLE);
+        let settled_at = settled_at.filter(|at| cluster.view.quorate && now < *at);
         let deadtime = Duration::from_millis(cluster.options.dc_deadtime_ms);
         if !cluster.started && self.wait_until.is_none() {
             let missing = cluster.setup.nodes.iter().filter(|(id, _)| !cluster.is_member(**id));
@@ -366,7 +363,7 @@ impl Dc {
         let wait_until = self.wait_until.unwrap_or(now + deadtime);
         self.wait_until = match cluster.started {
             false => Some(wait_until),
-            true => settles.then_some(now + SETTLE),
+            true => settled_at,
         };
         self.want("the membership changed");
     }

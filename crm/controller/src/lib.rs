@@ -41,6 +41,7 @@ mod remotes;
 mod retries;
 mod role;
 mod transition;
+mod watchdogs;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -57,6 +58,7 @@ use serde::{Deserialize, Serialize};
 pub use in_flight::InFlightOperation;
 pub use load::Load;
 pub use machine::Controller;
+pub use watchdogs::Announcement;
 
 /// A controller's startup parameters.
 #[derive(Clone, Debug)]
@@ -77,8 +79,8 @@ pub struct Setup {
     pub grace_period: Duration,
     /// Whether the node joins in standby; `None` keeps its previous state (`PCMK_node_start_state`).
     pub start_standby: Option<bool>,
-    /// The time within which the watchdog resets this host after it is isolated while running resources.
-    /// `None` if no watchdog is armed.
+    /// The time within which the watchdog resets this host after its peers have lost it, unless it runs no
+    /// resources. `None` if no watchdog is armed.
     pub watchdog: Option<Duration>,
 }
 
@@ -292,13 +294,18 @@ pub enum Message {
     RemoteLost { node: String },
     /// A guest node has stopped along with the resource that it runs in.
     GuestFenced { node: String },
+    /// The watchdogs of the sender and of absent nodes.
+    Watchdogs(Vec<Announcement>),
 }
 
 impl Message {
+    /// The first version of the node protocol that has [`Message::Watchdogs`].
+    pub const WATCHDOGS_SINCE: u8 = 14;
+
     /// The delivery guarantee. A migration affects a node other than the one that executes it, so it starts
     /// only once all members have the message. Otherwise, members that lose contact with both nodes would
     /// fence the source without probing the target. Likewise, a resource started on a remote node keeps
-    /// running if its connection host is fenced.
+    /// running if its connection host is fenced. A watchdog is disarmed only once all members know of that.
     pub fn guarantee(&self) -> Guarantee {
         match self {
             Message::Execute { operation, .. }
@@ -310,6 +317,7 @@ impl Message {
             Message::Execute { operation, remote: Some(_), .. } if operation.may_activate() => {
                 Guarantee::Safe
             }
+            Message::Watchdogs(_) => Guarantee::Safe,
             _ => Guarantee::Agreed,
         }
     }
@@ -452,6 +460,13 @@ pub enum Input {
     Clock(u64),
     /// A new membership.
     View(View),
+    /// These nodes are not members, but are in contact with all members.
+    Joining(Vec<NodeId>),
+    /// Whether any resource may be recovered without fencing (`requires=quorum`). Precedes a view without
+    /// quorum.
+    Unprotected(bool),
+    /// The new value of [`Setup::watchdog`].
+    Watchdog(Option<Duration>),
     /// A vote-only member has left. The view without it follows.
     VoterLost,
     /// The current view has no quorum after all, because its CIB may be stale. Precedes [`Input::Synced`].
@@ -625,6 +640,10 @@ pub enum Effect {
     WithdrawFence {
         ticket: u64,
     },
+    /// [`Controller::watchdog`] has changed for some node.
+    WatchdogsChanged,
+    /// All members of a quorate view have learned that this node has no watchdog.
+    WatchdogWithdrawn,
     /// Whether this node is the DC from now on.
     Dc(bool),
     /// Leave the ring and exit: everything that ran on this node has been stopped.

@@ -24,8 +24,8 @@ use crate::outages;
 use crate::remotes::Connected;
 use crate::role::{Event, Role};
 use crate::{
-    CibChange, Effect, Fenced, Hello, InFlightOperation, IncarnationState, Input, Level, Load,
-    Message, NEVER, Options, Phase, Setup, Subject, WatchdogOf, WireReport,
+    Announcement, CibChange, Effect, Fenced, Hello, InFlightOperation, IncarnationState, Input,
+    Level, Load, Message, NEVER, Options, Phase, Setup, Subject, WatchdogOf, WireReport,
 };
 
 /// Minimum delay before a node acts on a loss of quorum: it must first learn which nodes were shut down.
@@ -98,6 +98,13 @@ impl Controller {
                 self.quorum_lost = self.cancelled_quorum_lost.take();
                 self.watch_quorum(now);
             }
+            Input::Joining(nodes) => self.cluster.joining = nodes,
+            Input::Unprotected(has_any) => self.cluster.has_unprotected = has_any,
+            Input::Watchdog(within) => {
+                self.cluster.setup.watchdog = within;
+                self.cluster.watchdogs.are_used = true;
+                self.announce_watchdogs();
+            }
             Input::VoterLost => self.cluster.lose_voter(now),
             Input::Configured { nodes, grace_period } => {
                 self.cluster.configure(nodes, grace_period);
@@ -113,6 +120,7 @@ impl Controller {
                     // The join timeout starts now, because members cannot join before the CIB is in sync.
                     self.joining = Some(Joining::new(now));
                 }
+                self.announce_watchdogs();
                 self.send_hello(now);
                 self.try_elect(now);
             }
@@ -260,7 +268,7 @@ impl Controller {
 
     /// The watchdog of a node.
     pub fn watchdog(&self, node: NodeId) -> WatchdogOf {
-        self.cluster.watchdog(node)
+        self.cluster.watchdogs.of(node)
     }
 
     fn local(&self) -> NodeId {
@@ -306,7 +314,7 @@ impl Controller {
     fn view_changed(&mut self, now: Instant, view: View) {
         let cluster = &mut self.cluster;
         if view.id == cluster.view.id && view.members == cluster.view.members {
-            cluster.set_view(view);
+            cluster.set_view(now, view);
             self.watch_quorum(now);
             if matches!(self.role, Role::Dc(_)) {
                 self.notify_dc(now, dc::Input::QuorumChanged);
@@ -421,8 +429,46 @@ impl Controller {
         if self.cluster.view.quorate {
             self.cancelled_quorum_lost = self.quorum_lost.take();
         } else if self.cluster.was_quorate {
-            let pause = (self.cluster.setup.grace_period / 2).max(QUORUM_PAUSE_MIN);
+            let pause = self.cluster.setup.grace_period.max(QUORUM_PAUSE_MIN);
             self.quorum_lost = Some(now + pause);
+        }
+    }
+
+    /// Broadcasts this node's watchdog and those of the absent nodes. It precedes the join message, so the DC
+    /// knows all of them before it fences a node.
+    fn announce_watchdogs(&mut self) {
+        let cluster = &self.cluster;
+        if !cluster.watchdogs.are_used || cluster.view.version < Message::WATCHDOGS_SINCE {
+            return;
+        }
+        let within = cluster.setup.watchdog;
+        let own = Announcement { node: self.local(), view: cluster.view.id, within };
+        let absent = cluster.watchdogs.all().filter(|known| !cluster.is_member(known.node));
+        self.broadcast(Message::Watchdogs(absent.chain([own]).collect()));
+    }
+
+    fn watchdogs_announced(&mut self, now: Instant, sender: NodeId, all: Vec<Announcement>) {
+        let cluster = &mut self.cluster;
+        let mut has_changed = false;
+        for announcement in all {
+            if announcement.node == sender {
+                let view = cluster.view.id;
+                has_changed |= cluster.watchdogs.announced(Announcement { view, ..announcement });
+            } else if !cluster.is_member(announcement.node) {
+                has_changed |= cluster.watchdogs.passed_on(announcement);
+            }
+        }
+
+        let is_withdrawn = cluster.watchdogs.of(sender) == WatchdogOf::None;
+        if sender == cluster.setup.local && is_withdrawn && cluster.view.quorate {
+            self.effects.push_back(Effect::WatchdogWithdrawn);
+        }
+        if has_changed {
+            self.effects.push_back(Effect::WatchdogsChanged);
+            // A DC that is elected later records `have-watchdog` anyway.
+            if !self.role.is_joining() {
+                self.notify_dc(now, dc::Input::RecordNodes);
+            }
         }
     }
 
@@ -520,6 +566,7 @@ impl Controller {
                     self.forget(remote, resource, tag);
                 }
             }
+            Message::Watchdogs(all) => self.watchdogs_announced(now, sender, all),
             Message::Started => self.cluster.started = true,
             Message::LeaveGranted { to } => {
                 // A grant from an earlier DC came with a write that may not have been applied.
@@ -599,6 +646,10 @@ impl Controller {
             return;
         }
         self.note_time(sender, hello.latest_s);
+        let watchdog = Announcement { node: sender, view: hello.view, within: hello.watchdog };
+        if self.cluster.watchdogs.announced(watchdog) {
+            self.effects.push_back(Effect::WatchdogsChanged);
+        }
         self.cluster.remotes.greeted(sender, &hello);
         if sender != self.local() {
             self.migrations.greeted(sender, &hello, &self.cluster.view.members);

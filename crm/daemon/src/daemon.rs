@@ -2,6 +2,7 @@
 
 mod database_preflight;
 mod effects;
+mod feeding;
 mod full_disk;
 mod ignored_settings;
 mod library_clients;
@@ -33,7 +34,7 @@ use tracing::{info, warn};
 
 use crate::clock::Clock;
 use crate::event_queue::{self, Incoming};
-use crate::heartbeat::{BEAT, Heartbeat, notify_manager};
+use crate::heartbeat::{Heartbeat, notify_manager};
 use crate::ipc::fair_queue::FairQueue;
 use crate::planner::{Computed, Failed, Planner};
 use crate::remote_nodes::RemoteNodes;
@@ -42,6 +43,7 @@ use crate::runtime::{self, Signalled, Signals};
 use crate::self_fence::fail_fast::CrashMarker;
 use crate::self_fence::sbd::{self, Disks};
 use crate::self_fence::watchdog::Watchdog;
+use crate::self_fence::watchdog_search::WatchdogSearch;
 use crate::statistics::Durations;
 use crate::storage::archive::Archive;
 use crate::storage::attributes::AttributeFile;
@@ -113,6 +115,9 @@ struct Daemon {
     planning: Durations,
     heartbeat: Heartbeat,
     watchdog: Option<Watchdog>,
+    watchdog_search: WatchdogSearch,
+    /// See [`crm_node::SelfFencing::confirmation_lag`].
+    confirmation_lag: Duration,
     disks: Option<Disks>,
     /// Number of views that the node has processed.
     views: u64,
@@ -152,8 +157,9 @@ impl Daemon {
             self.reboot_worker.update(&self.node);
             self.poll_problems();
             self.preflight.update(&self.node);
+            let beat = self.beat_interval();
             let wait =
-                self.node.poll_timeout().map_or(BEAT, |at| at.since(self.clock.now()).min(BEAT));
+                self.node.poll_timeout().map_or(beat, |at| at.since(self.clock.now()).min(beat));
             let wait = self.vips.update(&mut self.node).map_or(wait, |soon| soon.min(wait));
             let mut first = None;
             tokio::select! {
@@ -236,21 +242,6 @@ impl Daemon {
                     self.input(Input::Fail { reason });
                 }
             }
-        }
-    }
-
-    /// Called in each loop iteration, so at least about once a second.
-    fn feed_watchdog(&mut self) {
-        let is_outdated = self.ring.is_ahead_of(self.views);
-        let may_live = match &mut self.disks {
-            Some(disks) => disks.may_live(self.node.is_vouched_for(is_outdated)),
-            None => self.node.may_live(is_outdated),
-        };
-        if let Some(watchdog) = &mut self.watchdog
-            && let Err(error) = watchdog.feed(may_live)
-        {
-            self.watchdog = None;
-            self.input(Input::Fail { reason: format!("{error:#}") });
         }
     }
 

@@ -46,6 +46,11 @@ impl Ring {
             || !self.transport.is_alive()
     }
 
+    /// See [`transport::Membership::confirmation_age`].
+    pub(crate) fn confirmation_age(&self) -> Option<std::time::Duration> {
+        self.transport.confirmation_age()
+    }
+
     pub(crate) fn synced(&self, view: u64) {
         self.transport.synced(view);
     }

@@ -6,3 +6,4 @@ pub(crate) mod host;
 pub(crate) mod sbd;
 pub(crate) mod sbd_watch;
 pub(crate) mod watchdog;
+pub(crate) mod watchdog_search;

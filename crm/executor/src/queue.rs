@@ -183,6 +183,11 @@ impl Executor {
         self.started.iter().next().is_some() || self.pending().next().is_some()
     }
 
+    /// Like [`Executor::runs_anything`], but ignores agents that cannot make a resource active, such as probes.
+    pub fn holds_resources(&self) -> bool {
+        self.started.iter().next().is_some() || self.pending().any(Operation::may_activate)
+    }
+
     /// Operations that were requested and not reported yet, except recurring ones after their first
     /// report.
     pub fn pending(&self) -> impl Iterator<Item = &Operation> {

@@ -3,15 +3,15 @@
 //! Properties that require contacting a device, such as a correct password, are checked by device
 //! verification instead.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cib_model::{FenceAgent, WATCHDOG_AGENT};
+use cib_model::FenceAgent;
 use membership_base::Rng;
 use serde::Serialize;
 
 use crate::device::{Configuration, Device};
+use crate::failure_domains::{Cause, address, network_of, single_failures};
 use crate::targets::SharedTarget;
 
 /// The time to allow for a power-off that no drill has measured: the stock agents wait 5 s for the login and 20 s
@@ -101,6 +101,40 @@ pub fn audit(
     audit.single_failures();
     audit.found.sort_by_key(|finding| finding.severity);
     audit.found
+}
+
+/// The finding of the [`audit`] about nodes whose resources stay down after they lose power.
+pub fn power_loss(
+    config: &Configuration,
+    agents: &BTreeMap<String, FenceAgent>,
+    site: &Site,
+) -> Option<Finding> {
+    let nodes = site.nodes.iter().map(|node| node.name.as_str());
+    let nodes = single_failures(config, agents, nodes, site.two_node).remove(&Cause::Power)?;
+    (site.enabled && site.nodes.len() > 1).then(|| power_loss_of(&nodes.join(", "), config, site))
+}
+
+fn power_loss_of(nodes: &str, config: &Configuration, site: &Site) -> Finding {
+    Finding {
+        severity: Severity::Warning,
+        what: format!("a loss of power is not recovered for {nodes}"),
+        why:
+            "a BMC loses power together with its host, and then cannot confirm that the host is off"
+                .to_owned(),
+        remedy: fallback_remedy(config, site).to_owned(),
+    }
+}
+
+/// How this cluster gets a second way to fence its nodes.
+fn fallback_remedy(config: &Configuration, site: &Site) -> &'static str {
+    if site.two_node {
+        "add a second fencing level with a switched PDU; or add a third node or a witness ('systole cluster \
+         device add'), and then run 'systole stonith watchdog enable'"
+    } else if !config.without_watchdog.is_empty() {
+        "repair the watchdogs: see 'systole stonith watchdog status'"
+    } else {
+        "run 'systole stonith watchdog enable', or add a second fencing level with a switched PDU"
+    }
 }
 
 struct Audit<'a> {
@@ -368,20 +402,13 @@ impl<'a> Audit<'a> {
 
     /// Reports single points of failure that leave nodes unfenceable.
     fn single_failures(&mut self) {
-        let mut causes: BTreeMap<Cause, Vec<&str>> = BTreeMap::new();
-        for target in &self.site.nodes {
-            let ways = self.ways(&target.name);
-            let mut needs = ways.iter().map(|way| way.iter().flat_map(|d| needs(d)).collect());
-            let Some(first) = needs.next() else { continue };
-            let common = needs.fold(first, |a: BTreeSet<Cause>, b| &a & &b);
-            for cause in common {
-                causes.entry(cause).or_default().push(&target.name);
-            }
-        }
+        let nodes = self.site.nodes.iter().map(|node| node.name.as_str());
+        let causes = single_failures(self.config, self.agents, nodes, self.site.two_node);
         let mut devices = Vec::new();
         for (cause, nodes) in causes {
             let nodes = nodes.join(", ");
             match cause {
+                Cause::Power => self.found.push(power_loss_of(&nodes, self.config, self.site)),
                 Cause::Network(network) => self.network_failure(&network, &nodes),
                 Cause::Device(device) => devices.push(format!("{nodes} on {device}")),
             }
@@ -390,13 +417,8 @@ impl<'a> Audit<'a> {
             self.add(
                 Severity::Warning,
                 "the failure of a single device is enough to make a node unfenceable".to_owned(),
-                format!(
-                    "these devices have no alternative: {}. A BMC also fails together with the power supply of \
-                     its host",
-                    devices.join("; ")
-                ),
-                "add a second fencing level with other hardware, such as a switched PDU, or watchdogs \
-                 (fencing-watchdog-timeout)",
+                format!("these devices have no alternative: {}", devices.join("; ")),
+                fallback_remedy(self.config, self.site),
             );
         }
     }
@@ -419,54 +441,9 @@ impl<'a> Audit<'a> {
             format!("if the network {network} fails, these nodes cannot be fenced: {nodes}"),
             why.to_owned(),
             "reach a second device through another network, or use watchdogs \
-             (fencing-watchdog-timeout)",
+             ('systole stonith watchdog enable')",
         );
     }
-}
-
-/// A failure domain.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Cause {
-    Network(String),
-    Device(String),
-}
-
-/// The failure domains that a device depends on. Node watchdogs have none.
-fn needs(device: &Device) -> Vec<Cause> {
-    if device.agent == WATCHDOG_AGENT {
-        return Vec::new();
-    }
-    if let Some(disks) = device.params.get("devices").filter(|disks| !disks.trim().is_empty()) {
-        return vec![Cause::Device(format!("the storage {disks}"))];
-    }
-    match address(device) {
-        Some(address) => {
-            let network = network_of(address).map(Cause::Network);
-            let device = Cause::Device(format!("the device at {address}"));
-            network.into_iter().chain([device]).collect()
-        }
-        None => vec![Cause::Device(device.id.clone())],
-    }
-}
-
-/// The device's network address.
-fn address(device: &Device) -> Option<&str> {
-    let values = ["ip", "ipaddr"].into_iter().filter_map(|name| device.params.get(name));
-    values.map(|value| value.trim()).find(|value| !value.is_empty())
-}
-
-/// The subnet of an address, assuming the usual prefix length; `None` for a host name.
-fn network_of(address: &str) -> Option<String> {
-    Some(match address.parse().ok()? {
-        IpAddr::V4(ip) => {
-            let [a, b, c, _] = ip.octets();
-            format!("{a}.{b}.{c}.0/24")
-        }
-        IpAddr::V6(ip) => {
-            let [a, b, c, d, ..] = ip.segments();
-            format!("{a:x}:{b:x}:{c:x}:{d:x}::/64")
-        }
-    })
 }
 
 #[cfg(test)]

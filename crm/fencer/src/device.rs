@@ -73,6 +73,8 @@ pub struct Configuration {
     pub devices: BTreeMap<String, Device>,
     /// See [`Fencing::unused_watchdogs`].
     pub unused_watchdogs: Vec<String>,
+    /// The nodes for which a watchdog device would fail, each with the reason. The CIB does not have this.
+    pub without_watchdog: BTreeMap<String, String>,
     /// In the order of the CIB.
     pub levels: Vec<Level>,
     /// Permanent node attributes, for levels by attribute: (node, name) to value.
@@ -87,7 +89,8 @@ impl From<Fencing> for Configuration {
             (id.clone(), Device { id, agent, params, unfences, banned })
         };
         let devices = devices.into_iter().map(device).collect();
-        Configuration { devices, unused_watchdogs, levels, node_attributes }
+        let without_watchdog = BTreeMap::new();
+        Configuration { devices, unused_watchdogs, without_watchdog, levels, node_attributes }
     }
 }
 

@@ -25,6 +25,7 @@ mod audit;
 mod bmc_addresses;
 mod coverage;
 mod device;
+mod failure_domains;
 mod identity;
 mod interface;
 mod lockout;
@@ -47,7 +48,7 @@ use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Incarnation, Instant, Rng};
 
 pub use agent::{AGENT_DIRS, BUILT_IN, is_agent_name, is_bmc_agent, lacks_sbd_disks};
-pub use audit::{Finding, Host, Severity, Site, audit};
+pub use audit::{Finding, Host, Severity, Site, audit, power_loss};
 pub use bmc_addresses::BmcAddresses;
 pub use cib_model::FenceLevel as Level;
 use coverage::Query;

@@ -310,7 +310,11 @@ impl Evidence<'_> {
             return DeviceHealth::No;
         }
         if device.agent == WATCHDOG_AGENT {
-            return DeviceHealth::Yes;
+            let Some(reason) = self.config.without_watchdog.get(node) else {
+                return DeviceHealth::Yes;
+            };
+            out.note(Some(&device.id), None, reason);
+            return DeviceHealth::No;
         }
         let mut best = DeviceHealth::No;
         for member in users {

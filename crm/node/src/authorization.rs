@@ -57,6 +57,10 @@ pub(crate) fn authorize(cib: &Doc, who: &Requester, request: &Request) -> Author
         Request::Log { .. } => unfiltered("log"),
         Request::ResourceLog(_) => unfiltered("log of a resource"),
         Request::CibProblems => unfiltered("state of the CIB's copies"),
+        Request::Watchdogs { test: None } => unfiltered("watchdogs"),
+        Request::Watchdogs { test: Some(_) } => {
+            require(is_root, "test watchdogs: root is required")
+        }
         Request::Incidents => unfiltered("incident log"),
         // See `check_acls`. No ACL permits the last three, and a node does not serve them.
         Request::UpdateAttributes(_)

@@ -2,11 +2,12 @@
 //! effects and their failures behave the same in both.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cib_model::Time;
 use cib_store::{Loss, Version, disk};
 use cib_xml::Doc;
-use crm_api::{EventKind, NodeLog, Response, exit};
+use crm_api::{EventKind, NodeLog, Response, exit, watchdog};
 use crm_controller::{Level, Subject};
 use crm_executor::{Operation, Outcome, StartedWith, Status, code};
 use crm_history::Fact;
@@ -26,6 +27,9 @@ pub enum Exit {
     /// The node left gracefully because it cannot write the CIB. It may be restarted, and joins once it can
     /// write again.
     CannotWrite,
+    /// The node has no resources and has left the ring, because it counts as fenced by its watchdog. It must
+    /// be restarted, and joins as a new incarnation.
+    Rejoin,
     /// The node left the ring without stopping everything, so its peers will fence it.
     Forced,
     /// The node left the ring after a fatal error. It must not be restarted automatically.
@@ -40,7 +44,7 @@ impl Exit {
     /// elsewhere.
     pub fn needs_restart(&self) -> bool {
         match self {
-            Exit::Left | Exit::CannotWrite => false,
+            Exit::Left | Exit::CannotWrite | Exit::Rejoin => false,
             Exit::Forced => true,
             Exit::Failed { left } => !left.is_empty(),
         }
@@ -151,6 +155,15 @@ pub trait Driver {
     fn synced(&mut self, view: u64);
     /// Executes [`Effect::PoweredOff`]. Without it, the witness waits for its timeout.
     fn report_powered_off(&mut self, _ring: u64, _nodes: Vec<NodeId>) {}
+    /// Executes [`Effect::TestWatchdog`].
+    ///
+    /// # Errors
+    /// If the watchdog is unusable, with the remedy.
+    fn test_watchdog(
+        &mut self,
+        device: &str,
+        timeout: Duration,
+    ) -> Result<watchdog::Device, String>;
     /// Restarts the host immediately, if possible.
     fn restart_host(&mut self);
     /// Exits the daemon.
@@ -216,6 +229,11 @@ pub fn execute(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
         Effect::LeaveRing => driver.leave_ring(),
         Effect::Synced { view } => driver.synced(view),
         Effect::PoweredOff { ring, nodes } => driver.report_powered_off(ring, nodes),
+        Effect::TestWatchdog { asker, client, device, timeout } => {
+            let result = driver.test_watchdog(&device, timeout);
+            let state = result.map_or_else(watchdog::State::Unusable, watchdog::State::Usable);
+            return Some(Input::WatchdogTested { asker, client, state });
+        }
         Effect::RestartHost => driver.restart_host(),
         Effect::End(exit) => driver.end(exit),
         Effect::KillFenceAgent { run } => driver.kill_fence_agent(run),

@@ -47,9 +47,10 @@ pub use crm_alerts::{Call as AlertCall, CallId as AlertCallId};
 pub use crm_controller::Load;
 pub use crm_fencer::AgentFailure;
 pub use driver::{Driver, Exit, RESERVED_RECORDS, execute, unrecorded_start};
-pub use node::Node;
+pub use node::{DiskTimeouts, Node, SelfFencing};
 pub use query::{Answer, Query};
 pub use secret_job::{SecretFiles, SecretJob, fill_in_secrets};
+pub use watchdog::lease::WatchdogOrder;
 
 /// A node's startup parameters.
 pub struct Setup {
@@ -87,8 +88,7 @@ pub struct Setup {
     pub grace_period: Duration,
     /// Whether the node joins in standby; `None` keeps its previous state (`PCMK_node_start_state`).
     pub start_standby: Option<bool>,
-    /// The time within which the watchdog resets this host after it is isolated while running resources.
-    /// `None` if no watchdog is armed.
+    /// The timeout of the watchdog in the host's own configuration, unless SBD disks use that watchdog.
     pub watchdog: Option<Duration>,
     /// The name of this program.
     pub version: String,
@@ -122,6 +122,7 @@ enum Message {
     Ping(node::PingMessage),
     Readiness(crm_readiness::Message),
     Incident(crm_history::incident::Message),
+    Survey(node::SurveyMessage),
 }
 
 /// The largest message that a node sends, encoded, in bytes. A larger one is refused before it is
@@ -145,6 +146,10 @@ pub enum Input {
     View(View),
     /// A ring was installed in a cluster with a witness. Its view may wait for the witness's vote.
     WitnessAsked { ring: u64, members: Vec<NodeId> },
+    /// These nodes are not members, but are in contact with all members.
+    Joining(Vec<NodeId>),
+    /// The result of [`Effect::TestWatchdog`].
+    WatchdogTested { asker: NodeId, client: u64, state: crm_api::watchdog::State },
     /// The ring delivers a message.
     Delivered(Delivered),
     /// One of several links to a node has failed or recovered.
@@ -439,6 +444,15 @@ pub enum Effect {
     PoweredOff {
         ring: u64,
         nodes: Vec<NodeId>,
+    },
+    /// Arm and disarm a watchdog, then send [`Input::WatchdogTested`].
+    TestWatchdog {
+        asker: NodeId,
+        client: u64,
+        /// A value of `fencing-watchdog-device`.
+        device: String,
+        /// The preferred timeout.
+        timeout: Duration,
     },
     /// Reboot the host immediately. If that fails, continue with the next effects.
     RestartHost,

@@ -26,6 +26,7 @@ mod unconfirmed;
 mod update;
 mod vote_wait;
 mod voting;
+mod watchdog_survey;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -55,6 +56,8 @@ use crate::{Effect, Exit, Input, MESSAGE_MAX, Message, Setup, cib, history};
 pub(crate) use self::barrier::BarrierMessage;
 pub(crate) use self::log::LogMessage;
 pub(crate) use self::ping::PingMessage;
+pub use self::self_fence::{DiskTimeouts, SelfFencing};
+pub(crate) use self::watchdog_survey::SurveyMessage;
 
 /// The node attribute with the feature set of a node, which Pacemaker sets since 3.15.1.
 const FEATURE_SET_OF: &str = "#feature-set";
@@ -131,6 +134,8 @@ pub struct Node {
     updates: update::Updates,
     procedures: procedures::Procedures,
     watchdogs: Watchdogs,
+    self_fence: self_fence::SelfFence,
+    surveys: watchdog_survey::Surveys,
     /// This node's recent log queries to all members.
     log_queries: BTreeMap<log::Topic, log::LogQuery>,
     barrier: Barrier,
@@ -166,6 +171,7 @@ impl Node {
             doc: setup.cib.clone(),
             part_max: MESSAGE_MAX / 2,
         });
+        let self_fence = self_fence::SelfFence::new(&setup);
         let started = setup.started.iter().map(|(id, with)| (id.clone(), with.agent.clone()));
         let controller = Controller::new(crm_controller::Setup {
             local: setup.local,
@@ -176,7 +182,7 @@ impl Node {
             left_running: started.collect(),
             grace_period: setup.grace_period,
             start_standby: setup.start_standby,
-            watchdog: setup.watchdog,
+            watchdog: self_fence.lease.promise(),
         });
         Node {
             view: View::default(),
@@ -210,6 +216,8 @@ impl Node {
             updates: update::Updates::default(),
             procedures: procedures::Procedures::default(),
             watchdogs: Watchdogs::default(),
+            self_fence,
+            surveys: watchdog_survey::Surveys::default(),
             log_queries: BTreeMap::new(),
             barrier: Barrier::default(),
             pings: Pings::default(),
@@ -249,6 +257,12 @@ impl Node {
             }
             Input::View(view) => self.view_changed(now, view),
             Input::WitnessAsked { ring, members } => self.begin_vote_wait(now, ring, &members),
+            Input::Joining(nodes) => {
+                self.controller.handle(now, crm_controller::Input::Joining(nodes));
+            }
+            Input::WatchdogTested { asker, client, state } => {
+                self.answer_survey(asker, client, state);
+            }
             Input::LinkOutage { node, link, failed } => self.alert_link(now, node, link, failed),
             Input::Delivered(delivered) => self.delivered(now, delivered),
             Input::Configured {
@@ -263,8 +277,11 @@ impl Node {
                 nodes.retain(|node, _| !self.voters.is_idle(*node));
                 votes.retain(|node, _| !self.voters.contains(*node));
                 self.setup.grace_period = grace_period;
+                self.setup.votes.clone_from(&votes);
+                self.setup.expected_votes = expected_votes;
                 self.store.handle(now, cib_store::Input::Votes { votes, expected_votes });
                 self.configure_nodes(now, &nodes, unnamed);
+                self.review_watchdogs(now);
             }
             Input::Client { id, who, request } => self.client(now, id, who, request),
             Input::Answered { id, answer } => self.answered(now, id, answer),
@@ -366,6 +383,7 @@ impl Node {
         self.logs_timeout(now);
         self.barrier_timeout(now);
         self.pings_timeout(now);
+        self.finish_surveys(now);
         if self.emergency {
             self.executor.handle_timeout(now);
             return self.settle_emergency(now);
@@ -398,7 +416,12 @@ impl Node {
 
     /// When [`Node::handle_timeout`] has to be called.
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let tools = [self.logs_deadline(), self.barrier.deadline(), self.pings.deadline()];
+        let tools = [
+            self.logs_deadline(),
+            self.barrier.deadline(),
+            self.pings.deadline(),
+            self.surveys.deadline(),
+        ];
         let tools = tools.into_iter().flatten().min();
         if self.emergency {
             return self.executor.poll_timeout().into_iter().chain(tools).min();
@@ -576,6 +599,11 @@ impl Node {
     fn view_changed(&mut self, now: Instant, view: View) {
         self.end_vote_wait(&view);
         self.alert_members(now, &view);
+        self.watchdogs.view_changed(now, &view, &self.setup);
+        if !view.quorate {
+            let has_any = cib::has_unprotected_resources(self.cib().root());
+            self.controller.handle(now, crm_controller::Input::Unprotected(has_any));
+        }
         let view = self.without_voters(now, view);
         let lost = self.names_of(self.view.members.iter().filter(|m| !view.members.contains(m)));
         let members = self.names_of(&view.members);
@@ -716,6 +744,7 @@ impl Node {
                     Fact::Incident(incident::Input::Delivered { sender: name, message }),
                 );
             }
+            Ok(Message::Survey(message)) => self.survey_delivered(now, sender, message),
             Ok(Message::Ping(message)) => self.ping_delivered(sender, message),
             Ok(Message::Barrier(message)) => self.barrier_delivered(sender, message),
             Err(error) => {
@@ -799,7 +828,8 @@ impl Node {
         let root = self.store.doc().root();
         let fencing = cib_model::fencing_on(root, at, Some(self.name()));
         self.devices_have_rules = fencing.has_rules;
-        let devices = crm_fencer::Configuration::from(fencing);
+        let mut devices = crm_fencer::Configuration::from(fencing);
+        devices.without_watchdog = self.without_watchdog(&devices);
         if *self.fencer.configuration() != devices {
             for flaw in devices.flaws() {
                 self.log(Level::Warning, flaw);
@@ -810,8 +840,18 @@ impl Node {
         self.alerts.configure(cib_model::alerts(root, at));
         let options = cib_model::cluster_options(root, at);
         // The devices already reflect these options.
-        self.watchdogs.timeout_changed(&options);
+        self.watchdogs.options_changed(&options);
         self.set_options(now, &options);
+    }
+
+    /// Tells the fencer if watchdog fencing has become possible or impossible for a node.
+    fn review_watchdogs(&mut self, now: Instant) {
+        let known = self.fencer.configuration();
+        let without_watchdog = self.without_watchdog(known);
+        if without_watchdog != known.without_watchdog {
+            let devices = crm_fencer::Configuration { without_watchdog, ..known.clone() };
+            self.fencer.handle(now, crm_fencer::Input::Configure(devices));
+        }
     }
 
     /// Like [`Node::configure`], but for a single change.
@@ -824,7 +864,7 @@ impl Node {
                 return self.note_unconfirmed();
             }
             let options = cib_model::cluster_options(root, self.local_time(now));
-            if !self.watchdogs.timeout_changed(&options) {
+            if !self.watchdogs.options_changed(&options) {
                 return self.set_options(now, &options);
             }
         }
@@ -839,6 +879,7 @@ impl Node {
         // Frequent unrelated changes must not postpone rule evaluation.
         let until = self.configured_until.unwrap_or(now + RULES_EVERY);
         self.configured_until = is_timed.then_some(until);
+        self.self_fence.device = options.watchdog_device().map(str::to_owned);
         let of_controller = cib::controller_options(options);
         self.controller.handle(now, crm_controller::Input::Options(of_controller));
         let every = cib::verification_interval(options);

@@ -8,7 +8,7 @@ use membership_base::Guarantee;
 use postcard::Error;
 
 use crate::Message;
-use crate::node::{BarrierMessage, PingMessage};
+use crate::node::{BarrierMessage, PingMessage, SurveyMessage};
 
 impl Message {
     /// The first protocol version that supports this message, including its contents.
@@ -21,6 +21,10 @@ impl Message {
             Message::Readiness(_) => crm_readiness::Message::SINCE,
             Message::Incident(_) => crm_history::incident::Message::SINCE,
             Message::Log(message) => message.since(),
+            Message::Survey(_) => SurveyMessage::SINCE,
+            Message::Controller(crm_controller::Message::Watchdogs(_)) => {
+                crm_controller::Message::WATCHDOGS_SINCE
+            }
             _ => 10,
         }
     }
@@ -38,6 +42,7 @@ impl Message {
                 | Message::Incident(_)
                 | Message::Barrier(_)
                 | Message::Ping(_)
+                | Message::Survey(_)
                 | Message::Readiness(crm_readiness::Message::Update { .. })
         )
     }

@@ -1,11 +1,13 @@
-//! Watchdog self-fencing, for clusters without fence devices.
+//! Watchdog fencing: waiting until a lost node has reset itself.
 //!
-//! A node with an armed watchdog lets it expire when it has lost quorum and still runs resources
-//! ([`crate::Node::may_live`]). Its peers then only need to wait, provided that they have quorum, the lost node
-//! cannot also have it, and its watchdog is known to have been armed.
+//! A node with an armed watchdog promises to be reset, or to run no resources, within some time after the ring
+//! last confirmed its quorum ([`lease`]). That confirmation precedes any view without the node in a partition
+//! that has quorum alone. So the peers only need to wait for the promised time, counted from that view.
 //!
 //! To the fencer, this is an ordinary device with the agent `fence_watchdog`. This module implements that
 //! agent's runs; no process is spawned.
+
+pub(crate) mod lease;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -13,7 +15,7 @@ use std::time::Duration;
 use cib_model::Options;
 use crm_controller::{Controller, IncarnationState, WatchdogOf};
 use crm_fencer::RunId;
-use membership_base::{Incarnation, Instant, NodeId, View};
+use membership_base::{Incarnation, Instant, NodeId, View, timers};
 
 use crate::Setup;
 
@@ -26,17 +28,23 @@ const METADATA: &str = r#"<?xml version="1.0"?>
 </resource-agent>
 "#;
 
+/// Release 0.2.0 promises a time that is longer by at most this, plus the token timeout.
+const EARLIER_RELEASE_MARGIN: Duration = Duration::from_secs(2);
+
 /// The node's state, as far as this machine reads it.
 pub(crate) struct Context<'a> {
     pub(crate) now: Instant,
     pub(crate) setup: &'a Setup,
     pub(crate) view: &'a View,
+    /// See [`crate::Node::confirm_view`].
+    pub(crate) confirmed_at: Option<Instant>,
     pub(crate) controller: &'a Controller,
 }
 
 pub(crate) enum Effect {
     /// Ask this member to reset its host.
     RequestRestart(NodeId, Option<Incarnation>),
+    Log(String),
     /// A run has ended, with the agent's output or the reason for its failure.
     Finished(RunId, Result<String, String>),
 }
@@ -45,8 +53,10 @@ pub(crate) enum Effect {
 #[derive(Default)]
 pub(crate) struct Watchdogs {
     waits: BTreeMap<RunId, Wait>,
-    /// The last seen value of `fencing-watchdog-timeout`.
-    timeout: Option<Duration>,
+    /// The absent nodes, each with the time since which it cannot have been in a view with quorum.
+    excluded_since: BTreeMap<NodeId, Instant>,
+    /// The last seen `fencing-watchdog-timeout`, and whether `fencing-watchdog-device` was set.
+    options: (Option<Duration>, bool),
     effects: VecDeque<Effect>,
 }
 
@@ -55,15 +65,113 @@ struct Wait {
     target: NodeId,
     /// The incarnation to be fenced.
     incarnation: Option<Incarnation>,
-    /// Time after isolation by which the target is certain to have reset.
-    within: Duration,
-    /// Time at which the target left the membership.
-    since: Option<Instant>,
+    /// `fencing-watchdog-timeout`.
+    at_least: Duration,
+    /// `have-watchdog`: all nodes had a watchdog when they were last members.
+    all_have_watchdogs: bool,
+    /// Whether the target has been absent during this run.
+    was_absent: bool,
+    /// When to check again, unless something changes.
+    check_at: Instant,
     /// Deadline of this run.
     until: Instant,
 }
 
+/// Whether no other partition can have quorum. A transitional view is never marked as `sole`.
+fn has_quorum_alone(view: &View) -> bool {
+    view.quorate && (view.sole || view.exclusive)
+}
+
+impl Wait {
+    /// The time from the target's loss until it counts as fenced.
+    fn duration(&self, cx: &Context<'_>, name: &str) -> Result<Duration, String> {
+        let promise_of = |node: &NodeId| match cx.controller.watchdog(*node) {
+            WatchdogOf::Armed(within) => Some(within),
+            WatchdogOf::None | WatchdogOf::Unknown => None,
+        };
+        let promise = match cx.controller.watchdog(self.target) {
+            WatchdogOf::Unknown if self.all_have_watchdogs => {
+                let longest = cx.setup.nodes.keys().filter_map(promise_of).max();
+                longest.map(|longest| longest + cx.setup.grace_period + EARLIER_RELEASE_MARGIN)
+            }
+            _ => promise_of(&self.target),
+        };
+        promise.map(|promise| promise.max(self.at_least)).ok_or_else(|| {
+            format!(
+                "node {name} is not known to have an armed watchdog, so waiting does not prove that it is \
+                 down"
+            )
+        })
+    }
+
+    /// The result of the run, if it has ended. `excluded_since` is `None` while the target is a member.
+    fn result(
+        &mut self,
+        cx: &Context<'_>,
+        name: &str,
+        excluded_since: Option<Instant>,
+    ) -> Option<Result<(), String>> {
+        if !has_quorum_alone(cx.view) {
+            return Some(Err(format!(
+                "node {name} may also have quorum, so its watchdog is not guaranteed to restart it: \
+                 add a fence device, more nodes, or a witness to which Systole connects instead of \
+                 corosync-qdevice"
+            )));
+        }
+
+        self.check_at = self.until;
+        if let Some(since) = excluded_since {
+            self.was_absent = true;
+            let reset_by = match self.duration(cx, name) {
+                Ok(duration) => since + duration,
+                Err(reason) => return Some(Err(reason)),
+            };
+            // If this node was paused, its view may be stale, and the target may have quorum again.
+            let is_current =
+                cx.confirmed_at.is_some_and(|at| at + timers::CONFIRMATION_AGE >= reset_by);
+            if cx.now >= reset_by && is_current {
+                return Some(Ok(()));
+            }
+            let next = if cx.now < reset_by { reset_by } else { cx.now + timers::FEED_INTERVAL };
+            self.check_at = next.min(self.until);
+        } else {
+            match cx.controller.fate(self.target, self.incarnation) {
+                IncarnationState::Over => return Some(Ok(())),
+                IncarnationState::Succeeded => {
+                    let reason =
+                        format!("node {name} has rejoined, and its resources may still be running");
+                    return Some(Err(reason));
+                }
+                IncarnationState::Alive if self.was_absent => {
+                    return Some(Err(format!("node {name} has rejoined without a restart")));
+                }
+                IncarnationState::Alive | IncarnationState::Unknown => {}
+            }
+        }
+        (cx.now >= self.until).then(|| Err(format!("node {name} did not restart in time")))
+    }
+}
+
 impl Watchdogs {
+    /// Tracks since when each absent node has been without quorum. `view` includes the vote-only nodes.
+    pub(crate) fn view_changed(&mut self, now: Instant, view: &View, setup: &Setup) {
+        // Members from another view may have given quorum to an absent node in the meantime.
+        let stayed = &view.transitional_members;
+        let votes: u32 = stayed.iter().filter_map(|node| setup.votes.get(node)).sum();
+        let is_unbroken = stayed.len() == view.members.len() || 2 * votes > setup.expected_votes;
+        if !has_quorum_alone(view) || !is_unbroken {
+            self.excluded_since.clear();
+        }
+        self.excluded_since
+            .retain(|node, _| !view.members.contains(node) && !view.met.contains(node));
+
+        if has_quorum_alone(view) {
+            for node in setup.nodes.keys().filter(|node| !view.members.contains(node)) {
+                self.excluded_since.entry(*node).or_insert(now);
+            }
+        }
+    }
+
     /// Executes a run of `fence_watchdog`.
     pub(crate) fn run(
         &mut self,
@@ -107,79 +215,57 @@ impl Watchdogs {
                  it"
             )
         })?;
-        let (id, name) = (*id, name.clone());
-        let within = match cx.controller.watchdog(id) {
-            WatchdogOf::Armed(within) => within,
-            // All nodes had a watchdog when the cluster was last complete.
-            WatchdogOf::Unknown if cluster.flag("have-watchdog") => cx.setup.watchdog.ok_or(
-                "the target's watchdog timeout is unknown, and this node has no watchdog to \
-                    infer it from",
-            )?,
-            WatchdogOf::Unknown | WatchdogOf::None => {
-                return Err(format!(
-                    "node {name} is not known to have an armed watchdog, so waiting does not prove that it \
-                     is down"
-                ));
-            }
+        let wait = Wait {
+            target: *id,
+            incarnation: cx.controller.incarnation(name),
+            at_least: cluster.watchdog_timeout().unwrap_or_default(),
+            all_have_watchdogs: cluster.flag("have-watchdog"),
+            was_absent: false,
+            check_at: cx.now,
+            until: cx.now + Duration::from_millis(timeout_ms),
         };
-        let incarnation = cx.controller.incarnation(&name);
-        if cx.view.members.contains(&id) {
-            self.effects.push_back(Effect::RequestRestart(id, incarnation));
+
+        wait.duration(cx, name)?;
+        if cx.view.members.contains(id) {
+            self.effects.push_back(Effect::RequestRestart(*id, wait.incarnation));
         }
-        let configured = cluster.watchdog_timeout().unwrap_or_default();
-        let until = cx.now + Duration::from_millis(timeout_ms);
-        Ok(Wait { target: id, incarnation, within: within.max(configured), since: None, until })
+        Ok(wait)
     }
 
     /// Completes the runs whose target is down, or cannot be proven down.
     pub(crate) fn check(&mut self, cx: &Context<'_>) {
-        let Context { now, view, controller, .. } = *cx;
         self.waits.retain(|run, wait| {
-            let name = &cx.setup.nodes.get(&wait.target).map_or("unknown", String::as_str);
-            let is_member = view.members.contains(&wait.target);
-            let fate = is_member.then(|| controller.fate(wait.target, wait.incarnation));
-            let result = if !view.quorate || !view.sole {
-                Err(format!(
-                    "node {name} may also have quorum, so its watchdog is not guaranteed to restart it: \
-                     add a fence device, more nodes, or a witness to which Systole connects instead of \
-                     corosync-qdevice"
-                ))
-            } else if fate == Some(IncarnationState::Over) {
-                Ok(String::new())
-            } else if fate == Some(IncarnationState::Succeeded) {
-                Err(format!("node {name} has rejoined, and its resources may still be running"))
-            } else if fate == Some(IncarnationState::Alive) && wait.since.is_some() {
-                Err(format!("node {name} has rejoined without a restart"))
-            } else if now >= wait.until {
-                Err(format!("node {name} did not restart in time"))
-            } else if !is_member && now >= *wait.since.get_or_insert(now) + wait.within {
-                Ok(String::new())
-            } else {
-                return true;
-            };
-            // Peers recover the target's resources as soon as this result is known.
-            assert!(
-                result.is_err() || view.quorate && (!is_member || fate == Some(IncarnationState::Over)),
-                "node {name} counts as fenced by its watchdog without quorum or while it is a member"
-            );
-            self.effects.push_back(Effect::Finished(*run, result));
+            let name = cx.setup.nodes.get(&wait.target).map_or("unknown", String::as_str);
+            let mut excluded_since = None;
+            if has_quorum_alone(cx.view) && !cx.view.members.contains(&wait.target) {
+                // A node that was added since the last view has no entry yet.
+                excluded_since = Some(*self.excluded_since.entry(wait.target).or_insert(cx.now));
+            }
+
+            let Some(result) = wait.result(cx, name, excluded_since) else { return true };
+            // The wait goes on beside a fence device that has succeeded.
+            let is_fenced = cx.controller.fenced_nodes().contains(&(name.to_owned(), None));
+            if let (Ok(()), Some(since), false) = (&result, excluded_since, is_fenced) {
+                self.effects.push_back(Effect::Log(format!(
+                    "{name} must have been reset by its watchdog, or has stopped its resources: it has been \
+                     without quorum for {:.1} s",
+                    cx.now.since(since).as_secs_f64()
+                )));
+            }
+            self.effects.push_back(Effect::Finished(*run, result.map(|()| String::new())));
             false
         });
     }
 
-    /// Whether `fencing-watchdog-timeout`, and thus a fence device, has changed since the last call.
-    pub(crate) fn timeout_changed(&mut self, options: &Options) -> bool {
-        let timeout = options.watchdog_timeout();
-        std::mem::replace(&mut self.timeout, timeout) != timeout
+    /// Whether the options that determine the watchdog device and its level have changed since the last call.
+    pub(crate) fn options_changed(&mut self, options: &Options) -> bool {
+        let new = (options.watchdog_timeout(), options.watchdog_device().is_some());
+        std::mem::replace(&mut self.options, new) != new
     }
 
     /// When [`Watchdogs::check`] has to be called.
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        let due = |wait: &Wait| match wait.since {
-            Some(since) => wait.until.min(since + wait.within),
-            None => wait.until,
-        };
-        self.waits.values().map(due).min()
+        self.waits.values().map(|wait| wait.check_at).min()
     }
 
     pub(crate) fn poll_effect(&mut self) -> Option<Effect> {

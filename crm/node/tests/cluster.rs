@@ -42,6 +42,8 @@ struct Cluster {
     fence_works: bool,
     /// Whether at most one partition can be quorate.
     is_sole: bool,
+    /// The timeout of the watchdog in the configuration of hosts that boot from now on.
+    watchdog: Option<Duration>,
     /// The time that the last plan was made for, in seconds since the epoch.
     planned_for: i64,
     /// A node that cannot store secrets, and one whose disk is unresponsive.
@@ -108,6 +110,7 @@ impl Cluster {
             planned: 0,
             fence_works: true,
             is_sole: true,
+            watchdog: Some(Duration::from_secs(5)),
             planned_for: 0,
             disk_full: None,
             disk_hangs: None,
@@ -145,7 +148,7 @@ impl Cluster {
             encrypted: self.encrypted,
             grace_period: Duration::ZERO,
             start_standby: None,
-            watchdog: Some(Duration::from_secs(8)),
+            watchdog: self.watchdog,
             wall_ms: 1_700_000_000_000,
             zone_s: 0,
             cib: cib_store::empty_cib(),
@@ -175,7 +178,7 @@ impl Cluster {
                 id: self.view_count,
                 members: members.clone(),
                 quorate: members.len() > 1,
-                exclusive: members.len() > 1,
+                exclusive: members.len() > 1 && self.is_sole,
                 sole: members.len() > 1 && self.is_sole,
                 outnumbered: false,
                 transitional_members,
@@ -223,7 +226,10 @@ impl Cluster {
                     let outcome = Outcome::done(0);
                     self.input(id, Input::AgentFinished { run, outcome });
                 }
-                Effect::RunFenceAgent { run, device, .. } if device.is_empty() => {
+                // Metadata, and the verification of a device.
+                Effect::RunFenceAgent { run, device, options, .. }
+                    if device.is_empty() || options.iter().any(|option| option.1 == "status") =>
+                {
                     self.input(id, Input::FenceAgentFinished { run, result: Ok(String::new()) });
                 }
                 Effect::RunFenceAgent { run, options, .. } => {
@@ -273,6 +279,10 @@ impl Cluster {
                 Effect::ReadLog { asker, span } => {
                     self.input(id, Input::LogRead { asker, span, log: log::of(id) });
                 }
+                Effect::TestWatchdog { asker, client, .. } => {
+                    let state = crm_api::watchdog::State::Unusable(format!("{id} has none"));
+                    self.input(id, Input::WatchdogTested { asker, client, state });
+                }
                 Effect::LeaveRing => self.log.push(format!("{id}: leaves the ring")),
                 _ => {}
             }
@@ -296,6 +306,7 @@ impl Cluster {
             let now = self.now();
             for id in self.nodes.keys().copied().collect::<Vec<_>>() {
                 if let Some(node) = self.nodes.get_mut(&id) {
+                    node.confirm_view(now);
                     node.handle_timeout(now);
                 }
                 self.execute(id);

@@ -71,6 +71,13 @@ impl Driver for Unable {
     }
     fn leave_ring(&mut self) {}
     fn synced(&mut self, _: u64) {}
+    fn test_watchdog(
+        &mut self,
+        _: &str,
+        _: std::time::Duration,
+    ) -> Result<crm_api::watchdog::Device, String> {
+        Err("there is none".to_owned())
+    }
     fn restart_host(&mut self) {}
     fn end(&mut self, _: Exit) {}
 }

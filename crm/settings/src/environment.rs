@@ -213,7 +213,7 @@ pub const VARIABLES: &[Variable] = &[
     variable("SBD_DELAY_START", "no", "Startup delay for SBD")
         .idle("the cluster detects a node that rejoins while it is being fenced"),
     variable("SBD_WATCHDOG_DEV", "", "The watchdog that restarts the host if this node hangs"),
-    variable("SBD_WATCHDOG_TIMEOUT", "5", "Watchdog timeout in seconds; on s390x the default is 15")
+    variable("SBD_WATCHDOG_TIMEOUT", "5", "Watchdog timeout in seconds; the default grows with the token timeout, and is at least 15 on s390x")
         .with(Values::Seconds),
     variable(
         "SBD_TIMEOUT_ACTION",

@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 pub mod mutant;
+pub mod timers;
 mod versions;
 
 use std::fmt;

@@ -2,6 +2,7 @@
 
 mod commit;
 mod configure;
+mod contact;
 mod datagrams;
 mod effects;
 mod exits;
@@ -187,6 +188,9 @@ pub enum Effect {
     Outage { node: NodeId, link: u8, failed: bool },
     /// The peers with partial faults have changed; these are all of them.
     Faults(BTreeMap<NodeId, Fault>),
+    /// These nodes are not members, but are in contact with all members and about to join. Reported when the
+    /// list changes.
+    Joining(Vec<NodeId>),
     /// The local node was paused for this long, so its view may be stale. The driver should discard datagrams
     /// that arrived meanwhile, which may be stale too.
     Paused(Duration),
@@ -354,6 +358,10 @@ pub struct Totem {
     pub(crate) doubt: u8,
     /// When the token last arrived.
     pub(crate) visited_at: Instant,
+    /// See [`Totem::confirmed_at`].
+    confirmed_at: Option<Instant>,
+    /// The last [`Effect::Joining`].
+    joining: Vec<NodeId>,
     /// Peers that should get an extra heartbeat soon.
     pub(crate) heartbeats_due: BTreeSet<NodeId>,
     pub(crate) last_heartbeat: Instant,
@@ -429,6 +437,8 @@ impl Totem {
             faults: Faults::default(),
             doubt: 0,
             visited_at: now,
+            confirmed_at: None,
+            joining: Vec::new(),
             heartbeats_due: BTreeSet::new(),
             last_heartbeat: now,
             measured: 0,
@@ -534,6 +544,7 @@ impl Totem {
             self.phase
         );
         self.phase = phase;
+        self.confirmed_at = None;
     }
 
     fn start(&mut self) {

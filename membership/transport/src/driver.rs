@@ -308,6 +308,9 @@ impl Driver {
             self.read_mail();
             self.run_timers();
             self.finish_leaving();
+
+            let confirmed_at = self.machine.confirmed_at().map_or(0, |at| at.0);
+            self.shared.confirmed_at.store(confirmed_at, Ordering::Release);
         }
         self.shared.stopped.store(true, Ordering::Release);
         self.mail.close();

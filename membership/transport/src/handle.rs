@@ -74,6 +74,12 @@ pub trait Membership: Send + Sync {
     /// Whether the ring thread is neither stopped nor hung.
     fn is_alive(&self) -> bool;
 
+    /// How long ago all members of the latest ring were provably still in it; `None` while that ring is
+    /// unconfirmed. An implementation without such a proof reports zero.
+    fn confirmation_age(&self) -> Option<std::time::Duration> {
+        Some(std::time::Duration::ZERO)
+    }
+
     /// Sends a message to all members, in order. It is delivered to the local node as well, exactly
     /// once, as long as this process lives.
     ///
@@ -158,6 +164,7 @@ impl Transport {
             groups_want_room: AtomicBool::new(false),
             synced: AtomicU64::new(0),
             tolerates_pauses: AtomicBool::new(false),
+            confirmed_at: AtomicU64::new(0),
             stopped: AtomicBool::new(false),
             pulse: Pulse::new(THREAD_LIMIT),
         });
@@ -266,6 +273,11 @@ impl Transport {
 impl Membership for Transport {
     fn is_alive(&self) -> bool {
         !self.shared.stopped.load(Ordering::Acquire) && self.shared.pulse.overdue().is_none()
+    }
+
+    fn confirmation_age(&self) -> Option<std::time::Duration> {
+        let at = self.shared.confirmed_at.load(Ordering::Acquire);
+        (at > 0).then(|| crate::realtime::now().since(membership_base::Instant(at)))
     }
 
     fn submit(&self, bytes: Vec<u8>, guarantee: Guarantee) -> Result<(), SubmitError> {

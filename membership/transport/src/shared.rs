@@ -183,6 +183,8 @@ pub enum Event {
     Outage { node: NodeId, link: u8, failed: bool },
     /// The peers with partial faults have changed; these are all of them.
     Faults(BTreeMap<NodeId, membership_totem::Fault>),
+    /// See [`membership_totem::Effect::Joining`].
+    Joining(Vec<NodeId>),
     /// The host of an evicted node reports that its daemon has exited and was not restarted. Resources it
     /// started may still be running.
     Ended(NodeId),
@@ -258,6 +260,8 @@ pub(crate) struct Shared {
     pub(crate) synced: AtomicU64,
     /// See [`Transport::tolerate_pauses`](crate::Transport::tolerate_pauses).
     pub(crate) tolerates_pauses: AtomicBool,
+    /// [`membership_totem::Totem::confirmed_at`], after the events up to then; 0 for none.
+    pub(crate) confirmed_at: AtomicU64,
     pub(crate) stopped: AtomicBool,
     /// The ring thread's liveness signal.
     pub(crate) pulse: Pulse,

@@ -26,7 +26,7 @@ fn wait_home<'a>(cluster: &'a Cluster, what: &str, command: &str) -> &'a str {
     home.unwrap()
 }
 
-/// The quick start, on hosts with systemd that are not in a cluster yet.
+/// The quick start for two nodes, on hosts with systemd that are not in a cluster yet.
 fn begin(lab: Lab) -> Cluster {
     let page = include_str!("../../../manual/src/quick-start.md");
     for file in [CONF, "/etc/systemd/system/multi-user.target.wants/systole.service"] {
@@ -40,7 +40,8 @@ fn begin(lab: Lab) -> Cluster {
     cluster.wait("the hosts are up", || cluster.nodes().iter().all(booted));
 
     // Without a terminal, setup does not prompt for fence devices.
-    let setup = format!("({}) </dev/null >/run/setup 2>&1; touch /run/ended", commands(page, 1));
+    let setup = commands(page, 1).replace(" node3=10.77.0.3", "");
+    let setup = format!("({setup}) </dev/null >/run/setup 2>&1; touch /run/ended");
     cluster.spawn("node1", &["sh", "-c", &setup]).unwrap();
     let mut token = String::new();
     cluster.wait("node1 prints a token", || {
@@ -61,8 +62,13 @@ fn begin(lab: Lab) -> Cluster {
         let address = cluster.bmc_address(node).unwrap().to_string();
         cluster.follow("node1", &device.replace("node1", node).replace("10.0.1.1", &address));
     }
-    cluster.follow("node1", &commands(page, 4));
+    let warning = cluster.must("node1", "stonith readiness");
+    assert!(warning.contains("a loss of power is not recovered for node1, node2"), "{warning}");
+    let refusal = cluster.must_fail("node1", "stonith watchdog enable");
+    assert!(refusal.contains("add a third node, or a witness"), "{refusal}");
+
     cluster.follow("node1", &commands(page, 5));
+    cluster.follow("node1", &commands(page, 6));
     cluster.must("node1", "resource delete vip --wait=60");
     cluster
 }

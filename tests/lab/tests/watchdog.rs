@@ -1,8 +1,12 @@
 //! The watchdogs of hosts with their own kernels (User-Mode Linux and its `softdog`).
 
 use std::fs;
+use std::path::Path;
+use std::time::Instant;
 
-use tests_lab::{Guest, Loss, ONE_NODE, UNPACKED, Watchdogs};
+use tests_lab::{
+    BMC_USER, Bmc, Guest, Guests, Lab, Loss, ONE_NODE, TIME_LIMIT, UNPACKED, Watchdogs, commands,
+};
 
 const GUEST: &str = include_str!("../guests/watchdog.sh");
 
@@ -45,4 +49,82 @@ fn a_lost_node_is_reset_before_its_address_answers_elsewhere() {
         println!("{loss:?}: {recovery:?}");
         assert!(recovery.dead_for.is_some(), "{loss:?}: {recovery:?}");
     }
+}
+
+const QUICK_START: &str = include_str!("../../../manual/src/quick-start.md");
+const LOAD_SOFTDOG: &str = "insmod $(find /usr/lib/uml/modules -name softdog.ko) nowayout=0";
+
+/// Three nodes with BMCs, as after step 3 of the quick start. node3 has no watchdog driver at boot.
+fn with_bmcs(name: &str) -> Guests {
+    let lab = Lab::cluster(name, 3).bmc(Bmc::Embedded);
+    let guests = Guests::build(lab, include_str!("../guests/fallback.sh"), "").unwrap();
+    let marker = guests.cluster.disk("node3", Path::new("/var/lib/lab/no-softdog")).unwrap();
+    fs::write(marker, "").unwrap();
+    guests.cluster.power_on_nodes().unwrap();
+    guests.wait_complete();
+
+    for node in guests.cluster.nodes() {
+        let device = commands(QUICK_START, 3)
+            .replace("username=fence", &format!("username={BMC_USER}"))
+            .replace("node1", node)
+            .replace("10.0.1.1", &guests.cluster.bmc_address(node).unwrap().to_string());
+        must(&guests, "node1", &device);
+    }
+    guests
+}
+
+/// Starting a program takes a hundred times longer in a guest.
+fn must(guests: &Guests, node: &str, script: &str) -> String {
+    guests.ask_within(node, &format!("set -e\n{script}"), 2 * TIME_LIMIT).unwrap()
+}
+
+fn wait_for(guests: &Guests, node: &str, script: &str, text: &str) {
+    guests.cluster.wait(text, || guests.ask(node, script).is_ok_and(|said| said.contains(text)));
+}
+
+#[test]
+fn the_quick_start_survives_a_pulled_power_cord() {
+    let guests = with_bmcs("power-cord");
+    let cluster = &guests.cluster;
+    let warning = "a loss of power is not recovered for";
+    let said = must(&guests, "node1", "systole readiness");
+    assert!(said.contains(warning) && said.contains("systole stonith watchdog enable"), "{said}");
+
+    let said = must(&guests, "node1", "! systole stonith watchdog enable; systole property list");
+    assert!(said.contains("node3: ") && said.contains("softdog"), "{said}");
+    assert!(!said.contains("fencing-watchdog"), "{said}");
+
+    // Fencing levels exclude every device that they do not name.
+    must(&guests, "node1", "systole stonith level add node3 1 fence-node3");
+    must(&guests, "node3", LOAD_SOFTDOG);
+    let said = must(&guests, "node1", &commands(QUICK_START, 4));
+    assert_eq!(said.matches("counts as fenced 12.1 s after its loss").count(), 3, "{said}");
+    assert!(!must(&guests, "node1", "systole readiness || true").contains(warning));
+
+    let watch = cluster.watch("10.77.0.100".parse().unwrap());
+    must(&guests, "node1", &commands(QUICK_START, 5));
+    must(&guests, "node1", "systole constraint location vip prefers node3");
+    wait_for(&guests, "node3", "ip -brief address", "10.77.0.100/");
+    assert_eq!(cluster.wait_owner(&watch, None), "node3");
+
+    let pulled_at = Instant::now();
+    cluster.pull_cord("node3").unwrap();
+    let new = cluster.wait_owner(&watch, Some("node3"));
+    println!("{new} answers {:?} after the cord was pulled", pulled_at.elapsed());
+    let history = must(&guests, &new, "systole stonith history");
+    assert!(history.contains("of node3 by watchdog") && history.contains("done"), "{history}");
+
+    // The driver is not loaded at boot, which is reported until it is repaired.
+    cluster.plug_in_cord("node3").unwrap();
+    guests.wait_complete();
+    wait_for(&guests, "node1", "systole stonith readiness", &format!("{warning} node3"));
+    wait_for(&guests, "node1", "systole stonith watchdog status", "node3: not relied on");
+    must(&guests, "node3", LOAD_SOFTDOG);
+    wait_for(&guests, "node1", "systole stonith watchdog status", "node3: /dev/watchdog1");
+
+    must(&guests, "node1", "systole stonith watchdog disable");
+    let disarmed = "systole stonith watchdog status | grep -c 'no watchdog is armed'";
+    wait_for(&guests, "node1", disarmed, "3");
+    let boots = ["node1", "node2", "node3"].map(|node| guests.lives(node).unwrap().len());
+    assert_eq!(boots, [1, 1, 2]);
 }

@@ -23,7 +23,7 @@
 //! It also checks invariant 9: no agent starts while an operation that a mandatory ordering puts before it is
 //! running. Most seeds add random orderings and shuffle the resources in the CIB.
 //!
-//! [`procedure_pairs`] checks invariant 13.
+//! [`short_disturbances`] checks invariant 8 for stops and resets too, and [`procedure_pairs`] invariant 13.
 
 #![forbid(unsafe_code)]
 
@@ -39,15 +39,15 @@ pub use world::{
     Fault, Kind, Often, Planned, Quirk, Report, Scenario, Told, all_stops_fail, bad_devices,
     cut_off_migration, deployment, draw, fence_that_does_nothing, forgetful_node,
     incompatible_release, one_stop_fails_everywhere, play, play_recorded, procedure_pairs,
-    refused_everywhere, rolling_update, rolling_upgrade, run, run_with_readiness, short_outages,
-    slow_start, two_nodes_apart,
+    refused_everywhere, rolling_update, rolling_upgrade, run, run_with_readiness,
+    short_disturbances, short_outages, slow_start, two_nodes_apart,
 };
 
 /// A run with predefined events.
 pub type Script = fn(&Scenario) -> Report;
 
 /// Scripts by name. The first [`HUNTERS`] expose defects that random runs rarely find.
-pub const SCRIPTS: [(&str, Script); 10] = [
+pub const SCRIPTS: [(&str, Script); 11] = [
     ("cut-off-migration", cut_off_migration),
     ("short-outages", short_outages),
     ("forgetful-node", forgetful_node),
@@ -58,6 +58,7 @@ pub const SCRIPTS: [(&str, Script); 10] = [
     ("procedures", procedure_pairs),
     ("deployment", deployment),
     ("bad-devices", bad_devices),
+    ("short-disturbances", short_disturbances),
 ];
 
 /// The number of scripts used to detect mutants.

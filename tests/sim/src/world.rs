@@ -7,6 +7,7 @@ mod bmc;
 mod corosync;
 mod deployments;
 mod disks;
+mod disturbances;
 mod dumps;
 mod effects;
 mod event;
@@ -59,6 +60,7 @@ pub(crate) use agents::Run;
 pub use bad_devices::bad_devices;
 pub use bmc::Quirk;
 pub use deployments::deployment;
+pub use disturbances::short_disturbances;
 use event::{Event, What};
 pub use failover::run_with_readiness;
 pub(crate) use fault::duration;
@@ -191,6 +193,8 @@ struct World {
     checker: Checker,
     digest: DefaultHasher,
     counts: [u64; 5],
+    /// The number of stops and demotions on cluster nodes.
+    stops: u64,
     writes: u64,
     cleanups: usize,
     /// The kinds of all faults so far.
@@ -350,6 +354,7 @@ impl World {
             faults: Faults::default(),
             digest: DefaultHasher::new(),
             counts: [0; 5],
+            stops: 0,
             writes: 0,
             cleanups: 0,
             kinds_of_faults: BTreeSet::new(),
@@ -397,6 +402,7 @@ impl World {
             self.after(0, 500, What::Boot(id));
         }
         self.schedule(Instant(0) + ms(1500), What::Write);
+        self.let_clocks_drift();
         self.start_watchdogs();
     }
 
@@ -538,7 +544,8 @@ impl World {
     fn boot(&mut self, id: NodeId) {
         let (now, names, rules) = (self.now, self.names.clone(), self.rules.clone());
         let (network, grace_period) = (self.network, self.grace_period());
-        let watchdog = self.workload.has_watchdogs().then_some(watchdog::WITHIN);
+        let watchdog = self.own_watchdog(id);
+        let self_fencing = self.self_fencing();
         let has_disks = self.workload.has_disks();
         self.faults.dumps.remove(&id);
         self.host(id).bmc.is_unplugged = false;
@@ -557,7 +564,7 @@ impl World {
         if host.disk.full || host.disk.hangs {
             return self.after(1000, 3000, What::Boot(id));
         }
-        host.boot(now, &names, &rules, network, (grace_period, watchdog));
+        host.boot(now, &names, &rules, network, (grace_period, watchdog, self_fencing));
         let continues = !host.started.is_empty() || !host.running.is_empty();
         if let Some(daemon) = host.daemon.as_mut().filter(|_| has_disks) {
             daemon.watcher = Some(disks::watcher(continues));
@@ -602,9 +609,10 @@ impl World {
         host.wake_at = None;
         self.wake_ring(id);
         let host = self.host(id);
+        let local = host.local(now);
         if let Some(daemon) = host.daemon.as_mut().filter(|_| host.hangs_until <= now) {
-            if daemon.node.poll_timeout().is_some_and(|at| at <= now) {
-                daemon.node.handle_timeout(now);
+            if daemon.node.poll_timeout().is_some_and(|at| at <= local) {
+                daemon.node.handle_timeout(local);
             }
             if let Some(member) = &mut daemon.member {
                 member.group.handle_timeout(now);

@@ -12,3 +12,4 @@ mod scenarios;
 mod storm;
 mod updates;
 mod votes;
+mod watchdogs;

@@ -7,7 +7,7 @@ const DOWNSCALE: &str = "nodes 5\nallow-downscale 2\noption stonith-action=off\n
 
 /// The failures of a scenario on this cluster. Needs a large stack, because immediate consequences of a step
 /// are handled recursively.
-fn wrong(cluster: &str, steps: &str) -> Vec<String> {
+pub(crate) fn wrong(cluster: &str, steps: &str) -> Vec<String> {
     let story = format!("{cluster}{steps}");
     let run = std::thread::Builder::new().stack_size(256 << 20);
     let run = run.spawn(move || play(&story).wrong).expect("a thread can be started");

@@ -17,13 +17,14 @@ use crate::{conda, deny, packages};
 pub(crate) const SEEDS: &str = "tests/sim/seeds.txt";
 
 /// The shell scripts that are linted.
-const SCRIPTS: [&str; 8] = [
+const SCRIPTS: [&str; 9] = [
     ".ci/run",
     "cli/systole/package/selinux.sh",
     "tests/fixtures/record.sh",
     "tests/chaos/agents/fabric.sh",
     "tests/lab/guests/drbd.sh",
     "tests/lab/guests/emulated.sh",
+    "tests/lab/guests/fallback.sh",
     "tests/oracle/agents/alert",
     "tests/oracle/agents/resource",
 ];

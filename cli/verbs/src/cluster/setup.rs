@@ -16,6 +16,7 @@ use admin_bootstrap::{files, join};
 use admin_ops::property::set_defaults;
 use admin_ops::settings::CONF;
 use admin_ops::status;
+use admin_ops::watchdog::quorum_obstacle;
 use anyhow::{Context, bail, ensure};
 use cib_store::Operation;
 use cib_xml::Doc;
@@ -31,7 +32,7 @@ use super::join::ensure_unused;
 use super::service::check_and_start;
 use crate::apply::prompt_yes_no;
 use crate::session::Session;
-use crate::{drill, note, print_done};
+use crate::{drill, note, print_done, watchdog};
 
 /// Timeout for the daemon to start, and for the cluster to become operational once all nodes have joined.
 const START_TIME: Duration = Duration::from_secs(120);
@@ -50,6 +51,10 @@ pub(crate) struct Setup {
     /// per line, which hides passwords from other users (default: prompt)
     #[arg(long, value_name = "DEVICE")]
     fence: Vec<Source>,
+    /// Arm the nodes' watchdogs as the fallback behind the fence devices; needs three nodes, or two and a
+    /// witness (default: prompt)
+    #[arg(long)]
+    watchdog: bool,
     /// Log in to the other nodes with ssh, instead of printing a command to run there
     #[arg(long)]
     ssh: bool,
@@ -64,7 +69,7 @@ pub(crate) struct Setup {
     #[arg(long)]
     force: bool,
     /// Only write this file, and print the next steps
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["fence", "ssh"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["fence", "ssh", "watchdog"])]
     config: Option<PathBuf>,
 }
 
@@ -81,6 +86,12 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
     let devices =
         verb.fence.iter().map(Source::devices).collect::<anyhow::Result<Vec<_>>>()?.concat();
     check_devices(&devices, &config)?;
+    // A repeated setup may find a witness that was added in the meantime.
+    let existing = existing_config(verb);
+    let obstacle = quorum_obstacle(existing.as_ref().unwrap_or(&config));
+    if let Some(obstacle) = obstacle.filter(|_| verb.watchdog) {
+        bail!("--watchdog cannot be used: {obstacle}");
+    }
     write_files(verb, &text, &config, json)?;
     if crm_ipc::Client::connect().is_err() {
         match has_systemd() {
@@ -98,7 +109,11 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
         session.change_quietly(defaults)?;
     }
     create_devices(&mut session, &devices, own)?;
+    if obstacle.is_none() {
+        offer_watchdogs(&mut session, verb.watchdog)?;
+    }
     test_devices(&mut session)?;
+    watchdog::warn_of_power_loss(&mut session);
     report_health(&mut session, &verb.name, own)?;
     offer_drills(&mut session, own)
 }
@@ -150,16 +165,19 @@ fn write_only(verb: &Setup, file: &Path, text: &str, json: bool) -> anyhow::Resu
     Ok(())
 }
 
+/// This host's configuration, if it belongs to the cluster that is being set up.
+fn existing_config(verb: &Setup) -> Option<Config> {
+    let (_, known) = files::read(Path::new(CONF)).ok()?;
+    let is_same = known.totem.cluster_name == verb.name
+        && known.nodes.len() == verb.nodes.len()
+        && known.nodes.iter().zip(&verb.nodes).all(|(known, node)| node.is(known));
+    is_same.then_some(known)
+}
+
 /// Writes the configuration and a new key, unless both already exist for this cluster.
 fn write_files(verb: &Setup, text: &str, config: &Config, json: bool) -> anyhow::Result<()> {
     let file = Path::new(CONF);
-    let is_same = |known: &Config| {
-        let mut pairs = known.nodes.iter().zip(&verb.nodes);
-        known.totem.cluster_name == verb.name
-            && known.nodes.len() == verb.nodes.len()
-            && pairs.all(|(known, node)| node.is(known))
-    };
-    if files::read(file).is_ok_and(|(_, known)| is_same(&known)) {
+    if existing_config(verb).is_some() {
         progress!(json, "{CONF} already exists: continuing with cluster {}.", verb.name);
         let key = files::key_of(file, config);
         if !key.exists() {
@@ -348,6 +366,27 @@ fn create_devices(session: &mut Session, given: &[Device], own: &str) -> anyhow:
         if devices.is_empty() {
             fence_devices::ask(session, &name, own, &mut answers)?;
         }
+    }
+    Ok(())
+}
+
+/// Enables watchdogs if the flag or the operator asks for them. Only with the flag is a failed check an error.
+fn offer_watchdogs(session: &mut Session, is_requested: bool) -> anyhow::Result<()> {
+    if !is_requested {
+        let is_enabled = admin_ops::watchdog::options(&session.cib()?).watchdog_timeout().is_some();
+        let can_ask = !session.json && std::io::stdin().is_terminal();
+        let question = "\nA BMC cannot confirm a fence once it has lost power with its host. Watchdogs cover \
+            that case: they\nreset a node that hangs, or that cannot stop its resources without quorum. Use \
+            them as the fallback?";
+        if is_enabled || !can_ask || !prompt_yes_no(question)? {
+            return Ok(());
+        }
+    }
+
+    match watchdog::enable(session, watchdog::AUTO) {
+        Ok(text) => progress!(session.json, "{}", text.unwrap_or_default()),
+        Err(error) if is_requested => return Err(error),
+        Err(error) => outln!("{error:#}\nFix that, then run 'systole stonith watchdog enable'."),
     }
     Ok(())
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use admin_base::agents::Agent;
 use admin_base::dates::Date;
 use admin_ops::advice;
+use admin_ops::watchdog::ON_COROSYNC;
 use cib_model::{Model, ResourceDef, WATCHDOG_AGENT};
 use cib_xml::Doc;
 use crm_fencer::{Configuration, Device};
@@ -28,8 +29,6 @@ const CIB: &str = "/var/lib/pacemaker/cib/cib.xml";
 const OTHERS: [&str; 4] = ["corosync", "corosync-qdevice", "pacemakerd", "sbd"];
 /// Directories that the daemon writes to.
 const DIRECTORIES: [&str; 2] = ["/var/lib", "/var/log"];
-/// Exists if the unit uses Corosync for membership.
-pub(crate) const ON_COROSYNC: &str = "/usr/lib/systemd/system/systole.service.d/on-corosync.conf";
 /// The sysfs mount point.
 const SYS: &str = "/sys";
 /// Timeout for a fence device test.

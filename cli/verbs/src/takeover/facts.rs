@@ -7,6 +7,7 @@ use admin_bootstrap::files::{key_of, local_node_name};
 use admin_bootstrap::service::has_systemd;
 use admin_ops::edit::refusal;
 use admin_ops::settings::{CONF, without_effect_here};
+use admin_ops::watchdog::ON_COROSYNC;
 use anyhow::ensure;
 use cib_xml::{Doc, Node};
 use crm_api::exit;
@@ -16,7 +17,7 @@ use super::files;
 use super::packages::Transaction;
 use super::stack::{self, Stack};
 use super::steps::Switch;
-use crate::doctor::{ON_COROSYNC, Probes, running};
+use crate::doctor::{Probes, running};
 use crate::text_of;
 
 /// The number of Pacemaker's saved plans that are compared.

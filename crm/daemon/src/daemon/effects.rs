@@ -1,6 +1,7 @@
 //! Executes a node's effects on this host; [`crm_node::execute`] defines their semantics.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cib_model::Time;
 use cib_store::Version;
@@ -28,6 +29,8 @@ const EXIT_FATAL: i32 = 100;
 /// The exit status of a daemon that left because it cannot write the CIB. It may be restarted, and joins once
 /// it can write.
 pub(super) const EXIT_DISK: i32 = 74;
+/// The exit status of a daemon that must be restarted, to join as a new incarnation (`EX_TEMPFAIL`).
+const EXIT_REJOIN: i32 = 75;
 
 impl Driver for Daemon {
     fn send(&mut self, bytes: Vec<u8>, guarantee: Guarantee) -> Result<(), String> {
@@ -275,6 +278,17 @@ impl Driver for Daemon {
         self.ring.report_powered_off(ring, nodes);
     }
 
+    fn test_watchdog(
+        &mut self,
+        device: &str,
+        timeout: Duration,
+    ) -> Result<crm_api::watchdog::Device, String> {
+        let mut watchdog = self.watchdog_search.arm(device, timeout)?;
+        let description = watchdog.describe();
+        watchdog.disarm();
+        Ok(description)
+    }
+
     fn restart_host(&mut self) {
         let before_crash = || watchdog::let_dump_finish(&mut self.watchdog);
         let error = host::panic(&self.environment, &self.log, before_crash);
@@ -286,6 +300,10 @@ impl Driver for Daemon {
         let status = match exit {
             Exit::Left | Exit::Forced => 0,
             Exit::CannotWrite => EXIT_DISK,
+            Exit::Rejoin => {
+                self.exit = Some(EXIT_REJOIN);
+                return;
+            }
             Exit::Failed { .. } => {
                 self.exit = Some(EXIT_FATAL);
                 return;

@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context;
 use crm_logging::Log;
-use crm_node::Node;
+use crm_node::{Node, SelfFencing};
 use crm_runner::{Agents, KillHandles, StartParams};
-use membership_base::Instant;
+use membership_base::{Instant, timers};
+use membership_conf::Config;
 use tracing::{info, warn};
 
 use super::database_preflight::Preflight;
@@ -28,6 +30,7 @@ use crate::ring::startup::Prepared;
 use crate::self_fence::fail_fast::CrashMarker;
 use crate::self_fence::sbd::{self, Disks};
 use crate::self_fence::watchdog::{self, SILENCE_NOTICED, Watchdog};
+use crate::self_fence::watchdog_search::WatchdogSearch;
 use crate::statistics::Durations;
 use crate::storage::archive::Archive;
 use crate::storage::attributes::AttributeFile;
@@ -63,10 +66,23 @@ impl Daemon {
         let name = prepared.nodes.get(&prepared.local).cloned().unwrap_or_default();
         let continues = crash_marker.follows_crash || !started.is_empty();
         let to_loop = sender.clone();
-        let (watchdog, disks) = sbd::configured(&environment, &name, continues, move || {
-            to_loop.wake_for_disks();
-        })?;
-        let token = config.totem.token;
+        let grace_period = config.totem.grace_period;
+        let wake = move || to_loop.wake_for_disks();
+        let (watchdog, disks) =
+            sbd::configured(&environment, &name, continues, grace_period, wake)?;
+        let self_fencing = SelfFencing {
+            confirmation_lag: confirmation_lag(config, options.on_corosync),
+            disks: disks.as_ref().map(Disks::timeouts),
+        };
+        if let Some(needed) =
+            self_fencing.disks.and_then(|disks| disks.needed_msgwait(grace_period))
+        {
+            warn!(
+                "if this node loses both its network and its SBD disks, it is reset before the token timeout: \
+                 initialize the disks with a msgwait timeout of at least {} s ('systole sbd create -4')",
+                needed.as_secs() + 1
+            );
+        }
         let (attribute_file, attributes) =
             AttributeFile::open(&options.run_dir, crash_marker.follows_crash)
                 .context("cannot read the boot id of this host")?;
@@ -89,15 +105,14 @@ impl Daemon {
             started,
             left_by: started_files.left_by(),
             encrypted: config.totem.encrypted,
-            grace_period: config.totem.grace_period,
+            grace_period,
             start_standby: environment::start_standby(&environment),
-            // Twice the timeout, because a crash closes the device, which feeds it once more. With SBD disks,
-            // the node is fenced through those and need not reset on quorum loss.
-            watchdog: (watchdog.as_ref().filter(|_| disks.is_none()))
-                .map(|device| 2 * device.timeout + token + SILENCE_NOTICED),
+            // With SBD disks, the node is fenced through those and need not reset on quorum loss.
+            watchdog: watchdog.as_ref().filter(|_| disks.is_none()).map(|device| device.timeout),
             version: options.build.to_owned(),
         })
         .with_attributes(attributes)
+        .with_self_fencing(self_fencing)
         .with_readiness_checks()
         .with_system_uuid(&crm_runner::fence::system_uuid());
         let socket = options.run_dir.join("systole.sock");
@@ -106,8 +121,8 @@ impl Daemon {
         info!("starting node {} of cluster '{}'", node.name(), config.totem.cluster_name);
         let to_loop = sender.clone();
         let orders = library_clients::orders(sender.clone());
-        let leeway = disks.as_ref().map(Disks::leeway);
-        let limit = watchdog.as_ref().map(|_| watchdog::silence_limit(leeway, token));
+        let limit = self_fencing.disks.filter(|_| watchdog.is_some());
+        let limit = limit.map(|disks| watchdog::silence_limit(disks.leeway));
         let ring = prepared.start(heartbeat.pulse(), limit, orders, move |event| {
             to_loop.send_message(Incoming::Ring(event));
         })?;
@@ -155,6 +170,8 @@ impl Daemon {
             planning: Durations::default(),
             heartbeat,
             watchdog: watchdog.map(Watchdog::Unused),
+            watchdog_search: WatchdogSearch::default(),
+            confirmation_lag: self_fencing.confirmation_lag,
             disks,
             views: 0,
             load,
@@ -172,4 +189,16 @@ impl Daemon {
             _locks: locks,
         })
     }
+}
+
+/// See [`SelfFencing::confirmation_lag`].
+fn confirmation_lag(config: &Config, on_corosync: bool) -> Duration {
+    // Corosync confirms nothing: its view only counts as current until it reports another one.
+    if on_corosync {
+        return config.totem.token + SILENCE_NOTICED;
+    }
+    // A confirmation is up to two rotations of an idle token old. It is moved forward if `hold` is so long
+    // that it would never be current.
+    let rotations = 2 * config.totem.hold.unwrap_or_default();
+    rotations.saturating_sub(timers::CONFIRMATION_AGE / 2)
 }

@@ -109,6 +109,7 @@ impl Translator {
                     grace_period: config.totem.grace_period,
                 }));
             }
+            Event::Joining(nodes) => sink(RingEvent::Node(Input::Joining(nodes))),
             Event::Ready => sink(RingEvent::Ready),
             Event::Gathering(reason) => {
                 self.progress.gathers.store(true, Ordering::Release);

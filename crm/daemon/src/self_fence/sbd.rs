@@ -9,6 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
+use crm_node::DiskTimeouts;
 use crm_settings::environment::Environment;
 use fence_agents_sbd::{
     DISKS_MAX, Disk, Effect, Error, Fence, Level, Mail, Message, Seen, Settings, Timeouts, Watcher,
@@ -81,11 +82,12 @@ pub(crate) fn configured(
     environment: &Environment,
     node: &str,
     continues: bool,
+    grace_period: Duration,
     wake: impl Fn() + Clone + Send + 'static,
 ) -> anyhow::Result<(Option<Device>, Option<Disks>)> {
     let paths = disks_named(environment.get("SBD_DEVICE").unwrap_or_default());
     if paths.is_empty() {
-        return Ok((Device::configured(environment, None)?, None));
+        return Ok((Device::configured(environment, None, grace_period)?, None));
     }
     ensure!(
         paths.len() <= DISKS_MAX,
@@ -105,7 +107,7 @@ pub(crate) fn configured(
         mode => bail!("SBD_STARTMODE is '{mode}': expected always or clean"),
     };
     let if_starved = TimeoutAction::configured(environment)?.fence;
-    let device = Device::configured(environment, Some(settings.watchdog))?;
+    let device = Device::configured(environment, Some(settings.watchdog), grace_period)?;
     if device.is_none() {
         warn!(
             "SBD_DEVICE is used without a watchdog: if this daemon hangs, the other nodes consider \
@@ -136,9 +138,9 @@ fn first_timeouts(paths: &[PathBuf], until: Instant) -> anyhow::Result<Timeouts>
 }
 
 impl Disks {
-    /// See [`Timeouts::leeway`].
-    pub(crate) fn leeway(&self) -> Duration {
-        self.timeouts.leeway()
+    pub(crate) fn timeouts(&self) -> DiskTimeouts {
+        let watchdog = Duration::from_secs(self.timeouts.watchdog_s.into());
+        DiskTimeouts { watchdog, leeway: self.timeouts.leeway() }
     }
 
     /// Starts the threads, and waits until enough disks are readable.

@@ -1,6 +1,7 @@
 //! `systole sbd watch`: the disks and the watchdog of a host without a cluster.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context, bail};
 use tracing::info;
@@ -32,7 +33,7 @@ pub fn watch_disks(paths: &[PathBuf], node: Option<String>) -> anyhow::Result<()
             let names: Vec<_> = paths.iter().map(|path| path.to_string_lossy()).collect();
             environment.set("SBD_DEVICE", &names.join(";"));
         }
-        let (device, disks) = configured(&environment, &node, continues, || ())?;
+        let (device, disks) = configured(&environment, &node, continues, Duration::ZERO, || ())?;
         let mut disks = disks.context("no disk specified: use -d or set SBD_DEVICE")?;
         let mut watchdog = device.map(Watchdog::Unused);
         loop {

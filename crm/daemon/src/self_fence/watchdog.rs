@@ -2,7 +2,8 @@
 //!
 //! Uses the Linux interface ("The Linux Watchdog driver API" in the kernel documentation): any write feeds
 //! the device, and writing `V` before closing disarms it. It therefore stays armed if the daemon is killed or
-//! crashes. It is configured with SBD's variables.
+//! crashes. A host configures its own with SBD's variables; `watchdog_search` finds the one that the cluster
+//! asks for.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -12,18 +13,25 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use crm_api::watchdog::Device as Description;
 use crm_node::Exit;
 use crm_settings::environment::Environment;
 use fence_agents_sbd::Timeouts;
+use membership_base::timers;
 use membership_transport::SilenceLimit;
+use nix::errno::Errno;
 use nix::sys::stat;
 use tracing::{error, info, warn};
 
 use crate::self_fence::host::{self, TimeoutAction};
 
-/// The shortest timeout: the daemon feeds the device about once a second.
-const TIMEOUT_MIN: Duration = Duration::from_secs(3);
-/// Maximum time beyond the token timeout until an isolated node stops feeding its watchdog.
+/// The shortest timeout: a busy daemon may not feed the device for a second or two.
+pub(crate) const TIMEOUT_MIN: Duration = Duration::from_secs(3);
+/// The shortest timeout for the last seconds of a node without quorum.
+const SHORT_TIMEOUT_MIN_S: u64 = 2;
+/// How many longer ones to try if the driver refuses it.
+const SHORT_TIMEOUT_TRIES: usize = 4;
+/// Maximum time beyond the token timeout until an isolated node has a view without quorum.
 pub(crate) const SILENCE_NOTICED: Duration = Duration::from_secs(2);
 /// A warning is logged once the watchdog has not been fed for this long.
 const UNFED_LOGGED: Duration = Duration::from_secs(2);
@@ -36,24 +44,39 @@ const SBD_ENABLED: [&str; 2] = [
 /// Indicates whether a crash kernel is loaded.
 const CRASH_KERNEL: &str = "/sys/kernel/kexec_crash_loaded";
 
-/// How long the ring may tolerate silent members, so that an isolated node still stops feeding its watchdog
-/// in time. `leeway` is the SBD disks' leeway, if there are any. Otherwise the limit follows from the reset
-/// time announced to the peers, which is based on the initial `token` timeout.
-pub(crate) fn silence_limit(leeway: Option<Duration>, token: Duration) -> SilenceLimit {
-    match leeway {
-        Some(leeway) => SilenceLimit {
-            time: leeway.saturating_sub(SILENCE_NOTICED),
-            remedy: "initialize the SBD disks with a longer msgwait timeout",
-        },
-        None => SilenceLimit {
-            time: token,
-            remedy: "restart the daemons one at a time to allow more time for their watchdogs",
-        },
+/// How long the ring may tolerate silent members, so that a node without its SBD disks is not reset meanwhile.
+pub(crate) fn silence_limit(leeway: Duration) -> SilenceLimit {
+    SilenceLimit {
+        time: leeway.saturating_sub(SILENCE_NOTICED),
+        remedy: "initialize the SBD disks with a longer msgwait timeout",
     }
 }
 
+/// From `linux/watchdog.h`.
 mod ioctl {
+    /// `struct watchdog_info`.
+    #[derive(Default)]
+    #[repr(C)]
+    pub(super) struct Info {
+        pub(super) options: u32,
+        pub(super) firmware_version: u32,
+        pub(super) identity: [u8; 32],
+    }
+
+    pub(super) const MAGIC_CLOSE: u32 = 0x0100;
+    pub(super) const DISABLE: libc::c_int = 1;
+    pub(super) const ENABLE: libc::c_int = 2;
+
+    nix::ioctl_read!(get_support, b'W', 0, Info);
+    nix::ioctl_read!(set_options, b'W', 4, libc::c_int);
     nix::ioctl_readwrite!(set_timeout, b'W', 6, libc::c_int);
+}
+
+/// Whether the kernel reports that this watchdog cannot be disarmed.
+pub(crate) fn is_nowayout(meta: &fs::Metadata) -> bool {
+    let (major, minor) = (stat::major(meta.rdev()), stat::minor(meta.rdev()));
+    let setting = fs::read_to_string(format!("/sys/dev/char/{major}:{minor}/nowayout"));
+    setting.is_ok_and(|text| text.trim() == "1")
 }
 
 /// Whether SBD is in use.
@@ -123,6 +146,8 @@ fn is_loaded(crash_kernel: &Path) -> bool {
 pub(crate) struct Device {
     path: PathBuf,
     pub(crate) timeout: Duration,
+    /// The default of SBD, if `timeout` was only derived from the token timeout.
+    fallback: Option<Duration>,
     /// Whether to write files to disk when the daemon stops feeding it.
     flushes: bool,
 }
@@ -143,19 +168,25 @@ impl Device {
     pub(crate) fn configured(
         environment: &Environment,
         on_disks: Option<Duration>,
+        grace_period: Duration,
     ) -> anyhow::Result<Option<Device>> {
         let Some(path) = Device::path(environment, on_disks.is_some()) else { return Ok(None) };
         let flushes = TimeoutAction::configured(environment)?.flushes;
+        let mut fallback = None;
         let timeout = match (on_disks, environment.get("SBD_WATCHDOG_TIMEOUT")) {
             (Some(timeout), _) => timeout,
             (None, Some(text)) => Duration::from_secs(text.trim().parse().with_context(|| {
                 format!("SBD_WATCHDOG_TIMEOUT is '{text}': expected a number of seconds")
             })?),
-            (None, None) => Duration::from_secs(Timeouts::default().watchdog_s.into()),
+            (None, None) => {
+                let of_sbd = Duration::from_secs(Timeouts::default().watchdog_s.into());
+                fallback = Some(of_sbd);
+                timers::watchdog_timeout(grace_period).max(of_sbd)
+            }
         };
         if timeout < TIMEOUT_MIN {
             bail!(
-                "the watchdog timeout is {} s, but the watchdog is fed about once a second: set \
+                "the watchdog timeout is {} s, which is too short for a busy host: set \
                  SBD_WATCHDOG_TIMEOUT (or watchdog_timeout in corosync.conf), or the disks' watchdog \
                  timeout, to at least {} s",
                 timeout.as_secs(),
@@ -180,7 +211,7 @@ impl Device {
                 path.display()
             )
         })? {
-            kind if kind.is_char_device() => Ok(Some(Device { path, timeout, flushes })),
+            kind if kind.is_char_device() => Ok(Some(Device { path, timeout, fallback, flushes })),
             _ => bail!(
                 "{} (SBD_WATCHDOG_DEV, or watchdog_device in corosync.conf) is not a watchdog device",
                 path.display()
@@ -193,39 +224,34 @@ impl Device {
     /// # Errors
     /// If it is in use, or does not support this timeout.
     fn arm(&self) -> anyhow::Result<Armed> {
-        let Device { path, timeout, flushes } = self;
-        let name = path.display().to_string();
-        let device = File::options().write(true).open(path).with_context(|| {
+        let name = self.path.display();
+        let mut watchdog = Armed::open(&self.path, self.flushes).with_context(|| {
             format!(
                 "cannot open the watchdog {name}; another program, such as sbd, may be using it"
             )
         })?;
-        let mut watchdog = Armed {
-            device,
-            name,
-            timeout: *timeout,
-            flushes: *flushes,
-            fed: Instant::now(),
-            is_logged: false,
-            is_shortened: false,
-            is_exact: true,
-        };
-        let wanted = libc::c_int::try_from(timeout.as_secs()).unwrap_or(libc::c_int::MAX);
-        let mut seconds = wanted;
-        if let Err(error) = watchdog.set_timeout(&mut seconds) {
-            watchdog.disarm();
-            bail!("cannot set the timeout of {}: {error}", watchdog.name);
+
+        let mut result = watchdog.adopt_timeout(self.timeout);
+        if let Some(fallback) = self.fallback
+            && (result.is_err() || watchdog.timeout > self.timeout)
+        {
+            result = watchdog.adopt_timeout(fallback);
         }
-        if seconds > wanted {
+        if let Err(error) = result {
+            watchdog.disarm();
+            bail!("cannot set the timeout of {name}: {error}");
+        }
+        let seconds = watchdog.timeout.as_secs();
+        if watchdog.timeout > self.timeout {
             watchdog.disarm();
             bail!(
-                "{} resets this host only after {seconds} s: set SBD_WATCHDOG_TIMEOUT (or watchdog_timeout \
-                 in corosync.conf) to that value",
-                watchdog.name
+                "{name} resets this host only after {seconds} s: set SBD_WATCHDOG_TIMEOUT (or \
+                 watchdog_timeout in corosync.conf) to that value"
             );
         }
-        info!("{} restarts this host if it is not fed for {seconds} s", watchdog.name);
-        if watchdog.stays_armed() {
+
+        info!("{name} restarts this host if it is not fed for {seconds} s");
+        if watchdog.device.metadata().is_ok_and(|meta| is_nowayout(&meta)) {
             warn!(
                 "{} cannot be disarmed, so stopping this daemon restarts the host: load its driver \
                  with nowayout=0",
@@ -245,7 +271,23 @@ pub(crate) enum Watchdog {
 }
 
 impl Watchdog {
-    /// Arms the watchdog if necessary, and feeds it if `may_live`.
+    /// Arms the watchdog if necessary, and describes it.
+    ///
+    /// # Errors
+    /// If it cannot be armed.
+    pub(crate) fn arm(&mut self) -> anyhow::Result<Description> {
+        match self {
+            Watchdog::Unused(device) => {
+                let mut armed = device.arm()?;
+                let description = armed.describe();
+                *self = Watchdog::Armed(armed);
+                Ok(description)
+            }
+            Watchdog::Armed(armed) => Ok(armed.describe()),
+        }
+    }
+
+    /// With SBD disks: arms the watchdog if necessary, and feeds it if `may_live`.
     ///
     /// # Errors
     /// If it cannot be armed.
@@ -297,12 +339,116 @@ fn seconds_left(timeout: Duration, unfed: Duration) -> Option<libc::c_int> {
 }
 
 impl Armed {
-    /// Whether the kernel reports that the watchdog cannot be disarmed.
-    fn stays_armed(&self) -> bool {
-        let Ok(meta) = self.device.metadata() else { return false };
-        let (major, minor) = (stat::major(meta.rdev()), stat::minor(meta.rdev()));
-        let setting = fs::read_to_string(format!("/sys/dev/char/{major}:{minor}/nowayout"));
-        setting.is_ok_and(|text| text.trim() == "1")
+    /// Opens the device, which arms it with the driver's own timeout.
+    pub(crate) fn open(path: &Path, flushes: bool) -> io::Result<Armed> {
+        Ok(Armed {
+            device: File::options().write(true).open(path)?,
+            name: path.display().to_string(),
+            timeout: Duration::ZERO,
+            flushes,
+            fed: Instant::now(),
+            is_logged: false,
+            is_shortened: false,
+            is_exact: true,
+        })
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn support(&self) -> Option<ioctl::Info> {
+        let mut info = ioctl::Info::default();
+        // SAFETY: the descriptor is open, and the kernel writes one `watchdog_info`.
+        unsafe { ioctl::get_support(self.device.as_raw_fd(), &raw mut info) }.ok()?;
+        Some(info)
+    }
+
+    fn set_option(&self, mut option: libc::c_int) -> nix::Result<()> {
+        // SAFETY: the descriptor is open, and the kernel reads one integer.
+        unsafe { ioctl::set_options(self.device.as_raw_fd(), &raw mut option) }.map(drop)
+    }
+
+    /// Whether the watchdog stays armed if the device is closed without the magic character.
+    pub(crate) fn survives_crash(&self) -> bool {
+        self.support().is_some_and(|info| info.options & ioctl::MAGIC_CLOSE != 0)
+    }
+
+    /// Stops and restarts the watchdog, and returns whether the kernel has refused that (`nowayout`).
+    pub(crate) fn refuses_to_stop(&mut self) -> bool {
+        match self.set_option(ioctl::DISABLE) {
+            // A device that stayed stopped must not be relied on either.
+            Ok(()) => self.set_option(ioctl::ENABLE).is_err(),
+            Err(error) => error == Errno::EBUSY,
+        }
+    }
+
+    /// Sets a timeout, and returns the one that the driver has chosen for it.
+    fn request_timeout(&mut self, timeout: Duration) -> nix::Result<Duration> {
+        let mut seconds = libc::c_int::try_from(timeout.as_secs()).map_err(|_| Errno::EINVAL)?;
+        self.set_timeout(&mut seconds)?;
+        u64::try_from(seconds).map(Duration::from_secs).map_err(|_| Errno::EINVAL)
+    }
+
+    /// Makes the driver's choice for this timeout the regular one.
+    pub(crate) fn adopt_timeout(&mut self, timeout: Duration) -> nix::Result<()> {
+        self.timeout = self.request_timeout(timeout)?;
+        Ok(())
+    }
+
+    /// Describes the watchdog. This tries out short timeouts, and ends with a feed.
+    pub(crate) fn describe(&mut self) -> Description {
+        let regular = self.timeout;
+        let shorter = (SHORT_TIMEOUT_MIN_S..regular.as_secs()).take(SHORT_TIMEOUT_TRIES);
+        let short = shorter
+            .map(Duration::from_secs)
+            .find(|timeout| self.request_timeout(*timeout) == Ok(*timeout));
+        self.is_shortened = true;
+        self.renew(regular);
+
+        let identity = self.support().map(|info| info.identity).unwrap_or_default();
+        let identity = identity.split(|byte| *byte == 0).next().unwrap_or_default();
+        let seconds = |time: Duration| u32::try_from(time.as_secs()).unwrap_or(u32::MAX);
+        Description {
+            path: self.name.clone(),
+            identity: String::from_utf8_lossy(identity).into_owned(),
+            timeout_s: seconds(regular),
+            short_timeout_s: short.map(seconds),
+        }
+    }
+
+    /// Restarts the countdown with the regular or the short timeout. Feeding with a longer one than that would
+    /// break the node's promise.
+    pub(crate) fn renew(&mut self, timeout: Duration) {
+        let is_short = timeout < self.timeout;
+        if is_short != self.is_shortened {
+            match self.request_timeout(timeout) {
+                Ok(_) => self.is_shortened = is_short,
+                Err(_) if is_short => return,
+                Err(error) => error!("cannot restore the timeout of {}: {error}", self.name),
+            }
+        }
+        self.ping();
+    }
+
+    /// Announces the reset.
+    pub(crate) fn warn(&self, left: Duration) {
+        warn!(
+            "{} will restart this host in {} s unless the node rejoins the other nodes or stops \
+             all resources: the node has no quorum, or cannot be fenced by disk",
+            self.name,
+            left.as_secs()
+        );
+        // The sync includes the log, which has the reason.
+        if self.flushes {
+            host::flush();
+        }
+    }
+
+    fn ping(&mut self) {
+        if let Err(error) = self.write(b"\0") {
+            error!("{} cannot be fed and will restart this host: {error}", self.name);
+        }
     }
 
     /// Sets the timeout; on return, `seconds` is the effective value.
@@ -336,22 +482,13 @@ impl Armed {
         }
     }
 
-    fn feed(&mut self, may_live: bool) {
+    pub(crate) fn feed(&mut self, may_live: bool) {
         if !may_live {
             let unfed = self.fed.elapsed();
             self.shorten(unfed);
             // Do not warn about the brief pause of a normal membership change.
             if unfed >= UNFED_LOGGED && !std::mem::replace(&mut self.is_logged, true) {
-                warn!(
-                    "{} will restart this host in {} s unless the node rejoins the other nodes or stops \
-                     all resources: the node has no quorum, or cannot be fenced by disk",
-                    self.name,
-                    self.timeout.saturating_sub(unfed).as_secs()
-                );
-                // The sync includes the log, which has the reason.
-                if self.flushes {
-                    host::flush();
-                }
+                self.warn(self.timeout.saturating_sub(unfed));
             }
             return;
         }
@@ -361,12 +498,10 @@ impl Armed {
             self.is_shortened = self.set_timeout(&mut seconds).is_err();
         }
         (self.fed, self.is_logged) = (Instant::now(), false);
-        if let Err(error) = self.write(b"\0") {
-            error!("{} cannot be fed and will restart this host: {error}", self.name);
-        }
+        self.ping();
     }
 
-    fn disarm(&mut self) {
+    pub(crate) fn disarm(&mut self) {
         if let Err(error) = self.write(b"V") {
             error!("{} cannot be disarmed and will restart this host: {error}", self.name);
         }
@@ -455,6 +590,7 @@ mod tests {
         for (exit, disarmed) in [
             (Exit::Left, true),
             (Exit::CannotWrite, true),
+            (Exit::Rejoin, true),
             (Exit::Forced, false),
             (failed(&[]), true),
             (failed(&["database"]), false),
@@ -472,9 +608,8 @@ mod tests {
     }
 
     #[test]
-    fn silence_is_limited_by_the_disks_or_else_by_the_first_token_timeout() {
-        let seconds = Duration::from_secs;
-        let limit = |leeway: Option<u64>| silence_limit(leeway.map(seconds), seconds(10)).time;
-        assert_eq!([None, Some(5), Some(2)].map(limit), [10, 3, 0].map(seconds));
+    fn silence_is_limited_by_the_disks() {
+        let limit = |leeway| silence_limit(Duration::from_secs(leeway)).time.as_secs();
+        assert_eq!([5, 2].map(limit), [3, 0]);
     }
 }

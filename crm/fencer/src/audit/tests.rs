@@ -155,6 +155,36 @@ fn reports_a_device_or_network_as_single_point_of_failure() {
 }
 
 #[test]
+fn a_loss_of_power_needs_more_than_a_bmc() {
+    let bmcs = ["a", "b", "c"].map(|node| {
+        let params = format!("ip=bmc-{node} pcmk_host_list={node}");
+        device(&format!("bmc-{node}"), &params).replace("fence_x", "fence_ipmilan")
+    });
+    let with = |options: &str, other: &str| {
+        config(&format!("{options}<resources>{}{other}</resources>", bmcs.concat()))
+    };
+    let warning = |config: &Configuration, nodes: &[&str]| {
+        let finding = power_loss(config, &BTreeMap::new(), &site(nodes))?;
+        assert!(audit(config, &BTreeMap::new(), &site(nodes)).contains(&finding));
+        Some(format!("{}; {}", finding.what, finding.remedy))
+    };
+
+    let text = warning(&with("", ""), &["a", "b", "c"]).unwrap();
+    assert!(text.contains("for a, b, c; run 'systole stonith watchdog enable'"), "{text}");
+    assert_eq!(warning(&with("", &device("pdu", "ip=pdu")), &["a", "b"]), None);
+
+    let option = "<crm_config><cluster_property_set id='o'><nvpair id='w' value='-1' \
+        name='fencing-watchdog-timeout'/></cluster_property_set></crm_config>";
+    let mut with_watchdogs = with(option, "");
+    assert_eq!(warning(&with_watchdogs, &["a", "b", "c"]), None);
+    assert!(warning(&with_watchdogs, &["a", "b"]).unwrap().contains("a third node or a witness"));
+
+    with_watchdogs.without_watchdog.insert("b".to_owned(), "none is armed".to_owned());
+    let text = warning(&with_watchdogs, &["a", "b", "c"]).unwrap();
+    assert!(text.contains("for b; repair the watchdogs"), "{text}");
+}
+
+#[test]
 fn reports_storage_as_single_point_of_failure_without_another_method() {
     let by_disk =
         |id: &str, disk: &str| device(id, &format!("devices={disk} pcmk_host_list=a,b,c"));
@@ -166,7 +196,7 @@ fn reports_storage_as_single_point_of_failure_without_another_method() {
     };
     for second in [String::new(), by_disk("two", "/dev/sdx")] {
         let [why] = &found(&second)[..] else { panic!("{:?}", found(&second)) };
-        assert!(why.contains("no alternative: a, b, c on the storage /dev/sdx."), "{why}");
+        assert!(why.contains("no alternative: a, b, c on the storage /dev/sdx"), "{why}");
     }
     for second in [by_disk("two", "/dev/sdy"), device("two", "ip=10.1.0.1 pcmk_host_list=a,b,c")] {
         assert_eq!(found(&second), [""; 0]);

@@ -98,6 +98,7 @@ impl Node {
                 self.submit_to_store(now, Originator::Client(id), who, operation, force)
             }
             Request::CibProblems => self.reply(id, Response::CibProblems(self.cib_problems())),
+            Request::Watchdogs { test } => self.begin_survey(now, id, test),
             Request::Procedures => self.list_procedures(now, id, &who),
             Request::OrderProcedure(order) => self.order_procedure(now, id, who, &order),
             Request::StopWaitingForCib => self.order_store(now, id, cib_store::Input::StopWaiting),
@@ -422,6 +423,7 @@ fn is_subject_to_backpressure(request: &Request) -> bool {
             | Request::Info
             | Request::Absences
             | Request::CibProblems
+            | Request::Watchdogs { .. }
             | Request::Procedures
             | Request::OrderProcedure(_)
             | Request::AwaitIdle { .. }

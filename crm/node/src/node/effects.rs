@@ -50,7 +50,9 @@ impl Node {
         call: impl FnOnce(&mut Watchdogs, &watchdog::Context<'_>),
     ) -> bool {
         let (setup, view, controller) = (&self.setup, &self.view, &self.controller);
-        call(&mut self.watchdogs, &watchdog::Context { now, setup, view, controller });
+        let confirmed_at = self.self_fence.confirmed_at;
+        let context = watchdog::Context { now, setup, view, confirmed_at, controller };
+        call(&mut self.watchdogs, &context);
         let mut any = false;
         while let Some(effect) = self.watchdogs.poll_effect() {
             any = true;
@@ -60,6 +62,7 @@ impl Node {
                         "the node must be fenced, and its watchdog is the only fence device";
                     self.send(Message::Restart { node, incarnation, reason: reason.to_owned() });
                 }
+                watchdog::Effect::Log(text) => self.log(Level::Notice, text),
                 watchdog::Effect::Finished(run, result) => {
                     let result = result.map_err(Into::into);
                     self.fencer.handle(now, crm_fencer::Input::Finished { run, result });
@@ -241,6 +244,7 @@ impl Node {
             }
             E::Ended { tickets, record, outdated } => {
                 self.alert_fencing(now, &record);
+                self.note_own_fence(&record);
                 self.effects.extend(record.left_off().map(|text| Effect::Log(Level::Error, text)));
                 let error = match &record.state {
                     State::Failed(reason) => Some(reason.clone()),
@@ -407,6 +411,8 @@ impl Node {
                 let stored = cib::stored_attributes(self.cib().root(), &self.view, &self.setup);
                 self.attributes.handle(now, crm_attributes::Input::Stored(stored));
             }
+            E::WatchdogsChanged => self.review_watchdogs(now),
+            E::WatchdogWithdrawn => self.self_fence.lease.withdrawn(),
             E::Note(note) => self.send(Message::History(note)),
             E::Absence(absence) => {
                 self.witness_absence(now, &absence);

@@ -67,6 +67,7 @@ impl Totem {
         self.report_outages();
         self.review_quarantines();
         self.report_faults();
+        self.report_joining();
         self.follow_rings();
         let mut targets = neighbours(self.watched_ring(), self.me);
         let others: Vec<NodeId> =

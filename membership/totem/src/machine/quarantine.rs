@@ -8,6 +8,7 @@
 
 use std::time::Duration;
 
+use membership_base::timers::AbsenceMeter;
 use membership_base::{Instant, NodeId};
 
 use super::faults::Fault;
@@ -34,8 +35,8 @@ pub(crate) struct Conduct {
     evicted_at: Option<Instant>,
     counted_at: Option<Instant>,
     out_of_contact_at: Instant,
-    /// The part of the grace period that earlier absences have used. The controller counts in the same way.
-    grace_used: Duration,
+    /// The controller has the same meter.
+    absences: AbsenceMeter,
     /// Why this node wants the peer out of the ring that is being formed.
     charge: Option<Fault>,
     quarantine: Option<Quarantine>,
@@ -66,20 +67,13 @@ impl Conduct {
 
     fn joined(&mut self, now: Instant, grace: Duration) {
         self.joined_at = now;
-        if let Some(evicted_at) = self.evicted_at.take() {
-            self.grace_used += now.since(evicted_at);
-        }
-        if self.grace_used >= grace {
-            self.grace_used = Duration::ZERO;
-        }
+        self.evicted_at = None;
+        self.absences.returned(now, grace);
     }
 
     fn evicted(&mut self, now: Instant, fault: Fault, grace: Duration) {
-        if now.since(self.joined_at) >= grace {
-            self.grace_used = Duration::ZERO;
-        }
-        let grace_ends =
-            *self.evicted_at.get_or_insert(now) + grace.saturating_sub(self.grace_used);
+        let grace_used = self.absences.left(now, grace);
+        let grace_ends = *self.evicted_at.get_or_insert(now) + grace.saturating_sub(grace_used);
 
         if fault != Fault::Lossy && self.counted_at.is_some_and(|at| now.since(at) < EPISODE) {
             return;

@@ -111,6 +111,7 @@ impl Totem {
         ring.token_seq = token.token_seq;
         let visit = self.now;
         if let Some(passed) = self.passed_at.take() {
+            self.note_rotation(passed);
             // The representative holds the token of an idle ring, so weight short samples more.
             let (now, before) = (visit.since(passed), self.rotation);
             self.rotation = Some(before.map_or(now, |b| now.min((b * 31 + now) / 32)));

@@ -216,7 +216,7 @@ fn moderate_loss_is_tolerated() {
 fn a_flapping_node_is_kept_out_until_it_is_stable() {
     for mut trial in trials(13) {
         for _ in 0..25 {
-            trial.flap(ms(1000), ms(700));
+            trial.flap(ms(2000), ms(700));
         }
         assert!(trial.views() <= 10, "{} views", trial.views());
         assert!(trial.reported().contains(&Fault::Flapping));
@@ -238,10 +238,20 @@ fn a_node_is_not_kept_out_while_it_has_grace_left() {
 }
 
 #[test]
+fn brief_cuts_never_keep_a_node_out() {
+    for mut trial in trials(13) {
+        for _ in 0..20 {
+            trial.flap(ms(1000), ms(1500));
+            assert!(trial.world.is_one_ring(&trial.world.up()));
+        }
+    }
+}
+
+#[test]
 fn a_quarantine_ends_when_the_majority_needs_the_node() {
     let mut trial = trials(13).next().unwrap();
     for _ in 0..10 {
-        trial.flap(ms(1000), ms(700));
+        trial.flap(ms(2000), ms(700));
     }
     assert!(trial.world.is_one_ring(&trial.healthy));
 

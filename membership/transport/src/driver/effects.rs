@@ -77,6 +77,7 @@ impl Driver {
                     (self.sink)(Event::Outage { node, link, failed });
                 }
                 Effect::Faults(faults) => (self.sink)(Event::Faults(faults)),
+                Effect::Joining(nodes) => (self.sink)(Event::Joining(nodes)),
                 Effect::Ended(node) => (self.sink)(Event::Ended(node)),
                 Effect::RingNumberRefused { from, ring_seq } => {
                     let text = format!(

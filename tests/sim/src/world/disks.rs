@@ -93,7 +93,7 @@ impl World {
         let last = self.disks.started.get(&target).copied();
         let same = host.daemon.as_ref().map(|daemon| daemon.incarnation) == incarnation
             && self.disks.sent_after.get(&target) == Some(&last);
-        let lives = host.power && host.outages == outages && same && host.fed_at.is_some();
+        let lives = host.power && host.outages == outages && same && host.watchdog.is_some();
         self.checker
             .require(!lives, || format!("disks: node {target} counts as fenced and has not ended"));
     }
@@ -104,7 +104,6 @@ impl World {
         let readable = self.disks_of(id);
         let slots = self.disks.slots.entry(id).or_default();
         let host = self.hosts.get_mut(&id).expect("every configured node has a host");
-        let is_gathering = host.is_gathering();
         let Some(daemon) = &mut host.daemon else { return false };
         let Some(watcher) = &mut daemon.watcher else { return false };
         for disk in readable {
@@ -114,7 +113,7 @@ impl World {
         if watcher.start(now) {
             self.disks.started.insert(id, daemon.incarnation);
         }
-        let may_live = watcher.may_live(now, daemon.node.is_vouched_for(is_gathering));
+        let may_live = watcher.may_live(now, daemon.node.is_vouched_for(self.now));
         let mut ends = false;
         while let Some(effect) = watcher.poll_effect() {
             match effect {

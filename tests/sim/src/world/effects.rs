@@ -17,7 +17,7 @@ use crate::digest;
 
 impl World {
     pub(super) fn input(&mut self, id: NodeId, input: Input) {
-        let now = self.now;
+        let now = self.hosts[&id].local(self.now);
         if let Some(daemon) = &mut self.host(id).daemon {
             daemon.node.handle(now, input);
             self.drain(id);
@@ -32,7 +32,13 @@ impl World {
             let beat = daemon.member.as_ref().and_then(|member| member.group.poll_timeout());
             match host.hangs_until > self.now {
                 true => Some(host.hangs_until),
-                false => daemon.node.poll_timeout().into_iter().chain(beat).min(),
+                false => daemon
+                    .node
+                    .poll_timeout()
+                    .map(|at| host.global(at))
+                    .into_iter()
+                    .chain(beat)
+                    .min(),
             }
         });
         let of_ring = host.ring.as_ref().and_then(Ring::poll_timeout);
@@ -61,6 +67,7 @@ impl World {
         if self.member_step(id) {
             return true;
         }
+        let local = self.hosts[&id].local(now);
         let Some(daemon) = &mut self.host(id).daemon else { return false };
         let incarnation = daemon.incarnation;
         if let Some(effect) = daemon.node.poll_effect() {
@@ -70,7 +77,7 @@ impl World {
                 daemon.own.extend(input);
             }
         } else if let Some(input) = daemon.own.pop_front() {
-            daemon.node.handle(now, input);
+            daemon.node.handle(local, input);
         } else {
             return false;
         }
@@ -99,6 +106,7 @@ impl World {
     /// Delivers a view to a daemon. The checks identify it by `number`.
     pub(super) fn install(&mut self, id: NodeId, number: u64, told: View, transitional: bool) {
         let now = self.now;
+        let local = self.hosts[&id].local(now);
         self.regrouped = now;
         self.trace(|| format!("{id} view {} {:?}", told.id, told.members));
         let Some(daemon) = &mut self.host(id).daemon else { return };
@@ -110,7 +118,7 @@ impl World {
         daemon.absences.view(now, &before.members, &view.members);
         daemon.view = view.clone();
         let incarnation = daemon.incarnation;
-        daemon.node.handle(now, Input::View(told));
+        daemon.node.handle(local, Input::View(told));
         self.checker.view(id, &before, &view);
         self.check_partitions();
         if !transitional {
@@ -127,6 +135,7 @@ impl World {
         let digest = hash(&delivered.bytes);
         (id, delivered.sender, digest).hash(&mut self.digest);
         let now = self.now;
+        let local = self.hosts[&id].local(now);
         let Some(daemon) = &mut self.host(id).daemon else { return };
         let view = daemon.delivering.clone();
         let sender = delivered.sender;
@@ -138,7 +147,7 @@ impl World {
         if daemon.node.awaits_names() {
             daemon.absences.held_until(now);
         }
-        daemon.node.handle(now, Input::Delivered(delivered));
+        daemon.node.handle(local, Input::Delivered(delivered));
         let node = &daemon.node;
         if node.dc().is_some() && !node.awaits_names() {
             daemon.greeted_by.clone_from(&view.members);

@@ -84,7 +84,7 @@ impl World {
         let host = self.host(id);
         host.outages += 1;
         host.cut_at = Some(now);
-        host.fed_at = None;
+        host.watchdog = None;
         (host.ring, host.daemon) = (None, None);
         host.unfenced = false;
         host.started.clear();
@@ -103,7 +103,11 @@ impl World {
         self.forget_at_far(id);
         self.interrupt_disk(id);
         self.hang_up(id);
+        let now = self.now;
         let host = self.host(id);
+        if host.daemon.is_some() {
+            host.close_watchdog(now);
+        }
         let member = host.daemon.take().and_then(|daemon| daemon.member);
         host.running.clear();
         host.hangs_until = Instant(0);

@@ -7,7 +7,7 @@ use cib_model::ModelCache;
 use cib_store::Version;
 use crm_executor::StartedWith;
 use crm_history::Recorder;
-use crm_node::{Input, Node, Setup};
+use crm_node::{Input, Node, SelfFencing, Setup};
 use fence_agents_sbd::Watcher;
 use membership_base::{Incarnation, Instant, NodeId, View};
 use membership_quorum::Rules;
@@ -17,6 +17,7 @@ use super::bmc::Bmc;
 use super::corosync::Member;
 use super::releases::Release;
 use super::ring::Ring;
+use super::watchdog::Countdown;
 use super::{Network, Run, WALL_MS};
 use crate::disk::Disk;
 
@@ -44,7 +45,7 @@ impl Absences {
             }
         }
         for node in before.iter().filter(|node| !members.contains(node)) {
-            if self.joined.get(node).is_none_or(|at| now.since(*at) >= TIME_LIMIT) {
+            if self.joined.get(node).is_none_or(|at| now.since(*at) >= 2 * TIME_LIMIT) {
                 self.missing.insert(*node, now);
             }
         }
@@ -108,8 +109,9 @@ pub(crate) struct Host {
     pub(crate) bmc: Bmc,
     /// The number of power losses.
     pub(crate) outages: u32,
-    /// The time at which the watchdog was last fed, if it is armed.
-    pub(crate) fed_at: Option<Instant>,
+    pub(crate) watchdog: Option<Countdown>,
+    /// By how much the daemon's monotonic clock and the watchdog take longer than the simulation's clock.
+    pub(crate) slow_percent: u64,
     /// The time of the last power loss.
     pub(crate) cut_at: Option<Instant>,
     /// The time of the last power-on.
@@ -168,7 +170,8 @@ impl Host {
             outages: 0,
             cut_at: None,
             powered_at: None,
-            fed_at: None,
+            watchdog: None,
+            slow_percent: 0,
             answered: BTreeMap::new(),
             disk,
             errands_end: Instant(0),
@@ -195,6 +198,17 @@ impl Host {
         }
     }
 
+    /// What the daemon's monotonic clock shows at a time of the simulation.
+    pub(crate) fn local(&self, at: Instant) -> Instant {
+        Instant(at.0 * 100 / (100 + self.slow_percent))
+    }
+
+    /// The first time of the simulation at which the daemon's monotonic clock shows this.
+    pub(crate) fn global(&self, local: Instant) -> Instant {
+        let behind = (u128::from(local.0) * u128::from(self.slow_percent)).div_ceil(100);
+        Instant(local.0.saturating_add(u64::try_from(behind).unwrap_or(u64::MAX)))
+    }
+
     /// The time at which the daemon resumes.
     pub(crate) fn resumes(&self) -> Instant {
         self.paused_until.max(self.hangs_until)
@@ -206,12 +220,6 @@ impl Host {
         self.disk.incarnation
     }
 
-    /// Whether the daemon knows that the ring is in the gather phase. Corosync does not report this.
-    pub(crate) fn is_gathering(&self) -> bool {
-        let is_own = self.daemon.as_ref().is_some_and(|daemon| daemon.member.is_none());
-        is_own && self.ring.as_ref().is_some_and(|ring| ring.gathering)
-    }
-
     /// Starts a daemon from the state on disk.
     pub(crate) fn boot(
         &mut self,
@@ -219,7 +227,7 @@ impl Host {
         nodes: &BTreeMap<NodeId, String>,
         rules: &Rules,
         network: Network,
-        (grace_period, watchdog): (Duration, Option<Duration>),
+        (grace_period, watchdog, self_fencing): (Duration, Option<Duration>, SelfFencing),
     ) {
         let incarnation = self.next_incarnation(now);
         let cib = self.disk.load();
@@ -251,10 +259,10 @@ impl Host {
             left_by: None,
             version: "sim".to_owned(),
         })
-        .with_attributes(self.attributes.clone());
+        .with_attributes(self.attributes.clone())
+        .with_self_fencing(self_fencing);
         let node = if self.readiness.is_some() { node.with_readiness_checks() } else { node };
         self.reserve = crm_node::RESERVED_RECORDS;
-        self.fed_at = watchdog.map(|_| now);
         self.daemon = Some(Daemon {
             member: None,
             left: false,

@@ -178,7 +178,8 @@ impl World {
     /// Whether a node missed its reply deadline without being paused. It may wake up slightly after the
     /// deadline.
     fn is_late(&self, asked: &Asked) -> bool {
-        let due = (asked.at + ANSWER_TIME).max(self.hosts[&asked.host].resumes());
+        let host = &self.hosts[&asked.host];
+        let due = host.global(host.local(asked.at) + ANSWER_TIME).max(host.resumes());
         self.now.since(due) > ms(1)
     }
 
@@ -189,7 +190,8 @@ impl World {
     }
 
     fn questions_under_way(&self, id: NodeId) -> usize {
-        let asked = self.hosts[&id].daemon.iter().flat_map(|daemon| &daemon.asked_logs);
-        asked.filter(|at| self.now.since(**at) < ANSWER_TIME).count()
+        let host = &self.hosts[&id];
+        let asked = host.daemon.iter().flat_map(|daemon| &daemon.asked_logs);
+        asked.filter(|at| host.local(self.now).since(host.local(**at)) < ANSWER_TIME).count()
     }
 }

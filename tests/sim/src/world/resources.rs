@@ -456,7 +456,8 @@ pub(super) fn load(workload: Workload, names: &BTreeMap<NodeId, String>) -> Requ
     let options = match workload.watchdogs {
         true => {
             "<nvpair id=\"o-w\" name=\"fencing-watchdog-timeout\" value=\"10s\"/><nvpair id=\"o-q\" \
-             name=\"no-quorum-policy\" value=\"freeze\"/>"
+             name=\"no-quorum-policy\" value=\"freeze\"/><nvpair id=\"o-d\" \
+             name=\"fencing-watchdog-device\" value=\"auto\"/>"
         }
         false => "",
     };

@@ -70,6 +70,7 @@ impl World {
         settings.salt = incarnation.0.wrapping_mul(0x9e37_79b9);
         settings.timing.tolerated = network.tolerated;
         settings.timing.token = settings.timing.token.max(network.tolerated);
+        settings.timing.grace = self.grace_period();
         settings.ring_seq = self.hosts[&id].disk.ring_seq;
         Ring {
             totem: Totem::new(settings, self.now),
@@ -178,6 +179,9 @@ impl World {
             }
             totem::Effect::Outage { node, link, failed } if !self.on_corosync => {
                 self.input(id, Input::LinkOutage { node, link, failed });
+            }
+            totem::Effect::Joining(nodes) if !self.on_corosync => {
+                self.input(id, Input::Joining(nodes));
             }
             totem::Effect::Ended(node) => self.trace(|| format!("{id}: {node} has ended")),
             totem::Effect::Persist { ring_seq } => self.host(id).disk.ring_seq = ring_seq,

@@ -7,8 +7,9 @@
 //! `on-corosync`, `with shop|net|pg|lb` (resources in addition to `vip`, `temp`, `db` and `web`, which
 //! starts after `db`; see `resources.rs`), `with far|guest|bundle` (a remote or guest node, the latter in a
 //! VM or in a container with `app`), `with dumps` (`fence_kdump` before the fence devices),
-//! `with bmcs|stock-bmcs` (real BMCs with the built-in or a stock agent), `with watchdogs`, `readiness-checks`, `option NAME=VALUE`. The steps begin once that cluster is up and
-//! idle:
+//! `with bmcs|stock-bmcs` (real BMCs with the built-in or a stock agent), `with watchdogs`,
+//! `slow-clock NODE PERCENT`, `readiness-checks`, `option NAME=VALUE`. The steps begin once that cluster is up
+//! and idle:
 //!
 //! - `at SECONDSs STEP`: an event, see [`World::step_of`]
 //! - `at SECONDSs expect CLAIM`: an expectation, see [`World::claim`]
@@ -197,6 +198,7 @@ impl World {
             "witness",
             "lingering-votes",
             "links",
+            "slow-clock",
             "readiness-checks",
             "on-corosync",
             "with",
@@ -213,6 +215,10 @@ impl World {
         for vote in find("votes") {
             let id = world.named(vote[0]);
             world.rules.votes.insert(id, vote[1].parse().expect("a number of votes"));
+        }
+        for clock in find("slow-clock") {
+            let id = world.named(clock[0]);
+            world.host(id).slow_percent = clock[1].parse().expect("a percentage");
         }
         for voter in find("votes-only") {
             let id = world.named(voter[0]);

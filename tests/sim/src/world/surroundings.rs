@@ -2,6 +2,7 @@
 //! daemon.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cib_model::Time;
 use cib_store::Version;
@@ -41,7 +42,7 @@ impl Surroundings<'_> {
     pub(super) fn finish(&mut self, exit: Exit) {
         let id = self.id;
         if !exit.needs_restart() {
-            self.world.host(id).fed_at = None;
+            self.world.host(id).watchdog = None;
         }
         match exit {
             Exit::Left | Exit::Forced | Exit::CannotWrite => {
@@ -52,6 +53,7 @@ impl Surroundings<'_> {
                 self.world.faults.farewell = false;
                 self.world.checker.left(id);
             }
+            Exit::Rejoin => self.world.checker.ended(id, &[]),
             Exit::Failed { ref left } => {
                 let mut left: Vec<String> = left.iter().map(|id| base(id).to_owned()).collect();
                 left.extend(self.world.host(id).daemon.iter().flat_map(|d| d.arrived.clone()));
@@ -69,6 +71,7 @@ impl Surroundings<'_> {
             Exit::Left | Exit::Forced => {}
             // The service manager restarts it.
             Exit::CannotWrite => self.world.after(1000, 3000, What::Boot(id)),
+            Exit::Rejoin => self.world.after(100, 300, What::Boot(id)),
             // An operator restarts it.
             Exit::Failed { .. } => self.world.after(2000, 10_000, What::Boot(id)),
         }
@@ -171,6 +174,7 @@ impl Driver for Surroundings<'_> {
         if operation.agent.is_remote_connection() {
             return self.world.run_connection((host, incarnation), run, operation);
         }
+        self.world.stops += u64::from(matches!(operation.action.as_str(), "stop" | "demote"));
         let written = self.world.host(host).errands_end;
         if operation.action == "start" && written > self.world.now {
             self.world.schedule(written, What::Agent { host, incarnation, run, operation });
@@ -293,6 +297,7 @@ impl Driver for Surroundings<'_> {
     fn log(&mut self, level: Level, text: String) {
         let id = self.id;
         self.world.heard(id, &text);
+        self.world.check_watchdog_wait(id, &text);
         let ordered =
             text.strip_prefix("crmd: Node ").and_then(|text| text.split_once(" will be fenced"));
         let target = ordered.and_then(|(name, _)| {
@@ -344,6 +349,14 @@ impl Driver for Surroundings<'_> {
                 daemon.silent_after_election |= std::mem::take(&mut host.hangs_after_greeting);
             }
         }
+    }
+
+    fn test_watchdog(
+        &mut self,
+        _device: &str,
+        timeout: Duration,
+    ) -> Result<crm_api::watchdog::Device, String> {
+        Ok(super::watchdog::device(timeout))
     }
 
     fn restart_host(&mut self) {

@@ -83,7 +83,7 @@ impl World {
     /// running until they have received that. Returns false if the daemon can exit immediately.
     pub(super) fn says_farewell(&mut self, id: NodeId, exit: &Exit) -> bool {
         let now = self.now;
-        let has_left = matches!(exit, Exit::Failed { .. });
+        let has_left = matches!(exit, Exit::Failed { .. } | Exit::Rejoin);
         let host = self.host(id);
         let Some((daemon, ring)) =
             host.daemon.as_mut().zip(host.ring.as_mut()).filter(|_| !has_left)

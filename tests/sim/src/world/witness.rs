@@ -187,13 +187,14 @@ impl World {
         let now = self.now;
         let on_corosync = self.on_corosync;
         let host = self.host(id);
+        let local = host.local(now);
         let Some(own) = &mut host.ring else { return };
         own.id = ring;
 
         let Some(device) = &mut own.device else { return };
         device.handle(now, client::Input::Ring { ring, members: members.clone() });
         if !on_corosync && let Some(daemon) = &mut host.daemon {
-            daemon.node.handle(now, Input::WitnessAsked { ring: ring.seq, members });
+            daemon.node.handle(local, Input::WitnessAsked { ring: ring.seq, members });
         }
     }
 

@@ -1,0 +1,81 @@
+//! Executes the node's decisions about the watchdog.
+
+use std::time::Duration;
+
+use crm_node::{Input, WatchdogOrder};
+use membership_base::{Instant, timers};
+use tracing::info;
+
+use super::Daemon;
+use crate::heartbeat::BEAT;
+use crate::self_fence::watchdog::Watchdog;
+
+impl Daemon {
+    /// The longest time that the main loop may sleep.
+    pub(super) fn beat_interval(&self) -> Duration {
+        let is_feeding = self.watchdog.is_some() || self.node.uses_watchdog();
+        if is_feeding { timers::FEED_INTERVAL } else { BEAT }
+    }
+
+    /// Called in each loop iteration.
+    pub(super) fn feed_watchdog(&mut self) {
+        // Read in this order, a confirmation is never too late, and never belongs to a later view.
+        let now = self.clock.now();
+        if let Some(age) = self.ring.confirmation_age()
+            && !self.ring.is_ahead_of(self.views)
+        {
+            let age = age.saturating_sub(self.confirmation_lag);
+            self.node.confirm_view(Instant(now.0.saturating_sub((Instant(0) + age).0)));
+        }
+        self.watchdog_search.feed_stuck();
+
+        let Some(disks) = &mut self.disks else { return self.follow_watchdog_order() };
+        let may_live = disks.may_live(self.node.is_vouched_for(now));
+        if let Some(watchdog) = &mut self.watchdog
+            && let Err(error) = watchdog.feed(may_live)
+        {
+            self.fail_without_watchdog(&error);
+        }
+    }
+
+    fn follow_watchdog_order(&mut self) {
+        match (self.node.watchdog_order(self.clock.now()), &mut self.watchdog) {
+            (WatchdogOrder::Feed(timeout), Some(Watchdog::Armed(armed))) => armed.renew(timeout),
+            (WatchdogOrder::Warn(left), Some(Watchdog::Armed(armed))) => armed.warn(left),
+            (WatchdogOrder::Arm { device: Some(selection), timeout }, None) => {
+                self.arm_selected_watchdog(&selection, timeout);
+            }
+            (WatchdogOrder::Arm { device: None, .. }, Some(own)) => match own.arm() {
+                Ok(device) => self.node.watchdog_armed(self.clock.now(), Ok(device)),
+                Err(error) => self.fail_without_watchdog(&error),
+            },
+            (WatchdogOrder::Disarm, watchdog) => {
+                watchdog.take().into_iter().for_each(Watchdog::disarm);
+                info!("the watchdog is disarmed");
+            }
+            _ => {}
+        }
+        self.execute();
+        self.handle_internal_events();
+    }
+
+    fn arm_selected_watchdog(&mut self, selection: &str, timeout: Duration) {
+        // The node has left the cluster, and its exit would not disarm this watchdog again.
+        if self.exit.is_some() {
+            return;
+        }
+        let result = self.watchdog_search.arm(selection, timeout).map(|mut armed| {
+            let device = armed.describe();
+            info!("{} restarts this host if it is not fed for {} s", device.path, device.timeout_s);
+            self.watchdog = Some(Watchdog::Armed(armed));
+            device
+        });
+        self.node.watchdog_armed(self.clock.now(), result);
+    }
+
+    /// The peers rely on a watchdog in the host's own configuration, so the node cannot continue without it.
+    fn fail_without_watchdog(&mut self, error: &anyhow::Error) {
+        self.watchdog = None;
+        self.input(Input::Fail { reason: format!("{error:#}") });
+    }
+}

@@ -1,0 +1,318 @@
+//! Decides when this node arms, feeds and disarms its watchdog.
+//!
+//! The node holds a *lease*. It is renewed whenever the ring confirms a view with quorum, and while the node
+//! can neither run nor be given a resource. The node promises its peers that the host is reset within a fixed
+//! time after the last renewal.
+//!
+//! Invariants:
+//! - a feed with some timeout leaves twice that timeout until the promised time, because closing the device
+//!   feeds it once more;
+//! - a promise is withdrawn, and all members of a quorate view have that message, before the watchdog is
+//!   disarmed or the time is extended.
+
+use std::time::Duration;
+
+use crm_api::watchdog::{Device, State};
+use membership_base::{Instant, timers};
+
+/// The interval between attempts to arm a watchdog, whose driver may be loaded after the daemon's start.
+const RETRY: Duration = Duration::from_secs(5);
+/// A normal change of the membership is over within this time, and causes no warning.
+const WARNING_MIN: Duration = Duration::from_secs(2);
+
+/// The driver's next step with the watchdog.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum WatchdogOrder {
+    Wait,
+    /// Open the device, then call [`crate::Node::watchdog_armed`].
+    Arm {
+        /// The value of `fencing-watchdog-device`; `None` for the host's own configuration.
+        device: Option<String>,
+        /// The preferred timeout.
+        timeout: Duration,
+    },
+    /// Restart the countdown with one of the device's timeouts.
+    Feed(Duration),
+    /// Log that the host will be reset after about this time, and write files to disk.
+    Warn(Duration),
+    Disarm,
+}
+
+/// The settings from which a promise follows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Terms {
+    /// See [`WatchdogOrder::Arm`].
+    pub(crate) device: Option<String>,
+    pub(crate) grace_period: Duration,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Withdrawal {
+    Announced,
+    Delivered,
+}
+
+struct Armed {
+    device: Device,
+    expires_at: Instant,
+    has_warned: bool,
+}
+
+impl Armed {
+    fn timeout(&self) -> Duration {
+        Duration::from_secs(self.device.timeout_s.into())
+    }
+
+    fn short_timeout(&self) -> Option<Duration> {
+        self.device.short_timeout_s.map(|seconds| Duration::from_secs(seconds.into()))
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Lease {
+    renewed_at: Option<Instant>,
+    /// The timeout of a watchdog in the host's own configuration. It is promised from the start, because the
+    /// daemon exits if it cannot be armed.
+    own_timeout: Option<Duration>,
+    /// See [`crate::SelfFencing::confirmation_lag`].
+    pub(crate) lag: Duration,
+    terms: Option<Terms>,
+    withdrawal: Option<Withdrawal>,
+    armed: Option<Armed>,
+    /// Why the last attempt to arm has failed, and its time.
+    failure: Option<(String, Instant)>,
+}
+
+impl Lease {
+    pub(crate) fn new(own_timeout: Option<Duration>, grace_period: Duration) -> Lease {
+        let terms = own_timeout.map(|_| Terms { device: None, grace_period });
+        Lease { own_timeout, terms, ..Lease::default() }
+    }
+
+    pub(crate) fn renew(&mut self, at: Instant) {
+        self.renewed_at = self.renewed_at.max(Some(at));
+    }
+
+    /// The timeout on which the promise is based.
+    fn timeout(&self) -> Option<Duration> {
+        self.own_timeout.or(self.armed.as_ref().map(Armed::timeout))
+    }
+
+    /// The time after a renewal by which the host is reset, on its own clock.
+    fn reset_within(&self) -> Option<Duration> {
+        Some(timers::reset_within(self.terms.as_ref()?.grace_period, self.timeout()?))
+    }
+
+    /// How long the peers must wait after they have lost this node.
+    pub(crate) fn promise(&self) -> Option<Duration> {
+        let within = self.reset_within().filter(|_| self.withdrawal.is_none())?;
+        Some(timers::with_drift(within + self.lag))
+    }
+
+    /// All members of a quorate view have learned that there is no promise.
+    pub(crate) fn withdrawn(&mut self) {
+        if self.withdrawal.is_some() {
+            self.withdrawal = Some(Withdrawal::Delivered);
+        }
+    }
+
+    pub(crate) fn is_wanted(&self) -> bool {
+        self.terms.is_some()
+    }
+
+    pub(crate) fn state(&self) -> State {
+        if self.withdrawal.is_some() {
+            return State::Unknown;
+        }
+        if let Some(Armed { device, .. }) = &self.armed {
+            let within = timers::with_drift(self.reset_within().unwrap_or_default() + self.lag);
+            let within_ms = u64::try_from(within.as_millis()).unwrap_or(u64::MAX);
+            return State::Armed { device: device.clone(), within_ms };
+        }
+        match &self.failure {
+            Some((reason, _)) => State::Unusable(reason.clone()),
+            None if self.is_wanted() => State::Unknown,
+            None => State::Off,
+        }
+    }
+
+    /// The next step, for the settings that are `wanted` now.
+    pub(crate) fn order(&mut self, now: Instant, wanted: Option<Terms>) -> WatchdogOrder {
+        if self.terms != wanted || self.withdrawal.is_some() {
+            let is_promised = self.reset_within().is_some();
+            if is_promised && self.withdrawal != Some(Withdrawal::Delivered) {
+                self.withdrawal = Some(Withdrawal::Announced);
+            } else {
+                self.terms = wanted;
+                self.withdrawal = None;
+                self.failure = None;
+                if self.own_timeout.is_none() && self.armed.take().is_some() {
+                    return WatchdogOrder::Disarm;
+                }
+            }
+        }
+
+        match self.armed {
+            Some(_) => self.feed(now),
+            None => self.arm(now),
+        }
+    }
+
+    /// Opening the device feeds it. So it needs a current lease: a watchdog that an earlier daemon has left
+    /// armed must be able to expire.
+    fn arm(&self, now: Instant) -> WatchdogOrder {
+        let is_current = self.renewed_at.is_some_and(|at| now <= at + timers::CONFIRMATION_AGE);
+        let is_due = self.failure.as_ref().is_none_or(|(_, at)| now >= *at + RETRY);
+        match &self.terms {
+            Some(Terms { device, grace_period }) if is_current && is_due => {
+                let timeout = self.own_timeout.unwrap_or(timers::watchdog_timeout(*grace_period));
+                WatchdogOrder::Arm { device: device.clone(), timeout }
+            }
+            _ => WatchdogOrder::Wait,
+        }
+    }
+
+    /// Records the result of [`WatchdogOrder::Arm`]. Returns whether it differs from the previous one.
+    pub(crate) fn armed(&mut self, now: Instant, result: Result<Device, String>) -> bool {
+        let earlier = self.failure.take().map(|(reason, _)| reason);
+        match result {
+            Ok(device) => {
+                let expires_at = now + Duration::from_secs(device.timeout_s.into());
+                self.armed = Some(Armed { device, expires_at, has_warned: false });
+                true
+            }
+            Err(reason) => {
+                let is_new = earlier.as_ref() != Some(&reason);
+                self.failure = Some((reason, now));
+                is_new
+            }
+        }
+    }
+
+    /// Once the full timeout no longer fits, the short one gives the node time to stop its resources.
+    fn feed(&mut self, now: Instant) -> WatchdogOrder {
+        let within = self.reset_within().unwrap_or_default();
+        let grace_period = self.terms.as_ref().map_or(Duration::ZERO, |terms| terms.grace_period);
+        let (Some(armed), Some(renewed_at)) = (&mut self.armed, self.renewed_at) else {
+            return WatchdogOrder::Wait;
+        };
+        let reset_by = renewed_at + within;
+
+        let is_overdue = now.since(renewed_at) > grace_period.max(WARNING_MIN);
+        if std::mem::replace(&mut armed.has_warned, is_overdue) != is_overdue && is_overdue {
+            let last_timeout = armed.short_timeout().unwrap_or(armed.timeout());
+            return WatchdogOrder::Warn(reset_by.since(now).saturating_sub(last_timeout));
+        }
+
+        for timeout in [Some(armed.timeout()), armed.short_timeout()].into_iter().flatten() {
+            if now + 2 * timeout <= reset_by && now + timeout > armed.expires_at {
+                armed.expires_at = now + timeout;
+                return WatchdogOrder::Feed(timeout);
+            }
+        }
+        WatchdogOrder::Wait
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GRACE: Duration = Duration::from_millis(3650);
+
+    fn terms(grace_period: Duration) -> Option<Terms> {
+        Some(Terms { device: Some("auto".to_owned()), grace_period })
+    }
+
+    fn device(timeout_s: u32, short_timeout_s: Option<u32>) -> Device {
+        Device { path: "/dev/w".to_owned(), identity: String::new(), timeout_s, short_timeout_s }
+    }
+
+    /// A lease that was last renewed, and armed, at time zero.
+    fn armed(grace_period: Duration, device: Device) -> Lease {
+        let mut lease = Lease::new(None, grace_period);
+        lease.renew(Instant(0));
+        let order = lease.order(Instant(0), terms(grace_period));
+        assert!(matches!(order, WatchdogOrder::Arm { .. }), "{order:?}");
+        lease.armed(Instant(0), Ok(device));
+        lease
+    }
+
+    /// When the watchdog of an isolated node expires, and the latest time if its daemon hangs and then crashes.
+    fn resets(lease: &mut Lease, grace_period: Duration) -> (Duration, Duration) {
+        let mut expiry = lease.timeout().unwrap();
+        let mut latest = 2 * expiry;
+        let mut elapsed = Duration::ZERO;
+        while elapsed < expiry {
+            let order = lease.order(Instant(0) + elapsed, terms(grace_period));
+            if let WatchdogOrder::Feed(timeout) = order {
+                expiry = elapsed + timeout;
+                latest = latest.max(expiry + timeout);
+            }
+            elapsed += Duration::from_millis(50);
+        }
+        (expiry, latest)
+    }
+
+    #[test]
+    fn an_isolated_host_outlasts_the_grace_period_and_keeps_its_promise() {
+        for grace_period in [Duration::ZERO, GRACE, Duration::from_secs(30)] {
+            for (timeout_s, short) in [(3, None), (5, None), (5, Some(2)), (32, Some(4))] {
+                let mut lease = armed(grace_period, device(timeout_s, short));
+                let (expiry, latest) = resets(&mut lease, grace_period);
+                let case = format!("{grace_period:?}, {timeout_s}, {short:?}");
+                assert!(expiry > grace_period + timers::CONFIRMATION_AGE, "{case}: {expiry:?}");
+                assert!(timers::with_drift(latest) <= lease.promise().unwrap(), "{case}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_short_timeout_leaves_time_to_stop_resources() {
+        let expiry = |short| resets(&mut armed(GRACE, device(5, short)), GRACE).0.as_secs();
+        assert_eq!([None, Some(2)].map(expiry), [6, 9]);
+    }
+
+    #[test]
+    fn a_watchdog_is_not_touched_without_a_lease() {
+        let mut lease = Lease::new(None, GRACE);
+        assert_eq!(lease.order(Instant(0), terms(GRACE)), WatchdogOrder::Wait);
+        lease.renew(Instant(0));
+        assert_eq!(lease.order(Instant(0) + GRACE, terms(GRACE)), WatchdogOrder::Wait);
+        assert_eq!(lease.promise(), None);
+    }
+
+    #[test]
+    fn a_missing_device_is_not_promised_and_is_tried_again() {
+        let mut lease = Lease::new(None, GRACE);
+        let mut arms_at = |seconds| {
+            let now = Instant(0) + Duration::from_secs(seconds);
+            lease.renew(now);
+            let arms = matches!(lease.order(now, terms(GRACE)), WatchdogOrder::Arm { .. });
+            if arms {
+                lease.armed(now, Err("no device".to_owned()));
+            }
+            assert_eq!(lease.promise(), None);
+            arms
+        };
+        assert_eq!([0, 1, 5].map(&mut arms_at), [true, false, true]);
+        assert_eq!(lease.state(), State::Unusable("no device".to_owned()));
+    }
+
+    #[test]
+    fn the_promise_is_kept_until_its_withdrawal_is_delivered() {
+        let later = Instant(0) + Duration::from_secs(20);
+        for wanted in [None, terms(10 * GRACE)] {
+            let mut lease = armed(GRACE, device(5, None));
+            let order = lease.order(Instant(1), wanted.clone());
+            assert_eq!(order, WatchdogOrder::Feed(Duration::from_secs(5)));
+            assert_eq!(lease.promise(), None);
+
+            assert!(matches!(lease.order(later, wanted.clone()), WatchdogOrder::Warn(_)));
+            assert_eq!(lease.order(later, wanted.clone()), WatchdogOrder::Wait);
+
+            lease.withdrawn();
+            assert_eq!(lease.order(later, wanted), WatchdogOrder::Disarm);
+        }
+    }
+}
