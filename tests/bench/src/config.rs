@@ -6,7 +6,7 @@ use tests_lab::{BMC_PASSWORD, BMC_USER, Lab};
 
 /// The address of the resource `vip`.
 pub(crate) const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
-/// An IPMI agent without fixed delays. Pacemaker runs it like any other fence agent.
+/// The built-in IPMI agent. Pacemaker runs it like any other fence agent.
 pub(crate) const IPMI_AGENT: &str = "fence_systole_ipmi";
 /// A shell agent that only creates a state file.
 pub(crate) const DUMMY_AGENT: &str = "ocf:heartbeat:Dummy";
@@ -39,29 +39,40 @@ pub(crate) fn fence_device(id: &str, agent: &str, parameters: &str) -> String {
     primitive(id, &format!("stonith:{agent}"), parameters, 60)
 }
 
-/// A fence device for the BMC of each node.
-pub(crate) fn ipmi_devices(lab: &Lab, agent: &str) -> anyhow::Result<String> {
-    let device = |node: &String| {
-        let parameters = format!(
-            "ip={} username={BMC_USER} password={BMC_PASSWORD} lanplus=1 cipher=3 \
-             pcmk_host_list={node}",
-            lab.bmc_address(node)?
-        );
-        Ok(fence_device(&format!("power-{node}"), agent, &parameters))
-    };
-    lab.nodes().iter().map(device).collect()
+/// A fence device for the BMC of a node, with `more` parameters.
+pub(crate) fn ipmi_device(
+    lab: &Lab,
+    agent: &str,
+    node: &str,
+    more: &str,
+) -> anyhow::Result<String> {
+    let parameters = format!(
+        "ip={} username={BMC_USER} password={BMC_PASSWORD} lanplus=1 cipher=3 \
+         pcmk_host_list={node} {more}",
+        lab.bmc_address(node)?
+    );
+    Ok(fence_device(&format!("power-{node}"), agent, &parameters))
 }
 
-/// IPMI fence devices and the resource `vip`, which starts on `node` and does not fail back.
+/// A fence device for the BMC of each node.
+pub(crate) fn ipmi_devices(lab: &Lab, agent: &str) -> anyhow::Result<String> {
+    lab.nodes().iter().map(|node| ipmi_device(lab, agent, node, "")).collect()
+}
+
+/// The built-in IPMI agent's fence devices and the resource `vip`; see [`vip_with`].
 pub(crate) fn fenced_vip(lab: &Lab, agent: &str, node: &str) -> anyhow::Result<String> {
-    let devices = ipmi_devices(lab, IPMI_AGENT)?;
+    Ok(vip_with(&ipmi_devices(lab, IPMI_AGENT)?, agent, node))
+}
+
+/// These devices and the resource `vip`, which starts on `node` and does not fail back.
+pub(crate) fn vip_with(devices: &str, agent: &str, node: &str) -> String {
     let vip = primitive("vip", agent, &format!("ip={VIP} cidr_netmask=24"), 2);
     let defaults = pairs("meta_attributes", "defaults", "resource-stickiness=100");
-    Ok(format!(
+    format!(
         "<resources>{devices}{vip}</resources><constraints>\
          <rsc_location id='vip-location' rsc='vip' node='{node}' score='50'/></constraints>\
          <rsc_defaults>{defaults}</rsc_defaults>"
-    ))
+    )
 }
 
 /// The resources `dummy1` to `dummyCOUNT`.

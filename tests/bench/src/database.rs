@@ -24,7 +24,7 @@ const WARM_UP: Duration = Duration::from_secs(15);
 /// The size of one unit of pgbench's scale, with a fill factor of 10.
 const SPARSE_SCALE_MB: u32 = 132;
 const FILL_TIME_MAX: Duration = Duration::from_secs(3600);
-/// The node whose packets may be delayed. No fault is applied to it, because a power cut would end the delay.
+/// The node whose packets may be delayed. No fault is applied to it, because switching it off would end the delay.
 const DISTANT: &str = "node3";
 
 #[derive(clap::Args)]
@@ -56,7 +56,7 @@ pub(crate) struct Args {
 enum Scenario {
     /// Four faults, when idle and at 300 transactions per second
     Small,
-    /// Switchover and power cut of a large database under saturating load
+    /// Switchover and failover of a large database under saturating load
     Large,
     /// Four faults at 300 transactions per second, with one standby behind a delay. Needs vde-switch,
     /// vde-wirefilter and iputils-ping
@@ -65,7 +65,7 @@ enum Scenario {
 
 #[derive(Clone, Copy)]
 enum Fault {
-    PowerCut,
+    HostOff,
     Switchover,
     KilledPostmaster,
     LostStandby,
@@ -73,14 +73,14 @@ enum Fault {
 
 impl Fault {
     const ALL: [Fault; 4] =
-        [Fault::PowerCut, Fault::Switchover, Fault::KilledPostmaster, Fault::LostStandby];
+        [Fault::HostOff, Fault::Switchover, Fault::KilledPostmaster, Fault::LostStandby];
 
     fn name(self) -> &'static str {
         match self {
-            Fault::PowerCut => "power cut of the primary",
+            Fault::HostOff => "primary switched off",
             Fault::Switchover => "switchover",
             Fault::KilledPostmaster => "postmaster killed",
-            Fault::LostStandby => "power cut of a standby",
+            Fault::LostStandby => "standby switched off",
         }
     }
 }
@@ -179,7 +179,7 @@ impl Subject<'_> {
                 std::thread::sleep(WARM_UP);
 
                 // With one run, nothing has to wait for the recovery of the node that lost power.
-                let faults = [Fault::Switchover, Fault::PowerCut];
+                let faults = [Fault::Switchover, Fault::HostOff];
                 self.measure_faults(
                     &faults,
                     &format!("{} MB, saturated", args.size_mb),
@@ -291,7 +291,7 @@ impl Subject<'_> {
         let standby = self.cluster.another(&[primary, DISTANT]);
         let since = Instant::now();
         match fault {
-            Fault::PowerCut => self.cluster.power_off(primary)?,
+            Fault::HostOff => self.cluster.power_off(primary)?,
             Fault::LostStandby => self.cluster.power_off(standby)?,
             Fault::Switchover => {
                 _ = self.cluster.sh(primary, &(self.switchover)(primary, standby))?

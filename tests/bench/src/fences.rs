@@ -1,4 +1,4 @@
-//! Time from a power cut until fencing is confirmed, for each kind of fence device. Without a device, the
+//! Time from switching a host off until fencing is confirmed, for each kind of fence device. Without a device, the
 //! time until the resources run elsewhere.
 
 use std::time::{Duration, Instant};
@@ -53,7 +53,7 @@ impl Kind {
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Number of power cuts per kind
+    /// Number of runs per kind
     #[arg(long, default_value_t = 3)]
     runs: usize,
     /// Measure only these kinds
@@ -109,7 +109,7 @@ fn measure_device(
     testbed.wait_idle()?;
     for run in 1..=runs {
         eprintln!("{}, {}, run {run} of {runs}", stack.name(), kind.name());
-        report.add_time(stack, kind.name(), cut_power(&testbed)?);
+        report.add_time(stack, kind.name(), switch_off(&testbed)?);
     }
     Ok(())
 }
@@ -147,8 +147,8 @@ fn devices(kind: Kind, lab: &Lab, disks: &[SharedDisk]) -> anyhow::Result<String
     })
 }
 
-/// Cuts the power of a node other than the DC; returns the time until the DC's fencing history shows success.
-fn cut_power(testbed: &Testbed) -> anyhow::Result<Duration> {
+/// Switches off a node other than the DC; returns the time until the DC's fencing history shows success.
+fn switch_off(testbed: &Testbed) -> anyhow::Result<Duration> {
     let dc = testbed.wait_ready()?;
     let victim = testbed.another(&[&dc]);
     // Without `--verbose`, only the last fence is listed.
@@ -169,7 +169,7 @@ fn cut_power(testbed: &Testbed) -> anyhow::Result<Duration> {
 
 fn measure_watchdogs(runs: usize, report: &mut Report) -> anyhow::Result<()> {
     let nodes = Watchdogs::start("watchdogs", WATCHDOG_TIMEOUT)?;
-    for (fault, loss) in [("power cut", Loss::Power), ("partition", Loss::Network)] {
+    for (fault, loss) in [("host off", Loss::Power), ("partition", Loss::Network)] {
         let kind = Kind::Watchdog.name();
         let name = format!("{kind} ({WATCHDOG_TIMEOUT}), {fault} to address elsewhere");
         for run in 1..=runs {

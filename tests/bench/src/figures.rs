@@ -18,12 +18,12 @@ const DUMMIES: usize = 50;
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Case {
-    /// All nodes start after a power cut
+    /// All nodes start after all were off
     ColdStart,
     /// The owner of the address is put in standby
     PlannedMove,
-    /// The owner loses power
-    PowerCut,
+    /// The owner is switched off; its BMC keeps running
+    HostOff,
     /// The owner is cut off from the other nodes
     Partition,
     /// The owner receives nothing from the other nodes
@@ -69,7 +69,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     for run in (1..=args.runs).filter(|_| args.postgresql) {
         eprintln!("PostgreSQL, run {run} of {}", args.runs);
         let took = Postgresql::start()?.cut_power_of_primary()?.took;
-        report.add_time(Stack::Systole, "PostgreSQL, power cut of the primary: writes again", took);
+        report.add_time(Stack::Systole, "PostgreSQL, primary switched off: writes again", took);
     }
     report.print(args.json);
     Ok(())
@@ -92,7 +92,7 @@ fn measure(args: &Args, stack: Stack, report: &mut Report) -> anyhow::Result<()>
             bench.planned_move()?;
         }
         for (case, name) in [
-            (Case::PowerCut, "power cut"),
+            (Case::HostOff, "host off"),
             (Case::Partition, "partition"),
             (Case::HearsNobody, "hears nobody"),
             (Case::IsNotHeard, "is not heard"),

@@ -1,4 +1,4 @@
-//! The figures of the README: start, failover, resource starts and memory of three nodes.
+//! Start, resource starts and memory of three nodes.
 //!
 //! Each run uses new hosts, and the stacks alternate. All timeouts have their defaults.
 
@@ -6,7 +6,6 @@ use std::time::Instant;
 
 use tests_lab::{Bmc, Lab};
 
-use crate::failover::Failover;
 use crate::report::Report;
 use crate::stack::{Stack, Stacks};
 use crate::testbed::Testbed;
@@ -47,18 +46,11 @@ fn measure(stack: Stack, resources: usize, report: &mut Report) -> anyhow::Resul
     let dc = testbed.wait_ready()?;
     report.add_time(stack, "daemons started until cluster ready", began.elapsed());
 
-    // The loss of the DC would add an election, so on both stacks another node has the address.
     let owner = testbed.another(&[&dc]);
     testbed.configure(&config::fenced_vip(&testbed, "ocf:heartbeat:IPaddr2", owner)?)?;
-    let failover = Failover::watch(&testbed);
+    testbed.wait_owner(&testbed.watch(config::VIP), None);
     testbed.wait_idle()?;
     add_memory(&testbed, "memory per node (PSS), VIP and fence devices", report)?;
-    let began = Instant::now();
-    testbed.power_off(&failover.owner)?;
-    let outage = failover.fenced(&testbed, began)?;
-    report.add_time(stack, "power cut until the VIP answers", outage.recovery);
-    testbed.rejoin(&failover.owner)?;
-    drop(failover);
 
     let began = Instant::now();
     testbed.configure(&config::dummies(config::DUMMY_AGENT, resources))?;

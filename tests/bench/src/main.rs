@@ -20,6 +20,7 @@ mod pacemaker;
 mod patroni;
 mod policy;
 mod previews;
+mod recovery;
 mod remotes;
 mod report;
 mod stack;
@@ -50,7 +51,7 @@ enum Verb {
     /// Outages of an address, a container and a database after faults of one node. Needs root, nftables,
     /// podman, busybox-static and postgresql-15
     Faults(faults::Args),
-    /// Time from a power cut until the fence is confirmed, for each kind of device. Needs root,
+    /// Time from switching a host off until the fence is confirmed, for each kind of device. Needs root,
     /// ipmitool and the unpacked packages of the end-to-end tests
     Fences(fences::Args),
     /// Recovery times after faults, and memory usage. Needs root and nft (package nftables)
@@ -58,7 +59,7 @@ enum Verb {
     /// Process group messaging, compared with Corosync. Needs root, Debian's package corosync, and a build of
     /// membership-libraries and tests-xtask
     Groups(groups::Args),
-    /// Start, failover, resource starts and memory of three nodes. Needs root and resource-agents
+    /// Start, resource starts and memory of three nodes. Needs root and resource-agents
     Headline(headline::Args),
     /// Checks that processor and disk load causes no fence and no failover. Needs the same as `faults`
     Load(faults::load::Args),
@@ -68,13 +69,16 @@ enum Verb {
     Policy(policy::Args),
     /// Time of the status, the health check and the preview of one change, by the size of the CIB
     Previews(previews::Args),
+    /// Outage of an address after the loss of its node, with two and three nodes. Needs root, nftables, ipmitool,
+    /// user-mode-linux and the unpacked packages of the end-to-end tests
+    Recovery(recovery::Args),
     /// Many remote nodes, and the loss of one of their connection hosts. Needs root
     Remotes(remotes::Args),
     /// Errors and pauses that clients of PgBouncer see during switchovers. Needs root, postgresql-15 and pgbouncer
     Switchovers(switchovers::Args),
     /// Speed of the tools, and CIB changes per second. Needs root
     Tools(tools::Args),
-    /// Power cut in a cluster of two nodes, with and without a witness. Needs root, corosync-qdevice,
+    /// A host is switched off in a cluster of two nodes with a witness or a database. Needs root, corosync-qdevice,
     /// corosync-qnetd and postgresql-15
     TwoNodes(two_nodes::Args),
     /// Outage of a virtual IP address after three faults, compared with keepalived. Needs root and keepalived
@@ -97,6 +101,7 @@ fn main() -> anyhow::Result<()> {
         Verb::Nodes(args) => nodes::run(&args),
         Verb::Policy(args) => policy::run(&args),
         Verb::Previews(args) => previews::run(&args),
+        Verb::Recovery(args) => recovery::run(&args),
         Verb::Remotes(args) => remotes::run(&args),
         Verb::Switchovers(args) => switchovers::run(&args),
         Verb::Tools(args) => tools::run(&args),

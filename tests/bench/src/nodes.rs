@@ -104,7 +104,7 @@ fn stay(testbed: &Testbed, seconds: u64, report: &mut Report) -> anyhow::Result<
     Ok(())
 }
 
-/// Cuts the power of a node other than the DC.
+/// Switches off a node other than the DC.
 fn lose_node(testbed: &Testbed, dc: &str, report: &mut Report) -> anyhow::Result<()> {
     let stack = testbed.stack;
     let lost = testbed.another(&[dc]);
@@ -115,7 +115,7 @@ fn lose_node(testbed: &Testbed, dc: &str, report: &mut Report) -> anyhow::Result
         let members = testbed.run(dc, &["crm_node", "--partition"]).unwrap_or_default();
         members.split_whitespace().count() == testbed.nodes().len() - 1
     })?;
-    report.add_time(stack, "power cut until the DC has the new membership", began.elapsed());
+    report.add_time(stack, "host off until the DC has the new membership", began.elapsed());
     if events.is_empty() {
         return Ok(());
     }

@@ -11,10 +11,16 @@ use tests_lab::{LabBuilder, UNPACKED, systole};
 /// Debian's `fence_ipmilan` has this name on the hosts, where `fence_ipmilan` is Systole's agent.
 pub(crate) const DEBIAN_IPMI_AGENT: &str = "fence_debian_ipmilan";
 
+/// `stonith-watchdog-timeout` for [`with_diskless_sbd`]: twice the default timeout of `sbd`, as is recommended.
+pub(crate) const SBD_FENCING_TIMEOUT: &str = "10s";
+/// Starts the daemons of a node. Corosync and `sbd` fork into the background once they are ready.
+pub(crate) const START: &str = "corosync && { [ -z \"$SBD_WATCHDOG_DEV\" ] || /usr/sbin/sbd -p /run/sbd.pid watch; } && exec pacemakerd";
+
 const COROSYNC: &str = "/usr/sbin/corosync";
 const PROGRAM_PACKAGES: [&str; 3] = ["pacemaker", "pacemaker-cli-utils", "pacemaker-remote"];
 const SCHEMA_PACKAGE: &str = "pacemaker-common";
-const LIBRARY_PACKAGES: [&str; 9] = [
+const LIBRARY_PACKAGES: [&str; 10] = [
+    "libaio1",
     "libcib27",
     "libcrmcluster29",
     "libcrmcommon34",
@@ -50,6 +56,23 @@ pub(crate) fn debian_ipmi_agent() -> PathBuf {
     Path::new(UNPACKED).join("fence-agents/usr/sbin/fence_ipmilan")
 }
 
+fn sbd() -> PathBuf {
+    Path::new(UNPACKED).join("sbd/usr/sbin/sbd")
+}
+
+/// Makes the nodes run `sbd` without disks. The hosts have no watchdog device, which does not change how long the
+/// other nodes wait; `sbd` still resets a host that loses quorum.
+pub(crate) fn with_diskless_sbd(lab: LabBuilder) -> anyhow::Result<LabBuilder> {
+    ensure!(sbd().exists(), "{} is missing: 'cargo xtask test --full' unpacks it", sbd().display());
+    Ok(lab
+        .env("SBD_WATCHDOG_DEV", "/dev/null")
+        .env("SBD_WATCHDOG_TIMEOUT", "5")
+        .env("SBD_SYNC_RESOURCE_STARTUP", "yes")
+        // These would act on the whole machine.
+        .env("SBD_TIMEOUT_ACTION", "noflush,reboot")
+        .env("SBD_MOVE_TO_ROOT_CGROUP", "no"))
+}
+
 /// A temporary directory with links to Pacemaker's programs and libraries.
 ///
 /// All libraries are in one directory, because a long `LD_LIBRARY_PATH` would slow down the start
@@ -71,6 +94,10 @@ impl Installation {
             symlink(systole(), this.program(agent))?;
         }
         symlink(debian_ipmi_agent(), this.program(DEBIAN_IPMI_AGENT))?;
+        // Pacemaker recognizes a running `sbd` by the path of its program, so a link would not do.
+        if sbd().exists() {
+            fs::copy(sbd(), this.program("sbd"))?;
+        }
         Ok(this)
     }
 
@@ -107,12 +134,16 @@ impl Installation {
     }
 
     /// The script that a host runs after each boot. It puts daemons and agents at the paths that
-    /// are compiled into Pacemaker, and creates the directories that its package would create.
+    /// are compiled into Pacemaker, and creates the directories that its package would create. It
+    /// also hides SysRq, with which Pacemaker and `sbd` would reset this machine instead of their host.
     pub(crate) fn boot_script(&self) -> String {
         let programs = self.programs();
         let programs = programs.display();
         format!(
             "set -e
+            for file in /proc/sysrq-trigger /proc/sys/kernel/sysrq; do
+                [ ! -e $file ] || mount --bind /dev/null $file
+            done
             agents=/usr/lib/ocf/resource.d/pacemaker
             mount --bind {UNPACKED}/pacemaker/usr/lib/pacemaker /usr/lib/pacemaker
             mount -t overlay overlay -o lowerdir={UNPACKED}/pacemaker$agents:$agents $agents

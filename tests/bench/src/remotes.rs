@@ -76,7 +76,7 @@ fn measure(stack: Stack, count: u32, report: &mut Report) -> anyhow::Result<()> 
     let lost = testbed.another(&[&dc]);
     let began = Instant::now();
     testbed.power_off(lost)?;
-    let name = "power cut of a cluster node until all are connected again";
+    let name = "cluster node off until all are connected again";
     testbed.poll(name, || {
         let status = testbed.status(&dc);
         status.offline.contains(lost) && is_complete(&status, count) && testbed.is_idle(&dc)

@@ -96,8 +96,7 @@ impl Testbed {
     fn start_daemons_on(&self, node: &str) -> anyhow::Result<()> {
         let start = match self.stack {
             Stack::Systole => "exec systole daemon",
-            // Corosync forks into the background once it accepts clients.
-            Stack::Pacemaker => "corosync && exec pacemakerd",
+            Stack::Pacemaker => pacemaker::START,
         };
         Ok(self.spawn(node, &["sh", "-c", &format!("exec >>/proc/1/fd/1 2>&1; {start}")])?)
     }

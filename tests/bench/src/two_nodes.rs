@@ -1,4 +1,4 @@
-//! A power cut in a cluster of two nodes, with and without a witness.
+//! A host is switched off in a cluster of two nodes. `recovery` measures an address without a witness.
 //!
 //! Each stack has its own witness, on the client's host. All timeouts have their defaults.
 
@@ -51,12 +51,12 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     let stacks = args.stacks.selected();
     let mut report = Report::default();
     for run in 1..=args.runs {
+        for &stack in &stacks {
+            eprintln!("{}, run {run} of {}", stack.name(), args.runs);
+            report.add_time(stack, "witness: until the VIP answers", address_outage(stack)?);
+        }
         for arbiter in [Arbiter::TwoNode, Arbiter::Witness] {
             eprintln!("{}, run {run} of {}", arbiter.name(), args.runs);
-            for &stack in &stacks {
-                let name = format!("{}: until the VIP answers", arbiter.name());
-                report.add_time(stack, &name, address_outage(stack, arbiter)?);
-            }
             if stacks.contains(&Stack::Systole) {
                 let name = format!("{}: PostgreSQL without writes", arbiter.name());
                 report.add_time(Stack::Systole, &name, database_outage(arbiter)?);
@@ -94,12 +94,10 @@ fn start_witness(cluster: &Cluster, stack: Stack) -> anyhow::Result<()> {
 }
 
 /// The node with the address is not the DC, as in the benchmark with three nodes.
-fn address_outage(stack: Stack, arbiter: Arbiter) -> anyhow::Result<Duration> {
-    let lab = arbiter.configure(Lab::cluster("two-nodes", 2).bmc(Bmc::Embedded));
+fn address_outage(stack: Stack) -> anyhow::Result<Duration> {
+    let lab = Arbiter::Witness.configure(Lab::cluster("two-nodes", 2).bmc(Bmc::Embedded));
     let testbed = Testbed::start(stack, lab)?;
-    if arbiter == Arbiter::Witness {
-        start_witness(&testbed, stack)?;
-    }
+    start_witness(&testbed, stack)?;
 
     let dc = testbed.wait_ready()?;
     let owner = testbed.another(&[&dc]);

@@ -33,7 +33,7 @@ pub(crate) struct Args {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fault {
-    PowerCut,
+    HostOff,
     PulledCable,
     /// The switch drops all of the node's packets, but the link stays up.
     DroppedPackets,
@@ -42,7 +42,7 @@ enum Fault {
 impl Fault {
     fn name(self) -> &'static str {
         match self {
-            Fault::PowerCut => "power cut",
+            Fault::HostOff => "host off",
             Fault::PulledCable => "pulled cable",
             Fault::DroppedPackets => "dropped packets",
         }
@@ -50,7 +50,7 @@ impl Fault {
 
     fn cause(self, testbed: &Testbed, node: &str) -> anyhow::Result<()> {
         match self {
-            Fault::PowerCut => testbed.power_off(node)?,
+            Fault::HostOff => testbed.power_off(node)?,
             Fault::PulledCable => testbed.set_cable(node, false)?,
             Fault::DroppedPackets => testbed.partition(&[&[node]])?,
         }
@@ -65,7 +65,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
         // The runs are spread over the period of the advertisements.
         let phase = args.advert_int * (f64::from(run) + 0.5) / f64::from(args.runs);
         let phase = Duration::try_from_secs_f64(phase)?;
-        for fault in [Fault::PowerCut, Fault::PulledCable, Fault::DroppedPackets] {
+        for fault in [Fault::HostOff, Fault::PulledCable, Fault::DroppedPackets] {
             eprintln!("{}, run {} of {}", fault.name(), run + 1, args.runs);
             measure(Stack::Systole.name(), &with_systole()?, fault, phase, &mut report)?;
             measure("keepalived", &with_keepalived(args.advert_int)?, fault, phase, &mut report)?;
@@ -136,7 +136,7 @@ fn measure(
         let figure = format!("{}: until another node answers", fault.name());
         report.add_time(name, &figure, tenure.first - since);
     }
-    if fault != Fault::PowerCut {
+    if fault != Fault::HostOff {
         std::thread::sleep(AFTERWARDS);
         let holders = testbed.nodes().iter().filter(|node| has_address(testbed, node)).count();
         let figure = format!("{}: nodes with the address afterwards", fault.name());

@@ -451,6 +451,28 @@ impl Lab {
         Ok(())
     }
 
+    /// Makes the switch drop the unicast packets between a node and the other nodes, for good. Clients and BMCs remain
+    /// reachable, and it also works for guests.
+    pub fn split_off(&self, node: &str) -> anyhow::Result<()> {
+        let mac = |host: &str| -> anyhow::Result<String> {
+            Ok(self.mac(host)?.map(|byte| format!("{byte:02x}")).join(":"))
+        };
+        let mut rules = String::new();
+        for other in self.nodes.iter().filter(|other| *other != node) {
+            let (own, other) = (mac(node)?, mac(other)?);
+            rules.push_str(&format!("ether saddr {own} ether daddr {other} drop; "));
+            rules.push_str(&format!("ether saddr {other} ether daddr {own} drop; "));
+        }
+
+        let table = format!(
+            "table bridge lab {{ chain split {{ type filter hook forward priority 0; {rules}}}; }}"
+        );
+        let add = || std::process::Command::new("nft").arg(&table).output();
+        let output = self.switch_network().run(add)?.context("nft (package nftables)")?;
+        ensure!(output.status.success(), "nft: {}", String::from_utf8_lossy(&output.stderr));
+        Ok(())
+    }
+
     /// Removes the packet loss rules of a host.
     pub fn lose_nothing(&self, host: &str) -> anyhow::Result<()> {
         self.sh(host, "nft delete table inet lab").map(drop)

@@ -15,7 +15,7 @@ const DATA_DISK: &str = "/var/lib/postgresql";
 /// A fault of the node with the services, unless its name says standby.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Fault {
-    PowerCut,
+    HostOff,
     HostFrozen,
     DaemonKilled,
     DaemonFrozen,
@@ -83,7 +83,7 @@ impl Fault {
         };
 
         match self {
-            Fault::PowerCut => site.power_off(node)?,
+            Fault::HostOff => site.power_off(node)?,
             Fault::HostFrozen => {
                 signal_container(site, SIGSTOP)?;
                 site.freeze(node)?;

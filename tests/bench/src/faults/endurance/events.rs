@@ -12,7 +12,7 @@ const MOMENT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Event {
-    PowerCut,
+    HostOff,
     Isolation,
     CablePulledBriefly,
     HostFrozenBriefly,
@@ -29,7 +29,7 @@ pub(super) enum Event {
 
 impl Event {
     pub(super) const ALL: [Event; 13] = [
-        Event::PowerCut,
+        Event::HostOff,
         Event::Isolation,
         Event::CablePulledBriefly,
         Event::HostFrozenBriefly,
@@ -45,12 +45,12 @@ impl Event {
     ];
 
     pub(super) fn may_need_fence(self) -> bool {
-        matches!(self, Event::PowerCut | Event::Isolation)
+        matches!(self, Event::HostOff | Event::Isolation)
     }
 
     pub(super) fn cause(self, site: &Site, victim: &str) -> anyhow::Result<()> {
         match self {
-            Event::PowerCut => {
+            Event::HostOff => {
                 bring_services_to(site, victim)?;
                 site.power_off(victim)?;
             }
