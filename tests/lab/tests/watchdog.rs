@@ -125,6 +125,15 @@ fn the_quick_start_survives_a_pulled_power_cord() {
     must(&guests, "node1", "systole stonith watchdog disable");
     let disarmed = "systole stonith watchdog status | grep -c 'no watchdog is armed'";
     wait_for(&guests, "node1", disarmed, "3");
+
+    // Setup arms them too, but for a script only on request.
+    let setup = "systole cluster setup lab node1=10.77.0.1 node2=10.77.0.2 node3=10.77.0.3";
+    let said = must(&guests, "node1", &format!("{setup} </dev/null; {disarmed}"));
+    assert!(said.contains(warning), "{said}");
+    let said = must(&guests, "node1", &format!("{setup} --watchdog </dev/null"));
+    assert_eq!(said.matches("counts as fenced 12.1 s after its loss").count(), 3, "{said}");
+    assert!(!said.contains(warning), "{said}");
+
     let boots = ["node1", "node2", "node3"].map(|node| guests.lives(node).unwrap().len());
     assert_eq!(boots, [1, 1, 2]);
 }
