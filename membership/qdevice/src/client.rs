@@ -72,7 +72,8 @@ pub enum Input {
     Replaced(Box<Settings>),
     /// All members have received and applied an [`Effect::Vote`].
     Told { ring: RingId, vote: bool },
-    /// Fence devices have reported, since the ring with this number was installed, that these nodes are off.
+    /// These nodes hold no vote: they have announced their leave, or fence devices have reported, since the ring
+    /// with this number was installed, that they are off.
     PoweredOff { ring: u64, nodes: Vec<NodeId> },
     /// The connection requested by [`Effect::Connect`] is established.
     Connected,
@@ -178,6 +179,10 @@ pub struct Client {
     secured: bool,
     ring: Option<(RingId, Vec<NodeId>)>,
     quorate: bool,
+    /// Whether the witness has been sent this ring's members on this connection.
+    is_ring_reported: bool,
+    /// Nodes that are known to be down in this ring, until the witness can be told.
+    down_nodes: Vec<NodeId>,
     /// The vote this node announced in this ring, and whether the members have received it.
     vote: Option<(bool, bool)>,
     /// Sequence numbers of decisions to acknowledge once the members have received them.
@@ -210,6 +215,8 @@ impl Client {
             secured: false,
             ring: None,
             quorate: false,
+            is_ring_reported: false,
+            down_nodes: Vec::new(),
             vote: None,
             unconfirmed: Vec::new(),
             fresh: Instant::default(),
@@ -335,6 +342,8 @@ impl Client {
         }
         self.ring = Some((ring, members));
         self.vote = None;
+        self.is_ring_reported = false;
+        self.down_nodes.clear();
         match self.link {
             Link::Up => self.check(true),
             // No reply can be expected from the witness now, so do not make the members wait.
@@ -386,10 +395,23 @@ impl Client {
 
     fn report_powered_off(&mut self, seq: u64, nodes: Vec<NodeId>) {
         // In a later ring, the nodes may have been back.
+        if self.ring.as_ref().is_none_or(|(ring, _)| ring.seq != seq) {
+            return;
+        }
+
+        self.down_nodes.retain(|node| !nodes.contains(node));
+        self.down_nodes.extend(nodes);
+        self.send_down_nodes();
+    }
+
+    /// The witness ignores a report about a ring that it does not know.
+    fn send_down_nodes(&mut self) {
         if let Some((ring, _)) = self.ring
-            && ring.seq == seq
             && self.link == Link::Up
+            && self.is_ring_reported
+            && !self.down_nodes.is_empty()
         {
+            let nodes = std::mem::take(&mut self.down_nodes);
             self.send(Message::PoweredOff { ring, nodes });
         }
     }
@@ -404,8 +426,8 @@ impl Client {
         }
     }
 
-    /// Closes the connection, but only after the members know that this node has lost the vote. The witness
-    /// may reassign it as soon as the connection closes.
+    /// Closes the connection, but only after the members know that this node has lost the vote.
+    /// `corosync-qnetd` and the witness of 0.2.0 reassign it as soon as the connection closes.
     fn end(&mut self, now: Instant, reason: &str) {
         self.connection_error(reason);
         self.link = Link::Ending;
@@ -442,6 +464,7 @@ impl Client {
         self.link = Link::Down(now + RETRY + stagger_delay);
         self.reader = Reader::default();
         self.secured = false;
+        self.is_ring_reported = false;
         self.unconfirmed.clear();
         self.echoes.clear();
         self.next_check = None;
@@ -610,6 +633,9 @@ impl Client {
         let list = List::Membership { ring: *ring, heuristics: self.heuristics };
         self.send(Message::NodeList { list, nodes });
         self.send_quorum();
+
+        self.is_ring_reported = true;
+        self.send_down_nodes();
     }
 
     fn send_quorum(&mut self) {

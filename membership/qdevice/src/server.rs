@@ -2,12 +2,14 @@
 //! one partition.
 //!
 //! The vote moves in two phases. It is first revoked from all losing nodes, and granted to the winners only
-//! after the losers have acknowledged, so two partitions never hold it at once. A node that does not
-//! acknowledge blocks the transfer until its connection times out, by which time it has released the vote,
-//! or until a former member of its ring reports that it is powered off.
+//! after the losers have acknowledged, so two partitions never hold it at once.
 //!
-//! The number of connections ([`Settings::connections_max`]), the message size and the idle time are all
-//! bounded.
+//! A vote is a lease. It ends when its node acknowledges the loss, when it expires, or when a former member of
+//! the node's ring reports that the node is down. The end of a connection does not end it: a firewall or proxy
+//! can reset one end of a connection without the node's knowledge.
+//!
+//! The number of connections and leases ([`Settings::connections_max`]), the message size and the idle time are
+//! all bounded.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -39,7 +41,8 @@ pub struct Settings {
     pub certificate_required: bool,
     /// Default `keep_active_partition_tie_breaker` for nodes that do not set it.
     pub keep_active: bool,
-    /// Maximum concurrent connections; further ones are closed.
+    /// Maximum concurrent connections; further ones are closed. They are also closed while this many
+    /// disconnected nodes may hold a vote.
     pub connections_max: usize,
 }
 
@@ -125,6 +128,16 @@ pub struct Node {
     last_sent_seq: u32,
     /// Whether the node has acknowledged that decision.
     confirmed: bool,
+    /// The vote was granted on this connection, and the node has not acknowledged its loss since.
+    may_hold_vote: bool,
+}
+
+/// A vote that a node may still hold, although the connection on which it was granted has ended.
+#[derive(Clone, Debug)]
+struct Lease {
+    /// The node's last report on that connection.
+    voter: Voter,
+    until: Instant,
 }
 
 /// A connection, as tools show it.
@@ -157,6 +170,7 @@ enum Phase {
 #[derive(Clone, Debug, Default)]
 struct Cluster {
     nodes: BTreeMap<NodeId, ConnectionId>,
+    leases: BTreeMap<NodeId, Lease>,
     /// Nodes that have connected since the witness started, and so hold no vote of its predecessor.
     seen: BTreeSet<NodeId>,
     /// The partition that was last granted the vote.
@@ -164,6 +178,18 @@ struct Cluster {
     /// The partition chosen to get it next.
     chosen: BTreeSet<NodeId>,
     phase: Phase,
+}
+
+impl Cluster {
+    /// When the leases of all nodes outside the chosen partition have expired.
+    fn leased_until(&self) -> Instant {
+        let losers = self.leases.iter().filter(|(node, _)| !self.chosen.contains(node));
+        losers.map(|(_, lease)| lease.until).max().unwrap_or_default()
+    }
+
+    fn is_unused(&self) -> bool {
+        self.nodes.is_empty() && self.leases.is_empty()
+    }
 }
 
 /// The witness state machine.
@@ -197,12 +223,18 @@ impl Server {
             Phase::HeldUp(until) => Some(until),
             _ => None,
         });
-        self.connections.values().map(|c| c.until).chain(held_up).min()
+        let expiries = self.leases().map(|lease| lease.until);
+        self.connections.values().map(|c| c.until).chain(held_up).chain(expiries).min()
+    }
+
+    fn leases(&self) -> impl Iterator<Item = &Lease> {
+        self.clusters.values().flat_map(|cluster| cluster.leases.values())
     }
 
     /// Connections by cluster name, sorted by node id within a cluster.
     pub fn clusters(&self) -> impl Iterator<Item = (&str, Vec<&Connection>)> {
-        self.clusters.iter().map(|(name, cluster)| {
+        let connected = self.clusters.iter().filter(|(_, cluster)| !cluster.nodes.is_empty());
+        connected.map(|(name, cluster)| {
             let nodes = cluster.nodes.values().filter_map(|id| self.connections.get(id));
             (name.as_str(), nodes.collect())
         })
@@ -232,14 +264,21 @@ impl Server {
         for id in silent.collect::<Vec<_>>() {
             self.drop_connection(now, id, "the connection timed out");
         }
+
+        for cluster in self.clusters.values_mut() {
+            cluster.leases.retain(|_, lease| lease.until > now);
+        }
+        self.clusters.retain(|_, cluster| !cluster.is_unused());
+
         for name in self.clusters.keys().cloned().collect::<Vec<_>>() {
             self.grant_vote(now, &name);
         }
     }
 
     fn opened(&mut self, now: Instant, id: ConnectionId, address: String) {
-        if self.connections.len() >= self.settings.connections_max {
-            let reason = format!("the limit of {} connections is reached", self.connections.len());
+        let limit = self.settings.connections_max;
+        if self.connections.len() >= limit || self.leases().count() >= limit {
+            let reason = format!("the limit of {limit} connections is reached");
             self.effects.push_back(Effect::Notice(Notice::Refused { address, reason }));
             self.effects.push_back(Effect::Close(id));
             return;
@@ -259,13 +298,21 @@ impl Server {
     fn left(&mut self, now: Instant, id: ConnectionId, reason: &str) {
         let Some(connection) = self.connections.remove(&id) else { return };
         let (Some(name), Some(node)) = (connection.cluster, connection.node) else { return };
-        let (cluster, node, reason) = (name.clone(), node.init.node, reason.to_owned());
-        self.effects.push_back(Effect::Notice(Notice::Left { cluster, node, reason }));
-        if let Some(cluster) = self.clusters.get_mut(&name) {
-            cluster.nodes.remove(&node);
-            if cluster.nodes.is_empty() {
-                self.clusters.remove(&name);
-            }
+        let node_id = node.init.node;
+        let notice =
+            Notice::Left { cluster: name.clone(), node: node_id, reason: reason.to_owned() };
+        self.effects.push_back(Effect::Notice(notice));
+
+        let Some(cluster) = self.clusters.get_mut(&name) else { return };
+        cluster.nodes.remove(&node_id);
+        if node.may_hold_vote && connection.until > now {
+            // An earlier connection may have had a longer heartbeat interval.
+            let earlier = cluster.leases.get(&node_id).map_or(now, |lease| lease.until);
+            let until = connection.until.max(earlier);
+            cluster.leases.insert(node_id, Lease { voter: node.voter, until });
+        }
+        if cluster.is_unused() {
+            self.clusters.remove(&name);
         }
         self.decide(now, &name);
     }
@@ -375,12 +422,7 @@ impl Server {
                 let (ring, vote) = (node.voter.ring, self.decide_for(now, id));
                 self.send(id, seq, Message::AskForVoteReply { ring, vote });
             }
-            Message::VoteInfoReply => {
-                node.confirmed |= seq == Some(node.last_sent_seq);
-                if let Some(name) = connection.cluster.clone() {
-                    self.grant_vote(now, &name);
-                }
-            }
+            Message::VoteInfoReply => self.acknowledged(now, id, seq),
             Message::HeuristicsChange(heuristics) => {
                 node.voter.heuristics = heuristics;
                 let (ring, vote) = (node.voter.ring, self.decide_for(now, id));
@@ -389,6 +431,28 @@ impl Server {
             _ => return Err(ErrorCode::UNEXPECTED),
         }
         Ok(())
+    }
+
+    fn acknowledged(&mut self, now: Instant, id: ConnectionId, seq: Option<u32>) {
+        let Some(Connection { cluster: Some(name), node: Some(node), .. }) =
+            self.connections.get_mut(&id)
+        else {
+            return;
+        };
+        if seq != Some(node.last_sent_seq) {
+            return;
+        }
+
+        node.confirmed = true;
+        if node.vote == Some(Vote::Nack) {
+            node.may_hold_vote = false;
+            if let Some(cluster) = self.clusters.get_mut(name) {
+                cluster.leases.remove(&node.init.node);
+            }
+        }
+
+        let name = name.clone();
+        self.grant_vote(now, &name);
     }
 
     fn introduced(
@@ -432,6 +496,7 @@ impl Server {
             vote: None,
             last_sent_seq: 0,
             confirmed: true,
+            may_hold_vote: false,
         });
         let (cluster, address) = (name.clone(), connection.address.clone());
         let node = init.node;
@@ -518,27 +583,37 @@ impl Server {
         Ok(())
     }
 
-    /// Ends the connections of nodes that are off, which would otherwise hold up the vote until they time out.
+    /// Ends the connections and leases of nodes that are down, which would otherwise hold up the vote until they
+    /// time out.
     fn drop_powered_off(&mut self, now: Instant, reporter: ConnectionId, nodes: &[NodeId]) {
         let Some(Connection { cluster: Some(name), node: Some(reporter), .. }) =
             self.connections.get(&reporter)
         else {
             return;
         };
-        let Some(cluster) = self.clusters.get(name) else { return };
-        let reason = format!("node {} reports that it is powered off", reporter.voter.id);
+        let name = name.clone();
+        let reporter = reporter.voter.clone();
+        let is_down =
+            |voter: &Voter| nodes.contains(&voter.id) && decision::is_left_behind(voter, &reporter);
 
+        let Some(cluster) = self.clusters.get(&name) else { return };
         let mut dead = Vec::new();
-        for id in nodes.iter().filter_map(|node| cluster.nodes.get(node)) {
+        for id in cluster.nodes.values() {
             let node = self.connections.get(id).and_then(|connection| connection.node.as_ref());
-            if node.is_some_and(|node| decision::is_left_behind(&node.voter, &reporter.voter)) {
+            if node.is_some_and(|node| is_down(&node.voter)) {
                 dead.push(*id);
             }
         }
 
+        let reason = format!("node {} reports that it is powered off or has left", reporter.id);
         for id in dead {
             self.drop_connection(now, id, &reason);
         }
+
+        if let Some(cluster) = self.clusters.get_mut(&name) {
+            cluster.leases.retain(|_, lease| !is_down(&lease.voter));
+        }
+        self.grant_vote(now, &name);
     }
 
     /// Runs the decision and returns the immediate reply for the node that triggered it.
@@ -576,13 +651,13 @@ impl Server {
     /// Grants the vote to the chosen partition once no other node can hold it.
     fn grant_vote(&mut self, now: Instant, name: &str) {
         let Some(cluster) = self.clusters.get(name) else { return };
-        let trusted_at = self.trusted_at(cluster);
+        let free_at = self.trusted_at(cluster).max(cluster.leased_until());
         let Some(cluster) = self.clusters.get_mut(name) else { return };
         if cluster.phase == Phase::Idle {
             return;
         }
-        if now < trusted_at {
-            cluster.phase = Phase::HeldUp(trusted_at);
+        if now < free_at {
+            cluster.phase = Phase::HeldUp(free_at);
             return;
         }
         cluster.phase = Phase::TakingBack;
@@ -611,8 +686,7 @@ impl Server {
         let nodes = cluster.nodes.values().filter_map(|id| self.connections.get(id)?.node.as_ref());
         let all = |node: &Node| node.voter.configured.is_subset(&cluster.seen);
         let missing = nodes.filter(|node| !all(node));
-        let longest = missing.map(|node| node.init.heartbeat_ms).max().unwrap_or(0);
-        self.started + Duration::from_millis(longest.into())
+        self.started + missing.map(|node| idle_timeout(&node.init)).max().unwrap_or_default()
     }
 
     /// Sends this vote to all affected nodes. A node that has not reported its members yet is notified after
@@ -627,6 +701,7 @@ impl Server {
                 node.last_sent_seq = node.last_sent_seq.wrapping_add(1);
                 node.confirmed = false;
                 node.vote = Some(vote);
+                node.may_hold_vote |= vote == Vote::Ack;
                 let message = Message::VoteInfo { ring: node.voter.ring, vote };
                 let frame = Frame { seq: Some(node.last_sent_seq), message };
                 self.effects.push_back(Effect::Send(*at, frame.encode()));
@@ -635,7 +710,8 @@ impl Server {
     }
 }
 
-/// Idle timeout for a node, which releases its own vote after one heartbeat interval.
+/// How long a silent node keeps its connection and its lease. It releases the vote after one heartbeat interval,
+/// and needs the rest to notify its partition.
 fn idle_timeout(init: &Init) -> Duration {
     Duration::from_millis(init.heartbeat_ms.into()) * 3 / 2
 }

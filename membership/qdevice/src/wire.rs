@@ -94,8 +94,8 @@ pub enum Message {
     SetOption(Changes),
     /// The resulting settings.
     SetOptionReply(Changes),
-    /// Fence devices have reported, since this ring was installed, that these nodes are off. It is sent as a
-    /// [`Message::SetOption`], which any witness answers.
+    /// These nodes have announced their leave, or fence devices have reported, since this ring was installed,
+    /// that they are off. It is sent as a [`Message::SetOption`], which any witness answers.
     PoweredOff { ring: RingId, nodes: Vec<NodeId> },
     /// Heartbeat request.
     EchoRequest,

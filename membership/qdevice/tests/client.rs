@@ -137,3 +137,22 @@ fn heuristics_run_before_membership_and_report_changes() {
         }
     }
 }
+
+/// The witness ignores a report about a ring that it does not know yet.
+#[test]
+fn nodes_that_are_down_are_reported_after_the_membership() {
+    let time = Duration::from_secs(1);
+    let checks = Some(Checks { timeout: time, sync_timeout: time, interval: None });
+    let (mut client, _) = greeted(Settings { checks, ..settings() }, Tls::Off);
+    accept(&mut client);
+    let nodes = vec![NodeId(2)];
+
+    let early = handle(&mut client, Input::PoweredOff { ring: RING.seq, nodes: nodes.clone() });
+    assert_eq!(sent(&early), []);
+    let report = sent(&handle(&mut client, Input::Checked(true))).pop();
+    assert_eq!(report, Some(Message::PoweredOff { ring: RING, nodes }));
+
+    handle(&mut client, Input::Ring { ring: RingId { seq: 8, ..RING }, members: vec![NodeId(1)] });
+    let later = sent(&handle(&mut client, Input::Checked(true)));
+    assert!(!later.iter().any(|message| matches!(message, Message::PoweredOff { .. })));
+}

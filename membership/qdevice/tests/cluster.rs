@@ -314,7 +314,7 @@ impl World {
     fn fault(&mut self) {
         let count = u32::try_from(self.nodes.len()).unwrap();
         let id = 1 + u32::try_from(self.rng.below(count.into())).unwrap();
-        match self.rng.below(6) {
+        match self.rng.below(8) {
             0 | 1 => {
                 let places: Vec<u64> = (0..count).map(|_| self.rng.below(2)).collect();
                 self.places = (1..).zip(places).collect();
@@ -323,9 +323,28 @@ impl World {
             2 => self.cut.push(id),
             3 => self.cut.clear(),
             4 => self.restart_witness(),
+            5 => self.reset_at_witness(id),
+            6 => self.reset_at_node(id),
             _ => self.crash(id, count),
         }
         self.after(500, 15_000, Event::Fault);
+    }
+
+    /// A firewall drops a connection, and only the witness learns of it.
+    fn reset_at_witness(&mut self, id: u32) {
+        let Some(connection) = self.nodes.get_mut(&id).unwrap().connection.take() else { return };
+        self.outboxes.remove(&connection);
+        self.server.handle(self.now, connection, server::Input::Closed);
+    }
+
+    /// A firewall drops a connection, and only the node learns of it.
+    fn reset_at_node(&mut self, id: u32) {
+        let node = self.nodes.get_mut(&id).unwrap();
+        if node.up && node.connection.take().is_some() {
+            node.inbox.clear();
+            node.client.handle(self.now, client::Input::Closed("reset".to_owned()));
+            self.drain(id);
+        }
     }
 
     /// The witness loses all state; nodes notice on their next contact.

@@ -31,6 +31,10 @@ const INIT: Init = Init {
 fn send(server: &mut Server, id: u64, message: Message) -> (Vec<(u64, Message)>, bool) {
     let bytes = Frame { seq: Some(1), message }.encode();
     server.handle(NOW, ConnectionId(id), Input::Received(bytes));
+    output(server, id)
+}
+
+fn output(server: &mut Server, id: u64) -> (Vec<(u64, Message)>, bool) {
     let (mut sent, mut closed) = (Vec::new(), false);
     while let Some(effect) = server.poll_effect() {
         match effect {
@@ -232,4 +236,128 @@ fn a_node_that_has_reported_its_own_ring_is_not_believed_to_be_off() {
 
     assert_eq!(granted(sent), []);
     assert_eq!(server.connections(), 2);
+}
+
+const SECOND_ALONE: RingId = RingId { node: NodeId(2), seq: 5 };
+/// When the witness can be sure that a vote from [`NOW`] has expired.
+const LEASE: Duration = Duration::from_secs(12);
+
+fn reset(server: &mut Server, id: u64) -> Vec<u64> {
+    server.handle(NOW, ConnectionId(id), Input::Closed);
+    granted(output(server, id).0)
+}
+
+/// Lets time pass while the node on this connection keeps in touch.
+fn wait(server: &mut Server, id: u64, time: Duration) -> Vec<u64> {
+    let bytes = Frame { seq: Some(1), message: Message::EchoRequest }.encode();
+    server.handle(NOW + time, ConnectionId(id), Input::Received(bytes));
+    server.handle_timeout(NOW + time);
+    granted(output(server, id).0)
+}
+
+/// Connects a node of a cluster of two, which reports that it is alone.
+fn join_alone(server: &mut Server, id: u64, node: u32) -> Vec<u64> {
+    assert_eq!(join(server, id, "a", Init { node: NodeId(node), ..INIT }), ErrorCode::NONE);
+    let list = List::Config { initial: true, version: None };
+    let nodes = vec![(NodeId(1), None), (NodeId(2), None)];
+    send(server, id, Message::NodeList { list, nodes });
+    report_ring(server, id, RingId { node: NodeId(node), seq: 5 }, &[node])
+}
+
+#[test]
+fn a_vote_outlasts_its_connection() {
+    let mut server = with_silent_first_node(SECOND_ALONE);
+
+    assert_eq!(reset(&mut server, 1), []);
+    assert_eq!(wait(&mut server, 2, LEASE - Duration::from_millis(1)), []);
+    assert_eq!(server.poll_timeout(), Some(NOW + LEASE));
+    assert_eq!(wait(&mut server, 2, LEASE), [2]);
+}
+
+#[test]
+fn a_vote_outlasts_a_protocol_error() {
+    let mut server = with_silent_first_node(SECOND_ALONE);
+
+    let (sent, is_closed) = send(&mut server, 1, Message::EchoReply);
+
+    assert!(is_closed);
+    assert_eq!(granted(sent), []);
+}
+
+#[test]
+fn a_vote_outlasts_all_connections_of_its_cluster() {
+    let mut server = with_silent_first_node(SECOND_ALONE);
+    reset(&mut server, 2);
+    reset(&mut server, 1);
+    assert_eq!(server.clusters().count(), 0);
+
+    assert_eq!(join_alone(&mut server, 3, 2), []);
+    assert_eq!(wait(&mut server, 3, LEASE), [3]);
+}
+
+#[test]
+fn a_disconnected_node_that_is_off_does_not_hold_up_the_vote() {
+    let mut server = with_silent_first_node(SECOND_ALONE);
+    reset(&mut server, 1);
+
+    let report = Message::PoweredOff { ring: SECOND_ALONE, nodes: vec![NodeId(1)] };
+
+    assert_eq!(granted(send(&mut server, 2, report).0), [2]);
+}
+
+#[test]
+fn a_node_that_has_confirmed_the_loss_holds_no_vote() {
+    let mut server = with_silent_first_node(SECOND_ALONE);
+    let bytes = |seq| Frame { seq: Some(seq), message: Message::VoteInfoReply }.encode();
+    report_ring(&mut server, 1, RingId { node: NodeId(1), seq: 5 }, &[1]);
+    for seq in 1..10 {
+        server.handle(NOW, ConnectionId(2), Input::Received(bytes(seq)));
+    }
+    assert_eq!(granted(output(&mut server, 2).0), [1]);
+
+    reset(&mut server, 2);
+
+    assert_eq!(report_ring(&mut server, 1, RingId { node: NodeId(1), seq: 9 }, &[1]), [1]);
+}
+
+#[test]
+fn a_new_connection_ends_a_vote_only_by_confirming_the_loss() {
+    let mut server = with_silent_first_node(SECOND_ALONE);
+    reset(&mut server, 2);
+
+    assert_eq!(join(&mut server, 3, "a", Init { node: NodeId(2), ..INIT }), ErrorCode::NONE);
+    assert_eq!(report_ring(&mut server, 1, RingId { node: NodeId(1), seq: 5 }, &[1]), []);
+    assert_eq!(report_ring(&mut server, 3, SECOND_ALONE, &[2]), []);
+
+    assert_eq!(granted(send(&mut server, 3, Message::VoteInfoReply).0), [1]);
+}
+
+#[test]
+fn a_restarted_witness_waits_out_the_votes_of_its_predecessor() {
+    let mut server = Server::new(SETTINGS, NOW);
+
+    assert_eq!(join_alone(&mut server, 1, 2), []);
+    assert_eq!(wait(&mut server, 1, LEASE - Duration::from_millis(1)), []);
+    assert_eq!(wait(&mut server, 1, LEASE), [1]);
+}
+
+#[test]
+fn votes_without_a_connection_are_bounded() {
+    let mut server = Server::new(Settings { connections_max: 3, ..SETTINGS }, NOW);
+    for id in 0..3 {
+        join(&mut server, id, &format!("cluster{id}"), INIT);
+        assert_eq!(report_ring(&mut server, id, INIT.ring, &[1]), []);
+        let list = List::Config { initial: true, version: None };
+        let nodes = vec![(NodeId(1), None)];
+        assert_eq!(granted(send(&mut server, id, Message::NodeList { list, nodes }).0), [id]);
+        reset(&mut server, id);
+    }
+
+    let opened = Input::Opened { address: "test".to_owned() };
+    server.handle(NOW, ConnectionId(3), opened.clone());
+    assert_eq!(server.connections(), 0);
+
+    server.handle_timeout(NOW + LEASE);
+    server.handle(NOW + LEASE, ConnectionId(4), opened);
+    assert_eq!(server.connections(), 1);
 }

@@ -107,6 +107,9 @@ pub struct RingView {
     /// Members of rings committed since the previous view but not installed locally, ascending. Any of them
     /// may have installed such a ring. Empty in a transitional view.
     pub met: Vec<NodeId>,
+    /// Nodes whose latest known incarnation has announced its leave, ascending. Members may know of different
+    /// ones. Empty in a transitional view.
+    pub left: Vec<NodeId>,
     /// Each member's attachment at the time the view was agreed; the same on all members. Empty in
     /// a transitional view.
     pub attachments: BTreeMap<NodeId, Vec<u8>>,

@@ -158,6 +158,8 @@ pub enum Event {
         /// The ring id. Its number increases when the device changes.
         ring: RingId,
         members: Vec<NodeId>,
+        /// Nodes that have announced their leave, and so hold no vote of the device.
+        left: Vec<NodeId>,
     },
     /// The ring's members changed; ordered with the process group messages.
     Members {

@@ -100,7 +100,7 @@ impl Device {
         self.input(Input::Told { ring, vote });
     }
 
-    /// Reports the nodes that were found to be off while the ring with this number waits for the witness.
+    /// Reports the nodes that have left, or were found to be off while the ring with this number waits for the witness.
     pub fn powered_off(&self, ring: u64, nodes: Vec<NodeId>) {
         self.input(Input::PoweredOff { ring, nodes });
     }

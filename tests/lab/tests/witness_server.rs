@@ -114,6 +114,26 @@ fn nodes_need_the_certificate_of_their_cluster() {
     assert!(!list(&lab).contains("Cluster \"other\""));
 }
 
+/// With the longest `timeout`, the vote of the node that has left would outlast this test.
+#[test]
+fn the_witness_does_not_wait_for_a_node_that_has_left() {
+    let lab = Cluster::lab("witness-left", 2).witness_with("timeout: 150000", "tls: off");
+    let lab = lab.build().unwrap();
+    start_witness(&lab, "off");
+    let cluster = Cluster::start_lab(lab);
+    cluster
+        .wait("both nodes have the vote", || list(&cluster).matches("Vote:\t\t\tACK").count() == 2);
+
+    cluster.ok("node1", "cluster stop").unwrap();
+
+    cluster.wait("node2 alone has the vote", || {
+        let status = cluster.sh("node2", "corosync-quorumtool -s; true").unwrap();
+        let status = Vec::from_iter(status.split_whitespace()).join(" ");
+        status.contains("Nodes: 1") && status.contains("Total votes: 2")
+    });
+    assert!(quorate(&cluster, "node2"));
+}
+
 /// With the longest `timeout`, the witness would wait for the silent node for longer than this test does.
 #[test]
 fn the_witness_does_not_wait_for_a_node_that_is_off() {

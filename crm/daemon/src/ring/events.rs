@@ -74,11 +74,14 @@ impl Translator {
                 sink(RingEvent::Node(Input::View(view)));
             }
             Event::Device(config) => self.device.lock().configure(&config),
-            Event::Ring { ring, members } => {
+            Event::Ring { ring, members, left } => {
                 // The view may wait for the quorum device. Until it decides, its last decision holds: other
                 // partitions get its vote only after this node has released it.
                 self.progress.gathers.store(false, Ordering::Release);
                 self.device.lock().ring(ring, members.clone());
+                if !left.is_empty() {
+                    self.device.lock().powered_off(ring.seq, left);
+                }
                 sink(RingEvent::Node(Input::WitnessAsked { ring: ring.seq, members }));
             }
             Event::DeviceVote { ring, vote } => self.device.lock().told(ring, vote),

@@ -173,8 +173,10 @@ fn leaving_node_is_removed_immediately() {
     world.run_for(ms(500));
     world.leave(NodeId(2));
     assert!(world.run_until(ms(10), |w| w.is_one_ring(&[NodeId(1), NodeId(3)])));
+    assert_eq!(world.view(NodeId(1)).unwrap().left, [NodeId(2)]);
     world.start(NodeId(2));
     assert!(world.run_until(ms(100), |w| w.is_one_ring(&ids(1..=3))));
+    assert_eq!(world.view(NodeId(1)).unwrap().left, []);
 }
 
 /// The new node will be the representative but cannot reach all members yet. Once the token stops for one

@@ -160,12 +160,12 @@ impl Driver {
         self.agree();
         let aligns = self.extract_summaries(view.id, &mut view.attachments);
         let RingView { id, ring, members, transitional_members, met, attachments, .. } = view;
-        let RingView { version, transitional, .. } = view;
+        let RingView { version, transitional, left, .. } = view;
         if !transitional {
             self.ring = wire::RingId { node: ring.rep, seq: id };
             self.attach = true;
             if self.config.quorum.device.is_some() {
-                (self.sink)(Event::Ring { ring: self.ring, members: members.clone() });
+                (self.sink)(Event::Ring { ring: self.ring, members: members.clone(), left });
             }
             (self.sink)(Event::Members {
                 ring: self.ring,

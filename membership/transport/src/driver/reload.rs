@@ -500,7 +500,7 @@ impl Driver {
         if config.device_identity() != self.config.device_identity() {
             self.ring.seq = self.views.quorum().device_ring();
             let members = self.views.view().members.clone();
-            (self.sink)(Event::Ring { ring: self.ring, members });
+            (self.sink)(Event::Ring { ring: self.ring, members, left: Vec::new() });
         }
         // The members must still reach each other if DNS is down.
         address::reuse_resolved(&mut places, &unresolved, &self.config, &self.places);

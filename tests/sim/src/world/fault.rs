@@ -73,6 +73,10 @@ pub enum Fault {
     WitnessCut(NodeId),
     /// `NODE reaches the witness again`
     WitnessReached(NodeId),
+    /// `witness loses its connection to NODE`, and the node does not notice.
+    ResetAtWitness(NodeId),
+    /// `NODE loses its connection to the witness`, and the witness does not notice.
+    ResetAtNode(NodeId),
     /// `disk of NODE is full`
     DiskFull(NodeId),
     /// `disk of NODE hangs`: it completes no write, and reports no error.
@@ -190,6 +194,7 @@ impl Fault {
             Fault::BlackHole(..) => Kind::Cut,
             Fault::WitnessStops | Fault::WitnessStarts => Kind::Cut,
             Fault::WitnessCut(_) | Fault::WitnessReached(_) => Kind::Cut,
+            Fault::ResetAtWitness(_) | Fault::ResetAtNode(_) => Kind::Cut,
             Fault::RingFull(_) | Fault::Install(..) => Kind::Daemon,
             Fault::DeadDevice(_) | Fault::LiveDevice(_) | Fault::SlowDevices(_) => Kind::Devices,
             Fault::UnreliableDevice(_) | Fault::Bmc(..) | Fault::PullCord(_) => Kind::Devices,
@@ -268,6 +273,12 @@ impl Fault {
             ["witness", "starts"] => Fault::WitnessStarts,
             [name, "does", "not", "reach", "the", "witness"] => Fault::WitnessCut(node(name)?),
             [name, "reaches", "the", "witness", "again"] => Fault::WitnessReached(node(name)?),
+            ["witness", "loses", "its", "connection", "to", name] => {
+                Fault::ResetAtWitness(node(name)?)
+            }
+            [name, "loses", "its", "connection", "to", "the", "witness"] => {
+                Fault::ResetAtNode(node(name)?)
+            }
             [by, "does", "not", "hear", from, ref link @ ..] => {
                 let link = match link {
                     [] => None,
@@ -378,6 +389,8 @@ impl fmt::Display for Fault {
             Fault::WitnessStarts => write!(f, "witness starts"),
             Fault::WitnessCut(id) => write!(f, "node{id} does not reach the witness"),
             Fault::WitnessReached(id) => write!(f, "node{id} reaches the witness again"),
+            Fault::ResetAtWitness(id) => write!(f, "witness loses its connection to node{id}"),
+            Fault::ResetAtNode(id) => write!(f, "node{id} loses its connection to the witness"),
             Fault::DeadDevice(id) => write!(f, "node{id} fence device fails"),
             Fault::LiveDevice(id) => write!(f, "node{id} fence device works"),
             Fault::UnreliableDevice(id) => write!(f, "node{id} fence device is unreliable"),

@@ -60,6 +60,7 @@ pub(super) fn draw_with(scenario: &Scenario, forgets: bool) -> Vec<Planned> {
     }
     if votes::has_device(scenario.nodes as usize, scenario.seed) {
         draw.lose_witness(end);
+        draw.reset_witness_connections(scenario.seed, end);
     }
     if votes::allows_downscale(scenario.nodes as usize, scenario.seed) {
         draw.shut_nodes_down(end);
@@ -333,6 +334,19 @@ impl Draw {
             self.add_after(back, over);
             let pause = self.within(500, 15_000);
             self.at += back + pause;
+        }
+    }
+
+    /// Resets connections to the witness at one end. A generator of its own leaves the seed's other faults alone.
+    fn reset_witness_connections(&mut self, seed: u64, end: Duration) {
+        let mut rng = Rng::new(seed ^ 0x7265_7365_7473);
+        let mut at = ms(CALM_MS);
+        while at < end {
+            at += rng.between(ms(500), ms(12_000));
+            let id = NodeId(1 + rng.below(self.nodes.into()) as u32);
+            let fault =
+                if rng.chance(700) { Fault::ResetAtWitness(id) } else { Fault::ResetAtNode(id) };
+            self.all.push(Planned { at, fault });
         }
     }
 

@@ -186,6 +186,8 @@ impl World {
             Fault::WitnessStarts => self.start_witness(),
             Fault::WitnessCut(id) => _ = self.faults.witness_cut.insert(*id),
             Fault::WitnessReached(id) => _ = self.faults.witness_cut.remove(id),
+            Fault::ResetAtWitness(id) => self.reset_at_witness(*id),
+            Fault::ResetAtNode(id) => self.reset_at_node(*id),
             Fault::Jitter(time) => self.faults.jitter_ms = millis(*time),
             Fault::Dump(id, time) => self.crash(*id, *time),
             Fault::ForgedDump(id) => _ = self.faults.dumps.insert(*id),

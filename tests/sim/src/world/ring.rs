@@ -199,7 +199,7 @@ impl World {
         let now = self.now;
         if !new.transitional {
             let number = RingId { node: new.ring.rep, seq: new.id };
-            self.tell_device(id, number, new.members.clone());
+            self.tell_device(id, number, new.members.clone(), new.left.clone());
         }
         self.group_view(id, &new);
         let on_corosync = self.on_corosync;

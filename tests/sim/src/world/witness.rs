@@ -100,6 +100,29 @@ impl World {
         }
     }
 
+    /// Drops a node's connections, as a firewall may. Only the witness learns of it.
+    pub(super) fn reset_at_witness(&mut self, node: NodeId) {
+        for id in self.drop_connections(node) {
+            if let Some(server) = &mut self.witness.server {
+                server.handle(self.now, id, server::Input::Closed);
+            }
+        }
+        self.witness_step(Step::Wake);
+    }
+
+    /// Drops a node's connections. Only the node learns of it.
+    pub(super) fn reset_at_node(&mut self, node: NodeId) {
+        let dropped = self.drop_connections(node);
+        if !dropped.is_empty() && self.paused(node).is_none() {
+            self.device(node, client::Input::Closed("reset".to_owned()));
+        }
+    }
+
+    fn drop_connections(&mut self, node: NodeId) -> Vec<ConnectionId> {
+        let own = self.witness.connections.extract_if(.., |_, connection| connection.node == node);
+        own.map(|(id, _)| id).collect()
+    }
+
     fn send_to_node(&mut self, id: ConnectionId, data: Option<Vec<u8>>) {
         if let Some(connection) = self.witness.connections.get_mut(&id) {
             connection.to_node.push_back(data);
@@ -182,8 +205,14 @@ impl World {
         }
     }
 
-    /// A host has installed a ring.
-    pub(super) fn tell_device(&mut self, id: NodeId, ring: RingId, members: Vec<NodeId>) {
+    /// A host has installed a ring, and knows that these nodes have `left`.
+    pub(super) fn tell_device(
+        &mut self,
+        id: NodeId,
+        ring: RingId,
+        members: Vec<NodeId>,
+        left: Vec<NodeId>,
+    ) {
         let now = self.now;
         let on_corosync = self.on_corosync;
         let host = self.host(id);
@@ -193,6 +222,7 @@ impl World {
 
         let Some(device) = &mut own.device else { return };
         device.handle(now, client::Input::Ring { ring, members: members.clone() });
+        device.handle(now, client::Input::PoweredOff { ring: ring.seq, nodes: left });
         if !on_corosync && let Some(daemon) = &mut host.daemon {
             daemon.node.handle(local, Input::WitnessAsked { ring: ring.seq, members });
         }
