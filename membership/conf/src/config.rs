@@ -13,10 +13,13 @@ use crate::keys;
 use crate::logging::{self, Logging};
 use crate::nodes::{self, Node};
 use crate::tree::{self, ConfErrors, Findings, Section, Warning};
+use crate::value::CmapValue;
 use crate::values::Values;
 
 /// Default port of link 0; link *n* uses this plus *n*.
 const PORT: u16 = 5405;
+/// The code point that asks networks for low delay.
+const EXPEDITED_FORWARDING: u8 = 46;
 
 /// The configured transport. It is always UDP unicast here; the value is kept for tools.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -58,6 +61,8 @@ pub struct TotemConfig {
     pub max_messages: Option<u32>,
     /// `netmtu`: the largest IP packet to send, if the path supports it.
     pub netmtu: u32,
+    /// `ip_dscp`: the code point of the ring's packets, from 0 to 63.
+    pub dscp: u8,
     pub heartbeat_interval: Option<Duration>,
     pub heartbeat_suspect: Option<Duration>,
     pub heartbeat_suspect_max: Option<Duration>,
@@ -291,6 +296,10 @@ fn read_totem(root: &Section, nodes: &[Node], found: &mut Findings<'_>) -> Totem
         window: v.number("window_size"),
         max_messages: v.number("max_messages"),
         netmtu: v.number("netmtu").unwrap_or(1500),
+        dscp: match v.get("ip_dscp") {
+            Some((_, CmapValue::U8(code))) => code,
+            _ => EXPEDITED_FORWARDING,
+        },
         heartbeat_interval: v.millis("heartbeat_interval"),
         heartbeat_suspect: v.millis("heartbeat_suspect"),
         heartbeat_suspect_max: v.millis("heartbeat_suspect_max"),

@@ -23,6 +23,8 @@ pub(crate) enum Kind {
     Switch,
     /// `1`/`0` (or a boolean word), stored in cmap as 8 bits.
     Flag,
+    /// A differentiated services code point, by name or number; stored in cmap as 8 bits.
+    Dscp,
     /// A non-empty string.
     Text,
     /// One of these keywords.
@@ -86,7 +88,7 @@ impl Key {
             Kind::Millis => "duration",
             Kind::Number(..) | Kind::Byte(_) | Kind::Port | Kind::Long => "integer",
             Kind::Switch | Kind::Flag => "boolean",
-            Kind::Text => "string",
+            Kind::Text | Kind::Dscp => "string",
             Kind::Word(_) => "select",
         }
     }
@@ -175,6 +177,9 @@ impl Kind {
             Kind::Switch => switch(value)
                 .map(|_| CmapValue::Text(value.to_owned()))
                 .ok_or_else(|| invalid_value("`yes`, `no`, `on` or `off`", "yes")),
+            Kind::Dscp => dscp(value).map(CmapValue::U8).ok_or_else(|| {
+                invalid_value("a number from 0 to 63, or one of cs0 to cs7, af11 to af43, ef", "ef")
+            }),
             Kind::Text if value.is_empty() => Err(invalid_value("a value", "...")),
             Kind::Text => Ok(CmapValue::Text(value.to_owned())),
             Kind::Word(words) => {
@@ -196,6 +201,22 @@ fn invalid_value(expected: &str, example: &str) -> (String, String) {
 
 fn number(value: &str, min: u32, max: u32) -> Option<u32> {
     value.parse().ok().filter(|n| (min..=max).contains(n))
+}
+
+/// Parses the name of a code point (RFC 2474, 2597 and 3246), or a number as C writes it.
+fn dscp(value: &str) -> Option<u8> {
+    let value = value.to_ascii_lowercase();
+    let code = match *value.as_bytes() {
+        [b'e', b'f'] => 46,
+        [b'c', b's', class @ b'0'..=b'7'] => (class - b'0') * 8,
+        [b'a', b'f', class @ b'1'..=b'4', drop @ b'1'..=b'3'] => {
+            (class - b'0') * 8 + (drop - b'0') * 2
+        }
+        [b'0', b'x', ..] => u8::from_str_radix(&value[2..], 16).ok()?,
+        [b'0', ..] => u8::from_str_radix(&value, 8).ok()?,
+        _ => value.parse().ok()?,
+    };
+    (code <= 63).then_some(code)
 }
 
 /// Parses `yes`, `on`, `1`, `true` and their opposites, case-insensitively.

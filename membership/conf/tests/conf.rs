@@ -129,6 +129,28 @@ fn with_totem(lines: &str) -> String {
 }
 
 #[test]
+fn dscp_is_a_name_or_a_number() {
+    assert_eq!(good(&with_totem("")).totem.dscp, 46);
+
+    let cases = [("af41", 34), ("0x22", 34), ("042", 34), ("34", 34), ("CS6", 48), ("0", 0)];
+    for (value, code) in cases {
+        let config = good(&with_totem(&format!("ip_dscp: {value}")));
+        assert_eq!(config.totem.dscp, code, "{value}");
+        assert_eq!(config.warnings, []);
+    }
+
+    for value in ["64", "0x40", "0x", "af44", "cs8", "-1", "fast"] {
+        let error = bad(&with_totem(&format!("ip_dscp: {value}")));
+        assert!(error.ends_with("`ip_dscp: ef`"), "{error}");
+    }
+}
+
+#[test]
+fn counter_mode_ciphers_select_encryption() {
+    assert!(good(&with_totem("crypto_cipher: aes256-ctr")).totem.encrypted);
+}
+
+#[test]
 fn encryption_must_be_disabled_explicitly() {
     let cases = [
         ("", true),
@@ -215,8 +237,9 @@ fn reports_all_invalid_values_with_line_and_remedy() {
         bad(&text),
         "corosync.conf:2: totem.token: \"soon\" is not a number of milliseconds from 1 to \
          4294967295; use, for example, `token: 1000`\n\
-         corosync.conf:3: totem.crypto_cipher: \"rot13\" is not one of none, aes256, aes192, \
-         aes128, 3des; use, for example, `crypto_cipher: none`\n\
+         corosync.conf:3: totem.crypto_cipher: \"rot13\" is not one of aes256, aes192, aes128, \
+         aes256-ctr, aes192-ctr, aes128-ctr, 3des, none; use, for example, \
+         `crypto_cipher: aes256`\n\
          corosync.conf:4: totem.heartbeat_suspect: a node would be suspected after 60 ms, but \
          heartbeats are sent only every 50 ms; set heartbeat_suspect to at least twice \
          heartbeat_interval, preferably five times"

@@ -196,6 +196,7 @@ impl Driver {
             let socket = LinkSocket::bind_early(*link, local).map_err(|source| {
                 StartError::Socket { link: *link, address: local.to_string(), source }
             })?;
+            socket.prioritize(config.totem.dscp);
             sockets.push(socket);
         }
         let encrypted = key.is_some();

@@ -30,6 +30,9 @@ const FULL: usize = 44;
 const BUFFER_BYTES: usize = 8 << 20;
 /// How long to wait when the send buffer is full.
 const WAIT_MS: i32 = 2;
+/// `TC_PRIO_INTERACTIVE`: the first band of `pfifo_fast`, `prio` and `fq`, and the highest priority that needs no
+/// privilege.
+const PRIORITY: u32 = 6;
 /// Headers of IPv4 and UDP, and of IPv6 and UDP.
 const HEADERS_V4: usize = 28;
 const HEADERS_V6: usize = 48;
@@ -113,16 +116,32 @@ impl LinkSocket {
             socket.set_only_v6(true)?;
         }
         grow_buffers(&socket);
-        // Request low-delay service; networks may ignore it.
-        let _ = match local {
-            SocketAddr::V4(_) => socket.set_tos_v4(0xb8),
-            SocketAddr::V6(_) => socket.set_tclass_v6(0xb8),
-        };
         socket.bind(&local.into())?;
         enable_gro(&socket);
         let buffers = (0..BATCH_IN).map(|_| vec![0; PACKET_MAX]).collect();
         let (is_v6, trains) = (local.is_ipv6(), AtomicBool::new(true));
         Ok(LinkSocket { link, socket, is_v6, buffers, queue: Vec::new(), to_first: 0, trains })
+    }
+
+    /// Marks the packets with `dscp` for the network, and puts them first in this host's transmit queues.
+    pub(crate) fn prioritize(&self, dscp: u8) {
+        let class = u32::from(dscp) << 2;
+        let marked = if self.is_v6 {
+            self.socket.set_tclass_v6(class)
+        } else {
+            self.socket.set_tos_v4(class)
+        };
+        if let Err(error) = marked {
+            tracing::warn!("link {}: cannot apply ip_dscp: {error}", self.link);
+        }
+
+        // Setting the TOS also resets the priority, so the order matters.
+        if let Err(error) = self.socket.set_priority(PRIORITY) {
+            tracing::warn!(
+                "link {}: cannot raise the priority of packets: {error}; other traffic may delay them",
+                self.link
+            );
+        }
     }
 
     pub(crate) fn fd(&self) -> RawFd {
@@ -448,6 +467,16 @@ mod tests {
         let mut got = Vec::new();
         receiver.receive(|_, train| got.extend(train.datagrams().map(|d| d.len()))).unwrap();
         assert_eq!(got, [1400]);
+    }
+
+    #[test]
+    fn packets_go_first_whatever_their_dscp() {
+        let link = LinkSocket::bind(0, "127.0.0.1:0".parse().unwrap()).unwrap();
+        for dscp in [46, 0, 34] {
+            link.prioritize(dscp);
+            assert_eq!(link.socket.tos_v4().unwrap(), u32::from(dscp) << 2);
+            assert_eq!(link.socket.priority().unwrap(), 6);
+        }
     }
 
     fn outgoing(node: u32, size: usize, fill: u8, to: SocketAddr) -> Outgoing {

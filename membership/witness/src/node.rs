@@ -13,7 +13,7 @@ use membership_conf::Config;
 use membership_qdevice::client::{Checks, Client, Effect, Input, Notice, Settings};
 use membership_qdevice::wire::{RingId, Tls};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 use tokio_rustls::TlsConnector;
@@ -24,7 +24,7 @@ use crate::checks;
 use crate::clock::Clock;
 use crate::mailbox::{self, DeviceEvent};
 use crate::show;
-use crate::stream::Stream;
+use crate::stream::{Stream, prioritize};
 use crate::tools::{self, ToolRequest};
 
 /// Bytes read at once.
@@ -342,15 +342,21 @@ async fn connect(device: membership_conf::Device) -> anyhow::Result<Stream> {
         address",
     );
     for address in found.filter(fits) {
-        match TcpStream::connect(address).await {
-            Ok(stream) => {
-                stream.set_nodelay(true)?;
-                return Ok(Stream::Plain(stream));
-            }
+        match open(address).await {
+            Ok(stream) => return Ok(Stream::Plain(stream)),
             Err(error) => last = error,
         }
     }
     Err(last.into())
+}
+
+async fn open(address: SocketAddr) -> io::Result<TcpStream> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    prioritize((&socket).into());
+
+    let stream = socket.connect(address).await?;
+    stream.set_nodelay(true)?;
+    Ok(stream)
 }
 
 /// Starts TLS. The certificates are reread each time because they may have been renewed.

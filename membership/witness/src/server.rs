@@ -19,7 +19,7 @@ use crate::Options;
 use crate::certificates::{self, common_name};
 use crate::clock::Clock;
 use crate::show;
-use crate::stream::Stream;
+use crate::stream::{Stream, prioritize};
 use crate::tools::{self, ToolRequest};
 
 /// Send queue capacity per node; a node that lets it fill up is disconnected.
@@ -58,6 +58,7 @@ fn listen(options: &Options) -> io::Result<TcpListener> {
             SocketAddr::V6(_) => TcpSocket::new_v6()?,
         };
         socket.set_reuseaddr(true)?;
+        prioritize((&socket).into());
         socket.bind(address)?;
         socket.listen(BACKLOG)
     };
@@ -201,6 +202,8 @@ async fn connection(
     acceptor: Option<TlsAcceptor>,
 ) -> io::Result<()> {
     stream.set_nodelay(true)?;
+    // Not every kernel passes the listener's priority on.
+    prioritize((&stream).into());
     let mut stream = Stream::Plain(stream);
     let mut message = Vec::new();
     // Stop reading messages after a TLS request, because the handshake follows.

@@ -4,9 +4,20 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
+
+/// `TC_PRIO_INTERACTIVE`, as for the ring's packets.
+const PRIORITY: u32 = 6;
+
+/// Puts a socket's packets first in this host's transmit queues, so that a busy link does not cost the vote.
+pub(crate) fn prioritize(socket: SockRef<'_>) {
+    if let Err(error) = socket.set_priority(PRIORITY) {
+        tracing::warn!("cannot raise the priority of the witness's packets: {error}");
+    }
+}
 
 pub(crate) enum Stream {
     Plain(TcpStream),

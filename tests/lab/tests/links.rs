@@ -102,6 +102,27 @@ done"#;
 }
 
 #[test]
+fn packets_of_both_ip_versions_are_marked_and_go_first() {
+    let second = r"sed -i 's/ring0_addr: 10.77.0.\(.*\)/&\n        ring1_addr: fd77::\1/' $conf";
+    let cluster = start("priority", second);
+    let has_class = |class: &str| {
+        let shows = |port: u16, field: &str| {
+            let socket = cluster.sh("node1", &format!("ss -Huan --tos sport = :{port}")).unwrap();
+            socket.contains(&format!("{field}:{class}")) && socket.contains("class_id:0x6")
+        };
+        shows(5405, "tos") && shows(5406, "tclass")
+    };
+    assert!(has_class("0xb8"));
+
+    for node in cluster.nodes() {
+        cluster.sh(node, &format!(r"sed -i 's/^totem {{/&\n    ip_dscp: af41/' {CONF}")).unwrap();
+    }
+    cluster.must("node1", "cluster reload");
+
+    cluster.wait("the new value applies", || has_class("0x88"));
+}
+
+#[test]
 fn a_healthy_link_replaces_a_slow_lossy_one() {
     let second =
         r"sed -i 's/ring0_addr: 10.77.0.\(.*\)/&\n        ring1_addr: 10.77.1.10\1/' $conf";

@@ -6,8 +6,18 @@ const ANY: Kind = Kind::Number(0, u32::MAX);
 const SOME: Kind = Kind::Number(1, u32::MAX);
 /// Timeout range in milliseconds for a peer outside the cluster network.
 const SOME_SECONDS: Kind = Kind::Number(1000, 600_000);
-const CIPHERS: Kind = Kind::Word(&["none", "aes256", "aes192", "aes128", "3des"]);
-const HASHES: Kind = Kind::Word(&["none", "md5", "sha1", "sha256", "sha384", "sha512"]);
+/// An error message suggests the first word, which must not be the one that disables encryption.
+const CIPHERS: Kind = Kind::Word(&[
+    "aes256",
+    "aes192",
+    "aes128",
+    "aes256-ctr",
+    "aes192-ctr",
+    "aes128-ctr",
+    "3des",
+    "none",
+]);
+const HASHES: Kind = Kind::Word(&["sha256", "sha384", "sha512", "sha1", "md5", "none"]);
 const PRIORITIES: Kind =
     Kind::Word(&["alert", "crit", "debug", "emerg", "err", "info", "notice", "warning"]);
 const IP_VERSIONS: Kind = Kind::Word(&["ipv4", "ipv6", "ipv4-6", "ipv6-4"]);
@@ -136,9 +146,10 @@ pub const KEYS: &[Key] = &[
     key("totem", "cancel_token_hold_on_retransmit", Kind::Switch, "no")
         .about("Whether retransmissions cancel the token hold")
         .idle(ADAPTIVE_TIMING),
-    key("totem", "ip_dscp", Kind::Number(0, 63), "0")
-        .about("DSCP value of the cluster's packets")
-        .idle("packets are not marked"),
+    key("totem", "ip_dscp", Kind::Dscp, "ef").about(
+        "DSCP value of the ring's packets: a name such as `af41`, or a number such as 34 or 0x22; 0 leaves them \
+         unmarked",
+    ),
     key("totem", "knet_pmtud_interval", ANY, "30")
         .about("Interval between path MTU discoveries")
         .idle(CONTINUOUS_PMTUD),

@@ -547,6 +547,9 @@ impl Driver {
         self.sockets.retain(|s| configured(s.link) && !replaced.contains(&s.link));
         self.sockets.extend(new);
         self.sockets.sort_by_key(|s| s.link);
+        for socket in &self.sockets {
+            socket.prioritize(self.config.totem.dscp);
+        }
         self.readable.clear();
         let v6 = self.places.iter().any(|((node, _), place)| *node == self.me && place.is_ipv6());
         let s = settings(&self.config, self.me, None, self.saved, 0, &self.sockets, v6);
