@@ -11,7 +11,7 @@ use membership_qdevice::wire::{
     TieBreaker, Tls, Vote,
 };
 
-const NOW: Instant = Instant(1);
+const NOW: Instant = Instant(100_000_000_000);
 const SETTINGS: Settings = Settings {
     tls: Tls::Off,
     certificate_required: true,
@@ -200,7 +200,7 @@ fn granted(sent: Vec<(u64, Message)>) -> Vec<u64> {
 
 /// Two nodes, of which the second has formed a ring of its own. The first has not reported since.
 fn with_silent_first_node(own_ring: RingId) -> Server {
-    let mut server = Server::new(SETTINGS, NOW);
+    let mut server = Server::new(SETTINGS, Instant(1));
     for id in [1, 2] {
         join(&mut server, id.into(), "a", Init { node: NodeId(id), ..INIT });
         let list = List::Config { initial: true, version: None };

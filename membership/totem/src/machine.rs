@@ -19,6 +19,8 @@ mod peers;
 mod pieces;
 mod progress;
 mod quarantine;
+mod regroup;
+mod rivals;
 mod token;
 mod versions;
 
@@ -45,6 +47,7 @@ use keys::Spare;
 pub use peers::Liveness;
 use peers::{Peer, SOON};
 use progress::Stall;
+use regroup::Regrouping;
 
 /// Ring sequence numbers are persisted this far ahead, so that ring formation never waits for the disk.
 const PERSIST_AHEAD: u64 = 1 << 20;
@@ -85,6 +88,9 @@ pub enum Input {
     /// nothing is delivered. Applies to members that fall silent from now on. All members should use the same
     /// setting, because the first to declare a member lost decides.
     ToleratePauses(bool),
+    /// Whether this node's partition has quorum, which it may have without a majority of the nodes. Only a ring
+    /// without quorum splits to form a majority.
+    Quorate(bool),
     /// Rotates the key of an encrypted ring.
     Key(KeyChange),
     /// Leave the ring; the machine does nothing afterwards.
@@ -156,6 +162,8 @@ pub enum Reason {
     Diverged(NodeId),
     /// The node list has changed.
     Configured,
+    /// The local node leaves members of its minority behind, to form a majority with other nodes.
+    Regrouping,
 }
 
 /// Effects for the driver to execute.
@@ -351,11 +359,14 @@ pub struct Totem {
     pub(crate) stalled: Option<Stall>,
     /// When repeated retransmissions, or a commit token, last failed.
     pub(crate) stalled_at: Option<Instant>,
+    /// The last progress of the ring that this node has most recently given up.
+    stuck_since: Instant,
     /// The successor that has not accepted the tokens of new rings, and the number of such rings.
     failed_formations: Option<(NodeId, u32)>,
     /// The number of frames that were sent in pieces.
     split_frames: u64,
     faults: Faults,
+    regrouping: Regrouping,
     /// Token visits still needed to confirm that the ring did not continue without us during a pause. No
     /// messages are sent until then.
     pub(crate) doubt: u8,
@@ -435,9 +446,11 @@ impl Totem {
             wanted: false,
             stalled: None,
             stalled_at: None,
+            stuck_since: now,
             failed_formations: None,
             split_frames: 0,
             faults: Faults::default(),
+            regrouping: Regrouping::default(),
             doubt: 0,
             visited_at: now,
             confirmed_at: None,
@@ -473,6 +486,7 @@ impl Totem {
             }
             Input::Configure(new) => self.configure(*new),
             Input::ToleratePauses(tolerates) => self.tolerates_pauses = tolerates,
+            Input::Quorate(is_quorate) => self.regrouping.is_quorate = is_quorate,
             Input::Key(change) => self.change_key(change),
             Input::Leave => self.leave(),
             Input::PortClosed(_) if paused => {}

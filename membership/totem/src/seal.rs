@@ -74,8 +74,8 @@ pub enum Reject {
 pub(crate) struct Header {
     pub(crate) sender: NodeId,
     pub(crate) incarnation: Incarnation,
-    salt: u64,
-    counter: u64,
+    pub(crate) salt: u64,
+    pub(crate) counter: u64,
     /// The protocol versions the sender supports in its ring.
     pub(crate) versions: Versions,
 }
@@ -143,6 +143,11 @@ impl Keyring {
             versions: Versions::new(bytes[34], bytes[35]),
         })
     }
+}
+
+/// The sender that a datagram names, which proves nothing.
+pub(crate) fn claimed_sender(bytes: &[u8]) -> Option<NodeId> {
+    (bytes.len() >= HEADER && bytes[0] == LAYOUT).then(|| NodeId(word32(&bytes[6..10])))
 }
 
 fn epoch(counter: u64) -> u64 {

@@ -132,9 +132,14 @@ pub(crate) struct Driver {
     /// Sockets for "port unreachable" replies, and whether they are readable.
     answers: IcmpSockets,
     answered: bool,
-    rejected: (u64, Option<Instant>),
+    /// The source of the datagram that is being handled.
+    source: Option<IpAddr>,
+    /// By source: the number of rejected datagrams, and when that was last logged.
+    rejected: BTreeMap<Option<IpAddr>, (u64, Option<Instant>)>,
     /// The vote counter has a new attachment for the next view.
     attach: bool,
+    /// A quorum decision that Totem has yet to learn.
+    quorate: Option<bool>,
     /// Last pause-tolerance setting passed to Totem.
     tolerates_pauses: bool,
     silence_limit: Option<SilenceLimit>,
@@ -234,8 +239,10 @@ impl Driver {
             readable: Vec::new(),
             answers: IcmpSockets::open(),
             answered: false,
-            rejected: (0, None),
+            source: None,
+            rejected: BTreeMap::new(),
             attach: true,
+            quorate: None,
             tolerates_pauses: false,
             silence_limit,
             discarding: false,
@@ -465,7 +472,8 @@ impl Driver {
                 let known = &self.known_sources;
                 let take = |from: &SocketAddr, train: SegmentBatch<'_>| {
                     if known.contains(&from.ip()) {
-                        batch.push(train.datagrams());
+                        let source = from.ip();
+                        batch.push(train.datagrams().map(move |bytes| (source, bytes)));
                     }
                 };
                 let more = match socket.receive(take) {
@@ -475,10 +483,11 @@ impl Driver {
                         false
                     }
                 };
-                for bytes in batch.into_iter().flatten() {
+                for (source, bytes) in batch.into_iter().flatten() {
                     if self.discarding {
                         break;
                     }
+                    self.source = Some(source);
                     self.machine.handle(realtime::now(), Input::Packet { link, bytes });
                     self.drain();
                     // Flush now so that the token is not delayed by later datagrams.
@@ -639,6 +648,9 @@ impl Driver {
     fn next_internal_input(&mut self) -> Option<Input> {
         if let Some(change) = self.key_changes.pop_front() {
             return Some(Input::Key(change));
+        }
+        if let Some(quorate) = self.quorate.take() {
+            return Some(Input::Quorate(quorate));
         }
         // Attach first, because a single node forms a new ring as soon as it is reconfigured.
         if std::mem::take(&mut self.attach) {

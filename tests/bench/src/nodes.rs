@@ -1,11 +1,13 @@
-//! A large cluster on this machine: its start, its idle cost, its stability and the loss of a node.
+//! A large cluster on this machine: its start, its idle cost, its stability, its return after a total cut, and the
+//! loss of a node.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use tests_lab::{Bmc, Lab};
 
+use crate::config;
 use crate::footprint::cpu_time;
 use crate::report::Report;
 use crate::stack::{Stack, Stacks};
@@ -24,6 +26,9 @@ pub(crate) struct Args {
     /// Seconds for which the membership must stay stable
     #[arg(long, default_value_t = 60)]
     stay: u64,
+    /// Also cut all nodes off from each other for these numbers of seconds, with fence devices
+    #[arg(long, value_name = "SECONDS", value_delimiter = ',')]
+    cut: Vec<u64>,
     /// Number of runs per measurement
     #[arg(long, default_value_t = 1)]
     runs: usize,
@@ -47,11 +52,13 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     for run in 1..=args.runs {
         for stack in &stacks {
             eprintln!("{}, run {run} of {}", stack.name(), args.runs);
-            let lab = Lab::cluster("nodes", args.count.into()).bmc(Bmc::None);
+            let bmc = if args.cut.is_empty() { Bmc::None } else { Bmc::Embedded };
+            let lab = Lab::cluster("nodes", args.count.into()).bmc(bmc);
             let testbed = Testbed::boot(*stack, lab)?;
-            let result = start(&testbed, &mut report).and_then(|dc| {
+            let result = start(&testbed, &mut report).and_then(|()| {
                 stay(&testbed, args.stay, &mut report)?;
-                lose_node(&testbed, &dc, &mut report)
+                cut_all(&testbed, &args.cut, &mut report)?;
+                lose_node(&testbed, &testbed.wait_ready()?, &mut report)
             });
             let kept = args.logs.as_ref().map(|directory| keep_logs(&testbed, directory));
             result.and(kept.transpose())?;
@@ -61,8 +68,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Starts the daemons and returns the DC.
-fn start(testbed: &Testbed, report: &mut Report) -> anyhow::Result<String> {
+fn start(testbed: &Testbed, report: &mut Report) -> anyhow::Result<()> {
     let stack = testbed.stack;
     let began = Instant::now();
     testbed.start_daemons()?;
@@ -72,7 +78,7 @@ fn start(testbed: &Testbed, report: &mut Report) -> anyhow::Result<String> {
     testbed.poll("the DC is idle", || testbed.is_idle(&dc))?;
     report.add_time(stack, "the DC is idle", began.elapsed());
     report.add_time(stack, "CPU time of all daemons until then", cpu_time(testbed)?);
-    Ok(dc)
+    Ok(())
 }
 
 /// The event streams of all nodes; none with Pacemaker.
@@ -100,6 +106,41 @@ fn stay(testbed: &Testbed, seconds: u64, report: &mut Report) -> anyhow::Result<
     report.add(stack, &format!("ring changed in {seconds} s (1: yes)"), "", changed.into());
     if let Some(alarms) = events.iter().map(Events::alarms).max() {
         report.add(stack, &format!("false alarms in {seconds} s"), "", alarms as f64);
+    }
+    Ok(())
+}
+
+/// Isolates every node for each of these numbers of seconds, as the reboot of a switch does.
+fn cut_all(testbed: &Testbed, lengths: &[u64], report: &mut Report) -> anyhow::Result<()> {
+    if lengths.is_empty() {
+        return Ok(());
+    }
+    let devices = config::ipmi_devices(testbed, config::IPMI_AGENT)?;
+    testbed.configure(&format!("<resources>{devices}</resources>"))?;
+
+    let alone: Vec<[&str; 1]> = testbed.nodes().iter().map(|node| [node.as_str()]).collect();
+    let groups: Vec<&[&str]> = alone.iter().map(|group| group.as_slice()).collect();
+    for seconds in lengths {
+        testbed.wait_idle()?;
+        let began = Instant::now();
+        testbed.partition(&groups)?;
+        std::thread::sleep(Duration::from_secs(*seconds));
+        testbed.heal()?;
+
+        let returned = Instant::now();
+        let is_fenced = || !testbed.fenced(began).is_empty();
+        testbed.poll("all nodes are online, or one is fenced", || {
+            is_fenced() || testbed.ready_dc().is_some()
+        })?;
+        let took = returned.elapsed();
+        if !is_fenced() {
+            testbed.wait_idle()?;
+        }
+
+        let fenced = testbed.fenced(began);
+        ensure!(fenced.is_empty(), "{fenced:?} fenced after a cut of {seconds} s");
+        let name = format!("all are online after a cut of {seconds} s, without a fence");
+        report.add_time(testbed.stack, &name, took);
     }
     Ok(())
 }

@@ -138,7 +138,7 @@ impl Testbed {
     }
 
     /// The DC, if it has quorum and all nodes are online.
-    fn ready_dc(&self) -> Option<String> {
+    pub(crate) fn ready_dc(&self) -> Option<String> {
         let Status { dc, online, .. } = self.status(&self.nodes()[0]);
         dc.filter(|_| self.nodes().iter().all(|node| online.contains(node)))
     }

@@ -47,6 +47,37 @@ fn a_lossy_node_is_kept_out_and_returns_by_itself() {
     cluster.wait_formed();
 }
 
+#[test]
+fn a_node_with_another_key_is_named() {
+    let cluster = Cluster::start("other-key", 3);
+    cluster.must("node1", "property set stonith-enabled=false");
+
+    cluster.sh("node3", "head -c 256 /dev/urandom >/etc/corosync/authkey; sync").unwrap();
+    cluster.power_off("node3").unwrap();
+    cluster.power_on("node3").unwrap();
+
+    let cause = "Node node3 runs, but its packets are rejected: it has another key";
+    wait_for_problem(&cluster, "node1", cause);
+    assert!(cluster.whole_consoles().contains("datagrams rejected from node node3 (10.77.0.3)"));
+}
+
+#[test]
+fn halves_that_cannot_form_a_majority_name_the_pair_that_lacks_contact() {
+    let cluster = Cluster::start("broken-pairs", 4);
+    cluster.must("node1", "property set stonith-enabled=false");
+    cluster.partition(&[&["node1", "node2"], &["node3", "node4"]]).unwrap();
+    for node in ["node2", "node4"] {
+        wait_for_problem(&cluster, node, "only 2 of 4 nodes");
+    }
+
+    cluster.lose_one_way("node1", "node3").unwrap();
+    cluster.lose_one_way("node2", "node4").unwrap();
+    cluster.heal().unwrap();
+
+    let cause = "Node node3 cannot join this partition: it has no two-way contact with node1";
+    wait_for_problem(&cluster, "node2", cause);
+}
+
 fn with_own_disks(name: &str, count: usize) -> Cluster {
     let cluster = Cluster::start_lab(Cluster::lab(name, count).lossy(&[STATE]).build().unwrap());
     cluster.make_fence_devices();

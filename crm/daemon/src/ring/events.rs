@@ -159,6 +159,7 @@ fn describe(reason: Reason, names: &BTreeMap<NodeId, String>) -> String {
         Reason::Lossy(id) => format!("most packets to or from node {} are lost", name(id)),
         Reason::Stalled => "no member has supplied a missing message".to_owned(),
         Reason::Configured => "the node list has changed".to_owned(),
+        Reason::Regrouping => "this node can form a majority with other nodes".to_owned(),
     }
 }
 

@@ -2,36 +2,71 @@
 
 use std::collections::BTreeMap;
 
-use crm_api::faults::{EXCLUDED, SMALL_MTU};
+use crm_api::faults::{DUPLICATE, EXCLUDED, NO_CONTACT, REJECTED, SMALL_MTU};
 use crm_node::{Input, Observed};
 use membership_base::NodeId;
-use membership_transport::Fault;
+use membership_transport::{Fault, Reject};
 use tracing::warn;
 
 pub(super) fn report(faults: &BTreeMap<NodeId, Fault>, names: &BTreeMap<NodeId, String>) -> Input {
     let name = |id: NodeId| names.get(&id).cloned().unwrap_or_else(|| id.to_string());
-    let mut excluded = Observed { prefix: EXCLUDED, private: false, values: BTreeMap::new() };
-    let mut small_mtu = Observed { prefix: SMALL_MTU, private: false, values: BTreeMap::new() };
+    let mut all = [EXCLUDED, NO_CONTACT, DUPLICATE, REJECTED, SMALL_MTU].map(|prefix| Observed {
+        prefix,
+        private: false,
+        values: BTreeMap::new(),
+    });
 
     for (id, fault) in faults {
         let node = name(*id);
-        let cause = match *fault {
-            Fault::Flapping => "it has repeatedly lost contact".to_owned(),
-            Fault::Lossy => "most of its packets are lost".to_owned(),
-            Fault::Stalling => "its heartbeats pass, but larger packets do not".to_owned(),
-            Fault::CutOffFrom(member) => format!("it has no two-way contact with {}", name(member)),
-            Fault::SmallMtu { link, datagram } => {
-                format!("link {link} drops UDP payloads above {datagram} bytes")
-            }
-        };
+        let (prefix, cause) = describe(*fault, name);
+        log(*fault, &node, &cause);
 
-        if matches!(fault, Fault::SmallMtu { .. }) {
-            warn!("sending smaller packets to node {node}: {cause}; check the MTU along that path");
-            small_mtu.values.insert(node, cause);
-        } else {
-            warn!("node {node} is kept out of the cluster: {cause}; check its network");
-            excluded.values.insert(node, cause);
+        if let Some(observed) = all.iter_mut().find(|observed| observed.prefix == prefix) {
+            observed.values.insert(node, cause);
         }
     }
-    Input::Observed(vec![excluded, small_mtu])
+    Input::Observed(all.into())
+}
+
+/// The attribute's prefix and value.
+fn describe(fault: Fault, name: impl Fn(NodeId) -> String) -> (&'static str, String) {
+    let no_contact = |member| format!("it has no two-way contact with {}", name(member));
+
+    match fault {
+        Fault::Flapping => (EXCLUDED, "it has repeatedly lost contact".to_owned()),
+        Fault::Lossy => (EXCLUDED, "most of its packets are lost".to_owned()),
+        Fault::Stalling => (EXCLUDED, "its heartbeats pass, but larger packets do not".to_owned()),
+        Fault::CutOffFrom(member) => (EXCLUDED, no_contact(member)),
+        Fault::BlocksMerge(member) => (NO_CONTACT, no_contact(member)),
+        Fault::Duplicate => (DUPLICATE, "two hosts send with its node id".to_owned()),
+        Fault::Mismatch(Reject::Cluster) => (REJECTED, "it has another cluster_name".to_owned()),
+        Fault::Mismatch(Reject::Mode) => {
+            (REJECTED, "encryption is enabled on only one side".to_owned())
+        }
+        Fault::Mismatch(_) => (REJECTED, "it has another key".to_owned()),
+        Fault::SmallMtu { link, datagram } => {
+            (SMALL_MTU, format!("link {link} drops UDP payloads above {datagram} bytes"))
+        }
+    }
+}
+
+fn log(fault: Fault, node: &str, cause: &str) {
+    match fault {
+        Fault::Flapping | Fault::Lossy | Fault::Stalling | Fault::CutOffFrom(_) => {
+            warn!("node {node} is kept out of the cluster: {cause}; check its network");
+        }
+        Fault::BlocksMerge(_) => {
+            warn!("node {node} cannot join this partition: {cause}; check the path between them");
+        }
+        Fault::Duplicate => warn!(
+            "node {node} runs twice: {cause}, and the later one is kept out; power off the copy"
+        ),
+        Fault::Mismatch(_) => warn!(
+            "the packets of node {node} are rejected: {cause}; compare its key and corosync.conf with \
+             this node's"
+        ),
+        Fault::SmallMtu { .. } => {
+            warn!("sending smaller packets to node {node}: {cause}; check the MTU along that path");
+        }
+    }
 }

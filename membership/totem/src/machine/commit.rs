@@ -6,13 +6,14 @@
 //! requests and `aru`. A member installs the ring once the token shows that every member has all of them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use membership_base::{Delivered, Incarnation, NodeId};
 
 use super::{Effect, Reason, RingView, Totem};
 use crate::neighbours::neighbours;
 use crate::store::Ring;
-use crate::wire::{Commit, CommitMember, Frame, OldRing, Phase, RingId, Token};
+use crate::wire::{Commit, CommitMember, Frame, Heartbeat, OldRing, Phase, RingId, Token};
 
 /// Step between ring numbers. The number before a ring's is used for its transitional view; the numbers after
 /// it are free for the upper layer to announce the same members again.
@@ -51,6 +52,15 @@ impl Totem {
         self.fill_commit(commit);
     }
 
+    /// Timeout for one rotation on the ring that is being formed. A rotation takes at most the sum of the
+    /// round trips to all members.
+    pub(super) fn commit_time(&self) -> Duration {
+        let timing = &self.settings.timing;
+        let members = self.forming.iter().flat_map(|forming| &forming.ring.members);
+        let rotation: Duration = self.round_trips(members.copied()).sum();
+        timing.commit.max((rotation * 2).min(timing.token))
+    }
+
     /// First visit of the commit token: fill in our part and pass it on.
     fn fill_commit(&mut self, mut commit: Commit) {
         let ring = &self.ring;
@@ -68,10 +78,10 @@ impl Totem {
         self.enter(Phase::Commit);
         self.timers.join = None;
         self.timers.consensus = None;
-        self.timers.token_loss = Some(self.now + self.settings.timing.commit);
         let alone = ring.members == [self.me];
         self.forming =
             Some(Forming { ring, infos: Vec::new(), came: Vec::new(), queue: BTreeSet::new() });
+        self.timers.token_loss = Some(self.now + self.commit_time());
         self.watch_members();
         if alone {
             self.enter_recovery(&commit.members);
@@ -127,7 +137,7 @@ impl Totem {
             .members
             .iter()
             .all(|m| m.node == self.me || self.peers.get(&m.node).is_some_and(|p| p.verified));
-        let fits = !self.is_version_blocked(members.len());
+        let fits = !self.must_stay_out(members.len());
         // In a large cluster new nodes keep appearing; those discovered after the agreement join the next
         // ring.
         let candidates = self.gather.candidates();
@@ -149,7 +159,7 @@ impl Totem {
         }
         let Some(forming) = &mut self.forming else { return };
         forming.ring.token_seq = commit.token_seq;
-        self.timers.token_loss = Some(self.now + self.settings.timing.commit);
+        self.timers.token_loss = Some(self.now + self.commit_time());
         if self.phase == Phase::Commit {
             self.enter_recovery(&commit.members);
             self.pass_commit(commit);
@@ -296,6 +306,18 @@ impl Totem {
             }
         }
         old.delivered = old.high;
+    }
+
+    /// Gives up the ring that is being formed if a member has ended its gather with another one. The commit
+    /// timeout grows with the token timeout, and may be too long to wait for.
+    pub(super) fn check_member_stays(&mut self, from: NodeId, beat: &Heartbeat) {
+        let Some(forming) = &self.forming else { return };
+        let Some(generation) = forming.ring.generations.get(&from) else { return };
+
+        let has_ended = beat.phase == Phase::Operational && beat.generation >= *generation;
+        if has_ended && beat.ring != forming.ring.id {
+            self.start_gather(Reason::Asked(from));
+        }
     }
 
     pub(crate) fn due_commit_loss(&mut self) {

@@ -22,9 +22,15 @@ impl Totem {
         if matches!(self.phase, Phase::Idle | Phase::Left) {
             return;
         }
-        if let Err(reject) = self.try_packet(link, bytes)
-            && reject != Reject::Replay
+        let sender = seal::claimed_sender(&bytes);
+        let Err(reject) = self.try_packet(link, bytes) else { return };
+
+        if matches!(reject, Reject::Key | Reject::Mode | Reject::Cluster)
+            && let Some(peer) = sender.and_then(|sender| self.peers.get_mut(&sender))
         {
+            peer.mismatch = Some((reject, self.now));
+        }
+        if reject != Reject::Replay {
             self.effects.push_back(Effect::Rejected { link, reject });
         }
     }
@@ -54,6 +60,10 @@ impl Totem {
             }
             return Ok(());
         }
+
+        if !self.admits_rival(&header)? {
+            return Ok(());
+        }
         match frame {
             Ok(Frame::Answer(number)) if peer_awaits(&self.peers, from, number) => {
                 self.on_proof(from, &header);
@@ -61,18 +71,31 @@ impl Totem {
             }
             // Frames from a release with no common version may have any format.
             Err(_) if self.versions.common(header.versions).is_some() => Err(Reject::Frame),
-            _ => self.challenge(from, &header),
+            _ => self.challenge(from),
+        }
+    }
+
+    /// Records a datagram of an unknown incarnation, and returns whether it may replace the known one.
+    fn admits_rival(&mut self, header: &Header) -> Result<bool, Reject> {
+        let peer = self.peers.get_mut(&header.sender).ok_or(Reject::Sender)?;
+        let known_heard = peer.heard_at();
+        peer.rivals.note(self.now, header, known_heard);
+
+        let peer = &self.peers[&header.sender];
+        if self.may_replace(peer, header) {
+            Ok(true)
+        } else if header.incarnation <= peer.incarnation || peer.rivals.has_duplicate(self.now) {
+            Err(Reject::Unproven)
+        } else {
+            // Usually a restarted daemon, whose predecessor has not been silent for long enough.
+            Ok(false)
         }
     }
 
     /// Challenges an unknown incarnation, which is either new or a replay. Only a new one can answer.
-    fn challenge(&mut self, from: NodeId, header: &Header) -> Result<(), Reject> {
+    fn challenge(&mut self, from: NodeId) -> Result<(), Reject> {
         let (now, timing) = (self.now, &self.settings.timing);
         let Some(peer) = self.peers.get_mut(&from) else { return Ok(()) };
-        // While the known incarnation is alive, only a later one can have replaced it.
-        if header.incarnation <= peer.incarnation && peer.is_heard_within(now, timing.suspect) {
-            return Err(Reject::Unproven);
-        }
         let challenge = peer.challenge.get_or_insert_with(|| Challenge {
             number: self.rng.next_u64(),
             first: now,
@@ -83,7 +106,7 @@ impl Totem {
         }
         challenge.last = Some(now);
         let (number, waiting) = (challenge.number, now.since(challenge.first));
-        let unanswered = waiting > timing.suspect;
+        let unanswered = waiting > timing.suspect_max;
         self.send(&[from], &Frame::Challenge(number));
         if unanswered { Err(Reject::Unproven) } else { Ok(()) }
     }
@@ -91,7 +114,12 @@ impl Totem {
     /// The incarnation with this header has answered our challenge, so it is alive.
     fn on_proof(&mut self, from: NodeId, header: &Header) {
         let Some(peer) = self.peers.get_mut(&from) else { return };
-        peer.challenge = None;
+        if let Some(challenge) = peer.challenge.take() {
+            // The first ring is formed before any ping has returned.
+            let round_trip = self.now.since(challenge.first).min(self.settings.timing.suspect_max);
+            peer.links.iter_mut().for_each(|link| link.quality.estimate(round_trip));
+        }
+        peer.rivals.admitted(header);
         peer.opener = Some(Opener::new(header));
         let (before, now) = (peer.incarnation, header.incarnation);
         if now <= before {

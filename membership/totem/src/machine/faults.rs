@@ -7,6 +7,7 @@ use membership_base::{Instant, NodeId};
 
 use super::peers::Peer;
 use super::{Effect, Totem};
+use crate::seal::Reject;
 
 /// A fault is reported once two checks in a row have found it, because joining nodes have partial contact.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -22,6 +23,12 @@ pub enum Fault {
     Stalling,
     /// It cannot join, because it lacks contact with this member in at least one direction.
     CutOffFrom(NodeId),
+    /// Its ring cannot merge with ours, which is a minority, because it lacks contact with this member.
+    BlocksMerge(NodeId),
+    /// A second host sends in its name. Reported about the local node, that host is this one.
+    Duplicate,
+    /// Its datagrams are rejected, because it has another key, cluster name or encryption setting.
+    Mismatch(Reject),
     /// It is a member, but this link carries smaller datagrams to it than it did, or than it does to others.
     SmallMtu { link: u8, datagram: usize },
 }
@@ -33,6 +40,12 @@ pub(crate) struct Faults {
     reported: BTreeMap<NodeId, Fault>,
     /// The largest datagram that each link has carried to any peer.
     largest: BTreeMap<u8, usize>,
+}
+
+impl Faults {
+    pub(super) fn has_reported(&self, node: NodeId) -> bool {
+        self.reported.contains_key(&node)
+    }
 }
 
 impl Totem {
@@ -48,8 +61,15 @@ impl Totem {
             *largest = link.path.usable(most).max(*largest).min(most);
         }
 
-        let found =
+        let mut found: BTreeMap<NodeId, Fault> =
             self.peers.values().filter_map(|peer| Some((peer.id, self.fault_of(peer)?))).collect();
+        for (ours, theirs) in self.pairs_that_block_merges() {
+            found.entry(theirs).or_insert(Fault::BlocksMerge(ours));
+        }
+        if self.is_identity_taken() && !self.is_admitted() {
+            found.insert(self.me, Fault::Duplicate);
+        }
+
         let mut lasting = std::mem::replace(&mut self.faults.found, found);
         lasting.retain(|node, fault| self.faults.found.get(node) == Some(fault));
         if lasting != self.faults.reported {
@@ -59,8 +79,17 @@ impl Totem {
     }
 
     fn fault_of(&self, peer: &Peer) -> Option<Fault> {
+        if peer.rivals.has_duplicate(self.now) {
+            return Some(Fault::Duplicate);
+        }
         if self.ring.contains(peer.id) {
             return self.small_mtu(peer);
+        }
+        if let Some((reject, at)) = peer.mismatch
+            && !peer.is_present()
+            && self.now.since(at) < CHECK_INTERVAL + self.round()
+        {
+            return Some(Fault::Mismatch(reject));
         }
         if let Some(fault) = peer.conduct.quarantined_for() {
             return Some(fault);
@@ -68,10 +97,23 @@ impl Totem {
         if !peer.is_present() || !self.is_majority(self.ring.members.len()) {
             return None;
         }
+        if self.awaits_pong(peer) {
+            return Some(Fault::Lossy);
+        }
 
         let member =
             self.ring.members.iter().find(|member| !self.are_connected(**member, peer.id))?;
         Some(Fault::CutOffFrom(*member))
+    }
+
+    /// A majority reports the nodes that it keeps out instead.
+    fn pairs_that_block_merges(&self) -> Vec<(NodeId, NodeId)> {
+        if self.ring.id.seq == 0 || self.is_majority(self.ring.members.len()) {
+            return Vec::new();
+        }
+
+        let outside = self.peers.values().filter(|peer| !self.ring.contains(peer.id));
+        outside.filter(|peer| peer.is_present()).filter_map(|peer| self.broken_pair(peer)).collect()
     }
 
     fn small_mtu(&self, peer: &Peer) -> Option<Fault> {

@@ -26,6 +26,8 @@ const JOINS_OFTEN: u32 = 8;
 const JOINS_TO_ALL: u32 = 4;
 /// Joins sent to the representative before falling back to all-to-all; larger clusters wait somewhat longer.
 const JOINS_IN_VAIN: u32 = 4;
+/// A single fault, such as a broken pair, leads to at most this many failed nodes.
+const FAILED_FEW: usize = 2;
 
 struct Seen {
     generation: u64,
@@ -127,14 +129,17 @@ impl Totem {
         let mut gather = Gather { ring_seq: self.ring_seq, fellow, ..Gather::default() };
         let known = self.ring.members.iter().filter(|m| self.is_configured(**m));
         gather.members.extend(known);
+        let is_open = matches!(reason, Reason::Merge(_)) || !self.awaits_other_rings();
         for peer in self.peers.values() {
-            if !gather.members.contains(&peer.id) && self.is_reachable_for_ring(peer.id) {
+            if is_open && !gather.members.contains(&peer.id) && self.is_reachable_for_ring(peer.id)
+            {
                 gather.members.insert(peer.id);
             }
             let gone = peer.left || peer.liveness == Liveness::Dead;
             let is_dropped = match reason {
                 Reason::NotReceiving(node) | Reason::Lossy(node) => node == peer.id,
                 Reason::NotSending => true,
+                Reason::Regrouping => self.regrouping.leaves_out(peer.id),
                 _ => false,
             };
             if reason == Reason::Lossy(peer.id) {
@@ -183,13 +188,23 @@ impl Totem {
     /// Timeout for direct contact with a member known only through other nodes.
     fn meeting_time(&self) -> Duration {
         let pause = self.merge_pause(self.gather.members.len());
-        self.settings.timing.suspect.max(self.join_interval() * 4).max(pause / 2)
+        let usual = self.settings.timing.suspect.max(self.join_interval() * 4).max(pause / 2);
+        // A challenge, and then heartbeats in both directions.
+        usual.max(self.time_for_round_trips(2))
     }
 
     fn consensus_time(&self) -> Duration {
         // Members of a new ring do not answer yet.
         let pause = self.merge_pause(self.gather.members.len());
-        self.settings.timing.consensus.max(self.join_interval() * 8).max(pause * 2)
+        let usual = self.settings.timing.consensus.max(self.join_interval() * 8).max(pause * 2);
+        // First contact, joins in both directions, and the commit token.
+        usual.max(self.time_for_round_trips(4))
+    }
+
+    /// The time for `count` exchanges with the farthest member, up to the token timeout.
+    fn time_for_round_trips(&self, count: u32) -> Duration {
+        let longest = self.round_trips(self.gather.members.iter().copied()).max();
+        (longest.unwrap_or_default() * count).min(self.settings.timing.token)
     }
 
     /// Schedules a join after a change, subject to a minimum interval.
@@ -242,7 +257,11 @@ impl Totem {
         };
         let others = self.gather.members.iter().copied().filter(|m| *m != self.me);
         let targets: Vec<NodeId> = others.filter(is_told).collect();
-        self.send(&targets, &join);
+
+        // If the first joins had no effect, the link in use may be the cause.
+        let waited = self.gather.asked.map_or(Duration::ZERO, |at| self.now.since(at));
+        let every_link = waited >= self.join_interval() * 2;
+        self.send_bytes(&targets, &[&join.encode()], every_link);
     }
 
     /// The first candidate from our ring. If the representative is in another ring, this node notifies our
@@ -289,16 +308,7 @@ impl Totem {
                 self.start_gather(Reason::Asked(from));
             }
             Phase::Operational => {
-                // Answer whether or not our own next attempt is due: two nodes that answer only
-                // during their own attempts could miss each other forever.
-                if self.defers_merging() || !self.is_reachable_for_ring(from) {
-                    return;
-                }
-                // The sender was evicted and has not yet noticed the new ring.
-                let outdated = join.failed.iter().any(|(node, _)| self.ring.contains(*node));
-                if outdated
-                    && (!self.all_are_neighbours() || self.is_majority(self.ring.members.len()))
-                {
+                if !self.answers_join(peer, &join) {
                     return;
                 }
                 self.start_gather(Reason::Merge(from));
@@ -342,11 +352,14 @@ impl Totem {
         }
         let changed = self.merge_sets(from, &join);
         let agrees = self.gather.agrees(&seen);
-        self.gather.joins.insert(from, seen);
-        if changed {
-            // No member can have agreed to the new sets yet.
+        let earlier = self.gather.joins.insert(from, seen);
+        let has_restarted = earlier.is_some_and(|old| old.generation < join.generation);
+        if changed || has_restarted {
+            // No member can have agreed to the new sets yet, nor the sender to ours.
             let earliest = self.now + self.join_interval() * JOINS_IN_VAIN;
             self.timers.consensus = self.timers.consensus.map(|at| at.max(earliest));
+        }
+        if changed {
             self.send_join_soon();
         } else if !agrees && self.all_are_neighbours() {
             // The sender's sets are incomplete, perhaps because a join was lost.
@@ -458,7 +471,7 @@ impl Totem {
 
     /// Adds a peer seen during gather to the members if all of them can reach it.
     pub(crate) fn consider_member(&mut self, from: NodeId) {
-        if self.formed_ring_without_us(from) {
+        if self.formed_ring_without_us(from) || self.has_barred_candidate() {
             return self.start_gather(Reason::Merge(from));
         }
         let gone = self.nodes_in_other_ring(from);
@@ -468,7 +481,8 @@ impl Totem {
         let due = self.peers.get(&from).is_some_and(|p| p.merge_due(self.now));
         // When many nodes start, new ones keep appearing; they join the next ring.
         let open = self.all_are_neighbours() || self.gather.joins.is_empty();
-        if open && due && !self.gather.members.contains(&from) && self.is_reachable_for_ring(from) {
+        let is_new = !self.gather.members.contains(&from);
+        if open && due && is_new && !self.awaits_other_rings() && self.is_reachable_for_ring(from) {
             self.gather.members.insert(from);
             self.send_join_soon();
         }
@@ -476,12 +490,29 @@ impl Totem {
     }
 
     /// Whether a node that we declared failed, perhaps because it did the same to us, has since formed a
-    /// ring. If so, it is time to request a new one.
+    /// ring. If so, it is time to request a new one, unless the cluster has fallen apart: a new gather would
+    /// then only adopt the other nodes' claims again.
     fn formed_ring_without_us(&self, node: NodeId) -> bool {
-        let formed = |p: &Peer| p.phase == Phase::Operational && p.ring.seq > self.gather.ring_seq;
-        !self.all_are_neighbours()
-            && self.gather.failed.contains_key(&node)
-            && self.peers.get(&node).is_some_and(|p| p.is_connected() && formed(p))
+        if self.all_are_neighbours() || !self.gather.has_declared_failed(node) {
+            return false;
+        }
+        let Some(peer) = self.peers.get(&node) else { return false };
+
+        let has_formed = peer.phase == Phase::Operational && peer.ring.seq > self.gather.ring_seq;
+        let has_fallen_apart =
+            self.gather.failed.len() > FAILED_FEW && !self.is_majority(peer.ring_members.len());
+        peer.is_connected() && has_formed && !has_fallen_apart
+    }
+
+    /// Whether this gather has taken in a node before learning that the majority refuses it. Sets only grow, so
+    /// it takes a new gather to agree with the majority. A small cluster's majority fails such a node instead.
+    fn has_barred_candidate(&self) -> bool {
+        if self.all_are_neighbours() {
+            return false;
+        }
+        let mut outside = self.gather.candidates();
+        outside.retain(|node| !self.ring.contains(*node));
+        self.is_any_barred_from_majority(&outside)
     }
 
     /// Candidates that, according to a heartbeat, have formed a ring without us and have not admitted us in
@@ -593,7 +624,7 @@ impl Totem {
             self.timers.consensus = Some(start + self.consensus_time());
             return;
         }
-        if self.is_version_blocked(self.gather.candidates().len()) {
+        if self.must_stay_out(self.gather.candidates().len()) {
             self.timers.consensus = Some(self.now + self.consensus_time());
             return;
         }
@@ -627,10 +658,15 @@ impl Totem {
         }
         let candidates = self.gather.candidates();
         if candidates.iter().all(|n| *n == self.me || self.gather.agreed_by(*n))
-            && !self.is_version_blocked(candidates.len())
+            && !self.must_stay_out(candidates.len())
         {
             self.begin_commit(&candidates);
         }
+    }
+
+    /// Whether a starting node may not join a ring of this many members yet.
+    pub(super) fn must_stay_out(&self, members: usize) -> bool {
+        self.is_version_blocked(members) || self.is_identity_taken()
     }
 
     /// Whether a starting node should still wait: for any peer while it is alone, and for all nodes when the

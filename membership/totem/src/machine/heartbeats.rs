@@ -66,6 +66,7 @@ impl Totem {
         self.check_links();
         self.report_outages();
         self.review_quarantines();
+        self.review_regrouping();
         self.report_faults();
         self.report_joining();
         self.follow_rings();
@@ -229,8 +230,7 @@ impl Totem {
     }
 
     pub(crate) fn heard_list(&self) -> Vec<Heard> {
-        let present =
-            self.peers.values().filter(|p| p.is_present() && p.conduct.quarantined_for().is_none());
+        let present = self.peers.values().filter(|p| p.is_present() && !self.keeps_out(p));
         let mask = |p: &Peer| {
             p.links.iter().filter(|l| l.up && l.number < 8).fold(0, |m, l| m | 1u8 << l.number)
         };

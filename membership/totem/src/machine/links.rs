@@ -3,13 +3,14 @@
 //! Every few heartbeats, one link to one peer is measured, round-robin, with a ping that the peer answers
 //! immediately on the same link. The cost is thus independent of the cluster size, but measurements in a
 //! large cluster are older. Pings are as large as data datagrams, so a missing reply also triggers a path MTU
-//! check.
+//! check. Their number is the time of sending, so that a late reply still shows the latency.
 
 use std::time::Duration;
 
 use membership_base::{Instant, NodeId};
 
 use super::path::PathSize;
+use super::peers::Peer;
 use super::{Effect, Totem};
 use crate::wire::{Frame, PING_HEADER};
 
@@ -23,24 +24,39 @@ const SIZES_AT_ONCE: usize = 4;
 /// The quality of one link to one peer.
 #[derive(Default)]
 pub(crate) struct Quality {
-    /// The outstanding ping's number and send time.
-    asked: Option<(u64, Instant)>,
-    /// Round-trip time.
+    /// When the outstanding ping was sent.
+    asked: Option<Instant>,
+    /// Average round-trip time.
     pub(crate) latency: Option<Duration>,
+    latest_latency: Duration,
     pub(crate) lost_per_mille: u32,
 }
 
 impl Quality {
-    fn note(&mut self, latency: Option<Duration>) {
-        let lost = if latency.is_some() { 0 } else { 1000 };
+    fn note_loss(&mut self, is_lost: bool) {
+        let lost = if is_lost { 1000 } else { 0 };
         self.lost_per_mille = (self.lost_per_mille * (MEMORY - 1) + lost).div_ceil(MEMORY);
-        if lost == 0 && self.lost_per_mille < MEMORY {
+        if !is_lost && self.lost_per_mille < MEMORY {
             self.lost_per_mille = 0;
         }
-        if let Some(now) = latency {
-            let before = self.latency.unwrap_or(now);
-            self.latency = Some((before * (MEMORY - 1) + now) / MEMORY);
+    }
+
+    fn note_latency(&mut self, sample: Duration) {
+        let before = self.latency.unwrap_or(sample);
+        self.latency = Some((before * (MEMORY - 1) + sample) / MEMORY);
+        self.latest_latency = sample;
+    }
+
+    /// Sets the round-trip time until it is measured.
+    pub(super) fn estimate(&mut self, round_trip: Duration) {
+        if self.latency.is_none() {
+            self.latest_latency = round_trip;
         }
+    }
+
+    /// The round-trip time for timeouts to allow for. It rises at once, and falls slowly.
+    pub(crate) fn round_trip(&self) -> Duration {
+        self.latest_latency.max(self.latency.unwrap_or_default())
     }
 }
 
@@ -61,12 +77,17 @@ impl Totem {
         let Some((node, link)) = next.copied() else { return };
         let (now, most) = (self.now, self.settings.datagram);
         let Some((quality, path)) = self.measured_link(node, link) else { return };
-        if quality.asked.replace((number, now)).is_some() {
-            quality.note(None);
+        if let Some(asked) = quality.asked {
+            if now.since(asked) < quality.round_trip() * 2 {
+                return;
+            }
+            quality.note_loss(true);
             path.doubt(now, most);
         }
+
+        quality.asked = Some(now);
         let size = path.usable(most);
-        self.ping(node, link, number, size);
+        self.ping(node, link, now.0, size);
     }
 
     /// Runs path MTU discovery on the links.
@@ -78,6 +99,7 @@ impl Totem {
         let mut pings = Vec::new();
         for peer in self.peers.values_mut().filter(|peer| peer.is_connected()) {
             for link in peer.links.iter_mut().filter(|link| link.up) {
+                let wait = wait.max(link.quality.round_trip() / 2);
                 if pings.len() < SIZES_AT_ONCE
                     && let Some((number, size)) = link.path.poll(now, most, wait)
                 {
@@ -104,12 +126,27 @@ impl Totem {
             peer.loss.answered(number);
         }
 
-        let now = self.now;
+        let (now, limit) = (self.now, self.settings.timing.token);
         let Some((quality, path)) = self.measured_link(from, link) else { return };
         path.answered(number);
-        if let Some((_, sent)) = quality.asked.take_if(|(asked, _)| *asked == number) {
-            quality.note(Some(now.since(sent)));
+
+        // The numbers of other pings lie far in the future.
+        let sent = Instant(number);
+        if sent <= now && now.since(sent) < limit {
+            quality.note_latency(now.since(sent));
         }
+        if quality.asked.take_if(|asked| *asked == sent).is_some() {
+            quality.note_loss(false);
+        }
+    }
+
+    /// The round-trip times to those of `nodes` that are in contact.
+    pub(super) fn round_trips(
+        &self,
+        nodes: impl IntoIterator<Item = NodeId>,
+    ) -> impl Iterator<Item = Duration> {
+        let peers = nodes.into_iter().filter_map(|node| self.peers.get(&node));
+        peers.filter(|peer| peer.is_present()).map(Peer::round_trip)
     }
 
     fn measured_link(&mut self, node: NodeId, link: u8) -> Option<(&mut Quality, &mut PathSize)> {
@@ -133,11 +170,14 @@ mod tests {
     #[test]
     fn loss_rate_rises_and_decays() {
         let mut quality = Quality::default();
-        quality.note(Some(Duration::from_millis(2)));
+        quality.note_latency(Duration::from_millis(2));
         assert_eq!((quality.latency, quality.lost_per_mille), (Some(Duration::from_millis(2)), 0));
-        (0..100).for_each(|_| quality.note(None));
+        (0..100).for_each(|_| quality.note_loss(true));
         assert_eq!(quality.lost_per_mille, 1000);
-        (0..100).for_each(|_| quality.note(Some(Duration::from_millis(4))));
+        for _ in 0..100 {
+            quality.note_loss(false);
+            quality.note_latency(Duration::from_millis(4));
+        }
         assert_eq!(quality.lost_per_mille, 0);
         assert!(quality.latency.is_some_and(|l| l > Duration::from_micros(3900)));
     }

@@ -18,9 +18,10 @@ use super::merge::MERGE_BACKOFF_FIRST;
 use super::path::PathSize;
 use super::pieces::Reassembly;
 use super::quarantine::Conduct;
+use super::rivals::Rivals;
 use super::{Effect, LinkStatus, PeerStatus, Reason, Totem};
 use crate::neighbours::NEIGHBOURS;
-use crate::seal::Opener;
+use crate::seal::{Opener, Reject};
 use crate::settings::{LinkMode, NodeLinks, Timing};
 use crate::wire::{Heard, Heartbeat, Phase, RingId};
 
@@ -98,6 +99,9 @@ pub(crate) struct Peer {
     pub(crate) opener: Option<Opener>,
     /// The outstanding challenge to an unknown incarnation of this peer.
     pub(crate) challenge: Option<Challenge>,
+    pub(crate) rivals: Rivals,
+    /// Why and when a datagram in this peer's name last showed that it has other settings or another key.
+    pub(crate) mismatch: Option<(Reject, Instant)>,
     pub(crate) incarnation: Incarnation,
     /// The peer's current incarnation has echoed ours at least once.
     pub(crate) verified: bool,
@@ -136,6 +140,10 @@ pub(crate) struct Peer {
     pub(crate) incompatible: Option<Instant>,
     pub(crate) merge_after: Instant,
     pub(crate) merge_backoff: Duration,
+    /// The peer's joins that arrive before this time belong to an attempt that has failed.
+    pub(crate) stale_until: Instant,
+    /// Since when this node's rings have lacked the peer.
+    pub(crate) absent_since: Option<Instant>,
     /// Start of the current uninterrupted series of "port unreachable" replies.
     pub(crate) closed_since: Option<Instant>,
     /// The peer's daemon has exited, and this was reported to the upper layers.
@@ -184,6 +192,8 @@ impl Peer {
             turn: 0,
             opener: None,
             challenge: None,
+            rivals: Rivals::default(),
+            mismatch: None,
             incarnation: Incarnation::default(),
             verified: false,
             liveness: Liveness::Unheard,
@@ -210,6 +220,8 @@ impl Peer {
             incompatible: None,
             merge_after: now,
             merge_backoff: MERGE_BACKOFF_FIRST,
+            stale_until: now,
+            absent_since: None,
             closed_since: None,
             ended: false,
             pieces: Reassembly::default(),
@@ -252,10 +264,13 @@ impl Peer {
         let both_ways = self.links.iter().any(|l| l.up && self.hears_on(l.number));
         let works = |l: &&Link| l.up && (!both_ways || self.hears_on(l.number));
         let working = || self.links.iter().filter(works);
-        let first = working().next().filter(|_| mode == LinkMode::Passive);
-        let Some(first) = first else { return working().map(|l| l.number).collect() };
-        let better = working().filter(|l| l.priority == first.priority && first.is_worse_than(l));
-        smallvec![better.min_by_key(|l| l.quality.lost_per_mille).unwrap_or(first).number]
+        if mode != LinkMode::Passive {
+            return working().map(|link| link.number).collect();
+        }
+
+        // A priority is a preference among links that work well.
+        let is_good = |link: &&Link| !working().any(|other| link.is_worse_than(other));
+        working().find(is_good).map(|link| link.number).into_iter().collect()
     }
 
     /// Whether none of the links is known to work.
@@ -271,6 +286,23 @@ impl Peer {
     pub(crate) fn hears_on_links(&self, node: NodeId) -> Option<u8> {
         let at = self.heard.binary_search_by_key(&node, |heard| heard.node).ok()?;
         Some(self.heard[at].links)
+    }
+
+    /// The incarnation of `node` from which this peer reports receiving.
+    pub(super) fn heard_incarnation(&self, node: NodeId) -> Option<Incarnation> {
+        let at = self.heard.binary_search_by_key(&node, |heard| heard.node).ok()?;
+        Some(self.heard[at].incarnation)
+    }
+
+    /// When a datagram last arrived. Unlike `last_heard`, a local pause does not advance it.
+    pub(super) fn heard_at(&self) -> Option<Instant> {
+        self.links.iter().filter_map(|link| link.last_heard).max()
+    }
+
+    /// The round-trip time of the slowest link that is up.
+    pub(super) fn round_trip(&self) -> Duration {
+        let up = self.links.iter().filter(|link| link.up);
+        up.map(|link| link.quality.round_trip()).max().unwrap_or_default()
     }
 
     pub(crate) fn is_present(&self) -> bool {
@@ -312,7 +344,7 @@ impl Peer {
 
     /// Whether we may try again to form a ring together.
     pub(crate) fn merge_due(&self, now: Instant) -> bool {
-        self.merge_after <= now
+        self.merge_after.max(self.stale_until) <= now
     }
 
     fn suspect_after(&self, timing: &Timing) -> Duration {
@@ -479,7 +511,7 @@ impl Totem {
         peer.last_beat = None;
         peer.phase = Phase::Idle;
         peer.pieces = Reassembly::default();
-        if peer.versions.highest < EARLY_PONG_SINCE {
+        if peer.versions.highest < EARLY_PONG_SINCE || peer.conduct.quarantined_for().is_none() {
             peer.loss = LossMeter::default();
         }
         peer.conduct.restarted();
@@ -530,7 +562,8 @@ impl Totem {
         peer.hears_us_on = ours.map_or(0, |h| h.links);
         if ours.is_some() {
             peer.verified = true;
-        } else {
+        } else if !self.regrouping.leaves_out(from) {
+            // Two nodes that leave each other out would answer each other without end.
             self.schedule_heartbeat(from);
         }
     }
@@ -572,6 +605,7 @@ impl Totem {
         match self.phase {
             Phase::Operational => self.consider_merge(from),
             Phase::Gather => self.consider_member(from),
+            Phase::Commit | Phase::Recovery => self.check_member_stays(from, beat),
             _ => {}
         }
     }

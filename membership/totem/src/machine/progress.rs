@@ -37,6 +37,15 @@ impl Totem {
         self.stalled.as_ref().is_some_and(|stall| stall.visits >= STALL_VISITS)
     }
 
+    /// When the token last arrived, or messages began to be missing.
+    pub(super) fn last_progress(&self) -> Instant {
+        match &self.stalled {
+            Some(stall) => stall.since,
+            None if self.ring.members.len() == 1 => self.now,
+            None => self.visited_at,
+        }
+    }
+
     /// During a stall, begins the next round of retransmissions if it is due.
     pub(super) fn begin_retry(&mut self) -> bool {
         let Some(stall) = &mut self.stalled else { return false };
@@ -134,7 +143,8 @@ impl Totem {
         let datagram = size + self.keyring.overhead();
         let mut failing = 0;
         for peer in self.peers.values().filter(|peer| peer.is_present()) {
-            let drops = peer.links.iter().any(|link| link.up && link.path.drops(datagram));
+            let up = || peer.links.iter().filter(|link| link.up);
+            let drops = up().count() > 0 && up().all(|link| link.path.drops(datagram));
             if drops || !peer.loss.is_low() {
                 failing += 1;
             }

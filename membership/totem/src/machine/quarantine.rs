@@ -4,7 +4,8 @@
 //! not hear, so the members need not agree. Two rules limit the harm:
 //!
 //! * Only a majority of the nodes keeps others out.
-//! * A flapping node is kept out only once its absences have used up the grace period, so that never causes a fence.
+//! * A quarantine outlasts the grace period, and so gets its node fenced. It therefore begins only once the fault
+//!   itself has lasted that long. Until then, the node may rejoin after each eviction.
 
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use membership_base::{Instant, NodeId};
 use super::faults::Fault;
 use super::peers::{Liveness, Peer};
 use super::{Reason, Totem};
+use crate::wire::Phase;
 
 /// Evictions that have no consequence.
 const EVICTIONS_FREE: u32 = 3;
@@ -21,7 +23,7 @@ const EVICTIONS_FREE: u32 = 3;
 const FORGIVE_AFTER: Duration = Duration::from_secs(30);
 /// On a busy host, one disturbance can form several rings in a row. Those within this time count once.
 const EPISODE: Duration = Duration::from_secs(1);
-/// The backoff doubles with each further eviction.
+/// The backoff doubles with each further quarantine.
 const BACKOFF_FIRST: Duration = Duration::from_secs(4);
 const BACKOFF_MAX: Duration = Duration::from_secs(32);
 
@@ -29,17 +31,29 @@ const BACKOFF_MAX: Duration = Duration::from_secs(32);
 #[derive(Default)]
 pub(crate) struct Conduct {
     evictions: u32,
-    /// Those of them for [`Fault::Stalling`].
-    stalls: u32,
+    quarantines: u32,
+    /// When an uninterrupted series of stalls began.
+    stalling_since: Option<Instant>,
     joined_at: Instant,
     evicted_at: Option<Instant>,
     counted_at: Option<Instant>,
     out_of_contact_at: Instant,
     /// The controller has the same meter.
     absences: AbsenceMeter,
-    /// Why this node wants the peer out of the ring that is being formed.
-    charge: Option<Fault>,
+    /// Whether this node wants the peer out of the ring that is being formed because it stalls the ring.
+    is_charged_with_stall: bool,
     quarantine: Option<Quarantine>,
+}
+
+/// What is known about the cause of an eviction.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    /// The peer has lost most packets for longer than the grace period.
+    LastingLoss,
+    /// The peer gets heartbeats, but not messages or tokens. The ring has made no progress since this time.
+    Stall(Instant),
+    /// Anything else, with the fault to report if the absences add up.
+    Other(Fault),
 }
 
 struct Quarantine {
@@ -71,37 +85,48 @@ impl Conduct {
         self.absences.returned(now, grace);
     }
 
-    fn evicted(&mut self, now: Instant, fault: Fault, grace: Duration) {
+    fn evicted(&mut self, now: Instant, cause: Cause, grace: Duration) {
         let grace_used = self.absences.left(now, grace);
         let grace_ends = *self.evicted_at.get_or_insert(now) + grace.saturating_sub(grace_used);
 
-        if fault != Fault::Lossy && self.counted_at.is_some_and(|at| now.since(at) < EPISODE) {
+        let worked_until = if let Cause::Stall(since) = cause { since } else { now };
+        if worked_until.since(self.joined_at) > EPISODE.max(grace / 2) {
+            self.stalling_since = None;
+        }
+        if now.since(self.joined_at) > FORGIVE_AFTER {
+            self.evictions = 0;
+            self.quarantines = 0;
+        }
+
+        if cause != Cause::LastingLoss && self.counted_at.is_some_and(|at| now.since(at) < EPISODE)
+        {
             return;
         }
         self.counted_at = Some(now);
-
-        if now.since(self.joined_at) > FORGIVE_AFTER {
-            self.evictions = 0;
-            self.stalls = 0;
-        }
         self.evictions = self.evictions.saturating_add(1);
-        if fault == Fault::Stalling {
-            self.stalls = self.stalls.saturating_add(1);
-        }
 
-        let doublings = match fault {
-            Fault::Lossy => self.evictions.checked_sub(1),
-            // The first eviction discards the frames that were too large.
-            Fault::Stalling => self.stalls.checked_sub(2),
-            _ => self.evictions.checked_sub(EVICTIONS_FREE + 1),
-        };
-        let Some(doublings) = doublings else { return };
+        match cause {
+            Cause::LastingLoss => self.keep_out(Fault::Lossy, None),
+            Cause::Stall(stuck_since) => match self.stalling_since {
+                Some(since) if now.since(since) >= grace => self.keep_out(Fault::Stalling, None),
+                Some(_) => {}
+                // The first eviction discards the frames that were too large.
+                None => self.stalling_since = Some(stuck_since),
+            },
+            Cause::Other(fault) if self.evictions > EVICTIONS_FREE => {
+                self.keep_out(fault, Some(grace_ends));
+            }
+            Cause::Other(_) => {}
+        }
+    }
+
+    fn keep_out(&mut self, fault: Fault, deferred_until: Option<Instant>) {
+        let backoff = BACKOFF_FIRST.saturating_mul(2u32.saturating_pow(self.quarantines));
         self.quarantine = Some(Quarantine {
             fault,
-            backoff: BACKOFF_FIRST.saturating_mul(2u32.saturating_pow(doublings)).min(BACKOFF_MAX),
+            backoff: backoff.min(BACKOFF_MAX),
             reachable_since: None,
-            // With other faults, heartbeats do not show that the node works again.
-            deferred_until: if fault == Fault::Flapping { Some(grace_ends) } else { None },
+            deferred_until,
         });
     }
 }
@@ -127,13 +152,13 @@ impl Totem {
 
     /// Records what the reason for a gather says about a peer.
     pub(super) fn note_charge(&mut self, reason: Reason) {
-        let (node, fault) = match reason {
-            Reason::NotReceiving(node) => (node, Fault::Stalling),
-            Reason::Lossy(node) => (node, Fault::Lossy),
-            _ => return,
-        };
-        if let Some(peer) = self.peers.get_mut(&node) {
-            peer.conduct.charge = Some(fault);
+        if self.phase == Phase::Operational {
+            self.stuck_since = self.last_progress();
+        }
+        if let Reason::NotReceiving(node) = reason
+            && let Some(peer) = self.peers.get_mut(&node)
+        {
+            peer.conduct.is_charged_with_stall = true;
         }
     }
 
@@ -154,7 +179,7 @@ impl Totem {
 
         for peer in self.peers.values_mut() {
             let conduct = &mut peer.conduct;
-            let charge = conduct.charge.take();
+            let is_charged_with_stall = std::mem::take(&mut conduct.is_charged_with_stall);
             let was_member = before.contains(&peer.id);
 
             if self.ring.contains(peer.id) {
@@ -169,23 +194,35 @@ impl Totem {
                 if !was_member {
                     conduct.joined_at = self.now;
                 }
-                let observed = if !peer.loss.is_tolerable() {
-                    Fault::Lossy
-                } else if withdrawn.contains(&peer.id) && conduct.evictions >= EVICTIONS_FREE - 1 {
-                    Fault::Stalling
+                let has_withdrawn =
+                    withdrawn.contains(&peer.id) && conduct.evictions >= EVICTIONS_FREE - 1;
+                let cause = if peer.loss.is_lasting(self.now, grace) {
+                    Cause::LastingLoss
+                } else if !peer.loss.is_tolerable() {
+                    Cause::Other(Fault::Lossy)
+                } else if is_charged_with_stall || has_withdrawn {
+                    Cause::Stall(self.stuck_since)
                 } else {
-                    Fault::Flapping
+                    Cause::Other(Fault::Flapping)
                 };
                 peer.loss.is_wanted = true;
-                conduct.evicted(self.now, charge.unwrap_or(observed), grace);
+                conduct.evicted(self.now, cause, grace);
             }
         }
     }
 
     pub(super) fn review_quarantines(&mut self) {
+        let is_majority = self.is_majority(self.ring.members.len());
         for peer in self.peers.values_mut() {
             if peer.liveness != Liveness::Alive || !peer.is_connected() {
                 peer.conduct.out_of_contact_at = self.now;
+            }
+
+            // A node whose loss has kept it from joining has had no eviction since the loss became lasting.
+            let may_join = !self.ring.contains(peer.id) && peer.conduct.quarantined_for().is_none();
+            if is_majority && may_join && peer.loss.is_lasting(self.now, self.settings.timing.grace)
+            {
+                peer.conduct.keep_out(Fault::Lossy, None);
             }
 
             let is_reachable = peer.is_connected() && peer.loss.is_tolerable();
@@ -195,6 +232,7 @@ impl Totem {
             }
             if quarantine.update(self.now, is_reachable) {
                 peer.conduct.quarantine = None;
+                peer.conduct.quarantines = peer.conduct.quarantines.saturating_add(1);
             }
         }
     }
@@ -209,7 +247,7 @@ mod tests {
         let mut conduct = Conduct::default();
         let mut evicted_at = |ms: u64| {
             let now = Instant::default() + Duration::from_millis(ms);
-            conduct.evicted(now, Fault::Stalling, Duration::from_secs(3));
+            conduct.evicted(now, Cause::Stall(Instant::default()), Duration::ZERO);
             conduct.quarantined_for()
         };
         assert_eq!([0, 2, 4, 6].map(&mut evicted_at), [None; 4]);

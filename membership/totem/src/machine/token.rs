@@ -130,7 +130,7 @@ impl Totem {
         self.visited_at = self.now;
         self.ring.complete |= self.phase == Phase::Operational;
         let limit = match self.phase {
-            Phase::Recovery => self.settings.timing.commit,
+            Phase::Recovery => self.commit_time(),
             _ if self.doubt > 0 => self.verification_timeout(),
             _ => self.settings.timing.token,
         };
@@ -241,7 +241,8 @@ impl Totem {
             if is_stalled {
                 self.repeat_in_pieces(to, &data.wrapped());
             }
-            self.send(&[to], &Frame::Data(data));
+            // The link in use may be the cause of a stall.
+            self.send_bytes(&[to], &[&data.head(), &data.body], is_stalled);
         }
         count
     }

@@ -1,5 +1,7 @@
 //! Tests with CPU-starved nodes.
 
+use std::time::Duration;
+
 use membership_base::NodeId;
 use membership_totem::Phase;
 
@@ -70,5 +72,57 @@ fn paused_representative_detects_its_eviction() {
         let rest = world.up();
         assert!(world.run_until(ms(500), |w| w.is_one_ring(&rest)), "seed {seed}");
         world.check();
+    }
+}
+
+/// Cuts all nodes off from each other, and asserts that they form one ring again long before the token timeout,
+/// and in few steps. The hardest cuts end while the nodes are still declaring each other lost.
+fn assert_return_after_total_cut(seed: u64, count: u32, processors: usize, cut: Duration) {
+    let mut world = World::new(seed, count);
+    world.tune = |settings| {
+        let token = ms(3000 + 650 * (settings.nodes.len() as u64 - 2));
+        settings.timing.token = token;
+        settings.timing.grace = token;
+        settings.timing.commit = token / 6;
+    };
+    world.host = Some(Host::new(processors, world.now));
+    world.start_all();
+    world.run_for(ms(1500 + seed % 50));
+    let all = world.up();
+
+    world.partition(&all, &all);
+    world.run_for(cut);
+    world.cut.clear();
+    let returned = world.now;
+    let before: Vec<usize> = all.iter().map(|node| world.log(*node).len()).collect();
+    world.run_for(ms(300));
+    let is_formed = world.run_until(ms(6000), |world| world.is_one_ring(&all));
+    let took = world.now.since(returned);
+    world.run_for(ms(500));
+
+    let views = all.iter().zip(before).map(|(node, before)| world.log(*node).len() - before).max();
+    println!(
+        "seed {seed}: {count} nodes, {processors} CPUs, {cut:?} cut: {took:?}, {views:?} views"
+    );
+    assert!(is_formed && world.is_one_ring(&all));
+    assert!(views <= Some(6));
+    world.check();
+}
+
+#[test]
+fn sixteen_nodes_form_again_after_a_total_cut() {
+    for (seed, cut) in crate::seeds().zip([330, 400, 550, 700, 1000, 2000, 16_000]) {
+        for processors in [16, 2] {
+            assert_return_after_total_cut(seed, 16, processors, ms(cut));
+        }
+    }
+}
+
+#[test]
+fn thirty_two_nodes_form_again_after_a_total_cut() {
+    for (seed, cut) in crate::seeds().zip([330, 400, 700, 2000]) {
+        for processors in [32, 2] {
+            assert_return_after_total_cut(seed, 32, processors, ms(cut));
+        }
     }
 }

@@ -117,10 +117,10 @@ fn traffic_follows_link_mode() {
     }
 }
 
-/// With the same priority, the first link carries everything unless it is much worse.
+/// The preferred link carries everything unless it is much worse than another.
 #[test]
 fn fails_over_from_lossy_link() {
-    for (priority, expected) in [(1, [false, true]), (9, [true, false])] {
+    for priority in [1, 9] {
         let mut world = World::new(37, 3);
         world.links = 2;
         world.tune = if priority == 9 { |s| s.link_priority = [(0, 9)].into() } else { |_| {} };
@@ -129,9 +129,101 @@ fn fails_over_from_lossy_link() {
         let before = world.view(NodeId(1)).unwrap().ring;
         world.lossy_link = Some((0, 400));
         world.run_for(ms(20_000));
-        let status = world.nodes[&NodeId(1)].machine.as_ref().unwrap().status();
-        let used = status.peers.iter().map(|peer| [0, 1].map(|at| peer.links[at].used));
-        assert!(used.into_iter().all(|used| used == expected), "priority {priority}");
+        assert_eq!(used_links(&world), [1, 1], "priority {priority}");
+
+        world.lossy_link = None;
+        world.run_for(ms(20_000));
+        assert_eq!(used_links(&world), [0, 0], "priority {priority}");
         assert_eq!(world.view(NodeId(1)).unwrap().ring, before, "the same ring");
+    }
+}
+
+fn used_links(world: &World) -> Vec<u8> {
+    let status = world.nodes[&NodeId(1)].machine.as_ref().unwrap().status();
+    let links = status.peers.iter().flat_map(|peer| &peer.links);
+    links.filter(|link| link.used).map(|link| link.link).collect()
+}
+
+/// A ring with two links, of which link 0 is preferred.
+fn with_preferred_link(seed: u64, count: u32) -> World {
+    let mut world = World::new(seed, count);
+    world.links = 2;
+    world.tune = |settings| settings.link_priority = [(0, 20), (1, 10)].into();
+    world.start_all();
+    world.run_for(ms(2500));
+    world
+}
+
+/// Sends large messages for 30 s, and asserts that the ring stays as it is.
+fn assert_ring_holds(world: &mut World) {
+    let all = world.up();
+    assert!(world.is_one_ring(&all));
+    let before = world.view(NodeId(1)).unwrap().id;
+
+    for sender in all.iter().cycle().take(60) {
+        world.submit(*sender, Guarantee::Safe, 4000);
+        world.run_for(ms(500));
+    }
+    world.run_for(ms(1000));
+
+    assert_eq!(world.view(NodeId(1)).unwrap().id, before);
+    world.check_own_delivered();
+}
+
+/// The pause starts the loss meter.
+#[test]
+fn a_lossy_link_is_not_charged_to_its_node() {
+    for (seed, count) in crate::seeds().flat_map(|seed| [(seed, 3), (seed, 9)]) {
+        let per_mille = [550, 650, 750, 850, 950][seed as usize % 5];
+        println!("seed {seed}: {count} nodes, {per_mille} per mille");
+        let mut world = with_preferred_link(seed, count);
+        world.lossy_link = Some((0, per_mille));
+        world.lossy_link_of = Some(NodeId(3));
+
+        world.pause(NodeId(3), ms(500));
+        world.run_for(ms(2500));
+
+        assert_ring_holds(&mut world);
+    }
+}
+
+#[test]
+fn a_link_that_passes_only_heartbeats_is_not_charged_to_a_node() {
+    for seed in crate::seeds() {
+        let mut world = with_preferred_link(seed, 3);
+        world.narrow_link = Some((0, 300));
+        assert_ring_holds(&mut world);
+    }
+}
+
+#[test]
+fn a_far_node_is_part_of_every_new_ring() {
+    for (count, far, delay) in [(2, 2, 300), (3, 1, 300), (3, 3, 300), (5, 3, 400), (9, 9, 300)] {
+        println!("node {far} of {count}, {delay} ms");
+        let mut world = World::new(1, count);
+        let (all, far) = (ids(1..=count), NodeId(far));
+        world.far = Some((far, ms(delay)));
+        world.start_all();
+        assert!(world.run_until(ms(15_000), |world| world.is_one_ring(&all)), "it joins");
+        world.run_for(ms(10_000));
+
+        let other = NodeId(if far == NodeId(2) { 1 } else { 2 });
+        let before = world.log(far).len();
+        world.leave(other);
+        let rest = world.up();
+        assert!(world.run_until(ms(8000), |world| world.is_one_ring(&rest)));
+        world.run_for(ms(5000));
+        assert_eq!(world.log(far).len(), before + 1, "one view, without the node that left");
+
+        world.start(other);
+        assert!(world.run_until(ms(15_000), |world| world.is_one_ring(&all)));
+        world.run_for(ms(10_000));
+        assert!(world.faults.values().all(|faults| faults.is_empty()), "{:?}", world.faults);
+        let near = rest.iter().find(|node| **node != far).unwrap_or(&far);
+        let last_views = world.log(*near).iter().rev().take(2);
+        for (_, entry) in last_views {
+            assert!(matches!(entry, Entry::View(view) if view.members.contains(&far)), "{entry:?}");
+        }
+        world.check();
     }
 }

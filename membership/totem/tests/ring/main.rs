@@ -13,6 +13,8 @@ mod forged;
 mod links;
 mod outages;
 mod partial;
+mod regroup;
+mod rivals;
 mod tolerance;
 mod versions;
 mod world;
@@ -209,7 +211,8 @@ fn a_restart_between_two_heartbeats_is_noticed() {
     world.crash(NodeId(3));
     world.start(NodeId(3));
     let before = world.view(NodeId(1)).unwrap().id;
-    assert!(world.run_until(ms(200), |w| {
+    // The old incarnation must first be silent for the suspicion timeout.
+    assert!(world.run_until(ms(350), |w| {
         w.view(NodeId(1)).unwrap().id > before && w.is_one_ring(&ids(1..=3))
     }));
     assert_eq!(world.view(NodeId(1)).unwrap().transitional_members, ids(1..=2));

@@ -3,12 +3,15 @@
 use std::time::Duration;
 
 use membership_base::{Instant, NodeId, Versions};
-use membership_totem::{Fault, Guarantee};
+use membership_totem::{Fault, Guarantee, Settings};
 
 use crate::world::{Entry, World, ms};
 
 /// The longest time for which one node may delay the messages of the others.
 const DELAY_MAX: Duration = Duration::from_secs(10);
+/// How long a node may take to return after a fault, which can include two failed rounds of consensus. Any
+/// quarantine is longer.
+const RETURN_MAX: Duration = Duration::from_millis(2500);
 /// Whether a fault affects the packets to the node, and those from it.
 const DIRECTIONS: [(bool, bool); 3] = [(true, true), (true, false), (false, true)];
 
@@ -21,13 +24,19 @@ struct Trial {
 
 /// Clusters of several sizes, each with its lowest and its highest node as the faulty one.
 fn trials(protocol: u8) -> impl Iterator<Item = Trial> {
+    println!("protocol {protocol}");
+    trials_with(match protocol {
+        12 => |settings| settings.versions = Versions::new(10, 12),
+        _ => |_| {},
+    })
+}
+
+fn trials_with(tune: fn(&mut Settings)) -> impl Iterator<Item = Trial> {
     let cases = [(3, 1), (3, 3), (5, 1), (5, 5), (7, 4)];
     cases.into_iter().zip(crate::seeds()).map(move |((count, faulty), seed)| {
-        println!("seed {seed}: node {faulty} of {count}, protocol {protocol}");
+        println!("seed {seed}: node {faulty} of {count}");
         let mut world = World::new(seed, count);
-        if protocol == 12 {
-            world.tune = |settings| settings.versions = Versions::new(10, 12);
-        }
+        world.tune = tune;
         world.start_all();
         world.run_for(ms(2500));
 
@@ -71,6 +80,29 @@ impl Trial {
             );
             self.world.run_for(ms(250));
         }
+    }
+
+    /// Ends a fault after this long, and asserts that nothing keeps the node out of the ring afterwards.
+    fn ends_without_consequence(&mut self, length: Duration) {
+        let end = self.world.now + length;
+        while self.world.now < end {
+            self.world.submit(self.faulty, Guarantee::Agreed, 4000);
+            self.world.submit(self.healthy[0], Guarantee::Safe, 4000);
+            self.world.run_for(ms(250));
+        }
+        self.world.filters.clear();
+
+        let all = self.world.up();
+        assert!(self.world.run_until(RETURN_MAX, |world| world.is_one_ring(&all)), "it returns");
+        self.world.run_for(RETURN_MAX);
+        let views = self.views_since_start(self.healthy[0]);
+        self.world.run_for(ms(5000));
+        assert!(self.world.is_one_ring(&all), "it stays");
+        assert_eq!(self.views_since_start(self.healthy[0]), views);
+    }
+
+    fn views_since_start(&self, node: NodeId) -> usize {
+        self.world.log(node).iter().filter(|(_, entry)| matches!(entry, Entry::View(_))).count()
     }
 
     fn flap(&mut self, down: Duration, up: Duration) {
@@ -209,6 +241,45 @@ fn moderate_loss_is_tolerated() {
         trial.drop_packets((true, true), 0, 250);
         trial.work(ms(30_000));
         assert_eq!(trial.views(), 0);
+    }
+}
+
+/// As with `token: 30000`.
+fn long_token_timeout(settings: &mut Settings) {
+    settings.timing.token = ms(30_000);
+    settings.timing.grace = ms(30_000);
+    settings.timing.commit = ms(5000);
+}
+
+#[test]
+fn a_fault_shorter_than_the_token_timeout_keeps_nobody_out() {
+    for (above, per_mille) in [(0, 600), (0, 750), (0, 900), (300, 1000)] {
+        for direction in DIRECTIONS {
+            for mut trial in trials(13) {
+                for _ in 0..3 {
+                    trial.drop_packets(direction, above, per_mille);
+                    trial.ends_without_consequence(ms(2500));
+                }
+            }
+            for mut trial in trials_with(long_token_timeout) {
+                trial.drop_packets(direction, above, per_mille);
+                trial.ends_without_consequence(ms(27_000));
+            }
+        }
+    }
+}
+
+#[test]
+fn moderate_loss_and_a_pause_keep_nobody_out() {
+    for mut trial in trials(13) {
+        trial.drop_packets((true, true), 0, 330);
+        for _ in 0..6 {
+            trial.world.run_for(ms(8000));
+            trial.world.pause(trial.faulty, ms(600));
+            trial.world.run_for(ms(600));
+            let all = trial.world.up();
+            assert!(trial.world.run_until(ms(2400), |world| world.is_one_ring(&all)));
+        }
     }
 }
 

@@ -133,12 +133,22 @@ pub struct World {
     pub faults: BTreeMap<NodeId, BTreeMap<NodeId, Fault>>,
     /// A lossy link and its loss rate.
     pub lossy_link: Option<(u8, u64)>,
+    /// Limits that loss to the paths of one node.
+    pub lossy_link_of: Option<NodeId>,
+    /// Datagrams to and from this node take this much longer.
+    pub far: Option<(NodeId, Duration)>,
+    /// A link on which datagrams above this size are lost.
+    pub narrow_link: Option<(u8, usize)>,
     /// Only heartbeats reach this node; requires encryption to be off.
     pub only_heartbeats: Option<NodeId>,
     /// A node and its loss rate in both directions.
     pub lossy: Option<(NodeId, u64)>,
     pub encrypted: bool,
     pub attacker: Option<Attacker>,
+    /// Hosts that run with the identity of another node, and get a copy of its datagrams.
+    pub clones: BTreeMap<NodeId, NodeId>,
+    /// Some nodes have another key.
+    pub wrong_keys: bool,
     /// Some nodes are not in the node list of others.
     pub strangers: bool,
     /// Datagrams sent to a paused node are still in flight when it resumes, so it cannot discard them.
@@ -190,10 +200,15 @@ impl World {
             filters: BTreeMap::new(),
             faults: BTreeMap::new(),
             lossy_link: None,
+            lossy_link_of: None,
+            far: None,
+            narrow_link: None,
             only_heartbeats: None,
             lossy: None,
             encrypted: false,
             attacker: None,
+            clones: BTreeMap::new(),
+            wrong_keys: false,
             strangers: false,
             arrives_late: false,
             rejected: 0,
@@ -210,13 +225,14 @@ impl World {
 
     pub fn start(&mut self, id: NodeId) {
         let links: Vec<u8> = (0..self.links).collect();
-        let all = self.nodes.keys().map(|n| NodeLinks { node: *n, links: links.clone() }).collect();
+        let configured = self.nodes.keys().filter(|node| !self.clones.contains_key(node));
+        let all = configured.map(|n| NodeLinks { node: *n, links: links.clone() }).collect();
         let node = self.nodes.get_mut(&id).unwrap();
         node.incarnation = node.next_incarnation.take().unwrap_or(node.incarnation + 1);
         node.left = false;
         node.paused_until = None;
         node.inbox.clear();
-        let mut settings = Settings::new(id, all);
+        let mut settings = Settings::new(self.clones.get(&id).copied().unwrap_or(id), all);
         settings.incarnation = Incarnation(node.incarnation);
         settings.ring_seq = node.persisted;
         settings.salt = self.rng.next_u64();
@@ -291,6 +307,10 @@ impl World {
             match effect {
                 Effect::Transmit { to, link, bytes } | Effect::Probe { to, link, bytes } => {
                     self.transmit(id, to, link, &bytes);
+                    let clone = self.clones.iter().find(|(_, original)| **original == to);
+                    if let Some((clone, _)) = clone {
+                        self.transmit(id, *clone, link, &bytes);
+                    }
                 }
                 Effect::View(view) => log.push((self.now, Entry::View(view))),
                 Effect::Deliver(d) => {
@@ -310,6 +330,9 @@ impl World {
                 // Datagrams from an earlier incarnation may still be in flight.
                 Effect::Rejected { reject: Reject::Unproven, .. } => self.rejected += 1,
                 Effect::Rejected { reject: Reject::Sender, .. } if self.strangers => {
+                    self.rejected += 1;
+                }
+                Effect::Rejected { reject: Reject::Key, .. } if self.wrong_keys => {
                     self.rejected += 1;
                 }
                 Effect::Rejected { reject, .. } => panic!("{id} rejects {reject:?}"),
@@ -343,6 +366,9 @@ impl World {
         if self.black_hole.is_some_and(|(node, size)| node == to && bytes.len() > size) {
             return;
         }
+        if self.narrow_link.is_some_and(|(of, size)| of == link && bytes.len() > size) {
+            return;
+        }
         if let Some((size, per_mille)) = self.filters.get(&(from, to))
             && bytes.len() > *size
             && self.rng.chance(*per_mille)
@@ -354,6 +380,7 @@ impl World {
         }
         if let Some((of, per_mille)) = self.lossy_link
             && of == link
+            && self.lossy_link_of.is_none_or(|node| node == from || node == to)
             && self.rng.chance(per_mille)
         {
             return;
@@ -376,7 +403,11 @@ impl World {
                 return;
             }
         }
-        let at = self.now + busy + self.rng.between(self.delay.0, self.delay.1);
+        let distance = match self.far {
+            Some((node, delay)) if node == from || node == to => delay,
+            _ => Duration::ZERO,
+        };
+        let at = self.now + busy + distance + self.rng.between(self.delay.0, self.delay.1);
         let first = self.packets + 1;
         self.packets = first;
         if self.loss_per_mille > 0 && self.rng.chance(10) {

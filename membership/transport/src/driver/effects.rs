@@ -14,7 +14,7 @@ use crate::realtime;
 use crate::shared::Event;
 use crate::socket::{LinkSocket, Outgoing};
 
-/// Rejected datagrams are logged at most this often.
+/// The rejected datagrams of one address are logged at most this often.
 const REJECT_LOG: Duration = Duration::from_secs(10);
 
 impl Driver {
@@ -215,6 +215,7 @@ impl Driver {
                 Report::View(view) => {
                     let members: Vec<u32> = view.members.iter().map(|n| n.0).collect();
                     tracing::info!(id = view.id, ?members, quorate = view.quorate, "view");
+                    self.quorate = Some(view.quorate);
                     Event::View(view)
                 }
                 Report::Delivered(delivered) => Event::Delivered(delivered),
@@ -224,11 +225,21 @@ impl Driver {
     }
 
     fn rejected(&mut self, link: u8, reject: &str) {
-        self.rejected.0 += 1;
         let now = realtime::now();
-        if self.rejected.1.is_none_or(|at| now.since(at) >= REJECT_LOG) {
-            self.rejected.1 = Some(now);
-            tracing::warn!(link, reject, count = self.rejected.0, "datagrams rejected");
+        let (count, logged_at) = self.rejected.entry(self.source).or_default();
+        *count += 1;
+        if logged_at.is_some_and(|at| now.since(at) < REJECT_LOG) {
+            return;
         }
+        *logged_at = Some(now);
+
+        let place = self.places.iter().find(|(_, place)| Some(place.ip()) == self.source);
+        let sender = match place {
+            Some(((node, _), place)) => {
+                format!("node {} ({})", self.config.node_name(*node).unwrap_or("?"), place.ip())
+            }
+            None => "an unknown address".to_owned(),
+        };
+        tracing::warn!(link, reject, count = *count, "datagrams rejected from {sender}");
     }
 }

@@ -507,6 +507,7 @@ impl Driver {
         self.places.clear();
         self.targets.clear();
         self.known_sources.clear();
+        self.rejected.clear();
         places.into_iter().for_each(|((node, link), place)| self.place(node, link, place));
         self.saved.configuration = number_of(&config);
         self.is_effective = true;

@@ -342,7 +342,7 @@ impl Draw {
         let mut rng = Rng::new(seed ^ 0x7265_7365_7473);
         let mut at = ms(CALM_MS);
         while at < end {
-            at += rng.between(ms(500), ms(12_000));
+            at += ms(500 + rng.below(11_500));
             let id = NodeId(1 + rng.below(self.nodes.into()) as u32);
             let fault =
                 if rng.chance(700) { Fault::ResetAtWitness(id) } else { Fault::ResetAtNode(id) };

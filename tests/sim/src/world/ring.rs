@@ -240,6 +240,7 @@ impl World {
         if let Some(device) = &mut ring.device {
             device.handle(now, client::Input::Quorate(view.quorate));
         }
+        ring.totem.handle(now, totem::Input::Quorate(view.quorate));
         self.checker.votes(&view);
         if !self.on_corosync {
             self.install(id, view.id, view, transitional);

@@ -34,7 +34,14 @@ pub(super) fn problems(facts: &Facts, status: &Status) -> Vec<Problem> {
     found.extend(partial::problems(facts));
 
     let expected = status.nodes.iter().filter(|node| is_expected(facts, status, &node.name));
-    found.extend(expected.filter_map(out_of_service));
+    let running = partial::running_outside(facts);
+    for node in expected {
+        let Some(mut problem) = out_of_service(node) else { continue };
+        if problem.code == Code::NodeOffline && running.contains(node.name.as_str()) {
+            problem.remedy = "Its daemon runs; remove the cause that keeps it out".to_owned();
+        }
+        found.push(problem);
+    }
     found.extend(facts.ring.iter().flat_map(failed_links));
     found
 }

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crm_api::faults::{DISK_FAILED, DISK_STALLED, EXCLUDED, SMALL_MTU};
+use crm_api::faults::{
+    DISK_FAILED, DISK_STALLED, DUPLICATE, EXCLUDED, NO_CONTACT, REJECTED, SMALL_MTU,
+};
 
 use super::{Code, Problem};
 use crate::status::Facts;
@@ -31,6 +33,26 @@ pub(super) fn problems(facts: &Facts) -> Vec<Problem> {
         found.push(Problem::new(Code::NodeExcluded, cause, remedy).on(node));
     }
 
+    for (node, reports) in by_node(facts, &[NO_CONTACT]) {
+        let cause = format!("Node {node} cannot join this partition: {}", reports.cause());
+        let remedy = "Check the routes and firewalls between these nodes";
+        found.push(Problem::new(Code::NodesDisconnected, cause, remedy).on(node));
+    }
+
+    for (node, reports) in by_node(facts, &[DUPLICATE]) {
+        let cause = format!("Node {node} runs twice: {}", reports.cause());
+        let remedy = "Power off the copy, such as a cloned virtual machine. It is kept out only while the \
+                      original runs";
+        found.push(Problem::new(Code::NodeDuplicated, cause, remedy).on(node));
+    }
+
+    for (node, reports) in by_node(facts, &[REJECTED]) {
+        let cause = format!("Node {node} runs, but its packets are rejected: {}", reports.cause());
+        let remedy = "Give all nodes the same key (/etc/corosync/authkey) and corosync.conf, and restart \
+                      the daemon where you change them";
+        found.push(Problem::new(Code::NodeRejected, cause, remedy).on(node));
+    }
+
     for (node, reports) in by_node(facts, &[SMALL_MTU]) {
         let senders = reports.reporters.join(", ");
         let cause = format!("Large packets from {senders} to {node} are lost: {}", reports.cause());
@@ -44,6 +66,11 @@ pub(super) fn problems(facts: &Facts) -> Vec<Problem> {
         found.push(Problem::new(Code::StateDiskFailing, cause, DISK_REMEDY).on(node));
     }
     found
+}
+
+/// The nodes that are not members, although their daemons are known to run.
+pub(super) fn running_outside(facts: &Facts) -> BTreeSet<&str> {
+    by_node(facts, &[EXCLUDED, NO_CONTACT, REJECTED]).into_keys().collect()
 }
 
 /// The reports of online nodes, by faulty node.

@@ -362,6 +362,30 @@ fn the_manual_lists_every_code_with_its_severity() {
 }
 
 #[test]
+fn a_running_node_that_cannot_join_need_not_be_started() {
+    for (attribute, code) in [
+        ("#rejected-n3", "node-rejected n3"),
+        ("#no-contact-n3", "nodes-disconnected n3"),
+        ("#excluded-n3", "node-excluded n3"),
+    ] {
+        let mut facts = facts(settled(cluster(3, WEB), &[Event::NodeFail("n3")], &[]));
+        facts.view.nodes[0].attrs.push((attribute.into(), "the cause".into()));
+
+        assert!(found(&facts).contains(&code.to_owned()), "{:?}", found(&facts));
+        for problem in Status::of(&facts).health.problems {
+            assert!(!problem.remedy.starts_with("Start"), "{problem}");
+        }
+    }
+}
+
+#[test]
+fn a_second_host_with_the_identity_of_a_member_is_a_problem() {
+    let mut facts = facts(settled(cluster(3, WEB), &[], &[]));
+    facts.view.nodes[0].attrs.push(("#duplicate-n2".into(), "the cause".into()));
+    assert_eq!(found(&facts), ["node-duplicated n2"]);
+}
+
+#[test]
 fn a_host_that_is_not_ready_needs_no_cleanup() {
     let mut facts = facts(failed_everywhere());
     facts.view.nodes[1].attrs.push(("#not-ready-web".into(), "image".into()));
