@@ -104,6 +104,8 @@ pub struct Executor {
     pub(crate) ending: Option<EmergencyStop>,
     /// See [`Executor::set_stop_timeouts`].
     stop_timeouts: BTreeMap<String, u64>,
+    /// The agents run on a remote node. A run that does not end then says nothing about its processes.
+    is_remote: bool,
 }
 
 impl Executor {
@@ -118,7 +120,7 @@ impl Executor {
     /// operations. `calls` is the highest call id in the node's history.
     pub fn reconnected(&self, started: BTreeMap<String, StartedWith>, calls: u32) -> Executor {
         let calls = calls.max(self.calls);
-        Executor { runs: self.runs, calls, ..Executor::new(started) }
+        Executor { runs: self.runs, calls, is_remote: true, ..Executor::new(started) }
     }
 
     /// Takes one input; drain [`Executor::poll_effect`] before the next.
@@ -395,14 +397,21 @@ impl Executor {
 
         let run = current.id;
         let operation = current.job.operation.clone();
-        let what = match cutoff {
-            Some(_) => "hangs, and processes of an earlier operation",
-            None => "timed out, and its processes",
+        let what = match (cutoff, self.is_remote) {
+            (Some(_), false) => {
+                "hangs, and processes of an earlier operation survived SIGKILL; check for hung storage"
+            }
+            (None, false) => {
+                "timed out, and its processes survived SIGKILL; check for hung storage"
+            }
+            (Some(_), true) => {
+                "hangs, and the remote node has not reported the end of an earlier operation"
+            }
+            (None, true) => {
+                "timed out, and the remote node does not answer; check its daemon and network"
+            }
         };
-        current.abandoned = Some(format!(
-            "{} of {name} {what} survived SIGKILL; check for hung storage",
-            operation.action
-        ));
+        current.abandoned = Some(format!("{} of {name} {what}", operation.action));
         // Another attempt at a probe would hang too.
         current.job.tentative = false;
 
@@ -821,6 +830,17 @@ mod tests {
         executor.handle_timeout(at(6000));
         let effects = drain(&mut executor);
         assert!(matches!(&effects[1], Effect::Report(r) if r.outcome.status == Status::TimedOut));
+    }
+
+    #[test]
+    fn a_silent_remote_node_is_not_blamed_on_its_processes() {
+        let mut executor = Executor::default().reconnected(BTreeMap::new(), 0);
+        executor.handle(at(0), Input::Execute(op("a", "monitor", 0)));
+        executor.handle_timeout(at(1000));
+        executor.handle_timeout(at(6000));
+
+        let reason = failure(&mut executor);
+        assert!(reason.contains("the remote node does not answer"), "{reason}");
     }
 
     #[test]

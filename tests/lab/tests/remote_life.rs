@@ -447,3 +447,42 @@ fn readiness_previews_and_logs_cover_a_remote_node_without_its_secrets() {
         cluster.wait_says(node, "resource logs web --node far", "started with ***");
     }
 }
+
+/// An agent whose stop makes the requests that stock agents make about their node and resource.
+const CURIOUS: &str = r#"#!/bin/sh -e
+case $1 in
+    start) touch /run/curious;;
+    monitor) test -e /run/curious || exit 7;;
+    stop)
+        node=$(crm_node --name)
+        attrd_updater --name flag --update 0
+        attrd_updater --name flag --query
+        attrd_updater --name flag --delete
+        crm_attribute --node "$node" --lifetime reboot --name other --update 1
+        crm_attribute --promotion --update 5
+        crm_attribute --promotion --delete
+        crm_resource --resource "$OCF_RESOURCE_INSTANCE" --locate
+        crm_mon --output-as=xml
+        mv /run/curious /run/stopped;;
+esac"#;
+
+#[test]
+fn agents_on_a_deleted_remote_node_stop_cleanly() {
+    let site = Site::start("deleted", "exec systole remote");
+    let cluster = &site.cluster;
+    site.wait_far("the resource runs on the remote node");
+    let path = format!("{AGENTS}/curious");
+    cluster.sh(FAR, &format!("cat >{path} <<'END'\n{CURIOUS}\nEND\nchmod +x {path}")).unwrap();
+    cluster.must("node1", "resource create curious ocf:lab:curious --force");
+    cluster.wait("it runs", || cluster.sh(FAR, "test -e /run/curious").is_ok());
+    cluster.settle();
+
+    let since = Instant::now();
+    let delete =
+        "cibadmin --delete-all --force --xpath \"//primitive[@id='far' or @id='curious']\"";
+    cluster.sh("node1", delete).unwrap();
+    site.wait_near("the resource moves");
+    cluster.settle();
+    assert!(cluster.switched_off(FAR, since).is_none(), "{}", cluster.consoles());
+    cluster.sh(FAR, "test -e /run/stopped").unwrap();
+}

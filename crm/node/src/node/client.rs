@@ -289,7 +289,8 @@ impl Node {
             return Some(node.to_owned());
         }
         let remotes = cib_model::remote_nodes(self.cib().root()).map(|remote| remote.name);
-        let mut names = self.setup.nodes.values().cloned().chain(remotes);
+        let connected = self.controller.remote_nodes().map(|(name, _)| name.clone());
+        let mut names = self.setup.nodes.values().cloned().chain(remotes).chain(connected);
         names.find(|name| name.eq_ignore_ascii_case(node))
     }
 
@@ -298,7 +299,6 @@ impl Node {
         let root = self.cib().root();
         self.knows(node)
             || cib_model::node_names(root).any(|(_, name)| name == node)
-            || cib_model::RecordedNode::all(root).any(|n| n.is_remote() && n.id() == Some(node))
             || self.fencer.history().any(|record| record.target == node)
     }
 
@@ -370,10 +370,14 @@ impl Node {
         self.reply_when_delivered(id, Response::Done);
     }
 
-    /// Whether this is a node of the cluster or a configured remote node.
+    /// Whether this is a node of the cluster or a remote node. A remote node outlives its definition: its agents
+    /// run until its connection has stopped, and a guest's machine is stopped even later.
     fn knows(&self, node: &str) -> bool {
+        let root = self.cib().root();
         self.setup.nodes.values().any(|name| name == node)
-            || cib_model::remote_nodes(self.cib().root()).any(|remote| remote.name == node)
+            || self.controller.remote_nodes().any(|(name, _)| name == node)
+            || cib_model::remote_nodes(root).any(|remote| remote.name == node)
+            || cib_model::RecordedNode::all(root).any(|n| n.is_remote() && n.id() == Some(node))
     }
 
     /// The state of this node and of the cluster.

@@ -226,6 +226,9 @@ impl World {
 
     /// Replies to a client. Client 0 does not wait for replies.
     pub(super) fn replied(&mut self, id: NodeId, client: u64, response: &Response) {
+        if client == super::remote_host::FAR_AGENT {
+            return self.check_far_agents_reply(response);
+        }
         self.answered(client, response);
         if client == 0 {
             return;

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crm_api::Request;
+use crm_api::{Request, Response, exit};
 use crm_attributes::Update;
 use crm_executor::{Operation, Outcome, RunId, Status, code};
 use crm_node::Input;
@@ -21,6 +21,9 @@ pub(super) const FAR: &str = "far";
 
 /// The remote host's id in the checker.
 pub(super) const FAR_ID: NodeId = NodeId(1000);
+
+/// The client id of requests from agents on the remote host.
+pub(super) const FAR_AGENT: u64 = u64::MAX - 1000;
 
 #[derive(Default)]
 pub(super) struct Far {
@@ -311,8 +314,32 @@ impl World {
         if resource == "pg" && code == code::OK && (scores || self.rng.chance(100)) {
             self.say_score(FAR_ID);
         }
+        self.use_deleted_node(call.link);
         self.after(0, 3, What::Far(Step::Answer(call, Outcome::done(code))));
         self.begin_call(resource);
+    }
+
+    /// Agents set attributes of their node in any action, also while a deleted node is being stopped.
+    fn use_deleted_node(&mut self, link: Link) {
+        if self.far_router() != Some(link.host) || self.paused(link.host).is_some() {
+            return;
+        }
+        let Some(daemon) = &self.hosts[&link.host].daemon else { return };
+        let name = self.workload.far_name();
+        if cib_model::remote_nodes(daemon.node.cib().root()).any(|node| node.name == name) {
+            return;
+        }
+
+        let request = Request::UpdateAttributes(vec![Update::set(name, "flag", "0")]);
+        self.input(link.host, Input::Client { id: FAR_AGENT, who: operator(), request });
+    }
+
+    /// A refusal would fail the agent's stop, and get the healthy host fenced.
+    pub(super) fn check_far_agents_reply(&mut self, response: &Response) {
+        let is_unknown = matches!(response, Response::Failed { code: exit::NOSUCH, .. });
+        self.checker.require(!is_unknown, || {
+            format!("deletion: an agent on {FAR} is refused while it still runs: {response:?}")
+        });
     }
 
     /// A member's daemon exits. If no daemon is left that shared its view and has its join message, the start

@@ -65,6 +65,8 @@ pub(super) struct Workload {
     live: bool,
     /// The guest runs in a bundle's container.
     bundle: bool,
+    /// An operator deletes the remote node while it runs resources, and creates it again.
+    deletes_far: bool,
     /// The seed for additional orderings and for the order of elements.
     drawn: Option<u64>,
 }
@@ -105,6 +107,8 @@ impl Workload {
             guest,
             live: far && seed.is_multiple_of(4),
             bundle,
+            // The seeds of tests and of `seeds.txt` keep their operator's changes.
+            deletes_far: far && !guest && seed > 1000 && seed % 3 == 1,
             // The other seeds keep the plain configuration.
             drawn: (seed > PLAYED && matches!(seed % 5, 0 | 2 | 3)).then_some(seed),
         }
@@ -135,6 +139,7 @@ impl Workload {
             guest,
             live: false,
             bundle: has("bundle"),
+            deletes_far: false,
             drawn: None,
         }
     }
@@ -222,7 +227,11 @@ impl Workload {
     }
 
     fn operated(self, nth: usize) -> (&'static str, &'static str) {
-        let all: Vec<_> = OPERATED.into_iter().filter(|(_, id)| self.configures(id)).collect();
+        let mut all: Vec<_> = OPERATED.into_iter().filter(|(_, id)| self.configures(id)).collect();
+        // It takes the place of the guest's machine.
+        if self.deletes_far {
+            all.push(("primitive", FAR));
+        }
         all[nth % all.len()]
     }
 }
@@ -258,8 +267,8 @@ pub(super) fn runs_once(id: &str) -> bool {
 /// An operator's change of the target role of the `nth` resource.
 pub(super) fn role_of(workload: Workload, nth: usize, role: &str) -> (&'static str, Request) {
     let (element, id) = workload.operated(nth);
-    if id == "temp" {
-        return (id, temp(role == "Started"));
+    if matches!(id, "temp" | FAR) {
+        return (id, create_or_delete(id, role == "Started"));
     }
     let xml = format!(
         "<resources><{element} id=\"{id}\"><meta_attributes id=\"{id}-meta\"><nvpair \
@@ -273,8 +282,8 @@ pub(super) fn role_of(workload: Workload, nth: usize, role: &str) -> (&'static s
 pub(super) fn move_to(workload: Workload, nth: usize, node: u64) -> (&'static str, Request) {
     let (element, id) = workload.operated(nth);
     // A constraint would prevent its deletion.
-    if id == "temp" {
-        return (id, temp(node.is_multiple_of(2)));
+    if matches!(id, "temp" | FAR) {
+        return (id, create_or_delete(id, node.is_multiple_of(2)));
     }
     let role = if element == "clone" { "role=\"Promoted\" " } else { "" };
     let xml = format!(
@@ -308,13 +317,14 @@ pub(super) fn retune(workload: Workload, nth: usize, at: u64) -> (&'static str, 
     (id, modify("resources", format!("<resources>{inner}</resources>")))
 }
 
-/// Creates `temp`, or deletes it, even if it is running.
-fn temp(there: bool) -> Request {
-    if there {
-        return modify("resources", format!("<resources>{}</resources>", primitive("temp", &[])));
+/// Creates `temp` or the remote node, or deletes it, even if it is running.
+fn create_or_delete(id: &str, is_wanted: bool) -> Request {
+    if is_wanted {
+        let element = if id == FAR { connection() } else { primitive(id, &[]) };
+        return modify("resources", format!("<resources>{element}</resources>"));
     }
     let target = Target::Section("resources".to_owned());
-    let xml = "<primitive id=\"temp\"/>".to_owned();
+    let xml = format!("<primitive id=\"{id}\"/>");
     Request::Cib { operation: Operation::Delete { target, xml: Some(xml) }, force: false }
 }
 
@@ -357,6 +367,16 @@ fn primitive(id: &str, options: &[(&str, &str)]) -> String {
          {monitors}<op id=\"{id}-start\" name=\"start\" interval=\"0\" timeout=\"90s\"/>\
          </operations></primitive>",
         meta(id, options)
+    )
+}
+
+/// The connection to the remote node.
+fn connection() -> String {
+    format!(
+        "<primitive id=\"{FAR}\" class=\"ocf\" provider=\"pacemaker\" type=\"remote\"><operations>\
+         <op id=\"{FAR}-start\" name=\"start\" interval=\"0\" timeout=\"20s\"/><op \
+         id=\"{FAR}-monitor\" name=\"monitor\" interval=\"5s\" timeout=\"5s\"/></operations>\
+         </primitive>"
     )
 }
 
@@ -421,12 +441,7 @@ pub(super) fn load(workload: Workload, names: &BTreeMap<NodeId, String>) -> Requ
         resources += &primitive(MACHINE, &[&options[..], &[("allow-migrate", live)]].concat());
     } else if workload.far {
         hosts = format!("{hosts} {FAR}");
-        resources += &format!(
-            "<primitive id=\"{FAR}\" class=\"ocf\" provider=\"pacemaker\" type=\"remote\"><operations>\
-             <op id=\"{FAR}-start\" name=\"start\" interval=\"0\" timeout=\"20s\"/><op \
-             id=\"{FAR}-monitor\" name=\"monitor\" interval=\"5s\" timeout=\"5s\"/></operations>\
-             </primitive>"
-        );
+        resources += &connection();
     }
     let mut rest = String::new();
     if workload.storage {

@@ -449,9 +449,15 @@ impl World {
             ["node", node, text] => attribute(self.named(node), node, pair(text)),
             ["create", resource, "as", agent] => create(resource, agent),
             ["remove", resource] => {
-                let target = Target::Section("resources".to_owned());
-                let xml = Some(format!("<primitive id=\"{resource}\"/>"));
-                Request::Cib { operation: Operation::Delete { target, xml }, force: false }
+                // As the tools do, this also deletes the constraints that refer to it.
+                let sides = ["rsc", "with-rsc", "first", "then"];
+                let refers = sides.map(|side| format!("@{side}='{resource}'")).join(" or ");
+                let steps = [
+                    format!("/cib/configuration/constraints/*[{refers}]"),
+                    format!("/cib/configuration/resources/*[@id='{resource}']"),
+                ];
+                let steps = steps.map(|xpath| Operation::DeleteAll { xpath });
+                Request::Cib { operation: Operation::Transaction(steps.into()), force: false }
             }
             ["clean", "up", resource] => {
                 Request::ForgetResource { node: None, resource: Some(resource.to_owned()) }
