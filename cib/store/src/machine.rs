@@ -237,6 +237,11 @@ enum Phase {
     /// Waiting for the state of the winner.
     Adopting {
         winner: NodeId,
+        /// The member whose [`Message::Full`] is awaited: the winner, and then the `status_owner`.
+        sender: NodeId,
+        /// The member with the highest term, until it has the winner's configuration to add its status to; see
+        /// [`Store::member_with_newer_changes`].
+        status_owner: Option<NodeId>,
         /// Whether the local configuration differs from the winner's.
         is_superseded: bool,
         /// The acknowledged changes that the winner lacks.
@@ -245,8 +250,8 @@ enum Phase {
         unreadable: BTreeMap<NodeId, String>,
         /// The parts received so far.
         received: String,
-        /// On the winner: the data still to send, and the CIB's new version.
-        unsent: Option<(String, Version)>,
+        /// On the sender: the data still to send.
+        unsent: Option<agree::Unsent>,
     },
     Synced,
 }

@@ -110,6 +110,28 @@ impl Done {
         }
     }
 
+    /// Adds the results of another partition, whose writes are part of the same CIB now. Of two daemons of one
+    /// node, only the one that is `running` can repeat a write.
+    pub(crate) fn include(
+        &mut self,
+        other: &Done,
+        running: impl Fn(NodeId) -> Option<Incarnation>,
+    ) {
+        for (origin, theirs) in &other.0 {
+            let ours = self.0.entry(*origin).or_insert_with(|| theirs.clone());
+            if ours.incarnation == theirs.incarnation {
+                ours.floor = ours.floor.max(theirs.floor);
+                for (seq, result) in &theirs.results {
+                    ours.results.entry(*seq).or_insert(*result);
+                }
+                // `finish` relies on all results being above the floor.
+                ours.results = ours.results.split_off(&ours.floor);
+            } else if running(*origin) != Some(ours.incarnation) {
+                *ours = theirs.clone();
+            }
+        }
+    }
+
     /// The result of a write that was applied: `Some(None)` for success.
     pub(crate) fn result(&self, id: WriteId) -> Option<Option<ErrorKind>> {
         let of = self.0.get(&id.origin).filter(|of| of.incarnation == id.incarnation)?;

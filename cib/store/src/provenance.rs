@@ -127,6 +127,15 @@ pub(crate) struct Provenance {
 }
 
 impl Provenance {
+    /// Whether this CIB has all changes of another one, and an acknowledged change that the other one lacks. A
+    /// change does not count once an operator has accepted its loss.
+    pub(crate) fn is_strictly_newer_than(&self, other: &Provenance) -> bool {
+        let Some(change) = self.acknowledged else { return false };
+        let is_given_up =
+            other.losses.iter().any(|loss| loss.is_dismissed && loss.change == change);
+        self.ancestry.includes(&other.ancestry) && other.ancestry.lacks(change) && !is_given_up
+    }
+
     /// Adds a loss, or its dismissal.
     pub(crate) fn note_loss(&mut self, loss: Loss) {
         let is_same = |known: &&mut Loss| known.node == loss.node && known.change == loss.change;

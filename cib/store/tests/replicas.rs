@@ -155,6 +155,10 @@ impl Cluster {
     /// Forms a majority, and lets it agree. Members of the same former view move to it together. All other
     /// hosts notice nothing, as if they were paused.
     fn form_majority(&mut self, members: &[u32]) {
+        self.form(members, true, PROTOCOL.highest);
+    }
+
+    fn form(&mut self, members: &[u32], quorate: bool, version: u8) {
         let id = self.next_view;
         self.next_view += 1;
         let former: BTreeMap<u32, u64> = members.iter().map(|&n| (n, self.host(n).view)).collect();
@@ -168,9 +172,9 @@ impl Cluster {
                 id,
                 members: members.iter().copied().map(NodeId).collect(),
                 transitional_members: together.copied().map(NodeId).collect(),
-                quorate: true,
-                exclusive: true,
-                version: PROTOCOL.highest,
+                quorate,
+                exclusive: quorate,
+                version,
                 ..View::default()
             };
             self.host(n).view = id;
@@ -870,4 +874,92 @@ fn a_node_is_replaced_without_a_wait_if_no_other_majority_was_possible() {
     cluster.request(1, "change", create_op("change"), false);
     cluster.deliver_all();
     assert_eq!(cluster.acknowledged, ["change"]);
+}
+
+/// Node 1 has acknowledged `newer`. Node 2 lacks it, has since had quorum without node 1, and has a ticket in its
+/// status.
+fn stale_node_in_use(size: u32, part_max: usize) -> Cluster {
+    let mut cluster = Cluster::with_parts(size, part_max);
+    cluster.form_majority(&Vec::from_iter(1..=size));
+    cluster.request(1, "common", create_op("common"), false);
+    cluster.deliver_all();
+
+    cluster.form_majority(&[1]);
+    cluster.request(1, "newer", create_op("newer"), false);
+    cluster.deliver_all();
+    assert_eq!(cluster.acknowledged, ["common", "newer"]);
+
+    cluster.form_majority(&Vec::from_iter(2..=size));
+    let target = Target::Section("status".into());
+    let xml = "<tickets><ticket_state id='ticket' granted='true'/></tickets>".to_owned();
+    cluster.request(2, "ticket", Operation::Create { target, xml }, false);
+    cluster.deliver_all();
+    cluster
+}
+
+#[test]
+fn newer_changes_win_over_a_stale_node_that_keeps_its_status() {
+    for part_max in [usize::MAX, 100] {
+        for quorate in [true, false] {
+            let mut cluster = stale_node_in_use(3, part_max);
+            cluster.form(&[1, 2, 3], quorate, PROTOCOL.highest);
+
+            for n in 1..=3 {
+                assert!(cluster.has(n, "newer") && cluster.has(n, "ticket"), "node {n}");
+                assert_eq!(cluster.host(n).store.losses().count(), 0);
+            }
+        }
+    }
+}
+
+#[test]
+fn conflicting_changes_and_earlier_releases_leave_the_highest_term_the_winner() {
+    for (has_conflict, version) in [(true, PROTOCOL.highest), (false, 13)] {
+        let mut cluster = stale_node_in_use(2, usize::MAX);
+        if has_conflict {
+            cluster.request(2, "other", create_op("other"), false);
+            cluster.deliver_all();
+        }
+        cluster.form(&[1, 2], true, version);
+
+        assert!(!cluster.has(1, "newer"));
+        assert_eq!(cluster.has(1, "other"), has_conflict);
+        assert_eq!(cluster.host(2).store.losses().count(), 1);
+    }
+}
+
+#[test]
+fn newer_changes_that_won_without_quorum_do_not_outrank_later_acknowledged_ones() {
+    let mut cluster = stale_node_in_use(4, usize::MAX);
+    cluster.crash(2);
+    cluster.boot(2);
+    cluster.form_majority(&[1]);
+    for name in ["more", "still-more"] {
+        cluster.request(1, name, create_op(name), false);
+        cluster.deliver_all();
+    }
+
+    cluster.form_majority(&[2, 3, 4]);
+    cluster.form(&[1, 2], false, PROTOCOL.highest);
+    assert!(cluster.has(2, "still-more"));
+    cluster.form_majority(&[3, 4]);
+    cluster.request(3, "later", create_op("later"), false);
+    cluster.deliver_all();
+
+    cluster.form_majority(&[1, 2, 3, 4]);
+    assert!(cluster.has(1, "later"));
+    assert_ne!(cluster.host(1).store.losses().count(), 0);
+}
+
+#[test]
+fn a_write_among_the_newer_changes_is_not_applied_twice() {
+    let mut cluster = stale_node_in_use(2, usize::MAX);
+    cluster.request(1, "unanswered", create_op("unanswered"), false);
+    let view = cluster.host(1).view;
+    while cluster.deliver_one(view) {}
+
+    cluster.form_majority(&[1, 2]);
+    assert!(cluster.has(2, "unanswered"));
+    assert_eq!(cluster.acknowledged.last().unwrap(), "unanswered");
+    assert_eq!(cluster.refused, 0);
 }

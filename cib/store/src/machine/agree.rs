@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cib_xml::patch::{self, Positions};
-use cib_xml::{Doc, Style, digest};
+use cib_xml::{Doc, Node, Style, digest};
 use membership_base::NodeId;
 
 use super::{Effect, Message, Phase, Store, lineage};
@@ -18,6 +18,15 @@ use crate::version::{Term, Version};
 /// Maximum bytes buffered for a CIB received in parts. [`Doc::parse`] rejects a longer one, which is reported
 /// after the last part.
 const RECEIVED_BYTES_MAX: usize = 1 << 30;
+
+/// The rest of a [`Message::Full`] whose leading parts may have been sent.
+#[derive(Clone, Debug)]
+pub(super) struct Unsent {
+    xml: String,
+    version: Version,
+    done: Done,
+    history: Vec<Lineage>,
+}
 
 impl Store {
     pub(super) fn broadcast_state(&mut self) {
@@ -85,12 +94,19 @@ impl Store {
     fn choose_winner(&mut self, states: &BTreeMap<NodeId, State>) {
         let ranking = rank(states);
         let Some(&highest) = ranking.first() else { return };
-        let winner = self.late_winner(&ranking, states).unwrap_or(highest);
+        let (winner, status_owner) = if let Some(late) = self.late_winner(&ranking, states) {
+            (late, None)
+        } else if let Some(newer) = self.member_with_newer_changes(&ranking, states) {
+            (newer, Some(highest))
+        } else {
+            (highest, None)
+        };
         let best = &states[&winner];
 
         // No member's term may decrease, even if the winner has a lower one.
         self.view_term = states[&highest].term;
-        self.view_committed = best.committed;
+        // Without quorum, the newer changes rank like forced ones: absent nodes may have gone on in that term.
+        self.view_committed = states[&highest].committed;
 
         // A node that any member has seen may be running, whatever the winner's CIB says.
         let met = states.values().flat_map(|state| &state.met);
@@ -104,12 +120,19 @@ impl Store {
 
         let own = &states[&self.local];
         let unsent = if winner == self.local {
-            Some((self.doc.root().to_xml(Style::Compact), merged_version(best, states)))
+            Some(Unsent {
+                xml: self.doc.root().to_xml(Style::Compact),
+                version: merged_version(best, states),
+                done: self.done.clone(),
+                history: self.history.iter().cloned().collect(),
+            })
         } else {
             None
         };
         self.phase = Phase::Adopting {
             winner,
+            sender: winner,
+            status_owner,
             is_superseded: own.digest != best.digest && own.config_digest != best.config_digest,
             losses: self.find_losses(winner, states),
             unreadable: BTreeMap::new(),
@@ -123,22 +146,20 @@ impl Store {
     /// not fill the ring's queues.
     fn send_part(&mut self) {
         let Phase::Adopting { unsent, .. } = &mut self.phase else { return };
-        let Some((mut xml, version)) = unsent.take() else { return };
+        let Some(Unsent { mut xml, version, done, history }) = unsent.take() else { return };
         let view = self.view.id;
         if xml.len() > self.part_max {
             let rest = xml.split_off(xml.floor_char_boundary(self.part_max));
-            *unsent = Some((rest, version));
+            *unsent = Some(Unsent { xml: rest, version, done, history });
             return self.emit(Effect::Broadcast(Message::Part { view, xml }));
         }
 
-        let done = self.done.clone();
-        let history = self.history.iter().cloned().collect();
         self.emit(Effect::Broadcast(Message::Full { view, xml, version, done, history }));
     }
 
     pub(super) fn on_part(&mut self, sender: NodeId, view: u64, xml: &str) {
-        let Phase::Adopting { winner, received, .. } = &mut self.phase else { return };
-        if sender != *winner || view != self.view.id {
+        let Phase::Adopting { sender: awaited, received, .. } = &mut self.phase else { return };
+        if sender != *awaited || view != self.view.id {
             return;
         }
 
@@ -160,15 +181,21 @@ impl Store {
         done: Done,
         history: Vec<Lineage>,
     ) {
-        let Phase::Adopting { winner, is_superseded, ref mut losses, ref mut received, .. } =
-            self.phase
+        let Phase::Adopting {
+            winner,
+            sender: awaited,
+            status_owner,
+            is_superseded,
+            ref mut losses,
+            ref mut received,
+            ..
+        } = self.phase
         else {
             return;
         };
-        if sender != winner || view != self.view.id {
+        if sender != awaited || view != self.view.id {
             return;
         }
-        let losses = std::mem::take(losses);
 
         // The winner serialized this from memory, so only a faulty peer or another release can send
         // unreadable data.
@@ -180,11 +207,19 @@ impl Store {
             }
         };
 
+        if let Some(owner) = status_owner {
+            return self.await_status(owner, doc, version, done, history);
+        }
+        let losses = std::mem::take(losses);
+
         // The CIB with the highest term has every acknowledged change; crashing is better than losing one.
         assert!(self.term <= self.view_term, "a CIB of an earlier term would replace this one");
         if is_superseded {
             let loss = losses.iter().find(|loss| loss.node == self.local);
-            self.set_aside(winner, &history, loss.copied());
+            // The ancestry lists neither an edit of `cib.xml` nor the steps of procedures, and these were in use.
+            let has_yielded = sender == self.local && winner != self.local;
+            let is_ancestor = !has_yielded && self.is_ancestor_of(winner);
+            self.set_aside(winner, &history, is_ancestor, loss.copied());
         }
 
         self.replace_cib(doc, version, winner);
@@ -193,6 +228,31 @@ impl Store {
         self.remember_lineage();
         self.adopt_provenance(winner, &losses);
         self.synced();
+    }
+
+    /// Takes the first of two transfers, which has the winner's configuration. Nobody adopts it yet: `owner`
+    /// sends it again with its own status.
+    fn await_status(
+        &mut self,
+        owner: NodeId,
+        mut doc: Doc,
+        version: Version,
+        mut done: Done,
+        history: Vec<Lineage>,
+    ) {
+        let mut own = None;
+        if owner == self.local {
+            copy_status(&self.doc, &mut doc);
+            done.include(&self.done, |node| Some(self.evidence.get(&node)?.incarnation));
+            own = Some(Unsent { xml: doc.root().to_xml(Style::Compact), version, done, history });
+        }
+
+        if let Phase::Adopting { sender, status_owner, unsent, .. } = &mut self.phase {
+            *sender = owner;
+            *status_owner = None;
+            *unsent = own;
+        }
+        self.send_part();
     }
 
     fn replace_cib(&mut self, mut doc: Doc, version: Version, origin: NodeId) {
@@ -289,10 +349,16 @@ impl Store {
     }
 
     /// Emits the local state for backup if its configuration is not in the winner's history.
-    fn set_aside(&mut self, winner: NodeId, history: &[Lineage], loss: Option<Loss>) {
+    fn set_aside(
+        &mut self,
+        winner: NodeId,
+        history: &[Lineage],
+        is_ancestor: bool,
+        loss: Option<Loss>,
+    ) {
         let is_included = self.version == Version::default()
             || history.contains(&lineage(&self.doc))
-            || self.is_ancestor_of(winner);
+            || is_ancestor;
         if is_included && loss.is_none() {
             return;
         }
@@ -326,6 +392,24 @@ impl Store {
 
         if !self.exchanges_evidence() {
             self.forget_ancestry();
+        }
+    }
+}
+
+/// Replaces what describes the running cluster in one CIB with that of another.
+fn copy_status(from: &Doc, to: &mut Doc) {
+    let root = to.root_id();
+    if let Some(old) = to.root().child("status").map(Node::id) {
+        to.detach(old);
+    }
+    match from.root().child("status") {
+        Some(status) => to.append_copy(root, status),
+        None => to.append_element(root, "status"),
+    };
+
+    for name in ["dc-uuid", "have-quorum"] {
+        if let Some(value) = from.root().attr(name) {
+            to.set_attr(root, name, value);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Detects acknowledged changes that the winning CIB lacks, and avoids that loss where nothing conflicts.
 //!
 //! The highest term has all acknowledged changes, unless a node was reverted, most nodes were wiped, an
-//! operator overrode quorum, or two partitions ran without fencing.
+//! operator overrode quorum or `wait_for_all`, or two partitions ran without fencing.
 
 use std::collections::BTreeMap;
 
@@ -11,6 +11,9 @@ use membership_base::mutant::{Mutant, mutant};
 use super::{Effect, REQUESTS_MAX, Store};
 use crate::message::{Evidence, Message, State};
 use crate::provenance::{Ancestry, ChangeId, Loss, branch_of};
+
+/// The first node protocol in which all members apply [`Store::member_with_newer_changes`].
+const NEWER_CHANGES_SINCE: u8 = 14;
 
 impl Store {
     /// The losses that no operator has dismissed.
@@ -77,6 +80,36 @@ impl Store {
             }
         }
         None
+    }
+
+    /// A member whose configuration wins in spite of its rank, because it has all client changes of the first one
+    /// in `ranking`, and an acknowledged change that would be lost otherwise.
+    ///
+    /// Only the configuration wins. The status stays that of the highest term, which has the record of what has
+    /// run, of fences and of tickets.
+    pub(super) fn member_with_newer_changes(
+        &self,
+        ranking: &[NodeId],
+        states: &BTreeMap<NodeId, State>,
+    ) -> Option<NodeId> {
+        if self.view.version < NEWER_CHANGES_SINCE {
+            return None;
+        }
+
+        let (highest, others) = ranking.split_first()?;
+        let mut best = highest;
+        for node in others {
+            let (state, best_state) = (&states[node], &states[best]);
+            // Raising `admin_epoch` is how an operator makes an edited `cib.xml` win.
+            let may_win = state.version.admin_epoch >= best_state.version.admin_epoch
+                && state.config_digest != best_state.config_digest;
+
+            let provenance = &self.evidence.get(node)?.provenance;
+            if may_win && provenance.is_strictly_newer_than(&self.evidence.get(best)?.provenance) {
+                best = node;
+            }
+        }
+        (best != highest).then_some(*best)
     }
 
     /// The losses that adopting the winner's CIB causes.
