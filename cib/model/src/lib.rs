@@ -26,6 +26,7 @@ mod fencing;
 mod maintained;
 mod metadata;
 mod model;
+pub mod monitor_retries;
 pub mod moves;
 pub mod not_ready;
 mod nvpair;

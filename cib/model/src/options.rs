@@ -28,6 +28,8 @@ pub(crate) enum Check {
     Integer,
     /// An integer that is not negative.
     Count,
+    /// A plain number from 0 to this limit.
+    CountUpTo(u32),
     PositiveInteger,
     Percentage,
     Date,
@@ -87,7 +89,9 @@ impl OptionDef {
             Check::Timeout => "timeout",
             Check::Bool => "boolean",
             Check::Duration | Check::PlainDuration => "duration",
-            Check::Integer | Check::Count | Check::PositiveInteger => "integer",
+            Check::Integer | Check::Count | Check::CountUpTo(_) | Check::PositiveInteger => {
+                "integer"
+            }
             Check::Percentage => "percentage",
             Check::OneOf(_) => "select",
         }
@@ -156,6 +160,7 @@ impl OptionDef {
             Check::Duration | Check::PlainDuration => "a duration, such as 30s".to_owned(),
             Check::Integer => "an integer or INFINITY".to_owned(),
             Check::Count => "a non-negative integer or INFINITY".to_owned(),
+            Check::CountUpTo(limit) => format!("an integer from 0 to {limit}"),
             Check::PositiveInteger => "a positive integer or INFINITY".to_owned(),
             Check::Percentage => "a percentage".to_owned(),
             Check::Date => "an ISO 8601 date".to_owned(),
@@ -395,6 +400,7 @@ impl Check {
             Check::Count => {
                 matches!(value, "INFINITY" | "+INFINITY") || scan_int(value).is_some_and(|n| n >= 0)
             }
+            Check::CountUpTo(limit) => value.parse::<u32>().is_ok_and(|count| count <= limit),
             Check::Date => Time::parse(value, Some(Time::from_epoch(0))).is_some(),
             Check::PositiveInteger => value == "INFINITY" || scan_int(value).is_some_and(|n| n > 0),
             Check::Percentage => scan_int(value).is_some_and(|n| n >= 0),

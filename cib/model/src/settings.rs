@@ -11,7 +11,7 @@ use cib_xml::Node;
 
 use crate::fencing::is_for_cluster;
 use crate::options::{Check, OPTIONS, OptionDef, Part, option, plain, renamed};
-use crate::unsupported;
+use crate::{monitor_retries, unsupported};
 
 const REQUIRES: Check = Check::OneOf(&["nothing", "quorum", "fencing", "unfencing"]);
 
@@ -56,6 +56,11 @@ pub const META: &[OptionDef] = &[
         .about(Part::Scheduler, "Number of failures after which the resource is banned from a node"),
     option("failure-timeout", "0", Check::Duration)
         .about(Part::Scheduler, "Time after which failures expire, 0 for never"),
+    option("monitor-retries", "0", Check::CountUpTo(monitor_retries::RETRIES_MAX)).about(
+        Part::Controller,
+        "Number of consecutive timeouts or errors of a recurring monitor, up to 10, after which it is \
+         repeated at once instead of failing",
+    ),
     option(
         "multiple-active",
         "stop_start",

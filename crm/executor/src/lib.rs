@@ -7,7 +7,8 @@
 //! Invariants:
 //! - at most one agent runs for a resource at any time;
 //! - every [`Input::Execute`] is answered by exactly one [`Effect::Report`] (a recurring operation reports
-//!   its first run and every later change of its result; any other run is an [`Effect::Unchanged`]);
+//!   its first run and every later change of its result; any other run is an [`Effect::Unchanged`] or
+//!   [`Effect::Tolerated`]);
 //! - a run that exceeds its timeout is killed once, and reported as timed out however its process exits. For a
 //!   built-in agent, time in which the host holds it up does not count, within [`Operation::allowance`];
 //! - a resource's start parameters are persisted before its agent is called, and are used for its stop;
@@ -251,6 +252,9 @@ pub enum Effect {
     Report(Report),
     /// A recurring operation returned the same result as before.
     Unchanged(Report),
+    /// A recurring monitor has failed, and is repeated instead of being reported; see
+    /// [`Executor::allow_retries`].
+    Tolerated(Report),
     /// A recurring operation that has reported before will not run again. The report has its last exit
     /// code, and the status [`Status::Cancelled`].
     Retired(Report),

@@ -2,6 +2,7 @@
 
 mod emergency_stop;
 mod events;
+mod retries;
 mod survivors;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -14,6 +15,7 @@ use crate::started::{Started, StartedWith, finds};
 use crate::{Effect, Input, Operation, Outcome, RecurringTable, Report, RunId, Status, code};
 
 use emergency_stop::EmergencyStop;
+use retries::Retries;
 use survivors::Survivors;
 
 pub use events::Suspect;
@@ -34,6 +36,7 @@ pub(crate) struct Recurring {
     again: bool,
     /// Rate limit: events do not trigger a run before this time.
     rests_until: Instant,
+    retries: Retries,
 }
 
 #[derive(Clone, Debug)]
@@ -222,6 +225,7 @@ impl Executor {
                 last: None,
                 again: false,
                 rests_until: now,
+                retries: Retries::default(),
             };
             self.recurring.insert(key, recurring);
         }
@@ -480,6 +484,7 @@ impl Executor {
             return resource_queue.waiting.push_front(current.job);
         }
         let Job { operation, call, queued_at, .. } = current.job;
+        let is_abandoned = current.abandoned.is_some();
         let outcome = if let Some(reason) = current.abandoned {
             Outcome::broken(Status::TimedOut, code::ERROR, reason)
         } else if current.is_aborted {
@@ -526,30 +531,35 @@ impl Executor {
             }
             return;
         }
-        let mut unchanged = false;
+        let mut effect: fn(Report) -> Effect = Effect::Report;
         if operation.interval_ms > 0 {
             let key = recurring_key(&operation);
             let Some(recurring) = self.recurring.get_mut(&key).filter(|r| r.call == call) else {
                 return; // replaced or ended by a stop meanwhile
             };
-            recurring.due = Some(now + Duration::from_millis(operation.interval_ms));
+
             let result = (outcome.status, outcome.code);
-            let before = recurring.last.replace(result);
-            unchanged = before == Some(result);
-            recurring.schedule_recheck(now, before.is_some() && !unchanged);
+            if recurring.tolerates(result, is_abandoned) {
+                recurring.due = Some(now);
+                effect = Effect::Tolerated;
+            } else {
+                recurring.due = Some(now + Duration::from_millis(operation.interval_ms));
+                let before = recurring.last.replace(result);
+                let is_unchanged = before == Some(result);
+                recurring.schedule_recheck(now, before.is_some() && !is_unchanged);
+                if is_unchanged {
+                    effect = Effect::Unchanged;
+                }
+            }
         }
-        let report = Report {
+        self.effects.push_back(effect(Report {
             operation,
             call,
             outcome,
             started: current.started,
             ran: now - current.started,
             queued: current.started - queued_at,
-        };
-        self.effects.push_back(match unchanged {
-            true => Effect::Unchanged(report),
-            false => Effect::Report(report),
-        });
+        }));
     }
 }
 

@@ -11,6 +11,7 @@ mod images;
 mod incidents;
 mod log;
 mod lost_state;
+mod monitor_retries;
 mod names;
 mod not_ready;
 mod observed;
@@ -122,6 +123,7 @@ pub struct Node {
     config_seen: bool,
     /// Read from the configuration when needed.
     monitor_timeouts: Option<timeouts::Timeouts>,
+    monitor_retries: Option<cib_model::monitor_retries::Retries>,
     /// This node is in sync with the view but has not reported it yet; see [`Node::report_synced`].
     sync_unreported: bool,
     /// See [`cib_model::Fencing::has_rules`].
@@ -208,6 +210,7 @@ impl Node {
             plan_wanted: None,
             config_seen: false,
             monitor_timeouts: None,
+            monitor_retries: None,
             sync_unreported: false,
             devices_have_rules: false,
             configured_until: None,
@@ -823,6 +826,7 @@ impl Node {
     fn configure(&mut self, now: Instant) {
         self.config_seen = true;
         self.monitor_timeouts = None;
+        self.monitor_retries = None;
         self.configured_until = None;
         let at = self.local_time(now);
         let root = self.store.doc().root();
@@ -857,6 +861,7 @@ impl Node {
     /// Like [`Node::configure`], but for a single change.
     fn reconfigure(&mut self, now: Instant, patch: &cib_xml::Doc) {
         self.monitor_timeouts = None;
+        self.monitor_retries = None;
         let root = self.store.doc().root();
         if cib_model::preserves_devices_and_alerts(patch.root(), root) {
             if cib_model::preserves_options(patch.root(), root) {

@@ -38,6 +38,7 @@ mod locks;
 mod lost_state;
 mod messages;
 mod mistakes;
+mod monitor_retries;
 mod operator;
 mod oracle;
 mod orphans;

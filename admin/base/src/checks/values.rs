@@ -3,9 +3,12 @@
 use cib_model::{HIDDEN, parse_duration_seconds, parse_ms, redaction};
 use cib_xml::{Doc, Node};
 
-/// Operation times that are not durations, and secrets that were copied from masked output.
+/// Operation times that are not durations, invalid retries, and secrets that were copied from masked output.
 pub(super) fn unusable(cib: &Doc) -> Vec<String> {
-    let mut found = Vec::new();
+    // Pacemaker accepts invalid values of its own meta-attributes, so those only cause a warning.
+    let mut found = cib_model::invalid_values(cib.root());
+    found.retain(|problem| problem.starts_with("monitor-retries="));
+
     for element in cib.root().child("configuration").into_iter().flat_map(Node::descendants) {
         let name = || element.attr("name").unwrap_or_default();
         let owner = || {

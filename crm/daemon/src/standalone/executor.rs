@@ -67,7 +67,7 @@ impl StandaloneExecutor {
                 Effect::Report(report) => self.report(&report, true),
                 Effect::Unchanged(report) => self.report(&report, false),
                 Effect::Cancelled { operation, tag } => self.cancelled(operation, &tag),
-                Effect::Retired(_) => {}
+                Effect::Retired(_) | Effect::Tolerated(_) => {}
                 // Stand-alone resources exist only for a test; no later daemon adopts them.
                 Effect::Keep { .. } | Effect::AllStopped { .. } => {}
             }

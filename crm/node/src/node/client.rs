@@ -343,6 +343,7 @@ impl Node {
                 let (node, prefix) = (name.clone(), format!("{prefix}{suffix}"));
                 self.send(Message::Attributes(crm_attributes::Message::Clear { node, prefix }));
             }
+            self.forget_tolerated(&name, resource.as_deref());
             // For a node that was shut down, this releases the resource's `shutdown-lock`, so the node must
             // be named explicitly.
             if node.is_some() || self.view.members.contains(&to) {

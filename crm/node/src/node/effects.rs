@@ -306,6 +306,9 @@ impl Node {
                 );
                 let began = crm_readiness::Input::OperationBegan(operation.resource.clone());
                 self.readiness_input(now, began);
+                if let Some(retries) = self.retries_of(now, &operation) {
+                    self.executor.allow_retries(&operation, retries);
+                }
                 self.effects.push_back(Effect::RunAgent { run, operation, keep });
             }
             E::Keep { resource, with } => {
@@ -314,6 +317,10 @@ impl Node {
             E::Kill { run } => self.effects.push_back(Effect::KillAgent { run }),
             // `AllStopped` occurs only during an emergency stop, which handles it itself.
             E::AllStopped { .. } | E::Unchanged(_) => {}
+            E::Tolerated(report) => {
+                let node = self.name().to_owned();
+                self.note_tolerated(now, &node, &report);
+            }
             E::Retired(report) => self.alert_result(now, self.name().to_owned(), &report),
             E::Report(report) if super::images::is_own(&report.operation) => {
                 self.image_operation_ended(now, None, &report)
@@ -324,6 +331,7 @@ impl Node {
                     return self.host_checked(now, &node, &report);
                 }
                 self.note_lack(now, &node, &mut report);
+                self.end_tolerated(&node, &report);
                 self.alert_result(now, node, &report);
                 self.pass_on_remote_history(now, &report);
                 self.controller.handle(now, crm_controller::Input::Report(report));

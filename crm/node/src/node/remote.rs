@@ -142,6 +142,11 @@ impl Node {
 
                 let began = crm_readiness::Input::OperationBegan(operation.resource.clone());
                 self.readiness_input(now, began);
+                if let Some(retries) = self.retries_of(now, &operation)
+                    && let Some(remote) = self.remotes.0.get_mut(&node)
+                {
+                    remote.executor.allow_retries(&operation, retries);
+                }
                 self.effects.push_back(Effect::RunRemotely { node, run, operation });
             }
             E::Kill { run } => self.effects.push_back(Effect::KillRemotely { node, run }),
@@ -153,9 +158,11 @@ impl Node {
             }
             E::Report(mut report) => {
                 self.note_lack(now, &node, &mut report);
+                self.end_tolerated(&node, &report);
                 self.alert_result(now, node.clone(), &report);
                 self.controller.handle(now, crm_controller::Input::RemoteReport { node, report });
             }
+            E::Tolerated(report) => self.note_tolerated(now, &node, &report),
             E::Retired(report) => self.alert_result(now, node, &report),
             E::Cancelled { operation, tag } => {
                 let cancelled = crm_controller::Input::RemoteCancelled { node, operation, tag };

@@ -158,7 +158,7 @@ impl Service {
                 Done::Kill { run } => self.effects.push_back(Effect::Kill { run }),
                 Done::Report(report) => self.report(report, true),
                 Done::Unchanged(report) => self.report(report, false),
-                Done::Retired(_) => {}
+                Done::Retired(_) | Done::Tolerated(_) => {}
                 Done::Cancelled { operation, .. } => {
                     let number = operation.and_then(|operation| operation.tag.parse().ok());
                     number.into_iter().for_each(|number| self.cancelled(number));

@@ -113,6 +113,7 @@ codes! {
     Notice {
         ProcedureRunning = "procedure-running",
         ChangeUnconfirmed = "change-unconfirmed",
+        FailureTolerated = "failure-tolerated",
         MtuReduced = "mtu-reduced",
         SettingIgnored = "setting-ignored",
         ViewRestricted = "view-restricted",

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cib_model::monitor_retries::{self, Tolerated};
 use cib_model::reachability::{self, Unreachable};
-use cib_model::{base_name, exit_status_text, not_ready, parse_op_key};
+use cib_model::{Time, base_name, exit_status_text, not_ready, parse_op_key};
 use crm_failover::{Effort, stranded};
 use crm_scheduler::explain::{Obstacles, obstacles};
 
@@ -16,6 +17,7 @@ pub(super) fn problems(facts: &Facts, status: &Status) -> Vec<Problem> {
         found.retain(|problem| problem.code != Code::ResourceInMaintenance);
     }
     found.extend(cut_off(facts));
+    found.extend(tolerated_failures(facts));
 
     if let Some(checks) = &facts.checks
         && !checks.is_empty()
@@ -176,6 +178,30 @@ fn cut_off(facts: &Facts) -> Vec<Problem> {
                 let remedy = format!("Repair the network of {}", node.name);
                 found.push(Problem::new(Code::ServiceDown, cause, remedy).of(id));
             }
+        }
+    }
+    found
+}
+
+/// The monitor failures that `monitor-retries` has kept from causing a recovery.
+fn tolerated_failures(facts: &Facts) -> Vec<Problem> {
+    let mut found = Vec::new();
+    for node in facts.view.nodes.iter().filter(|node| node.online) {
+        for (name, value) in &node.attrs {
+            let Some(id) = name.strip_prefix(monitor_retries::ATTRIBUTE) else { continue };
+            let Some(Tolerated { count, at_s, reason }) = Tolerated::decode(value) else {
+                continue;
+            };
+
+            let id = base_name(id);
+            let failures = if count == 1 { "failure was" } else { "failures were" };
+            let cause = format!(
+                "{id}: {count} monitor {failures} tolerated on {}, the latest at {}: {reason}",
+                node.name,
+                Time::from_epoch(at_s).text()
+            );
+            let remedy = format!("To clear this, run 'systole resource cleanup {id}'");
+            found.push(Problem::new(Code::FailureTolerated, cause, remedy).of(id).on(&node.name));
         }
     }
     found
