@@ -357,7 +357,8 @@ pub const KEYS: &[Key] = &[
     key("resources", "watchdog_device", Kind::Text, "off")
         .about("Watchdog device of this host, unless SBD_WATCHDOG_DEV is set"),
     key("resources", "watchdog_timeout", Kind::Number(0, u32::MAX), "5")
-        .about("Timeout in seconds after which watchdog_device resets the host"),
+        .about("Timeout in seconds after which watchdog_device resets the host; if it is not set, at least \
+            the token timeout plus 1"),
     key("uidgid", "uid", Kind::Text, "")
         .about("A user whose programs may use Corosync's libraries"),
     key("uidgid", "gid", Kind::Text, "")
