@@ -128,7 +128,7 @@ fn power_loss_of(nodes: &str, config: &Configuration, site: &Site) -> Finding {
 /// How this cluster gets a second way to fence its nodes.
 fn fallback_remedy(config: &Configuration, site: &Site) -> &'static str {
     if site.two_node {
-        "add a second fencing level with a switched PDU; or add a third node or a witness ('systole cluster \
+        "add a second fencing level with a switched PDU; or add a third node or a witness ('systole quorum \
          device add'), and then run 'systole stonith watchdog enable'"
     } else if !config.without_watchdog.is_empty() {
         "repair the watchdogs: see 'systole stonith watchdog status'"
@@ -440,8 +440,12 @@ impl<'a> Audit<'a> {
             Severity::Warning,
             format!("if the network {network} fails, these nodes cannot be fenced: {nodes}"),
             why.to_owned(),
-            "reach a second device through another network, or use watchdogs \
-             ('systole stonith watchdog enable')",
+            if self.site.two_node {
+                "reach a second device through another network"
+            } else {
+                "reach a second device through another network, or use watchdogs \
+                 ('systole stonith watchdog enable')"
+            },
         );
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use cib_model::FenceAgent;
 
+use crate::agent::built_in_for_bmc;
 use crate::device::{Device, HostCheck, listed_hosts};
 use crate::operation::QUERY_TIMEOUT_MS;
 use crate::{AgentFailure, Effect, Fencer, Message, OperationId, RunFor, STATUS_OFF};
@@ -24,22 +25,36 @@ pub(crate) struct Query {
 impl Fencer {
     /// Requests the metadata of all agents for which it is still missing.
     pub(crate) fn read_agents(&mut self) {
-        let agents: BTreeSet<&String> = self.config.devices.values().map(|d| &d.agent).collect();
-        let unknown = |agent: &&String| {
-            let reads = |purpose: &RunFor| matches!(purpose, RunFor::Metadata(a) if a == *agent);
-            !self.agents.contains_key(*agent) && !self.running.values().any(reads)
-        };
-        let unknown: Vec<String> = agents.into_iter().filter(unknown).cloned().collect();
+        let agents = self.config.devices.values().map(|device| &device.agent);
+        let unknown: BTreeSet<String> =
+            agents.filter(|agent| !self.agents.contains_key(*agent)).cloned().collect();
         for agent in unknown {
-            let run = self.new_run(RunFor::Metadata(agent.clone()));
-            self.effects.push_back(Effect::Run {
-                run,
-                device: String::new(),
-                agent,
-                options: vec![("action".to_owned(), "metadata".to_owned())],
-                timeout_ms: METADATA_TIMEOUT_MS,
-            });
+            self.read_agent(agent);
         }
+    }
+
+    /// Reads the metadata of a built-in BMC agent again if a stock agent of its name could have been installed.
+    pub(crate) fn reread_agent_of(&mut self, device: &Device) {
+        let has_stock_name = built_in_for_bmc(&device.agent) != Some(&device.agent);
+        if has_stock_name && device.has_built_in_bmc_agent(self.agents.get(&device.agent)) {
+            self.read_agent(device.agent.clone());
+        }
+    }
+
+    fn read_agent(&mut self, agent: String) {
+        let purpose = RunFor::Metadata(agent.clone());
+        if self.running.values().any(|known| *known == purpose) {
+            return;
+        }
+
+        let run = self.new_run(purpose);
+        self.effects.push_back(Effect::Run {
+            run,
+            device: String::new(),
+            agent,
+            options: vec![("action".to_owned(), "metadata".to_owned())],
+            timeout_ms: METADATA_TIMEOUT_MS,
+        });
     }
 
     /// Whether a metadata call is in flight.

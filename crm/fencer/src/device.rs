@@ -305,7 +305,7 @@ impl Device {
     }
 
     /// Whether the agent is the built-in one for IPMI or Redfish. A stock agent of the same name replaces it.
-    fn has_built_in_bmc_agent(&self, agent: Option<&FenceAgent>) -> bool {
+    pub(crate) fn has_built_in_bmc_agent(&self, agent: Option<&FenceAgent>) -> bool {
         built_in_for_bmc(&self.agent).is_some() && agent.is_some_and(|agent| agent.has(SYSTEM_UUID))
     }
 

@@ -688,11 +688,12 @@ impl Fencer {
         let agent = self.agents.get(&device.agent);
         // The owner may lack the agent's metadata.
         let options = device.options(device.possible(action, agent), target, agent);
+        let agent = self.agent_to_run(device, target).to_owned();
         let run = self.new_run(purpose);
         self.effects.push_back(Effect::Run {
             run,
             device: device.id.clone(),
-            agent: device.agent.clone(),
+            agent,
             options,
             timeout_ms,
         });

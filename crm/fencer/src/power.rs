@@ -12,6 +12,7 @@ use std::time::Duration;
 use membership_base::Instant;
 use membership_base::mutant::{Mutant, mutant};
 
+use crate::agent::built_in_for_bmc;
 use crate::device::Device;
 use crate::verify::TIMEOUT_MS;
 use crate::{Effect, Fencer, RunFor, RunId};
@@ -71,6 +72,19 @@ impl Fencer {
             && !mutant(Mutant::ReadingFences);
 
         reports_power && !would_skip_command && !device.banned.contains(&self.local)
+    }
+
+    /// The name of the agent for a run. If a reading was believed because the agent is built in, the command must
+    /// come from that agent too, even if a stock agent of the same name has been installed since.
+    pub(crate) fn agent_to_run<'a>(&self, device: &'a Device, target: Option<&str>) -> &'a str {
+        let was_believed =
+            target.is_some_and(|node| self.off.contains(&(node.to_owned(), device.id.clone())));
+        let is_built_in = device.has_built_in_bmc_agent(self.agents.get(&device.agent));
+
+        match built_in_for_bmc(&device.agent) {
+            Some(own_name) if was_believed && is_built_in => own_name,
+            _ => &device.agent,
+        }
     }
 
     /// A slow answer must not count for a later outage of the node.

@@ -518,6 +518,7 @@ impl Fencer {
             }
         }
         self.effects.push_back(Effect::Broadcast(Message::Verified(found)));
+        self.reread_agent_of(device);
     }
 
     /// Schedules the repetition of a check whose result has just been counted.

@@ -385,7 +385,11 @@ fn offer_watchdogs(session: &mut Session, is_requested: bool) -> anyhow::Result<
 
     match watchdog::enable(session, watchdog::AUTO) {
         Ok(text) => progress!(session.json, "{}", text.unwrap_or_default()),
-        Err(error) if is_requested => return Err(error),
+        Err(error) if is_requested => {
+            let state =
+                "the cluster is running without watchdogs; fix this, and repeat the command";
+            return Err(error.context(state));
+        }
         Err(error) => outln!("{error:#}\nFix that, then run 'systole stonith watchdog enable'."),
     }
     Ok(())

@@ -154,6 +154,30 @@ fn a_stock_bmc_agent_ends_no_grace_period() {
 }
 
 #[test]
+fn a_stock_agent_that_is_installed_later_is_noticed_and_completes_no_early_fence() {
+    let mut bench = cluster(BUILT_IN_BMC);
+    bench.run_until(50_000, works);
+    lose_c(&mut bench);
+    assert!(is_believed(&mut bench));
+
+    bench.request_for_missing("c", 0);
+    let begin = bench.fencers[0].poll_effect().unwrap();
+    bench.carry_out(0, begin, &mut works);
+    let mut effects = std::iter::from_fn(|| bench.fencers[0].poll_effect());
+    let agent = effects.find_map(|effect| match effect {
+        Effect::Run { agent, .. } => Some(agent),
+        _ => None,
+    });
+    assert_eq!(agent.as_deref(), Some("fence_systole_ipmi"));
+
+    let mut bench = cluster(BUILT_IN_BMC);
+    bench.metadata = STOCK_BMC.to_owned();
+    bench.run_until(50_000, works);
+    lose_c(&mut bench);
+    assert!(!is_believed(&mut bench));
+}
+
+#[test]
 fn a_reading_that_would_outlast_the_grace_period_is_not_started() {
     let mut bench = cluster(BUILT_IN_BMC);
     lose_c(&mut bench);
