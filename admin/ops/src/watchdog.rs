@@ -87,7 +87,16 @@ pub fn check(cluster: &mut Cluster, conf: &Config, device: &str) -> anyhow::Resu
     if let Some(obstacle) = quorum_obstacle(conf) {
         return Err(refusal(&[obstacle.to_owned()]));
     }
-    if options(&cluster.cib()?).no_quorum_policy() == NoQuorumPolicy::Ignore {
+
+    let options = options(&cluster.cib()?);
+    // A node cannot test another device while its watchdog is armed.
+    if let Some(current) = options.watchdog_device().filter(|current| *current != device) {
+        let problem = format!(
+            "the nodes use the device '{current}': run 'systole stonith watchdog disable' before you change it"
+        );
+        return Err(refusal(&[problem]));
+    }
+    if options.no_quorum_policy() == NoQuorumPolicy::Ignore {
         let problem =
             "with no-quorum-policy=ignore, an isolated node starts resources: change that option";
         return Err(refusal(&[problem.to_owned()]));
