@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::device::{Agents, Configuration, Device};
 use crate::targets::SharedTarget;
-use crate::trust::Refusals;
 
 /// Marker in every reason which contradicts a device: it works, but not for this node. Members exchange reasons
 /// as text, also with earlier releases.
@@ -30,6 +29,9 @@ pub struct Check {
 
 /// The latest checks by each member.
 pub(crate) type Checks = BTreeMap<String, Vec<Check>>;
+
+/// The devices that must not be used: by node and device, the reason.
+pub(crate) type Refusals = BTreeMap<String, BTreeMap<String, String>>;
 
 /// Whether a node can be fenced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -16,7 +16,7 @@ use crate::Fencer;
 use crate::agent::is_bmc_agent;
 use crate::device::Device;
 use crate::identity;
-use crate::readiness::{Check, WRONG_HOST};
+use crate::readiness::{Check, Refusals, WRONG_HOST};
 
 /// A device and a node.
 type Pair = (String, String);
@@ -115,9 +115,6 @@ impl Trust {
         checks
     }
 }
-
-/// The devices that must not be used: by node and device, the reason.
-pub(crate) type Refusals = BTreeMap<String, BTreeMap<String, String>>;
 
 impl Fencer {
     /// The devices that must not be used for `target`, with the reasons.
