@@ -454,9 +454,9 @@ impl World {
             self.counts[2] += 1;
             self.cut_far_power();
             self.checker.fenced(FAR_ID);
-            if action == "reboot" {
-                self.after(500, 3000, What::Far(Step::Boot));
-            }
+        }
+        if matches!(action, "on" | "reboot") {
+            self.after(500, 3000, What::Far(Step::Boot));
         }
         self.input(host, Input::FenceAgentFinished { run, result: Ok(String::new()) });
     }
