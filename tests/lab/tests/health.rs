@@ -132,7 +132,9 @@ fn a_primary_that_refuses_connections_fails_its_check() {
     // If a standby accepted connections, it would take over within seconds.
     for node in ["node3", "node2", "node1"] {
         sql(&cluster, node, "alter system set session_preload_libraries = 'auto_explian'");
-        sql(&cluster, node, "select pg_reload_conf()");
+        // The agent may have reloaded the configuration already, and then no session can be opened.
+        let reload = format!("kill -HUP $(head -1 {}/data/postmaster.pid)", Database::HOME);
+        cluster.sh(node, &reload).unwrap();
     }
     wait_health(&cluster, 2, &["primary-refuses-connections", "agent-problem"]);
     wait_check(&cluster, PRIMARY, "503");
