@@ -263,9 +263,9 @@ fn failures(view: &Overview) -> Vec<Failure> {
 }
 
 fn fencing(facts: &Facts, nodes: &[Node]) -> Vec<Fencing> {
-    // Failed power-ons are neither fencing nor unfencing.
+    // Failed power-ons and withdrawn requests are not attempts to fence or unfence.
     let mut history = facts.fencing.clone();
-    history.retain(|(record, _)| !record.is_failed_power_on());
+    history.retain(|(record, _)| !record.is_failed_power_on() && !record.is_withdrawn());
 
     // INFINITY is not a number.
     let attempts_max = facts.model.options.get("fencing-max-attempts");
@@ -303,7 +303,7 @@ fn fencing(facts: &Facts, nodes: &[Node]) -> Vec<Fencing> {
 /// The latest attempt per node.
 fn last_of_each(fencing: &[(Record, u64)]) -> Vec<&Record> {
     let mut out: Vec<&Record> = Vec::new();
-    for (record, _) in fencing {
+    for (record, _) in fencing.iter().filter(|(record, _)| !record.is_withdrawn()) {
         match out.iter().position(|r| r.target == record.target) {
             Some(ix) => out[ix] = record,
             None => out.push(record),

@@ -14,6 +14,7 @@ use cib_model::FenceAgent;
 use membership_base::{Instant, Rng};
 
 use crate::device::{Agents, Configuration, Delay, Device, HostCheck};
+use crate::record::WITHDRAWN;
 use crate::steps::{Steps, Task};
 use crate::{AgentFailure, Cause, State};
 use watchdog::Fallback;
@@ -393,8 +394,7 @@ impl Operation {
     /// Cancels the operation, unless an agent has already run for it.
     pub(crate) fn withdraw(&mut self) {
         if self.attempts == 0 && self.outcome.is_none() {
-            let text = "cancelled before any action was taken: fencing is no longer needed";
-            self.outcome = Some(State::Failed(text.to_owned()));
+            self.outcome = Some(State::Failed(WITHDRAWN.to_owned()));
         }
     }
 

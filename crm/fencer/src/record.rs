@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 pub(crate) const MANUAL: &str = "manual_ack";
 /// The client name of the `on` that completes a reboot.
 pub(crate) const POWER_ON_CLIENT: &str = "power-on-after-reboot";
+/// The failure reason of an operation that its requester withdrew before any agent ran.
+pub(crate) const WITHDRAWN: &str =
+    "cancelled before any action was taken: fencing is no longer needed";
 
 /// An operation's id, unique in the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -66,6 +69,11 @@ pub struct Record {
 }
 
 impl Record {
+    /// Whether the operation was cancelled before any agent ran, so that it says nothing about its target.
+    pub fn is_withdrawn(&self) -> bool {
+        matches!(&self.state, State::Failed(reason) if reason == WITHDRAWN)
+    }
+
     /// Whether the node was fenced for a reboot but could not be powered back on.
     pub fn is_failed_power_on(&self) -> bool {
         self.action == "on"

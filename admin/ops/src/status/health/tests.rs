@@ -411,3 +411,26 @@ fn a_removed_node_that_was_left_off_is_forgotten() {
     assert!(left_off("n3"));
     assert!(!left_off("removed"));
 }
+
+/// The controller may notice that a node is off before the device confirms the operator's request.
+#[test]
+fn a_withdrawn_request_does_not_hide_the_fence_that_made_it_needless() {
+    let record = |action: &str, state: serde_json::Value| {
+        let record = serde_json::json!({
+            "id": {"owner": "n1", "incarnation": 1, "asked_by": "n1", "number": 1},
+            "target": "n3", "action": action, "incarnation": null, "client": "c",
+            "state": state, "cause": null, "device": null, "executor": null, "at_s": 1
+        });
+        (serde_json::from_value(record).unwrap(), 1)
+    };
+    let reason = "cancelled before any action was taken: fencing is no longer needed";
+    let mut facts = facts(settled(cluster(3, WEB), &[Event::NodeFail("n3")], &[]));
+    facts.fencing.push(record("off", serde_json::json!("Done")));
+    facts.fencing.push(record("reboot", serde_json::json!({"Failed": reason})));
+
+    let fencing = Status::of(&facts).fencing;
+
+    assert_eq!(fencing.len(), 1);
+    assert_eq!(fencing[0].action, "off");
+    assert!(fencing[0].reason.is_none());
+}
