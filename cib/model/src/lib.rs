@@ -44,6 +44,7 @@ mod settings;
 mod status;
 pub mod text;
 mod time;
+mod unprotected;
 mod unsupported;
 pub mod update;
 pub mod write;
@@ -103,6 +104,7 @@ pub use time::{
     Fields, IsoDuration, IsoError, Syntax, Time, ctime_text, parse_duration_seconds,
     parse_interval_ms,
 };
+pub use unprotected::has_unprotected_resources;
 pub use unsupported::unsupported;
 
 /// Maximum length of an agent's exit reason, in bytes. All nodes store and log it.

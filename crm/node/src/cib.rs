@@ -160,21 +160,6 @@ pub(crate) fn controller_options(set: &cib_model::Options) -> Options {
     }
 }
 
-/// Whether a partition with quorum starts some resource without waiting for a fence (`requires=quorum`). Fence
-/// devices and connections to remote nodes do no harm if they run twice.
-pub(crate) fn has_unprotected_resources(cib: cib_xml::Node<'_>) -> bool {
-    let is_harmless = |element: cib_xml::Node<'_>| {
-        element.attr("class") == Some("stonith") || element.attr("type") == Some("remote")
-    };
-    let is_unprotected = |pair: cib_xml::Node<'_>| {
-        pair.attr("name") == Some("requires")
-            && pair.attr("value").is_some_and(|value| value.eq_ignore_ascii_case("quorum"))
-            && !std::iter::successors(pair.parent(), |element| element.parent()).any(is_harmless)
-    };
-    let sections = ["resources", "rsc_defaults"].map(|name| cib_model::section(cib, name));
-    sections.into_iter().flatten().any(|section| section.descendants().any(is_unprotected))
-}
-
 /// The device verification interval; `None` if disabled.
 pub(crate) fn verification_interval(set: &cib_model::Options) -> Option<Duration> {
     let ms = u64::from(set.duration_ms("fencing-verify-interval"));

@@ -604,7 +604,7 @@ impl Node {
         self.alert_members(now, &view);
         self.watchdogs.view_changed(now, &view, &self.setup);
         if !view.quorate {
-            let has_any = cib::has_unprotected_resources(self.cib().root());
+            let has_any = cib_model::has_unprotected_resources(self.cib().root());
             self.controller.handle(now, crm_controller::Input::Unprotected(has_any));
         }
         let view = self.without_voters(now, view);
