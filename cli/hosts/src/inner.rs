@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
+use crate::chassis::Chassis;
 use crate::host::{Host, ProcessHandle};
-use crate::power::Chassis;
 use crate::power_log::PowerLog;
 use crate::switch::Switch;
 use crate::{Context, Error, exec};

@@ -19,6 +19,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
 
 mod behavior;
+mod chassis;
 mod config;
 mod exec;
 mod host;

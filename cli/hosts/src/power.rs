@@ -1,35 +1,17 @@
-//! The connection between a BMC and its host, which follows the BMC's [`BmcBehavior`].
+//! The connection between a BMC and its host, which follows the BMC's [`crate::BmcBehavior`].
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use fence_agents_ipmi::{ChassisControl, PowerControl, PowerError};
 
-use crate::behavior::{BmcBehavior, PowerReading};
+use crate::behavior::PowerReading;
 use crate::inner::{Inner, lock};
 
 /// Off time during a power cycle.
 const CYCLE_PAUSE: Duration = Duration::from_secs(1);
 /// Grace period for the host's processes in a soft shutdown.
 const SOFT_WAIT: Duration = Duration::from_secs(20);
-
-/// The state of a host's power control.
-#[derive(Default)]
-pub(crate) struct Chassis {
-    pub(crate) behavior: BmcBehavior,
-    /// The power cord is pulled.
-    pub(crate) is_unplugged: bool,
-    /// When the BMC accepted the power-off that is in progress, which also identifies it.
-    pub(crate) going_off: Option<Instant>,
-    /// When the BMC last cut the power.
-    dropped: Option<Instant>,
-}
-
-impl Chassis {
-    fn has_dropped_within(&self, time: Duration) -> bool {
-        self.dropped.is_some_and(|dropped| dropped.elapsed() < time)
-    }
-}
 
 impl Inner {
     /// The power state that a host's BMC reports.
