@@ -26,6 +26,7 @@ pub const ON_COROSYNC: &str = "/usr/lib/systemd/system/systole.service.d/on-coro
 
 /// A node follows the option within a second, and repeats a failed attempt after five.
 const ARMING_TIME: Duration = Duration::from_secs(20);
+/// Arming usually takes under a second, and the operator is waiting.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The watchdog of each node, by name.

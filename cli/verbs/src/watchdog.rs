@@ -157,7 +157,7 @@ fn text(survey: Survey, at_least: Option<Duration>) -> String {
 /// The warning for nodes whose loss of power would not be recovered. It accompanies other results, so it is
 /// left out if the facts cannot be read.
 pub(crate) fn power_loss_warning(session: &mut Session) -> Option<String> {
-    let conf = read_conf(Path::new(CONF)).ok().filter(|_| session.is_live());
+    let conf = if session.is_live() { read_conf(Path::new(CONF)).ok() } else { None };
     let finding = audit::power_loss(session, conf.as_ref()).ok()??;
     Some(format!("{}: {}; {}", finding.what, finding.why, finding.remedy))
 }

@@ -445,7 +445,9 @@ impl Client {
                 handshake.is_ambiguous |= opened.is_some_and(|id| id != handshake.bmc_session);
             }
             // At most one for each request, which bounds the list.
-            self.abandoned.extend(opened.filter(|_| was_requested));
+            if was_requested {
+                self.abandoned.extend(opened);
+            }
             if is_current && self.is_closing() {
                 self.release();
             }

@@ -401,8 +401,9 @@ impl<D: Device, R: Runtime> Fencing<D, R> {
                 Err(error) => error,
             };
             let has_time = attempt < BUSY_ATTEMPTS_MIN || self.runtime.now() < until;
-            let Some(retry) = D::retry(&error, command).filter(|_| has_time) else {
-                return Err(Failure::Device(error));
+            let retry = match D::retry(&error, command) {
+                Some(retry) if has_time => retry,
+                _ => return Err(Failure::Device(error)),
             };
             let wait = match retry {
                 Retry::After(asked) => pause.max(asked.min(RETRY_AFTER_MAX)),

@@ -241,7 +241,7 @@ impl Client {
             Some((host, path)) => {
                 let is_own = address.eq_ignore_ascii_case(host)
                     || address.eq_ignore_ascii_case(&format!("{host}:443"));
-                Some(path).filter(|_| is_own)
+                if is_own { Some(path) } else { None }
             }
             None => Some(uri).filter(|uri| uri.starts_with('/') && !uri.starts_with("//")),
         };

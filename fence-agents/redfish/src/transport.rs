@@ -52,7 +52,7 @@ impl Transport {
         let connect = limits.login.time(Some(CONNECT_UNDER_CLUSTER));
         let request = limits.request.time(None);
         let whole = connect.zip(request).map(|(connect, request)| connect + request);
-        let answer = request.filter(|_| whole.is_none());
+        let answer = if whole.is_none() { request } else { None };
         let config = Agent::config_builder()
             .tls_config(tls.build())
             .https_only(true)

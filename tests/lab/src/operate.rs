@@ -292,6 +292,17 @@ impl Cluster {
         );
     }
 
+    /// Creates the fence devices and the resource `vip`. Returns the client's watch and the address's owner.
+    pub fn make_fenced_vip(&self, ip: Ipv4Addr) -> (ArpWatch, String) {
+        self.make_fence_devices();
+        self.make_vip("vip", ip, "");
+
+        let watch = self.watch(ip);
+        let owner = self.wait_owner(&watch, None);
+        self.settle();
+        (watch, owner)
+    }
+
     /// Watches an address from the client.
     pub fn watch(&self, ip: Ipv4Addr) -> ArpWatch {
         self.arp_watch(ip, STEP).expect("a packet socket on the client")

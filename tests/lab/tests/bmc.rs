@@ -128,10 +128,7 @@ fn a_bmc_that_does_not_work_blocks_recovery_with_a_reason() {
 #[test]
 fn recovery_does_not_wait_for_a_bmc_that_cannot_power_on() {
     let cluster = Cluster::start("stays-off", 3);
-    cluster.make_fence_devices();
-    cluster.make_vip("vip", VIP, "");
-    let watch = cluster.watch(VIP);
-    let owner = cluster.wait_owner(&watch, None);
+    let (watch, owner) = cluster.make_fenced_vip(VIP);
     let other = cluster.another(&[&owner]).to_owned();
     let script = cluster.directory(&owner).unwrap().join("bmc/chassis.sh");
     let good = std::fs::read_to_string(&script).unwrap();
@@ -153,11 +150,7 @@ fn recovery_does_not_wait_for_a_bmc_that_cannot_power_on() {
 /// Three nodes with embedded BMCs, and the owner of their address.
 fn embedded_cluster(name: &str) -> (Cluster, ArpWatch, String) {
     let cluster = Cluster::start_lab(Cluster::lab(name, 3).bmc(Bmc::Embedded).build().unwrap());
-    cluster.make_fence_devices();
-    cluster.make_vip("vip", VIP, "");
-    let watch = cluster.watch(VIP);
-    let owner = cluster.wait_owner(&watch, None);
-    cluster.settle();
+    let (watch, owner) = cluster.make_fenced_vip(VIP);
     (cluster, watch, owner)
 }
 

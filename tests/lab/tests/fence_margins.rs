@@ -10,12 +10,7 @@ const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 fn start(name: &str, nodes: usize) -> (Cluster, ArpWatch, String) {
     let lab = Cluster::lab(name, nodes).bmc(Bmc::Embedded);
     let cluster = Cluster::start_lab(lab.build().unwrap());
-    cluster.make_fence_devices();
-    cluster.make_vip("vip", VIP, "");
-
-    let watch = cluster.watch(VIP);
-    let owner = cluster.wait_owner(&watch, None);
-    cluster.settle();
+    let (watch, owner) = cluster.make_fenced_vip(VIP);
     (cluster, watch, owner)
 }
 

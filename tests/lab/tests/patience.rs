@@ -14,11 +14,7 @@ fn a_paused_node_is_reported_as_missing_and_keeps_its_address() {
     // Long enough to inspect the cluster in the meantime, even on a busy machine.
     let lab = Lab::cluster_with("patience", 3, "token: 20000\n").bmc(Bmc::IpmiSim);
     let cluster = Cluster::start_lab(lab.build().unwrap());
-    cluster.make_fence_devices();
-    cluster.make_vip("vip", VIP, "");
-    let watch = cluster.watch(VIP);
-    let owner = cluster.wait_owner(&watch, None);
-    cluster.settle();
+    let (watch, owner) = cluster.make_fenced_vip(VIP);
 
     let since = Instant::now();
     let other = cluster.another(&[&owner]).to_owned();

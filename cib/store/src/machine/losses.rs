@@ -99,7 +99,8 @@ impl Store {
         let (highest, others) = ranking.split_first()?;
         let mut best = highest;
         for node in others {
-            let (state, best_state) = (&states[node], &states[best]);
+            let state = &states[node];
+            let best_state = &states[best];
             // Raising `admin_epoch` is how an operator makes an edited `cib.xml` win.
             let may_win = state.version.admin_epoch >= best_state.version.admin_epoch
                 && state.config_digest != best_state.config_digest;

@@ -89,7 +89,9 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
     // A repeated setup may find a witness that was added in the meantime.
     let existing = existing_config(verb);
     let obstacle = quorum_obstacle(existing.as_ref().unwrap_or(&config));
-    if let Some(obstacle) = obstacle.filter(|_| verb.watchdog) {
+    if verb.watchdog
+        && let Some(obstacle) = &obstacle
+    {
         bail!("--watchdog cannot be used: {obstacle}");
     }
     write_files(verb, &text, &config, json)?;

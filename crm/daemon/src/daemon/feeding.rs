@@ -50,7 +50,9 @@ impl Daemon {
                 Err(error) => self.fail_without_watchdog(&error),
             },
             (WatchdogOrder::Disarm, watchdog) => {
-                watchdog.take().into_iter().for_each(Watchdog::disarm);
+                if let Some(watchdog) = watchdog.take() {
+                    watchdog.disarm();
+                }
                 info!("the watchdog is disarmed");
             }
             _ => {}

@@ -108,7 +108,10 @@ impl Daemon {
             grace_period,
             start_standby: environment::start_standby(&environment),
             // With SBD disks, the node is fenced through those and need not reset on quorum loss.
-            watchdog: watchdog.as_ref().filter(|_| disks.is_none()).map(|device| device.timeout),
+            watchdog: match &watchdog {
+                Some(device) if disks.is_none() => Some(device.timeout),
+                _ => None,
+            },
             version: options.build.to_owned(),
         })
         .with_attributes(attributes)
@@ -121,8 +124,10 @@ impl Daemon {
         info!("starting node {} of cluster '{}'", node.name(), config.totem.cluster_name);
         let to_loop = sender.clone();
         let orders = library_clients::orders(sender.clone());
-        let limit = self_fencing.disks.filter(|_| watchdog.is_some());
-        let limit = limit.map(|disks| watchdog::silence_limit(disks.leeway));
+        let limit = match self_fencing.disks {
+            Some(disks) if watchdog.is_some() => Some(watchdog::silence_limit(disks.leeway)),
+            _ => None,
+        };
         let ring = prepared.start(heartbeat.pulse(), limit, orders, move |event| {
             to_loop.send_message(Incoming::Ring(event));
         })?;

@@ -32,7 +32,9 @@ pub(crate) struct WatchdogSearch {
 
 impl WatchdogSearch {
     pub(crate) fn feed_stuck(&mut self) {
-        self.stuck.iter_mut().for_each(|watchdog| watchdog.feed(true));
+        for watchdog in &mut self.stuck {
+            watchdog.feed(true);
+        }
     }
 
     /// Arms the first usable watchdog. `selection` is `auto` or a path.

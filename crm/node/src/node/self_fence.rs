@@ -214,7 +214,10 @@ impl Node {
             && record.incarnation == Some(self.setup.incarnation)
             && record.state == crm_fencer::State::Done
             && record.action != "on";
-        let Some(id) = record.device.as_ref().filter(|_| is_own) else { return };
+        if !is_own {
+            return;
+        }
+        let Some(id) = &record.device else { return };
 
         let is_self_fencing = match self.fencer.configuration().devices.get(id) {
             Some(device) => SELF_FENCING_AGENTS.contains(&device.agent.as_str()),

@@ -105,8 +105,10 @@ impl Lease {
 
     /// How long the peers must wait after they have lost this node.
     pub(crate) fn promise(&self) -> Option<Duration> {
-        let within = self.reset_within().filter(|_| self.withdrawal.is_none())?;
-        Some(timers::with_drift(within + self.lag))
+        if self.withdrawal.is_some() {
+            return None;
+        }
+        Some(timers::with_drift(self.reset_within()? + self.lag))
     }
 
     /// All members of a quorate view have learned that there is no promise.
