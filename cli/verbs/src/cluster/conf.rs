@@ -23,6 +23,15 @@ pub(super) fn reload(
     let Response::Reloaded(changes) = session.ask(Request::Reload { text, new_key })? else {
         bail!("unexpected response from the daemon");
     };
+    // A mistyped key would otherwise look like a change that has taken effect.
+    if !changes.is_empty()
+        && let Ok((_, config)) = read(Path::new(CONF))
+    {
+        for warning in &config.warnings {
+            errln!("warning: {warning}");
+        }
+    }
+
     if session.json {
         print_json(&serde_json::json!({ "changes": changes }));
         return Ok(());
