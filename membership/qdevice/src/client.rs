@@ -189,6 +189,9 @@ pub struct Client {
     unconfirmed: Vec<Option<u32>>,
     /// Send time of the last message that the witness answered.
     fresh: Instant,
+    /// The end of the lease that this node held in this ring when its connection broke. No other partition can
+    /// have been granted the vote before then.
+    exclusive_until: Option<Instant>,
     /// Outstanding echo requests and their send times.
     echoes: VecDeque<(u32, Instant)>,
     next_echo: Instant,
@@ -220,6 +223,7 @@ impl Client {
             vote: None,
             unconfirmed: Vec::new(),
             fresh: Instant::default(),
+            exclusive_until: None,
             echoes: VecDeque::new(),
             next_echo: Instant::default(),
             heuristics: Heuristics::Undefined,
@@ -344,6 +348,7 @@ impl Client {
         self.vote = None;
         self.is_ring_reported = false;
         self.down_nodes.clear();
+        self.exclusive_until = None;
         match self.link {
             Link::Up => self.check(true),
             // No reply can be expected from the witness now, so do not make the members wait.
@@ -443,6 +448,9 @@ impl Client {
     }
 
     fn lost(&mut self, now: Instant, reason: &str) {
+        if self.link == Link::Up && matches!(self.vote, Some((true, _))) {
+            self.exclusive_until = Some(self.fresh + self.settings.heartbeat);
+        }
         if !matches!(self.link, Link::Down(_)) {
             self.connection_error(reason);
             self.down(now);
@@ -574,7 +582,17 @@ impl Client {
         let keep_active = Some(self.settings.keep_active);
         self.send(Message::SetOption(Changes { heartbeat_ms: None, keep_active }));
         self.send_configured(true);
+        self.vouch_for_absent_nodes(now);
         self.check(true);
+    }
+
+    /// A witness that has restarted would wait for the votes that its predecessor may have granted to other nodes.
+    fn vouch_for_absent_nodes(&mut self, now: Instant) {
+        let Some((_, members)) = &self.ring else { return };
+        if self.exclusive_until.take().is_some_and(|until| now < until) {
+            let absent = self.settings.nodes.iter().filter(|node| !members.contains(node));
+            self.down_nodes = absent.copied().collect();
+        }
     }
 
     /// The witness decides only while all nodes report the same list.
@@ -598,6 +616,7 @@ impl Client {
     /// Reconnects after this node's stagger delay.
     fn replaced(&mut self, now: Instant, settings: Settings) {
         self.settings = settings;
+        self.exclusive_until = None;
         if !matches!(self.link, Link::Down(_)) {
             self.effects.push_back(Effect::Close);
         }

@@ -171,7 +171,7 @@ enum Phase {
 struct Cluster {
     nodes: BTreeMap<NodeId, ConnectionId>,
     leases: BTreeMap<NodeId, Lease>,
-    /// Nodes that have connected since the witness started, and so hold no vote of its predecessor.
+    /// Nodes that hold no vote of the witness's predecessor: they have connected since, or were reported as down.
     seen: BTreeSet<NodeId>,
     /// The partition that was last granted the vote.
     active: BTreeSet<NodeId>,
@@ -612,6 +612,9 @@ impl Server {
 
         if let Some(cluster) = self.clusters.get_mut(&name) {
             cluster.leases.retain(|_, lease| !is_down(&lease.voter));
+
+            let room = NODES_MAX.saturating_sub(cluster.seen.len());
+            cluster.seen.extend(nodes.iter().take(room));
         }
         self.grant_vote(now, &name);
     }
