@@ -23,6 +23,7 @@ mod logs;
 mod orders;
 mod procedures;
 mod randomness;
+mod recorded;
 mod recorder;
 mod recovery;
 mod releases;
@@ -294,6 +295,7 @@ impl World {
         // The container of a bundle is monitored once a minute.
         let waits = self.workload.has_watchdogs()
             || self.workload.has_disks()
+            || self.workload.has_dumps()
             || self.workload.has_bundle();
         let slower = if waits { watchdog::SLOWER } else { ms(0) };
         let end = heal_at + recovery::bound(faults) + slower;

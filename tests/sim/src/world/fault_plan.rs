@@ -7,6 +7,7 @@ use membership_base::{NodeId, Rng};
 
 use super::bmc::{BmcAgent, POWER_WAIT, Quirk};
 use super::fault::{Fault, Often};
+use super::recorded::{Addition, allows};
 use super::releases::Release;
 use super::resources::Workload;
 use super::{Network, Scenario, WALL_MS, corosync, ms, votes};
@@ -14,16 +15,6 @@ use crate::disk::Forgetting;
 
 /// The earliest fault time, in milliseconds. The cluster has started by then.
 pub(super) const CALM_MS: u64 = 3000;
-
-/// From this seed on, a node loses stored data in one run of three. Lower seeds keep the faults for which they
-/// are listed in `seeds.txt`.
-const FORGETFUL_FROM: u64 = 1_798_450_000_000;
-
-/// From this seed on, hosts are not ready for a while in every other run.
-const NOT_READY_FROM: u64 = 1_798_530_000_000;
-
-/// From this seed on, one run in three has an MTU black hole.
-const BLACK_HOLES_FROM: u64 = 1_798_531_000_000;
 
 /// A scheduled fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,7 +26,8 @@ pub struct Planned {
 
 /// The faults of a scenario, in order.
 pub fn draw(scenario: &Scenario) -> Vec<Planned> {
-    let forgets = scenario.seed >= FORGETFUL_FROM && Rng::new(scenario.seed).below(3) == 0;
+    let forgets =
+        allows(scenario.seed, Addition::LostData) && Rng::new(scenario.seed).below(3) == 0;
     draw_with(scenario, forgets)
 }
 
@@ -71,20 +63,26 @@ pub(super) fn draw_with(scenario: &Scenario, forgets: bool) -> Vec<Planned> {
     if Workload::of(scenario.seed).has_far() {
         draw.lose_remote_host(end);
     }
-    if scenario.seed >= NOT_READY_FROM && draw.rng.chance(500) {
+    if allows(scenario.seed, Addition::UnreadyHosts) && draw.rng.chance(500) {
         draw.make_hosts_unready(end);
     }
-    if scenario.seed >= BLACK_HOLES_FROM && draw.rng.chance(333) {
+    if allows(scenario.seed, Addition::BlackHoles) && draw.rng.chance(333) {
         let node = NodeId(1 + draw.rng.below(scenario.nodes.into()) as u32);
         let size = 550 + draw.rng.below(850) as usize;
-        let at = draw.rng.between(ms(CALM_MS), end);
-        draw.all.push(Planned { at, fault: Fault::BlackHole(node, size) });
+        draw.at = draw.rng.between(ms(CALM_MS), end);
+        draw.add(Fault::BlackHole(node, size));
     }
     if let Some(agent) = Workload::of(scenario.seed).bmc_agent() {
         // No software survives a false "off" that it has not noticed yet if the agent sends no command then, or
         // if a witness has already given the node's vote away.
         let has_witness = votes::has_device(scenario.nodes as usize, scenario.seed);
         draw.give_bmcs_quirks(end, agent == BmcAgent::BuiltIn && !has_witness);
+    }
+    if allows(scenario.seed, Addition::HangingDisks) && draw.rng.chance(200) {
+        draw.hang_disk(end);
+    }
+    if Workload::of(scenario.seed).has_dumps() {
+        draw.crash_kernels(end);
     }
     // One run in five has only one kind of fault, from which the cluster must recover sooner.
     if scenario.seed.is_multiple_of(5) && !draw.all.is_empty() {
@@ -306,6 +304,26 @@ impl Draw {
         }
     }
 
+    /// One host's disk completes no writes for a while.
+    fn hang_disk(&mut self, end: Duration) {
+        self.at = self.rng.between(ms(CALM_MS), end);
+        let id = self.node();
+        let lasts = self.within(500, 20_000);
+        self.add(Fault::DiskHangs(id));
+        self.add_after(lasts, Fault::DiskFree(id));
+    }
+
+    /// Hosts crash and write a dump. No notification is forged: nothing could tell it from a real one.
+    fn crash_kernels(&mut self, end: Duration) {
+        self.at = ms(CALM_MS) + self.within(0, 10_000);
+        while self.at < end {
+            let id = self.node();
+            let lasts = self.within(1000, 20_000);
+            self.add(Fault::Dump(id, lasts));
+            self.pass(5000, 20_000);
+        }
+    }
+
     /// Intermittently keeps resources from starting on one host, or on all.
     fn make_hosts_unready(&mut self, end: Duration) {
         self.at = ms(CALM_MS);
@@ -487,5 +505,36 @@ impl Draw {
             self.add_after(delay, Fault::Heal);
             delay += self.within(50, 900);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The variant's name.
+    fn name(fault: &Fault) -> String {
+        format!("{fault:?}").chars().take_while(char::is_ascii_alphabetic).collect()
+    }
+
+    #[test]
+    fn the_first_seeds_draw_every_kind_of_fault() {
+        let mut drawn = BTreeSet::new();
+        for seed in 1..=200 {
+            let nodes = 2 + (seed % 5) as u32;
+            let faults = draw(&Scenario { nodes, seed, chaos_ms: 40_000, trace: false });
+            drawn.extend(faults.iter().map(|planned| name(&planned.fault)));
+        }
+
+        let (_, variants) = include_str!("fault.rs").split_once("pub enum Fault {").unwrap();
+        let mut missing = Vec::new();
+        for line in variants.lines().take_while(|line| *line != "}") {
+            let variant: String =
+                line.trim().chars().take_while(char::is_ascii_alphabetic).collect();
+            if variant.starts_with(char::is_uppercase) && !drawn.contains(&variant) {
+                missing.push(variant);
+            }
+        }
+        assert_eq!(missing, ["ForgedDump"]);
     }
 }

@@ -1,7 +1,6 @@
 //! The resources of the simulated cluster, and its configuration.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use cib_store::{Operation, Target};
 use crm_api::Request;
@@ -11,6 +10,7 @@ use membership_base::{NodeId, Rng};
 use super::bmc::{self, BmcAgent};
 use super::dumps::LISTENER;
 use super::fencing::FABRIC;
+use super::recorded::{Addition, allows};
 use super::remote_host::FAR;
 use super::{deployments, orders};
 
@@ -37,9 +37,6 @@ const NUMBERED: [&str; 3] = ["lb:0", "lb:1", "lb:2"];
 /// tolerated pauses.
 pub(super) const PLAYED: u64 = 30;
 
-/// The seeds in `seeds.txt` that were found before the simulator had BMCs.
-const RECORDED: Range<u64> = 1_798_000_000_000..1_798_600_000_000;
-
 /// The optional resources of a run. Enabling all of them would make every run too slow.
 #[derive(Clone, Copy)]
 pub(super) struct Workload {
@@ -55,7 +52,7 @@ pub(super) struct Workload {
     disks: bool,
     /// The fence devices are BMCs, with this agent.
     bmc_agent: Option<BmcAgent>,
-    /// Nodes may write a crash dump before they are powered off; only in text scenarios.
+    /// Nodes may write a crash dump before they are powered off.
     dumps: bool,
     /// There is a remote node.
     far: bool,
@@ -80,14 +77,16 @@ impl Workload {
         let watchdogs = seed % 13 == 5 && !storage;
         // The scripts, which use the first seeds, do not poll SBD disks.
         let disks = seed % 17 == 9 && !storage && !watchdogs;
-        let far = seed > 7 && seed % 7 == 6 && !storage && !watchdogs && !disks;
+        let has_plain_fencing = !storage && !watchdogs && !disks;
+        let mixes = seed > PLAYED && allows(seed, Addition::RemoteWithAnyFencing);
+        let far = seed > 7 && seed % 7 == 6 && (has_plain_fencing || mixes);
+        let may_dump = seed > PLAYED && has_plain_fencing && allows(seed, Addition::CrashDumps);
         let guest = far && seed.is_multiple_of(2);
         // Adds one of these clones, or a bundle, or neither.
         let extra =
             if far && seed > PLAYED { Rng::new(seed ^ 0x636c_6f6e_6573).below(5) } else { 0 };
         let bundle = guest && extra == 4;
-        // The seeds of recorded defects keep their devices.
-        let has_bmcs = seed > PLAYED && !RECORDED.contains(&seed) && !disks;
+        let has_bmcs = seed > PLAYED && allows(seed, Addition::Bmcs) && !disks;
         let bmc_agent = match Rng::new(seed ^ 0x626d_6373).below(4) {
             0 | 1 if has_bmcs => Some(BmcAgent::BuiltIn),
             2 if has_bmcs => Some(BmcAgent::Stock),
@@ -102,7 +101,7 @@ impl Workload {
             storage,
             watchdogs,
             disks,
-            dumps: false,
+            dumps: may_dump && seed % 29 < 2,
             far,
             guest,
             live: far && seed.is_multiple_of(4),
@@ -187,7 +186,12 @@ impl Workload {
 
     /// The same workload with fence devices that act at once, for scripts with fixed times.
     pub(super) fn without_bmcs(self) -> Workload {
-        Workload { bmc_agent: None, ..self }
+        Workload { bmc_agent: None, dumps: false, ..self }
+    }
+
+    /// Whether a listener for crash dumps comes before the fence devices.
+    pub(super) fn has_dumps(self) -> bool {
+        self.dumps
     }
 
     /// Whether there is a remote node.
