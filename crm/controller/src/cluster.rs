@@ -50,7 +50,10 @@ pub(crate) struct Cluster {
     /// Missing nodes that may still return, with the time at which they left. They left without notice, and
     /// are not known to be down.
     missing: BTreeMap<NodeId, Instant>,
-    /// Time at which a vote-only node went missing, if this partition has had no quorum since.
+    /// Nodes that are no longer waited for because a device reads them as off, with the time at which their
+    /// grace period would have ended. The reading may be false until they are fenced.
+    read_as_off: BTreeMap<NodeId, Instant>,
+    /// Time at which a vote-only node or the witness's vote went missing, if this partition has had no quorum since.
     voter_missing: Option<Instant>,
     /// Members evicted for missing the join timeout, if such nodes are fenced; each with the time at which it
     /// became a member, in seconds since the epoch.
@@ -113,6 +116,7 @@ impl Cluster {
             watchdogs: Watchdogs::default(),
             awaiting_hello: BTreeSet::new(),
             missing: BTreeMap::new(),
+            read_as_off: BTreeMap::new(),
             voter_missing: None,
             expelled: BTreeMap::new(),
             absence_meters: BTreeMap::new(),
@@ -136,6 +140,7 @@ impl Cluster {
         let is_new = |node: &&NodeId| !old.contains_key(node);
         self.added.extend(self.setup.nodes.keys().filter(is_new));
         self.missing.retain(|node, _| self.setup.nodes.contains_key(node));
+        self.read_as_off.retain(|node, _| self.setup.nodes.contains_key(node));
         self.removed.extend(old.into_keys());
         self.removed.retain(|node| !self.setup.nodes.contains_key(node));
         self.note_complete();
@@ -224,7 +229,7 @@ impl Cluster {
         since + grace_period
     }
 
-    /// When a partition without quorum stops waiting for the nodes that it has lost, which may be vote-only.
+    /// When a partition without quorum stops waiting for the nodes or votes that it has lost.
     fn stops_at(&self) -> Option<Instant> {
         let first_loss = self.lost().map(|(_, since)| *since).chain(self.voter_missing).min()?;
         let grace_period = self.setup.grace_period;
@@ -299,12 +304,20 @@ impl Cluster {
 
     /// Records that a missing node is powered off. Returns whether it could still have returned.
     pub(crate) fn powered_off(&mut self, node: NodeId) -> bool {
-        self.missing.remove(&node).is_some()
+        let Some(since) = self.missing.remove(&node) else { return false };
+        self.read_as_off.insert(node, self.grace_ends(node, since));
+        true
     }
 
     /// Whether a missing node may also have quorum, and fence this partition.
     pub(crate) fn is_rival(&self, node: NodeId) -> bool {
-        !self.view.sole && self.missing.contains_key(&node)
+        let may_run = self.missing.contains_key(&node) || self.read_as_off.contains_key(&node);
+        !self.view.sole && may_run
+    }
+
+    /// The part of a node's grace period that an "off" reading has cut short.
+    pub(crate) fn grace_left(&self, now: Instant, node: NodeId) -> Duration {
+        self.read_as_off.get(&node).map_or(Duration::ZERO, |end| end.since(now))
     }
 
     pub(crate) fn is_member(&self, node: NodeId) -> bool {
@@ -319,7 +332,8 @@ impl Cluster {
         self.wall_ms(now) / 1000
     }
 
-    /// Records the loss of a vote-only member. If that costs quorum, it also gets a grace period.
+    /// Records the loss of a vote-only member, or of the witness's vote. If that costs quorum, it also gets a
+    /// grace period.
     pub(crate) fn lose_voter(&mut self, now: Instant) {
         self.voter_missing.get_or_insert(now);
     }
@@ -344,6 +358,7 @@ impl Cluster {
             returned.map(|(node, since)| (node, now.since(since))).collect();
         let grace_period = self.setup.grace_period;
         self.reprieved.retain(|node, _| !view.members.contains(node));
+        self.read_as_off.retain(|node, _| !view.members.contains(node));
         if !view.quorate {
             // The fault may be this partition's own.
             self.absence_meters.clear();
@@ -370,9 +385,6 @@ impl Cluster {
                 since.get_or_insert(now);
             }
         }
-        if view.quorate {
-            self.voter_missing = None;
-        }
         self.remotes.enter(&view.members);
         let is_silent = |member: &NodeId| !self.hellos.contains_key(member);
         self.all_sent_hello = !old.members.iter().any(is_silent);
@@ -398,6 +410,7 @@ impl Cluster {
             }
         }
         if view.quorate {
+            self.voter_missing = None;
             self.since_earlier_quorum =
                 std::mem::replace(&mut self.since_quorum, view.members.clone());
         }
@@ -531,6 +544,7 @@ impl Cluster {
         let node = self.node_id(&fenced.target).filter(|_| ended)?;
         self.confirmed.insert(node, None);
         self.missing.remove(&node);
+        self.read_as_off.remove(&node);
         self.expelled.remove(&node);
         Some(node)
     }
@@ -752,7 +766,8 @@ mod tests {
     #[test]
     fn vote_only_node_gets_the_grace_period_without_quorum() {
         let begin = Instant(0);
-        let (only_voter, also_others) = (Vec::new(), vec![NodeId(2), NodeId(3)]);
+        let only_voter = Vec::new();
+        let also_others = vec![NodeId(2), NodeId(3)];
         for (down, quorate, nodes) in
             [(true, false, Some(only_voter)), (true, true, None), (false, false, Some(also_others))]
         {

@@ -499,7 +499,7 @@ impl Dc {
         // Ready actions may be held by work outside this transition.
         let may_be_held = self.pending.apart() > 0
             || self.retries.waits(now)
-            || self.fences.unfences_apart().next().is_some();
+            || self.fences.targets_apart().next().is_some();
         execution.abort_if_restarted(may_be_held);
         if execution.aborted.is_some() {
             self.pending.release();

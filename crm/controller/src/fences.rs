@@ -87,6 +87,10 @@ struct Return {
 }
 
 impl Fence {
+    fn is_apart(&self) -> bool {
+        self.action_id.is_none() && self.request.as_ref().is_some_and(|request| request.withdrawn)
+    }
+
     /// Whether the request is due, ignoring conditions on other nodes.
     fn is_due(&self, now: Instant) -> bool {
         self.request.is_none() && self.action_id.is_some() && self.not_before <= now
@@ -100,23 +104,23 @@ impl Fences {
         failed.is_some_and(|(count, _)| *count >= attempts_max)
     }
 
-    /// Whether the action must wait: it fences a node whose attempts are exhausted, or starts a resource on a
-    /// node that an earlier plan is still unfencing. Dependent actions wait too; the rest of the plan
+    /// Whether the action must wait: it fences a node whose attempts are exhausted, or activates a resource on a
+    /// node that an earlier plan is still fencing or unfencing. Dependent actions wait too; the rest of the plan
     /// proceeds.
     pub(crate) fn holds(&self, action: &Action, attempts_max: u32) -> bool {
         let Some(node) = action.on_node.as_deref() else { return false };
         match &*action.operation {
             "stonith" => self.attempts_exhausted(node, how(action), attempts_max),
-            "start" => self.unfences_apart().any(|target| target == node),
+            "start" | "promote" => self.targets_apart().any(|target| target == node),
             _ => false,
         }
     }
 
-    /// The nodes that are being unfenced although the current plan does not request it.
-    pub(crate) fn unfences_apart(&self) -> impl Iterator<Item = &str> {
-        let requests = self.fences.iter().filter(|((_, on), _)| *on);
-        let apart = requests.filter(|(_, f)| f.request.as_ref().is_some_and(|r| r.withdrawn));
-        apart.filter(|(_, fence)| fence.action_id.is_none()).map(|((target, _), _)| target.as_str())
+    /// The nodes that are being fenced or unfenced although the current plan does not request it. A node that has
+    /// returned after the command was sent to its device is about to lose its power.
+    pub(crate) fn targets_apart(&self) -> impl Iterator<Item = &str> {
+        let apart = self.fences.iter().filter(|(_, fence)| fence.is_apart());
+        apart.map(|((target, _), _)| target.as_str())
     }
 
     /// Allows another attempt for nodes whose attempts are exhausted, after a cluster change.
@@ -254,6 +258,7 @@ impl Fences {
             let rival = id.filter(|id| cluster.is_rival(*id)).map(|id| Rival {
                 has_lowest_id: cluster.view.members.iter().all(|member| *member > id),
                 delay_ms: fence.rival_delay_ms,
+                grace_left: cluster.grace_left(now, id),
             });
             let unfenced_by = fence.unfenced_by.clone();
             fence.request =

@@ -409,6 +409,8 @@ pub struct Rival {
     pub has_lowest_id: bool,
     /// The `priority-fencing-delay` that it applies to this partition.
     pub delay_ms: u64,
+    /// How much longer it waits before it fences, if a device has falsely read it as off.
+    pub grace_left: Duration,
 }
 
 /// The result of a fencing operation, as the controller needs it.

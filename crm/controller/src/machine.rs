@@ -313,7 +313,12 @@ impl Controller {
 
     fn view_changed(&mut self, now: Instant, view: View) {
         let cluster = &mut self.cluster;
-        if view.id == cluster.view.id && view.members == cluster.view.members {
+        let has_same_members = view.members == cluster.view.members;
+        if has_same_members && cluster.view.quorate && !view.quorate {
+            cluster.lose_voter(now);
+        }
+
+        if view.id == cluster.view.id && has_same_members {
             cluster.set_view(now, view);
             self.watch_quorum(now);
             if matches!(self.role, Role::Dc(_)) {

@@ -109,6 +109,8 @@ pub struct Executor {
     stop_timeouts: BTreeMap<String, u64>,
     /// The agents run on a remote node. A run that does not end then says nothing about its processes.
     is_remote: bool,
+    /// See [`Executor::allow_for_network`].
+    network_delay: Duration,
 }
 
 impl Executor {
@@ -124,6 +126,12 @@ impl Executor {
     pub fn reconnected(&self, started: BTreeMap<String, StartedWith>, calls: u32) -> Executor {
         let calls = calls.max(self.calls);
         Executor { runs: self.runs, calls, is_remote: true, ..Executor::new(started) }
+    }
+
+    /// Waits this much beyond each timeout for the result of a remote node, so that a short outage of the
+    /// network does not count as a failure of the agent.
+    pub fn allow_for_network(&mut self, delay: Duration) {
+        self.network_delay = delay;
     }
 
     /// Takes one input; drain [`Executor::poll_effect`] before the next.
@@ -444,7 +452,7 @@ impl Executor {
         self.activity.begins(&operation);
         resource_queue.current = Some(Run {
             id: run,
-            deadline: now + Duration::from_millis(operation.timeout_ms.max(1)),
+            deadline: now + Duration::from_millis(operation.timeout_ms.max(1)) + self.network_delay,
             job,
             started: now,
             extension: Duration::ZERO,
@@ -851,6 +859,23 @@ mod tests {
 
         let reason = failure(&mut executor);
         assert!(reason.contains("the remote node does not answer"), "{reason}");
+    }
+
+    #[test]
+    fn a_result_that_the_network_has_delayed_counts() {
+        let mut executor = Executor::default().reconnected(BTreeMap::new(), 0);
+        executor.allow_for_network(Duration::from_secs(7));
+        executor.handle(at(0), Input::Execute(op("a", "monitor", 0)));
+        drain(&mut executor);
+        assert_eq!(executor.poll_timeout(), Some(at(8000)));
+
+        executor.handle_timeout(at(7000));
+        executor.handle(at(7000), Input::Finished { run: RunId(1), outcome: Outcome::done(0) });
+
+        let effects = drain(&mut executor);
+        assert!(
+            matches!(&effects[..], [.., Effect::Report(r)] if r.outcome.status == Status::Done)
+        );
     }
 
     #[test]

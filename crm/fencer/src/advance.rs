@@ -163,6 +163,7 @@ impl Fencer {
             return true;
         }
         let is_off = self.is_off(operation.target());
+        let delay_if_off = self.delay_if_off(operation.target());
         let refused = self.refused_devices(operation.target());
         let is_reading_agents = self.is_reading_agents();
 
@@ -175,6 +176,7 @@ impl Fencer {
             agents: &self.agents,
             listed: &self.listed,
             is_off,
+            delay_if_off,
             refused,
         };
         operation.prepare(known, &mut self.rng);

@@ -104,6 +104,8 @@ pub struct Fencer {
     listed: BTreeMap<String, Vec<String>>,
     /// Devices that report a missing node as off, as (node, device).
     off: BTreeSet<(String, String)>,
+    /// For each missing rival, the delay that no BMC's reading shortens; see [`race`].
+    least_delays: BTreeMap<String, Duration>,
     /// Nodes that have to be unfenced again; see [`lockout`].
     locked_out: BTreeSet<String>,
     /// Reboots whose power-on is outstanding; see [`power_on`].
@@ -183,6 +185,7 @@ impl Fencer {
             tickets: Vec::new(),
             listed: BTreeMap::new(),
             off: BTreeSet::new(),
+            least_delays: BTreeMap::new(),
             locked_out: BTreeSet::new(),
             power_ons: BTreeMap::new(),
             uuids: BTreeMap::new(),
@@ -336,6 +339,7 @@ impl Fencer {
 
         // A member is neither off nor missing.
         self.off.retain(|(node, _)| !members.contains(node));
+        self.least_delays.retain(|node, _| !members.contains(node));
         self.withdraw_for_missing(|record| members.contains(&record.target));
 
         self.plan_checks(now);

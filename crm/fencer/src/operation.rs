@@ -30,8 +30,8 @@ const AGENTS_WAIT: Duration = Duration::from_secs(6);
 const QUERY_GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// Minimum remaining time for another attempt.
 const ATTEMPT_MIN: Duration = Duration::from_secs(1);
-/// Interval at which a missing target's power state is read during the requested delay. Nearly always the first
-/// reading decides.
+/// Interval at which a missing target's power state is read during the requested delay. A login takes a BMC a
+/// second or two, so this leaves it idle most of the time, and still allows five readings in the default margin.
 const POWER_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Whether a node can run the action on itself.
@@ -58,6 +58,8 @@ pub(crate) struct Known<'a> {
     pub(crate) listed: &'a BTreeMap<String, Vec<String>>,
     /// Whether the target's devices report it as off.
     pub(crate) is_off: bool,
+    /// The part of the requested delay that applies even then.
+    pub(crate) delay_if_off: Duration,
     /// The devices that must not be used for the target, with the reasons.
     pub(crate) refused: BTreeMap<String, String>,
 }
@@ -151,6 +153,8 @@ pub(crate) struct Operation {
     agents: Agents,
     /// Whether the target's devices have reported it as off.
     is_off: bool,
+    /// See [`Known::delay_if_off`].
+    delay_if_off: Duration,
     /// See [`Known::refused`].
     refused: BTreeMap<String, String>,
     /// Deadline for agent metadata.
@@ -200,6 +204,7 @@ impl Operation {
             config: Configuration::default(),
             agents: Agents::new(),
             is_off: false,
+            delay_if_off: Duration::ZERO,
             refused: BTreeMap::new(),
             agents_until: None,
             prepared: false,
@@ -273,6 +278,7 @@ impl Operation {
         self.config = known.config.clone();
         self.agents = known.agents.clone();
         self.is_off = known.is_off;
+        self.delay_if_off = known.delay_if_off;
         self.refused = known.refused;
 
         let target = &self.order.target;
@@ -383,11 +389,14 @@ impl Operation {
         self.order.if_missing
     }
 
-    /// Ends the requested delay: a node that is off fences nobody.
-    pub(crate) fn target_is_off(&mut self, now: Instant) {
+    /// Shortens the requested delay to `delay_if_off`: a node that is off fences nobody.
+    pub(crate) fn target_is_off(&mut self, now: Instant, delay_if_off: Duration) {
         self.is_off = true;
+        self.delay_if_off = delay_if_off;
+
         if let Some(delay) = self.race_delay.take() {
-            self.not_before = now + self.not_before.since(now).saturating_sub(delay.length);
+            let skipped = delay.length.saturating_sub(delay_if_off);
+            self.not_before = now + self.not_before.since(now).saturating_sub(skipped);
         }
     }
 
@@ -744,8 +753,10 @@ impl Operation {
         self.spent = None;
 
         let is_race = self.order.if_missing && !requested.is_zero();
-        let requested = if is_race && self.is_off { Duration::ZERO } else { *requested };
-        if is_race && !self.is_off {
+        let mut requested = *requested;
+        if is_race && self.is_off {
+            requested = requested.min(self.delay_if_off);
+        } else if is_race {
             self.race_delay = Some(RaceDelay { length: requested, check_at: now });
         }
         let wait = delay.drawn + requested;

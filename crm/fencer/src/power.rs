@@ -154,9 +154,10 @@ impl Fencer {
             return;
         }
 
+        let delay_if_off = self.delay_if_off(&target);
         for operation in self.owned.values_mut() {
             if operation.target() == target {
-                operation.target_is_off(now);
+                operation.target_is_off(now, delay_if_off);
             }
         }
         self.effects.push_back(Effect::PoweredOff { target });

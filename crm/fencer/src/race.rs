@@ -2,7 +2,7 @@
 //!
 //! Both compute the same two schedules from the configuration: when each would send its first and its last
 //! power-off. The node with the earlier first one goes ahead. The other waits until the last one has had the
-//! margin to take effect.
+//! margin to take effect. If a device reads the first node as off, the other one waits less, or not at all.
 //!
 //! This assumes that both have the same configuration and resource priorities, notice the split at about the same
 //! time, and that a power-off which works at all takes less than the margin.
@@ -15,6 +15,7 @@ use membership_base::Rng;
 use membership_base::mutant::{Mutant, mutant};
 
 use crate::Fencer;
+use crate::agent::is_bmc_agent;
 use crate::device::{Agents, Configuration, Device};
 
 /// How long `fence_kdump` listens, unless its `timeout` is set.
@@ -25,6 +26,11 @@ const RESERVATIONS: [&str; 3] = ["fence_mpath", "fence_scsi", "fence_systole_scs
 /// The margin for those agents: it only has to let the expected node win.
 const RESERVATION_MARGIN: Duration = Duration::from_secs(5);
 
+/// The margin that remains if a BMC reads the rival as off. The reading may be false, and this covers a login and
+/// an ordinary power-off. Recovery is then still no later than with a stock agent, which takes that long to
+/// reboot a host that is off.
+const DOUBT_MARGIN: Duration = Duration::from_secs(7);
+
 /// A missing node that may have quorum too, and may be fencing this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Race {
@@ -34,6 +40,8 @@ pub struct Race {
     pub own_delay: Duration,
     /// The `priority-fencing-delay` that the rival applies to this node.
     pub rival_delay: Duration,
+    /// How much later than this node the rival requests its fence, because a reading has ended this node's wait.
+    pub grace_left: Duration,
     /// `fencing-race-margin`.
     pub margin: Duration,
 }
@@ -125,8 +133,18 @@ fn wait_in_agent(device: &Device) -> Duration {
 }
 
 impl Fencer {
-    /// The delay to request for fencing `rival`. It includes [`Race::own_delay`].
-    pub fn race_delay(&self, rival: &str, race: Race) -> Duration {
+    /// Returns the delay to request for fencing `rival`. It includes [`Race::own_delay`].
+    pub fn enter_race(&mut self, rival: &str, race: Race) -> Duration {
+        let mut least = self.race_delay(rival, race, race.margin.min(DOUBT_MARGIN));
+        if mutant(Mutant::ReadingEndsRace) {
+            least = Duration::ZERO;
+        }
+        self.least_delays.insert(rival.to_owned(), least);
+
+        self.race_delay(rival, race, race.margin)
+    }
+
+    fn race_delay(&self, rival: &str, race: Race, mut margin: Duration) -> Duration {
         let own = self.config.schedule(rival, &self.agents, race.own_delay);
         let theirs = self.config.schedule(&self.local, &self.agents, race.rival_delay);
         let (Some(own), Some(theirs)) = (own, theirs) else { return race.own_delay };
@@ -136,12 +154,30 @@ impl Fencer {
             Ordering::Equal => race.rival_wins_ties,
             Ordering::Greater => false,
         };
-        if !rival_goes_first || race.margin.is_zero() || mutant(Mutant::NoRaceMargin) {
+        if !rival_goes_first {
             return race.own_delay;
         }
 
-        let margin =
-            if theirs.only_reserves { race.margin.min(RESERVATION_MARGIN) } else { race.margin };
-        race.own_delay + (theirs.last + margin).saturating_sub(own.first.0)
+        let configured = race.grace_left + race.own_delay;
+        if margin.is_zero() || mutant(Mutant::NoRaceMargin) {
+            return configured;
+        }
+        if theirs.only_reserves {
+            margin = margin.min(RESERVATION_MARGIN);
+        }
+        configured + (theirs.last + margin).saturating_sub(own.first.0)
+    }
+
+    /// The part of the requested delay that remains while `target` is read as off. A BMC reports a software
+    /// state, which can be wrong after its restart. An outlet or a hypervisor knows.
+    pub(crate) fn delay_if_off(&self, target: &str) -> Duration {
+        let is_bmc =
+            |id: &String| self.config.devices.get(id).is_some_and(|d| is_bmc_agent(&d.agent));
+        let is_read_by_bmc = self.off.iter().any(|(node, device)| node == target && is_bmc(device));
+
+        match self.least_delays.get(target) {
+            Some(least) if is_read_by_bmc => *least,
+            _ => Duration::ZERO,
+        }
     }
 }

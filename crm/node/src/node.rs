@@ -280,6 +280,7 @@ impl Node {
                 nodes.retain(|node, _| !self.voters.is_idle(*node));
                 votes.retain(|node, _| !self.voters.contains(*node));
                 self.setup.grace_period = grace_period;
+                self.remotes.set_grace_period(grace_period);
                 self.setup.votes.clone_from(&votes);
                 self.setup.expected_votes = expected_votes;
                 self.store.handle(now, cib_store::Input::Votes { votes, expected_votes });

@@ -42,6 +42,8 @@ mutants! {
     ContradictedDevice = "contradicted-device-used",
     /// Two nodes fence each other without a margin for a slow power-off.
     NoRaceMargin = "no-race-margin",
+    /// A BMC's "off" reading ends the whole wait for a node that fences first.
+    ReadingEndsRace = "reading-ends-race",
     /// A check of a BMC is killed before a fence, although its agent does not log out.
     KilledCheck = "killed-check-keeps-session",
     /// A stock agent's "off" reading ends the grace period, although that agent then sends no command.

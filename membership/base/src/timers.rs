@@ -45,6 +45,12 @@ pub fn joining(grace_period: Duration) -> Duration {
     grace_period.min(MERGE_RETRY)
 }
 
+/// How long after an agent's timeout its result may still arrive from a remote node, which enforces the timeout
+/// itself. TCP doubles its retransmission interval, so an outage can hold data up for twice its length.
+pub fn remote_result(grace_period: Duration) -> Duration {
+    2 * grace_period
+}
+
 /// The default timeout of a watchdog, in whole seconds. It outlasts a pause of the whole grace period that
 /// begins just before a feed.
 pub fn watchdog_timeout(grace_period: Duration) -> Duration {

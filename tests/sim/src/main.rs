@@ -204,6 +204,7 @@ fn hunts(options: &Options, mutant: Mutant) -> Vec<Job> {
         Mutant::NoClaims | Mutant::NoUndo => Some("procedures"),
         Mutant::ContradictedDevice
         | Mutant::NoRaceMargin
+        | Mutant::ReadingEndsRace
         | Mutant::KilledCheck
         | Mutant::ReadingFences
         | Mutant::LateWatchdog => Some("bad-devices"),

@@ -16,9 +16,10 @@ fn delays(text: &str, protected: Option<(&str, u64)>) -> [u64; 2] {
             rival_wins_ties: rival < local,
             own_delay: priority_delay(rival),
             rival_delay: priority_delay(local),
+            grace_left: Duration::ZERO,
             margin: MARGIN,
         };
-        Bench::new(&[local], &config).fencers[0].race_delay(rival, race).as_secs()
+        Bench::new(&[local], &config).fencers[0].enter_race(rival, race).as_secs()
     })
 }
 
@@ -101,4 +102,47 @@ fn the_wait_ends_when_a_confirmed_device_reads_the_rival_as_off() {
         });
         assert_eq!((bench.now, &bench.ended[0].1.state), (fenced_at, &State::Done));
     }
+}
+
+/// The time in seconds at which `b` fences `a`, whose device reads "off" from the start.
+fn fenced_after_reading(agent: &str, race: Race) -> u64 {
+    let devices = device_of(agent, "fa", "pcmk_host_list=a ip=10.0.1.1")
+        + &device_of(agent, "fb", "pcmk_host_list=b ip=10.0.1.2");
+    let mut bench = Bench::new(&["b"], &config(&format!("<resources>{devices}</resources>")));
+    bench.confirm_devices("a");
+
+    let delay = bench.fencers[0].enter_race("a", race);
+    bench.request_for_missing("a", delay.as_millis() as u64);
+    bench.settle(
+        |_, line| {
+            if line.contains("=status") { Err("off".into()) } else { Ok(String::new()) }
+        },
+    );
+
+    assert_eq!(bench.ended[0].1.state, State::Done);
+    bench.now / 1000
+}
+
+#[test]
+fn a_bmc_that_reads_the_rival_as_off_leaves_it_time_to_fence_first() {
+    let seconds = Duration::from_secs;
+    let second = Race {
+        rival_wins_ties: true,
+        own_delay: Duration::ZERO,
+        rival_delay: Duration::ZERO,
+        grace_left: Duration::ZERO,
+        margin: MARGIN,
+    };
+
+    for (race, expected) in [
+        (second, 7),
+        (Race { grace_left: seconds(29), ..second }, 36),
+        (Race { own_delay: seconds(15), ..second }, 15),
+        (Race { own_delay: seconds(15), grace_left: seconds(3), margin: seconds(0), ..second }, 18),
+        (Race { margin: seconds(4), ..second }, 4),
+        (Race { rival_wins_ties: false, grace_left: seconds(3), ..second }, 0),
+    ] {
+        assert_eq!(fenced_after_reading("fence_ipmilan", race), expected, "{race:?}");
+    }
+    assert_eq!(fenced_after_reading("fence_virsh", second), 0);
 }

@@ -373,6 +373,7 @@ impl Node {
                 self.images.preparations.abandon(now, &node);
                 self.may_inherit_waits = true;
                 self.remotes.connect(node, started, calls);
+                self.remotes.set_grace_period(self.setup.grace_period);
             }
             E::Disconnected { node } => {
                 self.host_waits.abandon(&node);
@@ -455,13 +456,14 @@ impl Node {
             rival_wins_ties: rival.has_lowest_id,
             own_delay: Duration::from_millis(delay_ms),
             rival_delay: Duration::from_millis(rival.delay_ms),
+            grace_left: rival.grace_left,
             margin: Duration::from_millis(options.duration_ms("fencing-race-margin").into()),
         };
 
-        let delay = self.fencer.race_delay(target, race);
+        let delay = self.fencer.enter_race(target, race);
         if delay > race.own_delay {
             let text = format!(
-                "node {target} may have quorum too, and fences first: its fence waits {} s, unless its \
+                "node {target} may have quorum too, and fences first: its fence waits {} s, or less if its \
                  device reports it as off (fencing-race-margin)",
                 delay.as_secs()
             );

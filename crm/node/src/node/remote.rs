@@ -3,12 +3,13 @@
 //! disconnect loses no important state.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use cib_model::RecordedNode;
 use cib_model::container::{NETWORKS, PAYLOAD, VOLUMES};
 use cib_model::write::ResourceRecord;
 use crm_executor::{Agent, Executor, Operation, Outcome, Report, StartedWith, Status, code};
-use membership_base::Instant;
+use membership_base::{Instant, timers};
 
 use super::Node;
 use crate::{Effect, host_waits};
@@ -37,6 +38,13 @@ impl Remotes {
         remote.executor = remote.executor.reconnected(started, calls);
         remote.connected = true;
         remote.container_metadata = None;
+    }
+
+    /// Call after each new connection, and when the grace period changes.
+    pub(super) fn set_grace_period(&mut self, grace_period: Duration) {
+        for remote in self.0.values_mut() {
+            remote.executor.allow_for_network(timers::remote_result(grace_period));
+        }
     }
 
     pub(super) fn note_metadata(&mut self, node: &str, agent: &Agent, text: &str) {

@@ -16,7 +16,8 @@ use crate::check::Checker;
 pub fn bad_devices(scenario: &Scenario) -> Report {
     let script = match scenario.seed % 5 {
         0 => known_false_reading,
-        1 => new_false_reading,
+        1 if (scenario.seed / 10).is_multiple_of(2) => new_false_reading,
+        1 => split_after_false_reading,
         2 => split_of_two,
         3 => fence_during_a_check,
         _ => pulled_cord,
@@ -85,13 +86,21 @@ fn split_of_two(scenario: &Scenario) -> World {
     }
     world.pass(5000, 10_000);
 
-    world.isolate(NodeId(1), 90_000, 90_000);
-    let survivors = world.hosts.values().filter(|host| host.outages == 0).count();
-    world.checker.require(survivors == 1, || {
-        format!("invariant 14: {survivors} of two nodes have survived a split")
-    });
-    world.pass(30_000, 30_000);
-    world.require_well("after the split");
+    world.require_survivor_of_split();
+    world
+}
+
+/// One of two BMCs with ordinary timing begins to read "off" just before a split.
+fn split_after_false_reading(scenario: &Scenario) -> World {
+    let mut world = cluster(scenario, 2, &["bmcs"]);
+    for node in [NodeId(1), NodeId(2)] {
+        let power_off = world.rng.between(ms(3500), ms(5500));
+        world.strike(&Fault::Bmc(node, Quirk::PowersOffAfter(power_off)));
+    }
+    // The node that fences first: only a wait protects it.
+    world.strike(&Fault::Bmc(NodeId(1), Quirk::ReadsOffUntilCommand));
+
+    world.require_survivor_of_split();
     world
 }
 
@@ -156,6 +165,17 @@ impl World {
         self.strike(&Fault::Partition(vec![vec![node]]));
         self.pass(low_ms, high_ms);
         self.strike(&Fault::Heal);
+    }
+
+    fn require_survivor_of_split(&mut self) {
+        self.isolate(NodeId(1), 90_000, 90_000);
+        let survivors = self.hosts.values().filter(|host| host.outages == 0).count();
+        self.checker.require(survivors == 1, || {
+            format!("invariant 14: {survivors} of two nodes have survived a split")
+        });
+
+        self.pass(30_000, 30_000);
+        self.require_well("after the split");
     }
 
     fn operate(&mut self, request: Request) {
