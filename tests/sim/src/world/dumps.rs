@@ -5,6 +5,7 @@ use std::time::Duration;
 use crm_node::Input;
 use membership_base::NodeId;
 
+use super::remote_host::FAR_ID;
 use super::{What, World};
 
 /// The agent that waits for a host's crash dump notification.
@@ -35,8 +36,9 @@ impl World {
         options: &[(String, String)],
     ) {
         let get = |name: &str| options.iter().find(|o| o.0 == name).map(|o| o.1.as_str());
-        let target = self.names.iter().find(|(_, name)| get("nodename") == Some(name.as_str()));
-        let target = target.map(|(id, _)| *id).filter(|_| get("action") == Some("off"));
+        let named = self.names.iter().find(|(_, name)| get("nodename") == Some(name.as_str()));
+        let node = named.map_or(FAR_ID, |(id, _)| *id);
+        let target = if get("action") == Some("off") { Some(node) } else { None };
         let heard = What::Listened { host: id, incarnation, run, target };
         match target {
             Some(target) if self.faults.dumps.contains(&target) => self.after(0, SAYS_SO_MS, heard),

@@ -19,8 +19,8 @@ pub(super) enum Addition {
     Bmcs,
     HangingDisks,
     CrashDumps,
-    /// A remote node in a cluster with watchdogs, SBD or unfencing.
-    RemoteWithAnyFencing,
+    /// A remote node in a cluster with watchdogs or SBD.
+    RemoteWithSelfFencing,
 }
 
 /// Whether a run with this seed may have the addition.

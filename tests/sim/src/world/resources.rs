@@ -78,7 +78,8 @@ impl Workload {
         // The scripts, which use the first seeds, do not poll SBD disks.
         let disks = seed % 17 == 9 && !storage && !watchdogs;
         let has_plain_fencing = !storage && !watchdogs && !disks;
-        let mixes = seed > PLAYED && allows(seed, Addition::RemoteWithAnyFencing);
+        // The simulated storage is unfenced by an agent on the node itself, which a remote node cannot run.
+        let mixes = seed > PLAYED && !storage && allows(seed, Addition::RemoteWithSelfFencing);
         let far = seed > 7 && seed % 7 == 6 && (has_plain_fencing || mixes);
         let may_dump = seed > PLAYED && has_plain_fencing && allows(seed, Addition::CrashDumps);
         let guest = far && seed.is_multiple_of(2);
