@@ -134,6 +134,8 @@ systemd-tmpfiles --create systole.conf || :
 rm -f /etc/systemd/system/multi-user.target.wants/corosync.service \
     /etc/systemd/system/multi-user.target.wants/pacemaker.service \
     /etc/systemd/system/multi-user.target.wants/pacemaker_remote.service
+# Otherwise Systole would inherit Pacemaker's control group, if resources still run in it.
+[ ! -d /run/systemd/system ] || systole takeover --move-leftovers || :
 systemctl daemon-reload >/dev/null 2>&1 || :
 
 %triggerin -- container-selinux

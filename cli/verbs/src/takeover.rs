@@ -8,6 +8,7 @@ mod cluster;
 mod facts;
 mod files;
 mod findings;
+mod leftovers;
 mod packages;
 mod program;
 mod ssh;
@@ -64,6 +65,9 @@ pub struct Args {
     no_wait: bool,
     #[arg(long, hide = true, conflicts_with_all = ["ssh", "check"])]
     stage: Option<Stage>,
+    /// For the packages' scripts: only empty the control groups of the stopped stack
+    #[arg(long, hide = true, exclusive = true)]
+    move_leftovers: bool,
 }
 
 /// With `--ssh`, all nodes complete a stage before any begins the next.
@@ -85,6 +89,10 @@ pub fn run(args: &Args, json: bool, probes: &Probes) -> i32 {
 }
 
 fn take_over(args: &Args, json: bool, probes: &Probes) -> anyhow::Result<i32> {
+    if args.move_leftovers {
+        return leftovers::move_out().map(|()| exit::OK);
+    }
+
     let target = if args.back { Stack::Pacemaker } else { Stack::Systole };
     facts::ensure_supported_host()?;
     let switch = Switch {

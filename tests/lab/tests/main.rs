@@ -13,7 +13,7 @@ mod chaos;
 mod console;
 mod container;
 mod database;
-mod debian_13;
+mod debian;
 mod demo;
 mod dry_runs;
 mod ending;

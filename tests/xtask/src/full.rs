@@ -8,16 +8,17 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail, ensure};
 
+use crate::debian::{self, DEBIAN_12, DEBIAN_13};
 use crate::gate::{self, Missing};
 use crate::nextest::{self, Ignored};
 use crate::steps::Steps;
 use crate::{
     PROFILE, RELEASE, built, cargo, in_repository, output, plain_cargo, root, run, target,
 };
-use crate::{architectures, conformance, debian_13, package, packages, previous};
+use crate::{architectures, conformance, package, packages, previous};
 
-/// The end-to-end tests that need Debian 13.
-const ONLY_DEBIAN_13: &str = "test(/^debian_13::/)";
+/// The end-to-end tests that need a system in which Pacemaker is installed.
+const WITH_PACEMAKER: &str = "test(/^debian::/)";
 
 /// A part of the run that can be selected by name.
 struct Group {
@@ -123,6 +124,11 @@ const GROUPS: &[Group] = &[
         tests: Tests::Modules(&["package"]),
     },
     Group {
+        name: "debian-12",
+        contents: "takeover from Pacemaker 2.1",
+        tests: Tests::Installed(on_debian_12),
+    },
+    Group {
         name: "debian-13",
         contents: "takeover from Pacemaker 3 and its calls of agents, Ansible, pcs, crmsh and Podman",
         tests: Tests::Installed(on_debian_13),
@@ -194,7 +200,8 @@ pub(crate) fn prepare(needs_release: bool) -> anyhow::Result<()> {
         packages::install(&packages::GATE)?;
         packages::install(&packages::FULL)?;
         packages::install_from_conda()?;
-        debian_13::install()?;
+        debian::install(DEBIAN_12)?;
+        debian::install(DEBIAN_13)?;
         package::build()?;
     }
     nextest::install()?;
@@ -208,7 +215,7 @@ impl Group {
             Tests::Modules(modules) => end_to_end(&in_modules(modules)),
             Tests::OtherModules => {
                 let taken = in_modules(&listed_modules());
-                end_to_end(&format!("not ({taken} | {ONLY_DEBIAN_13} | {})", previous::TESTS))
+                end_to_end(&format!("not ({taken} | {WITH_PACEMAKER} | {})", previous::TESTS))
             }
         }
     }
@@ -230,10 +237,15 @@ fn end_to_end(filter: &str) -> anyhow::Result<()> {
     run(&mut nextest::end_to_end("full", filter, &built(RELEASE)))
 }
 
+fn on_debian_12() -> anyhow::Result<()> {
+    let filter = "test(/^debian::takeover::/)";
+    debian::run_inside(DEBIAN_12, &nextest::end_to_end("full", filter, &built(RELEASE)))
+}
+
 fn on_debian_13() -> anyhow::Result<()> {
-    let shared = debian_13::SHARED_TESTS.map(|name| format!(" | test(={name})")).concat();
-    let filter = format!("{ONLY_DEBIAN_13}{shared}");
-    debian_13::run_inside(&nextest::end_to_end("full", &filter, &built(RELEASE)))
+    let shared = debian::SHARED_TESTS.map(|name| format!(" | test(={name})")).concat();
+    let filter = format!("{WITH_PACEMAKER}{shared}");
+    debian::run_inside(DEBIAN_13, &nextest::end_to_end("full", &filter, &built(RELEASE)))
 }
 
 fn components() -> anyhow::Result<()> {

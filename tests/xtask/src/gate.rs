@@ -148,7 +148,7 @@ mod tests {
     /// nextest accepts a filter that names an unknown test.
     #[test]
     fn every_smoke_test_exists() {
-        for name in SMOKE.iter().chain(&crate::debian_13::SHARED_TESTS) {
+        for name in SMOKE.iter().chain(&crate::debian::SHARED_TESTS) {
             let (module, test) = name.split_once("::").unwrap();
             let file = root().join(format!("tests/lab/tests/{module}.rs"));
             let source = std::fs::read_to_string(file).unwrap();

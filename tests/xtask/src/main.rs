@@ -6,7 +6,7 @@ mod architectures;
 mod conda;
 mod conformance;
 mod cross;
-mod debian_13;
+mod debian;
 mod deny;
 mod full;
 mod gate;
@@ -39,7 +39,8 @@ usage: cargo xtask COMMAND
   soak --minutes N [NAME] searches with new seeds: simulators, property tests, fuzzing and chaos
   chaos --minutes N       random faults on real daemons
   chaos --database N      N faults on a PostgreSQL database with writers
-  debian-13 COMMAND...    runs a command with the programs of Debian 13; needs mmdebstrap
+  debian-12 COMMAND...    runs a command in a Debian 12 system with Pacemaker; needs mmdebstrap
+  debian-13 COMMAND...    the same with Debian 13
   previous [COMMIT]       upgrades a cluster of the last release, or of that commit, to this version
   ratchet                 adds newly passing conformance cases to the lists
   libraries               makes Corosync's client libraries
@@ -66,8 +67,11 @@ fn main() -> ExitCode {
         ["soak", "--minutes", minutes, ref names @ ..] => soak::search(minutes, names),
         ["ratchet"] => ratchet(),
         ["chaos", ..] => chaos(rest),
+        ["debian-12", program, ref words @ ..] => {
+            debian::run_inside(debian::DEBIAN_12, Command::new(program).args(words))
+        }
         ["debian-13", program, ref words @ ..] => {
-            debian_13::run_inside(Command::new(program).args(words))
+            debian::run_inside(debian::DEBIAN_13, Command::new(program).args(words))
         }
         ["previous"] => upgrade(previous::LAST_RELEASE),
         ["previous", commit] if !commit.starts_with('-') => upgrade(commit),

@@ -6,7 +6,7 @@ mod tests;
 
 use admin_base::verify::{self, Verification};
 use cib_model::NoQuorumPolicy;
-use cib_xml::Node;
+use cib_xml::{Doc, Node};
 use crm_procedures::takeover::record::{BLOCK, is_leased};
 
 use super::cluster::{is_ready, model};
@@ -53,6 +53,8 @@ pub(super) fn examine(facts: &Facts) -> Vec<Finding> {
         Stack::Systole => configuration(facts, &mut found),
         Stack::Pacemaker => back::configuration(facts, &mut found),
     }
+    packages(facts, &mut found);
+    start_state(facts, &mut found);
     host(facts, &mut found);
     found.all
 }
@@ -116,7 +118,7 @@ fn state(facts: &Facts, found: &mut Findings<'_>) {
 
 fn configuration(facts: &Facts, found: &mut Findings<'_>) {
     let cib = &facts.live.cib;
-    let messages = Verification::of(cib.clone()).into_messages();
+    let messages = Verification::of(without_state(cib)).into_messages();
     for (severity, what) in messages.filter(|(_, what)| !what.contains(BLOCK)) {
         match severity {
             verify::Severity::Error => found.cluster(Error, what, "correct the configuration"),
@@ -149,7 +151,30 @@ fn configuration(facts: &Facts, found: &mut Findings<'_>) {
     }
 }
 
-fn host(Facts { node, transaction, target, .. }: &Facts, found: &mut Findings<'_>) {
+/// The CIB without its nodes and their state. In an unfinished switch, those of the other stack look lost.
+fn without_state(cib: &Doc) -> Doc {
+    let sections = [cib_model::section(cib.root(), "nodes"), cib.root().child("status")];
+    let mut copy = cib.clone();
+    for entry in sections.into_iter().flatten().flat_map(Node::children) {
+        copy.detach(entry.id());
+    }
+    copy
+}
+
+fn packages(Facts { node, transaction, target, .. }: &Facts, found: &mut Findings<'_>) {
+    let is_changed = |name: &&str| match transaction {
+        Ok(planned) => planned.version(name).is_some() || planned.removed.iter().any(|r| r == name),
+        Err(_) => REPLACED.contains(name),
+    };
+    let held: Vec<&str> =
+        node.held_packages.iter().map(String::as_str).filter(is_changed).collect();
+    if !held.is_empty() {
+        let names = held.join(" ");
+        let what =
+            format!("{target} cannot be installed while these packages are on hold: {names}");
+        return found.node(Error, what, &format!("run: apt-mark unhold {names}"));
+    }
+
     match transaction {
         Err(reason) => found.node(
             Error,
@@ -164,6 +189,23 @@ fn host(Facts { node, transaction, target, .. }: &Facts, found: &mut Findings<'_
             }
         }
     }
+}
+
+/// The node joins the new stack as after a boot, which must not change whether it is in standby.
+fn start_state(Facts { node, live, .. }: &Facts, found: &mut Findings<'_>) {
+    let (state, effect) = match (node.start_state, live.is_in_standby(&node.name)) {
+        (Some("standby"), false) => ("standby", "put the node into standby"),
+        (Some("online"), true) => ("online", "end the node's standby"),
+        _ => return,
+    };
+    found.node(
+        Error,
+        format!("PCMK_node_start_state={state} would {effect} during the switch"),
+        "remove it from /etc/default/pacemaker or /etc/sysconfig/pacemaker until the switch is complete",
+    );
+}
+
+fn host(Facts { node, target, .. }: &Facts, found: &mut Findings<'_>) {
     for reason in &node.refused {
         let (what, remedy) = reason.split_once("; ").unwrap_or((reason, "correct corosync.conf"));
         found.node(Error, what.to_owned(), remedy);

@@ -46,6 +46,11 @@ impl Live {
             .filter_map(|node| node.attr("name"))
     }
 
+    pub(super) fn is_in_standby(&self, name: &str) -> bool {
+        let mut nodes = self.status.root().child("nodes").into_iter().flat_map(Node::children);
+        nodes.any(|node| node.attr("name") == Some(name) && is(node, "standby"))
+    }
+
     fn state_of(&self, node: &membership_conf::Node) -> Option<Node<'_>> {
         self.status.root().child("nodes")?.find_id(&node.id.to_string())
     }

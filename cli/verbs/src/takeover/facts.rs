@@ -11,6 +11,7 @@ use admin_ops::watchdog::ON_COROSYNC;
 use anyhow::ensure;
 use cib_xml::{Doc, Node};
 use crm_api::exit;
+use crm_settings::environment::Environment;
 
 use super::cluster::Live;
 use super::files;
@@ -46,6 +47,9 @@ pub(super) struct NodeFacts {
     /// The operator's own unit files and drop-ins for the old stack.
     pub(super) unit_files: Vec<String>,
     pub(super) dependent_units: Vec<String>,
+    pub(super) held_packages: Vec<String>,
+    /// `PCMK_node_start_state`, which both stacks apply when the node joins.
+    pub(super) start_state: Option<&'static str>,
     pub(super) has_watchdog: bool,
     pub(super) runs_dlm: bool,
     pub(super) differing_plans: Vec<String>,
@@ -83,6 +87,8 @@ pub(super) fn gather(
         missing_agents: agents(&live.cib).map(|(_, agent)| agent).filter(is_missing).collect(),
         unit_files: old.properties("FragmentPath,DropInPaths")?,
         dependent_units: old.dependents()?,
+        held_packages: switch.packages.held(),
+        start_state: start_state(),
         has_watchdog: stack::is_enabled("sbd.service") || config.watchdog.device.is_some(),
         runs_dlm: !running(&["dlm_controld"]).is_empty(),
         ..NodeFacts::default()
@@ -105,6 +111,11 @@ pub(super) fn gather(
         live,
         node,
     })
+}
+
+fn start_state() -> Option<&'static str> {
+    // An unreadable file is reported with the ignored settings.
+    Environment::from_files(common_fs::read_optional).ok()?.word("PCMK_node_start_state")
 }
 
 /// The ids and agents of all resources and templates.

@@ -64,7 +64,8 @@ pub(super) fn back_up(live_cib: &str) -> anyhow::Result<String> {
     create_directory(&directory)?;
     write(&format!("{directory}/live-cib.xml"), live_cib.as_bytes(), 0o600)?;
     let mut copy = command("cp", &["--archive", "--parents", "--target-directory", &directory]);
-    output(copy.args(existing(&SAVED)), "")?;
+    // In any other directory, the `cp` of coreutils 9.1 does not find the parents of an absolute path.
+    output(copy.current_dir("/").args(existing(&SAVED)), "")?;
     output(&mut command("sync", &["--file-system", &directory]), "")?;
     Ok(directory)
 }

@@ -71,6 +71,16 @@ impl Packages {
         }
     }
 
+    /// The packages that `apt-mark hold` protects from changes.
+    pub(super) fn held(&self) -> Vec<String> {
+        if self.manager != Manager::Apt {
+            return Vec::new();
+        }
+        // If apt does not work, the simulation reports that.
+        let listed = run("apt-mark", &["showhold"]).unwrap_or_default();
+        listed.lines().map(str::to_owned).collect()
+    }
+
     pub(super) fn simulate(&self) -> anyhow::Result<Transaction> {
         let transaction = match self.manager {
             Manager::Apt => Transaction::of_apt(&slow(&mut self.command(&["--simulate"]))?),

@@ -9,9 +9,9 @@ use crm_procedures::takeover::record::Record;
 use crm_procedures::takeover::{Action, Cluster, Observation, Step, next};
 
 use super::cluster::{self, Live};
-use super::files;
 use super::packages::Packages;
 use super::stack::Stack;
+use super::{files, leftovers};
 use crate::outcome::UNSAFE;
 
 const POLL: Duration = Duration::from_millis(500);
@@ -140,6 +140,7 @@ impl Switch {
             Action::StopManager => old.stop_manager(),
             Action::StopMembership => old.stop_membership(),
             Action::Install => {
+                self.move_leftovers();
                 old.disable()?;
                 // Debian's packages start Pacemaker at once.
                 if self.target == Stack::Pacemaker {
@@ -148,6 +149,8 @@ impl Switch {
                 self.packages.install()
             }
             Action::Start => {
+                // An earlier attempt may have replaced the packages without this.
+                self.move_leftovers();
                 self.target.start(files::at_boot()?, files::has_witness())?;
                 files::set_at_boot(None)
             }
@@ -165,6 +168,13 @@ impl Switch {
             Action::DiscardRecord | Action::DeleteRecord => {
                 cluster::change_record("--delete", &record)
             }
+        }
+    }
+
+    /// No cluster manager runs at this point, and the new one may well start anyway, so a failure is not fatal.
+    fn move_leftovers(&self) {
+        if let Err(error) = leftovers::move_out() {
+            crate::warn(self.json, &crate::text_of(&error));
         }
     }
 

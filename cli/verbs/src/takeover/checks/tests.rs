@@ -92,6 +92,46 @@ fn state_that_would_not_survive_is_an_error() {
 }
 
 #[test]
+fn a_held_package_is_named_as_the_obstacle() {
+    let mut facts = plain(Stack::Pacemaker, "");
+    facts.node.held_packages = vec!["linux-image".to_owned()];
+    assert_finds(&facts, &[]);
+    facts.node.held_packages.push("systole".to_owned());
+    assert_finds(&facts, &["run: apt-mark unhold systole"]);
+    facts.transaction = Err("unmet dependencies".to_owned());
+    assert_finds(&facts, &["run: apt-mark unhold systole"]);
+}
+
+#[test]
+fn a_start_state_must_not_change_the_node() {
+    for (state, is_in_standby, expected) in [
+        ("standby", false, &["would put the node into standby"][..]),
+        ("standby", true, &[]),
+        ("online", true, &["would end the node's standby"]),
+        ("online", false, &[]),
+    ] {
+        let mut facts = plain(Stack::Systole, "");
+        let status =
+            format!("<result><nodes><node name='a' standby='{is_in_standby}'/></nodes></result>");
+        facts.live.status = Doc::parse(&status).unwrap();
+        facts.node.name = "a".to_owned();
+        facts.node.start_state = Some(state);
+        assert_finds(&facts, expected);
+    }
+}
+
+#[test]
+fn a_node_of_the_other_stack_is_no_problem_of_the_configuration() {
+    let mut facts = facts(Stack::Systole, OLD, "name='maintenance-mode' value='true'", "");
+    let lost = "<status><node_state id='1' uname='a' in_ccm='false' crmd='offline' join='down' \
+                expected='member'/></status>";
+    let cib = facts.live.cib.to_compact_xml().replace("<status/>", lost);
+    let cib = cib.replace("<nodes/>", "<nodes><node id='1' uname='a'/></nodes>");
+    facts.live.cib = Doc::parse(&cib).unwrap();
+    assert_finds(&facts, &[]);
+}
+
+#[test]
 fn a_ticket_that_booth_has_granted_is_an_error() {
     let mut facts = plain(Stack::Systole, "");
     let status = "<status><tickets><ticket_state id='manual' granted='true'/>\

@@ -1,4 +1,4 @@
-//! Runs commands with the programs of Debian 13, on a machine with another release.
+//! Runs commands with the programs of a Debian system in which Pacemaker is installed.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -37,27 +37,36 @@ pub(crate) const SHARED_TESTS: [&str; 6] = [
     "systemd::units_are_started_watched_moved_and_stopped",
 ];
 
-fn system() -> PathBuf {
-    Path::new(UNPACKED_IN).join("debian-13")
+#[derive(Clone, Copy)]
+pub(crate) struct Release {
+    number: u32,
+    codename: &'static str,
+}
+
+pub(crate) const DEBIAN_12: Release = Release { number: 12, codename: "bookworm" };
+pub(crate) const DEBIAN_13: Release = Release { number: 13, codename: "trixie" };
+
+fn system(release: Release) -> PathBuf {
+    Path::new(UNPACKED_IN).join(format!("debian-{}", release.number))
 }
 
 /// Creates the system if necessary, and runs the command in it.
-pub(crate) fn run_inside(command: &Command) -> anyhow::Result<()> {
+pub(crate) fn run_inside(release: Release, command: &Command) -> anyhow::Result<()> {
     packages::can_install().map_err(|reason| anyhow!(reason))?;
-    install()?;
+    install(release)?;
     let mut outer = in_repository("unshare");
-    outer.args(["--mount", "sh", "-c", ENTER]).arg(system());
+    outer.args(["--mount", "sh", "-c", ENTER]).arg(system(release));
     outer.arg(command.get_program()).args(command.get_args());
     run(outer.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?)))))
 }
 
-pub(crate) fn install() -> anyhow::Result<()> {
-    if system().exists() {
+pub(crate) fn install(release: Release) -> anyhow::Result<()> {
+    if system(release).exists() {
         return Ok(());
     }
-    println!("Installing Debian 13 in {}", system().display());
+    println!("Installing Debian {} in {}", release.number, system(release).display());
     // An incomplete system must not have the final name.
-    let new = system().with_extension("new");
+    let new = system(release).with_extension("new");
     run(Command::new("rm").args(["-rf", "--one-file-system"]).arg(&new))?;
     std::fs::create_dir_all(&new)?;
     let mut make = Command::new("mmdebstrap");
@@ -66,6 +75,6 @@ pub(crate) fn install() -> anyhow::Result<()> {
     make.arg(format!(
         "--chrooted-customize-hook=apt-get install -qy --download-only --reinstall {STACK}"
     ));
-    run(make.arg("trixie").arg(&new))?;
-    Ok(std::fs::rename(new, system())?)
+    run(make.arg(release.codename).arg(&new))?;
+    Ok(std::fs::rename(new, system(release))?)
 }

@@ -13,8 +13,10 @@ const FORWARD: &str = "try/usr/sbin/systole takeover --package systole_*.deb";
 const RESUME: &str = "/var/lib/systole-takeover/systole takeover --yes";
 
 /// Changes if a resource is restarted, moved or demoted.
-const RESOURCES: &str =
-    "cat /run/ledger; systemctl show --property=InvocationID site; ip -o -4 address";
+const RESOURCES: &str = "cat /run/ledger; systemctl show --property=InvocationID site; ip -o -4 address; pgrep -fx 'sleep 9999'";
+
+/// Makes the agent leave a daemon behind, which stays in the control group of whatever has started it.
+const START_WITH_DAEMON: &str = "\nstart)\n    setsid sleep 9999 </dev/null >/dev/null 2>&1 &\n";
 
 /// Logs the result of each request and of each ping.
 const LOAD: &str = "while [ ! -e /run/stop ]; do
@@ -33,7 +35,8 @@ impl Site {
     fn start(name: &str, count: usize) -> Site {
         let hosts = Hosts::boot(name, count);
         // A probe does not set the promotion score, so the takeover has to carry it over.
-        hosts.write("ledger", &AGENT.replace("exit 7\n    score", "exit 7"));
+        let agent = AGENT.replace("exit 7\n    score", "exit 7");
+        hosts.write("ledger", &agent.replace("\nstart)\n", START_WITH_DAEMON));
         hosts.write(
             "fence_lab",
             &format!("#!/bin/sh\nexec {} fence_systole_ipmi \"$@\"\n", systole().display()),
@@ -90,6 +93,11 @@ impl Site {
             let at_boot = if number == 0 { "enabled" } else { "disabled" };
             assert_eq!(*state, format!("{unit}.service\nactive\n{at_boot}\n"));
         }
+
+        // The journal attributes lines by the control group.
+        for group in hosts.on_all("systemctl show --value --property=ControlGroup pacemaker") {
+            assert_eq!(group, format!("/system.slice/{unit}.service\n"));
+        }
     }
 
     fn assert_no_loss(&self) {
@@ -125,6 +133,13 @@ fn one_command_takes_over_and_one_hands_back() {
     let before = hosts.on_all(state);
     assert!(hosts.run("node1", &block("1. Check")).contains("The cluster can switch to Systole"));
     assert_eq!(hosts.on_all(state), before);
+
+    hosts.run("node2", "apt-mark hold pacemaker");
+    hosts.run("node3", "echo PCMK_node_start_state=standby >>/etc/default/pacemaker");
+    let said = hosts.exits(1, "node1", &block("1. Check"));
+    assert!(said.contains("apt-mark unhold pacemaker") && said.contains("node3: PCMK_node_start"));
+    hosts.run("node2", "apt-mark unhold pacemaker");
+    hosts.run("node3", "sed -i '$d' /etc/default/pacemaker");
 
     hosts.run("node1", &format!("{} --yes", block("2. Switch")));
     site.assert_managed_by("systole");

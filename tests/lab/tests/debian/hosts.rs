@@ -1,14 +1,10 @@
 //! Hosts with systemd, apt and ssh.
 
 use std::ops::Deref;
+use std::path::Path;
 use std::time::Duration;
 
 use tests_lab::{Cluster, Lab};
-
-pub(super) fn assert_release() {
-    let release = std::fs::read_to_string("/etc/debian_version").unwrap();
-    assert!(release.starts_with("13"), "run this test under 'cargo xtask debian-13'");
-}
 
 pub(super) struct Hosts {
     cluster: Cluster,
@@ -26,7 +22,9 @@ impl Deref for Hosts {
 
 impl Hosts {
     pub(super) fn boot(name: &str, count: usize) -> Hosts {
-        assert_release();
+        let has_pacemaker = Path::new("/usr/sbin/pacemakerd").exists();
+        assert!(has_pacemaker, "run this test under 'cargo xtask debian-13'");
+
         let shared = tempfile::tempdir().unwrap();
         crate::package::pack(&["deb"], "1.0", shared.path());
         for unit in ["corosync.service", "pacemaker.service"] {
