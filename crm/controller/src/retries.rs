@@ -66,8 +66,14 @@ impl Retries {
         let doublings = failures.count.checked_sub(2)?.min(20);
         let pause = (PAUSE_MIN * (1 << doublings)).min(PAUSE_MAX);
         failures.not_before = now + pause;
-        // A probe with a repeatedly unexpected result also needs backoff.
-        let what = if finding(report).is_some() { "had an unexpected result" } else { "failed" };
+
+        // A probe with a repeatedly unexpected result also needs backoff. But a healthy resource can be
+        // found running twice after a restart of the daemon, which is no reason for a warning.
+        let is_finding = finding(report).is_some();
+        if is_finding && failures.count < REPORTED_FROM {
+            return None;
+        }
+        let what = if is_finding { "had an unexpected result" } else { "failed" };
         Some(format!(
             "{} of {} on {node} has {what} {} times in a row: backing off for {} ms before any retry",
             operation.action,
@@ -190,9 +196,11 @@ mod tests {
         probe.operation.action = "monitor".into();
         probe.outcome = Outcome::done(0);
         retries.ended(ms(0), &probe, false);
-        let said = retries.ended(ms(1), &probe, false).unwrap();
-        assert!(said.contains("monitor of r on a has had an unexpected result 2 times"), "{said}");
+        assert_eq!(retries.ended(ms(1), &probe, false), None);
         assert!(retries.waits(ms(2)));
+
+        let said = retries.ended(ms(200), &probe, false).unwrap();
+        assert!(said.contains("monitor of r on a has had an unexpected result 3 times"), "{said}");
     }
 
     #[test]

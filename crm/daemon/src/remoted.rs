@@ -319,11 +319,14 @@ impl Daemon {
 
     fn send(&mut self, connection: Connection, answer: &message::Answer) {
         let Some(outbox) = self.outboxes.get(&connection) else { return };
-        if outbox.try_send(answer.to_xml()).is_err() {
-            // Without its outbox the connection ends.
+        let Err(error) = outbox.try_send(answer.to_xml()) else { return };
+
+        // A closed channel only means that the connection has ended already.
+        if matches!(error, mpsc::error::TrySendError::Full(_)) {
             warn!("disconnecting a cluster that is not reading its messages");
-            self.outboxes.remove(&connection);
         }
+        // Without its outbox the connection ends.
+        self.outboxes.remove(&connection);
     }
 }
 
