@@ -4,6 +4,7 @@
 //! Only what the change adds is checked, so existing problems can be fixed incrementally.
 
 mod bundles;
+mod mistakes;
 mod orders;
 pub(crate) mod params;
 mod passed_secrets;
@@ -18,6 +19,9 @@ use cib_model::{CLONE_META, META};
 use cib_schema::similar;
 use cib_store::{Context, Operation, Requester};
 use cib_xml::{Doc, Node, Style};
+
+pub use self::mistakes::settings::{is_meta_attribute, right_place};
+pub use self::mistakes::{Mistakes, is_clone_option};
 
 /// The agents on this machine.
 pub trait Agents {
@@ -42,11 +46,21 @@ impl Agents for Installed {
     }
 
     fn similar(&self, agent: &Agent) -> Option<String> {
+        // A bare name is read as an OCF agent, but a name with a suffix is most likely a unit.
+        let name = agent.name.trim_end_matches(".service").to_owned();
+        let unit = Agent { class: "systemd".to_owned(), provider: None, name };
+        let is_ocf = agent.class == "ocf";
+        let mut suffixes = [".service", ".mount", ".path", ".socket", ".timer"].iter();
+        if is_ocf && suffixes.any(|suffix| agent.name.ends_with(suffix)) {
+            return Some(unit.to_string());
+        }
+
         let all: Vec<String> = crate::agents::all().iter().map(ToString::to_string).collect();
         let own = agent.to_string();
         let by_name = all.iter().find(|other| other.rsplit(':').next() == Some(&agent.name));
         by_name
             .cloned()
+            .or_else(|| (is_ocf && unit.is_installed()).then(|| unit.to_string()))
             .or_else(|| similar(&own, all.iter().map(String::as_str)).map(str::to_owned))
     }
 }
@@ -56,6 +70,23 @@ pub const KINDS: [&str; 5] = ["primitive", "group", "clone", "master", "bundle"]
 
 /// Problems in `after` but not in `before`, each as a sentence that includes the location.
 pub fn problems(before: &Doc, after: &Doc, agents: &dyn Agents) -> Vec<String> {
+    let mut found = problems_without_mistakes(before, after, agents);
+    found.extend(Mistakes::added(before, after, Mistakes::of).refusals());
+    found.extend(new_by_metadata(before, after, agents).refusals());
+    mistakes::distinct(found)
+}
+
+/// The mistakes that a change adds, and that only the agents' metadata shows.
+pub fn new_by_metadata(before: &Doc, after: &Doc, agents: &dyn Agents) -> Mistakes {
+    // Asking the agents is slow, and most changes leave the resources alone.
+    if !changed_elements(before, after).iter().any(|element| KINDS.contains(&element.name())) {
+        return Mistakes::default();
+    }
+    Mistakes::added(before, after, |cib| Mistakes::by_metadata(cib, agents))
+}
+
+/// The [`problems`] without the [`Mistakes`], which Pacemaker accepts, and a cluster can run with.
+pub fn problems_without_mistakes(before: &Doc, after: &Doc, agents: &dyn Agents) -> Vec<String> {
     let unsupported = |doc: &Doc| {
         doc.root().child("configuration").map(cib_model::unsupported).unwrap_or_default()
     };
@@ -76,7 +107,20 @@ pub fn problems(before: &Doc, after: &Doc, agents: &dyn Agents) -> Vec<String> {
 /// Like [`problems`], but without existing problems of the changed elements: for tools that cannot
 /// fix all of them in one change.
 pub fn new_problems(before: &Doc, after: &Doc, agents: &dyn Agents) -> Vec<String> {
-    let found = problems(before, after, agents);
+    without_existing(problems(before, after, agents), before, after, agents)
+}
+
+/// Like [`new_problems`], for the compatible tools, which accept [`Mistakes`].
+pub fn new_problems_for_tools(before: &Doc, after: &Doc, agents: &dyn Agents) -> Vec<String> {
+    without_existing(problems_without_mistakes(before, after, agents), before, after, agents)
+}
+
+fn without_existing(
+    found: Vec<String>,
+    before: &Doc,
+    after: &Doc,
+    agents: &dyn Agents,
+) -> Vec<String> {
     if found.is_empty() {
         return found;
     }
@@ -155,6 +199,9 @@ fn meta_names(element: Node<'_>) -> Vec<String> {
     pairs(element, "meta_attributes")
         .filter(|(name, _)| !known.contains(name))
         .map(|(name, _)| {
+            if let Some(place) = right_place(name) {
+                return format!("resource {id}: {place}");
+            }
             let hint = hint(name, known.iter().copied());
             format!("resource {id}: unknown meta-attribute '{name}'{hint}")
         })

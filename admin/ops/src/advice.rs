@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use admin_base::checks::Mistakes;
 use admin_base::dates::Date;
 use admin_base::messages::added;
 use admin_base::verify::Verification;
@@ -17,6 +18,7 @@ pub fn of(cib: &Doc) -> Vec<String> {
     let mut found: Vec<String> =
         Verification::of(cib.clone()).into_messages().map(|(_, text)| text).collect();
     let (model, _) = model_of(cib.clone());
+    found.extend(Mistakes::of(cib).warnings());
     found.extend(unfenceable(cib, &model));
     found.extend(without_unfencing(&model));
     found.extend(short_start_timeouts(&model));

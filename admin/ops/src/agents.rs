@@ -32,6 +32,8 @@ pub fn names(spec: Option<&str>) -> anyhow::Result<Vec<String>> {
 /// # Errors
 /// If the name has none of these forms.
 pub fn named(word: &str) -> anyhow::Result<Agent> {
+    // Older versions of crm_mon print two colons, and guides copy that.
+    let word = &word.replacen("ocf::", "ocf:", 1);
     let parts: Vec<&str> = word.split(':').collect();
     let (class, provider, name) = match parts[..] {
         [name] => ("ocf", Some("heartbeat"), name),

@@ -1,6 +1,6 @@
 //! Previews the effects of a configuration change.
 
-use admin_base::checks::{Agents, new_problems};
+use admin_base::checks::{Agents, new_by_metadata, new_problems};
 use anyhow::bail;
 use cib_store::Version;
 use cib_xml::Doc;
@@ -57,7 +57,10 @@ pub fn preview(before: &Doc, after: &Doc, agents: &dyn Agents) -> anyhow::Result
     if !wrong.is_empty() {
         bail!("nothing was changed: {}", wrong.join("; "));
     }
-    Ok(Preview { changes, effects: effects(after), warnings: advice::new(before, after) })
+
+    let mut warnings = advice::new(before, after);
+    warnings.extend(new_by_metadata(before, after, agents).warnings());
+    Ok(Preview { changes, effects: effects(after), warnings })
 }
 
 /// The differences in `after`, one per line, excluding the version.

@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 
 use crate::ErrorKind;
 use crate::edit::{self, free_id};
-use crate::resource::find;
+use crate::resource::{find, is_promotable};
 
 /// A constraint to be created.
 #[derive(Debug, Deserialize, ToSchema)]
@@ -32,7 +32,8 @@ pub enum NewConstraint {
         /// `start`, `stop`, `promote` or `demote`.
         #[serde(default = "start")]
         first_action: String,
-        /// The action on the second resource; by default the same as the first.
+        /// The action on the second resource; by default the same as the first, or `start` after `promote` and
+        /// `stop` after `demote` if the resource is not promotable.
         then_action: Option<String>,
         /// `Mandatory`, `Optional` or `Serialize`.
         #[serde(default = "mandatory")]
@@ -150,12 +151,12 @@ impl NewConstraint {
                 symmetrical,
             } => {
                 find(cib, first)?;
-                find(cib, then)?;
+                let default_action = default_then_action(first_action, find(cib, then)?);
                 let attributes = vec![
                     ("first", Some(&**first)),
                     ("first-action", Some(first_action)),
                     ("then", Some(then)),
-                    ("then-action", Some(then_action.as_ref().unwrap_or(first_action))),
+                    ("then-action", Some(then_action.as_deref().unwrap_or(default_action))),
                     ("kind", Some(strength)),
                     ("symmetrical", (!symmetrical).then_some("false")),
                 ];
@@ -183,6 +184,15 @@ impl NewConstraint {
         let set: Vec<_> =
             attributes.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
         Ok(edit::element(&format!("rsc_{kind}"), &set))
+    }
+}
+
+/// The same action as the first, or the corresponding one that the second resource has.
+fn default_then_action<'a>(first_action: &'a str, then: Node<'_>) -> &'a str {
+    match first_action {
+        "promote" if !is_promotable(then) => "start",
+        "demote" if !is_promotable(then) => "stop",
+        same => same,
     }
 }
 

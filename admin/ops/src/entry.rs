@@ -8,6 +8,7 @@ mod build;
 pub(crate) mod fragment;
 mod ids;
 mod merge;
+pub(crate) mod monitors;
 mod rule;
 mod shape;
 mod show;

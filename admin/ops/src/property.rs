@@ -1,8 +1,8 @@
 //! The cluster's options.
 
 use admin_base::agent_state::marks;
-use admin_base::checks::hint;
-use anyhow::{Context, ensure};
+use admin_base::checks::{hint, right_place};
+use anyhow::{Context, bail, ensure};
 use cib_model::{Attrs, OPTIONS, Options};
 use cib_store::{Operation, unconfirmed};
 use cib_xml::{Doc, Node, quoted};
@@ -78,6 +78,9 @@ pub fn check(pairs: &[String]) -> anyhow::Result<()> {
     for text in pairs.iter().filter(|text| !text.ends_with('=')) {
         let (name, value) = pair(text)?;
         let known = OPTIONS.iter().any(|o| o.name == name || o.former == Some(name));
+        if !known && let Some(place) = right_place(name) {
+            bail!("{place}");
+        }
         let names = OPTIONS.iter().flat_map(|o| [Some(o.name), o.former]).flatten();
         let remedy = match hint(name, names) {
             hint if hint.is_empty() => "; see 'systole property describe', or use".to_owned(),

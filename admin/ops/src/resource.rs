@@ -4,9 +4,11 @@ mod arrange;
 pub mod hold;
 pub mod placement;
 mod restart;
+pub mod words;
 
 use std::collections::BTreeSet;
 
+use admin_base::checks::is_clone_option;
 use anyhow::bail;
 use cib_model::Role;
 use cib_store::Operation;
@@ -16,6 +18,7 @@ use crm_scheduler::overview::{Overview, RscView};
 
 pub use crate::edit::KINDS;
 use crate::edit::{self, add_pairs, merge, pair, unknown};
+use crate::entry::monitors;
 use crate::{Cluster, entry, status};
 pub(crate) use arrange::forget;
 pub use arrange::{ungroup, unwrap};
@@ -55,22 +58,13 @@ pub fn executor_names(view: &Overview, id: &str) -> BTreeSet<String> {
 }
 
 /// Builds a `<primitive>` from tokens: parameters `NAME=VALUE`, then any number of `op ACTION NAME=VALUE …`,
-/// `meta NAME=VALUE …` and `utilization NAME=VALUE …`. Without operations, it gets a 10-second monitor.
+/// `meta NAME=VALUE …` and `utilization NAME=VALUE …`. Unless the tokens define a monitor, it gets one; with a
+/// template, [`create`] decides that.
 ///
 /// # Errors
 /// If the agent name or a token is invalid.
 pub fn primitive(id: &str, agent: &str, words: &[String], disabled: bool) -> anyhow::Result<Doc> {
-    let mut all = vec![id.to_owned(), agent.to_owned()];
-    all.extend_from_slice(words);
-    if !words.iter().any(|word| word == "op") {
-        all.extend(["op", "monitor", "interval=10s"].map(str::to_owned));
-    }
-    let mut new = entry::element("primitive", &all)?;
-    if disabled {
-        let (root, role) = (new.root_id(), ["meta", "target-role=Stopped"].map(str::to_owned));
-        entry::change(&mut new, "resources", root, &role, entry::update)?;
-    }
-    Ok(new)
+    Place::Alone.primitive(id, agent, words, disabled)
 }
 
 /// The parent of a new resource.
@@ -100,14 +94,47 @@ impl Place<'_> {
         words: &[String],
         disabled: bool,
     ) -> anyhow::Result<Doc> {
-        // A monitor without a role does not run on the promoted instance.
-        const MONITORS: &str = "op monitor interval=10s op monitor interval=9s role=Promoted";
-        let mut words = words.to_vec();
-        if self == Place::Promotable && !words.iter().any(|word| word == "op") {
-            words.extend(MONITORS.split(' ').map(str::to_owned));
+        let mut all = vec![id.to_owned(), agent.to_owned()];
+        all.extend(words::interpreted(words, agent.starts_with("stonith:")));
+        let mut new = entry::element("primitive", &all)?;
+        let root = new.root_id();
+
+        if disabled {
+            let role = ["meta", "target-role=Stopped"].map(str::to_owned);
+            entry::change(&mut new, "resources", root, &role, entry::update)?;
         }
-        primitive(id, agent, &words, disabled)
+        // In the other places, the monitors depend on the configuration.
+        if matches!(self, Place::Alone | Place::Promotable) && !agent.starts_with('@') {
+            monitors::add_missing(&mut new, root, None, self == Place::Promotable)?;
+        }
+        Ok(new)
     }
+
+    fn is_promotable(self, cib: &Doc, new: &Doc) -> anyhow::Result<bool> {
+        Ok(match self {
+            Place::Alone => false,
+            Place::Promotable => true,
+            Place::Clone => monitors::is_promotable(in_new_clone(new, false)?.root()),
+            Place::Group(id) | Place::Bundle(id) => {
+                find(cib, id).is_ok_and(monitors::is_promotable)
+            }
+        })
+    }
+}
+
+/// The template that a primitive is made from.
+fn template_of<'a>(cib: &'a Doc, primitive: Node<'_>) -> Option<Node<'a>> {
+    let id = primitive.attr("template")?;
+    resources(cib)?.children_named("template").find(|template| template.attr("id") == Some(id))
+}
+
+/// Rewrites the words of a command that changes a resource, as [`words::interpreted`] does.
+pub fn interpreted_for(resource: Node<'_>, given: &[String]) -> Vec<String> {
+    if resource.name() == "bundle" {
+        return given.to_vec();
+    }
+    let agent = template_of(resource.doc(), resource).unwrap_or(resource);
+    words::interpreted(given, agent.attr("class") == Some("stonith"))
 }
 
 /// Builds the operation that creates a resource from [`primitive`].
@@ -115,6 +142,11 @@ impl Place<'_> {
 /// # Errors
 /// If the resource already exists.
 pub fn create(cib: &Doc, new: &Doc, place: Place<'_>) -> anyhow::Result<Operation> {
+    let mut completed = new.clone();
+    let template = template_of(cib, new.root());
+    monitors::add_missing(&mut completed, new.root_id(), template, place.is_promotable(cib, new)?)?;
+
+    let new = &completed;
     let id = new.root().attr("id").unwrap_or_default();
     match place {
         Place::Alone => Ok(edit::create("resources", new)),
@@ -159,21 +191,29 @@ fn in_new_clone(new: &Doc, promotable: bool) -> anyhow::Result<Doc> {
             .iter()
             .any(|option| option.name == name || option.former == Some(name))
     };
-    let (mut inner, mut pairs) = (new.clone(), Vec::new());
-    for block in new.root().children_named("meta_attributes") {
+    let mut inner = new.clone();
+    let pairs = take_meta(&mut inner, is_for_clone);
+    wrapped(inner.root(), &pairs, promotable)
+}
+
+/// Removes the selected meta-attributes from a resource, and returns them as `NAME=VALUE`.
+fn take_meta(resource: &mut Doc, is_selected: impl Fn(&str) -> bool) -> Vec<String> {
+    let before = resource.clone();
+    let mut pairs = Vec::new();
+
+    for block in before.root().children_named("meta_attributes") {
         let (moved, kept): (Vec<_>, Vec<_>) =
-            block.children().partition(|pair| pair.attr("name").is_some_and(is_for_clone));
+            block.children().partition(|pair| pair.attr("name").is_some_and(&is_selected));
         for pair in &moved {
             let [name, value] = ["name", "value"].map(|key| pair.attr(key).unwrap_or_default());
-            // `--promotable` sets that option itself.
-            pairs.extend((!promotable || name != "promotable").then(|| format!("{name}={value}")));
-            inner.detach(pair.id());
+            pairs.push(format!("{name}={value}"));
+            resource.detach(pair.id());
         }
         if kept.is_empty() && !moved.is_empty() {
-            inner.detach(block.id());
+            resource.detach(block.id());
         }
     }
-    wrapped(inner.root(), &pairs, promotable)
+    pairs
 }
 
 /// Wraps `inner` in a clone.
@@ -184,6 +224,7 @@ fn wrapped(inner: Node<'_>, pairs: &[String], promotable: bool) -> anyhow::Resul
     doc.append_copy(root, inner);
     let mut pairs = pairs.to_vec();
     if promotable {
+        pairs.retain(|pair| !pair.starts_with("promotable="));
         pairs.push("promotable=true".to_owned());
     }
     add_pairs(&mut doc, root, "meta_attributes", &id, &pairs)?;
@@ -213,7 +254,41 @@ pub fn wrap(cib: &Doc, id: &str, pairs: &[String], promotable: bool) -> anyhow::
             inner.parent().and_then(|p| p.attr("id")).unwrap_or("something")
         );
     }
-    Ok(replace_by(&[id], &wrapped(inner, pairs, promotable)?))
+
+    // Clone options that the resource has had so far take effect now, unless the command sets them.
+    let mut inner = Doc::from_node(inner);
+    let mut options = take_meta(&mut inner, is_clone_option);
+    let name = |pair: &str| pair.split('=').next().map(str::to_owned);
+    options.retain(|option| !pairs.iter().any(|given| name(given) == name(option)));
+    options.extend(pairs.iter().map(|pair| words::respelled(pair)));
+
+    let mut clone = wrapped(inner.root(), &options, promotable)?;
+    if monitors::is_promotable(clone.root()) {
+        monitor_both_roles(cib, &mut clone)?;
+    }
+    Ok(replace_by(&[id], &clone))
+}
+
+/// Keeps the monitored primitives in a new promotable clone monitored, whichever role they have.
+fn monitor_both_roles(cib: &Doc, clone: &mut Doc) -> anyhow::Result<()> {
+    let primitives = clone.root().descendants().filter(|element| element.name() == "primitive");
+    let primitives: Vec<_> = primitives.map(|one| (one.id(), template_of(cib, one))).collect();
+
+    for (primitive, template) in primitives {
+        let is_monitored = {
+            let sources = std::iter::once(clone.node(primitive)).chain(template);
+            sources.flat_map(monitors::of).next().is_some()
+        };
+        if is_monitored {
+            monitors::add_missing(clone, primitive, template, true)?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether a resource is, or is part of, a promotable clone or bundle.
+pub fn is_promotable(resource: Node<'_>) -> bool {
+    monitors::is_promotable(resource)
 }
 
 /// Builds the operation that puts primitives into a group.

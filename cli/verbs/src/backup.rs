@@ -121,7 +121,7 @@ fn restore_cluster(
     if !wrong.is_empty() {
         return Err(ErrorKind::Invalid.error(format!("nothing was changed: {}", wrong.join("; "))));
     }
-    session.check(&before, Some(&after))?;
+    session.check_restored(&before, &after)?;
     if !args.dry_run && !session.force {
         disruption::ensure_none(&before, &after)?;
     }

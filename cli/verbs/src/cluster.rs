@@ -17,7 +17,6 @@ mod watch;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use admin_ops::verify::Findings;
 use clap::Subcommand;
 use serde::Serialize;
 
@@ -69,7 +68,7 @@ impl Verb {
             Verb::Node(verb) => verb.run_offline(json).map_err(Verb::Node),
             Verb::Link(verb) => verb.run_offline(json).map_err(Verb::Link),
             Verb::Verify { file: Some(file) } => {
-                let verify = |cib| verify::tell(&Findings::of(cib, Vec::new()), json);
+                let verify = |cib| verify::tell(&verify::findings(cib, Vec::new()), json);
                 Ok(read_cib(&file).and_then(verify))
             }
             verb => Err(verb),

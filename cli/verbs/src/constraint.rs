@@ -1,10 +1,12 @@
 //! `systole constraint`: location, order and colocation constraints.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 
 use admin_ops::constraint::NewConstraint;
 use admin_ops::edit::{each, free_id};
 use admin_ops::resource::find;
+use admin_ops::resource::words::infinity;
 use admin_ops::{ErrorKind, constraint, edit, object, relations, text};
 use cib_xml::Style;
 use clap::{Args, Subcommand, ValueEnum};
@@ -38,6 +40,17 @@ fn parse_id(text: &str) -> Result<String, &'static str> {
     }
 }
 
+/// The schema's spelling of a role or a kind of order. Other words are left for the schema to refuse.
+fn parse_keyword(text: &str) -> Result<String, Infallible> {
+    let roles = ["Started", "Stopped", "Promoted", "Unpromoted", "Master", "Slave"];
+    let mut known = roles.into_iter().chain(["Mandatory", "Optional", "Serialize"]);
+    Ok(known.find(|word| word.eq_ignore_ascii_case(text)).unwrap_or(text).to_owned())
+}
+
+fn parse_score(text: &str) -> Result<String, Infallible> {
+    Ok(infinity(text).unwrap_or(text).to_owned())
+}
+
 #[derive(Args)]
 pub(crate) struct Order {
     /// The resource to act on first
@@ -55,11 +68,11 @@ pub(crate) struct Order {
     /// Action of the first resource: start, stop, promote or demote
     #[arg(long, default_value = "start", conflicts_with = "set")]
     first_action: String,
-    /// Action of the second resource (default: the same)
+    /// Action of the second resource (default: the same; start or stop if it is not promotable)
     #[arg(long, conflicts_with = "set")]
     then_action: Option<String>,
     /// Mandatory, Optional or Serialize
-    #[arg(long, default_value = "Mandatory")]
+    #[arg(long, default_value = "Mandatory", value_parser = parse_keyword)]
     kind: String,
     /// Apply the reverse order when stopping
     #[arg(long, default_value_t = true, action = clap::ArgAction::Set)]
@@ -83,13 +96,13 @@ pub(crate) struct Colocation {
     #[arg(long, value_name = "WORDS", conflicts_with = "rsc")]
     set: Vec<String>,
     /// Score: a number, INFINITY or -INFINITY
-    #[arg(long, default_value = "INFINITY", allow_hyphen_values = true)]
+    #[arg(long, default_value = "INFINITY", allow_hyphen_values = true, value_parser = parse_score)]
     score: String,
     /// Role of the dependent resource: Started, Promoted or Unpromoted
-    #[arg(long, conflicts_with = "set")]
+    #[arg(long, conflicts_with = "set", value_parser = parse_keyword)]
     role: Option<String>,
     /// Role of the other resource
-    #[arg(long, conflicts_with = "set")]
+    #[arg(long, conflicts_with = "set", value_parser = parse_keyword)]
     with_role: Option<String>,
     #[command(flatten)]
     naming: IdOption,
@@ -121,7 +134,7 @@ pub(crate) enum Verb {
         /// The resource
         rsc: String,
         /// Only in this role: Started, Promoted or Unpromoted
-        #[arg(long)]
+        #[arg(long, value_parser = parse_keyword)]
         role: Option<String>,
         /// Action on loss of the ticket: stop, demote, fence or freeze
         #[arg(long)]
@@ -196,7 +209,11 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
             session.change_as(&|cib| constraint::create(cib, &new, naming.id.as_deref()))
         }
         Verb::Order(Order { set, kind, symmetrical, naming, .. }) => {
-            let options = [format!("kind={kind}"), format!("symmetrical={symmetrical}")];
+            let mut options = vec![format!("kind={kind}")];
+            // The default does not apply to this kind, which has no reverse order.
+            if kind != "Serialize" {
+                options.push(format!("symmetrical={symmetrical}"));
+            }
             of_sets(session, "order", &naming, &options, &set)
         }
         Verb::Colocation(Colocation {
@@ -267,11 +284,12 @@ fn of_sets(
 
 fn location(rsc: &str, preference: Preference, text: &str) -> anyhow::Result<NewConstraint> {
     let (node, score) = text.split_once('=').unwrap_or((text, "INFINITY"));
+    let score = infinity(score).unwrap_or(score);
     constraint::check_score(score)?;
     let score = match (preference, score.strip_prefix('-')) {
         (Preference::Prefers, _) => score.to_owned(),
         (Preference::Avoids, Some(positive)) => positive.to_owned(),
-        (Preference::Avoids, None) => format!("-{score}"),
+        (Preference::Avoids, None) => format!("-{}", score.trim_start_matches('+')),
     };
     Ok(NewConstraint::Location { resource: rsc.to_owned(), node: node.to_owned(), score })
 }

@@ -65,6 +65,7 @@ mod node;
 mod objects;
 mod options;
 mod outcome;
+mod phrases;
 mod preview;
 mod procedure;
 mod property;
@@ -389,7 +390,12 @@ pub fn run(
 ) -> Result<i32, BinaryCommand> {
     let args: Vec<OsString> = args.into_iter().collect();
     let wants_json = args.iter().skip(1).take_while(|a| *a != "--").any(|a| a == "--json");
-    let parsed = command().version(build).try_get_matches_from(args);
+    let grammar = command().version(build);
+    let args = match phrases::translated(args, &grammar) {
+        Ok(args) => args,
+        Err(answer) => return Ok(fail(&answer, crm_api::exit::USAGE, wants_json)),
+    };
+    let parsed = grammar.try_get_matches_from(args);
     let parsed =
         parsed.and_then(|found| Ok((Options::read(&found), Cli::from_arg_matches(&found)?)));
     let (options, cli) = match parsed {

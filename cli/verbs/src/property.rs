@@ -1,6 +1,7 @@
 //! `systole property`: the cluster's options.
 
 use admin_ops::property;
+use admin_ops::resource::words::all_respelled;
 use clap::Subcommand;
 
 use crate::print_pairs;
@@ -35,6 +36,7 @@ pub(crate) enum Verb {
 pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
     match verb {
         Verb::Set { pairs } => {
+            let pairs = all_respelled(&pairs);
             if !session.force {
                 property::check(&pairs)?;
             }

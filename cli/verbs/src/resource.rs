@@ -10,6 +10,7 @@ use admin_ops::edit::{each, pairs_of};
 use admin_ops::object;
 use admin_ops::property::set_defaults;
 use admin_ops::relations::{self, fail_counts};
+use admin_ops::resource::words::all_respelled;
 use admin_ops::resource::{self, Place, executor_names, find, hold, is_stopped, placement};
 use admin_ops::status::view_of;
 use admin_ops::time;
@@ -29,7 +30,8 @@ pub(crate) struct Create {
     /// The agent: CLASS:PROVIDER:NAME, CLASS:NAME, or an OCF agent's name alone
     agent: String,
     /// Parameters NAME=VALUE …, then any number of `op ACTION NAME=VALUE …` and
-    /// `meta NAME=VALUE …`. Clone options such as `clone-max` or `notify` go to the new clone
+    /// `meta NAME=VALUE …`. Clone options such as `clone-max` or `notify` go to the new clone. Each role
+    /// without an `op monitor` gets one
     words: Vec<String>,
     /// Run the resource on every node (or on `clone-max` of them)
     #[arg(long)]
@@ -367,10 +369,12 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
             session.print_configuration(false, |cib| Ok(find(cib, &id)?.to_xml(Style::Pretty)))
         }
         Verb::Update { id, words, rolling } if rolling.rolling => {
+            let words = resource::interpreted_for(find(&session.cib()?, &id)?, &words);
             rolling.resource(session, &id, &words)
         }
         Verb::Update { id, words, .. } => update(session, &id, &words),
         Verb::Meta { id, pairs } => {
+            let pairs = all_respelled(&pairs);
             let operation = resource::set(&session.cib()?, &id, "meta_attributes", &pairs)?;
             operation.map_or(Ok(()), |operation| session.change(operation))
         }
@@ -490,10 +494,14 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Op(Op::Defaults { pairs }) => defaults(session, "op-defaults", &pairs),
         Verb::Op(Op::Add { id, action, pairs }) => {
             let words = [vec!["op".to_owned(), action], pairs].concat();
-            session.change_as(&|cib| object::add(cib, find(cib, &id)?, &words))
+            session.change_as(&|cib| {
+                let element = find(cib, &id)?;
+                object::add(cib, element, &resource::interpreted_for(element, &words))
+            })
         }
         Verb::Op(Op::Delete { id, action, interval }) => {
-            let interval = interval.map(|interval| format!("interval={interval}"));
+            let interval =
+                interval.map(|text| format!("interval={}", text.trim_start_matches("interval=")));
             let words: Vec<String> =
                 ["op".to_owned(), action].into_iter().chain(interval).collect();
             session.change_as(&|cib| object::remove(cib, find(cib, &id)?, &words))
@@ -508,14 +516,17 @@ fn after(word: &str, mut words: Vec<String>) -> Vec<String> {
     words
 }
 
-fn update(session: &mut Session, id: &str, words: &[String]) -> anyhow::Result<()> {
-    session.change_as(&|cib| object::update(cib, find(cib, id)?, words))
+pub(crate) fn update(session: &mut Session, id: &str, words: &[String]) -> anyhow::Result<()> {
+    session.change_as(&|cib| {
+        let element = find(cib, id)?;
+        object::update(cib, element, &resource::interpreted_for(element, words))
+    })
 }
 
 fn defaults(session: &mut Session, kind: &str, pairs: &[String]) -> anyhow::Result<()> {
     match pairs.is_empty() {
         true => objects::list(session, &[kind]),
-        false => session.change_as(&|cib| set_defaults(cib, kind, pairs)),
+        false => session.change_as(&|cib| set_defaults(cib, kind, &all_respelled(pairs))),
     }
 }
 
@@ -524,11 +535,7 @@ fn set_role(session: &mut Session, id: &str, role: Role) -> anyhow::Result<()> {
     let cib = session.cib()?;
     let within = relations::of(&cib, id)?.within;
     let clone = within.last().map_or(id, String::as_str);
-    let element = find(&cib, clone)?;
-    let is_promotable = element.name() == "master"
-        || pairs_of(element, "meta_attributes")
-            .iter()
-            .any(|(n, v)| n == "promotable" && v == "true");
+    let is_promotable = resource::is_promotable(find(&cib, clone)?);
     ensure!(is_promotable, "{clone} is not promotable; see 'systole resource promotable'");
     session.change_as(&|cib| resource::set_target_role(cib, clone, Some(role)))
 }
@@ -561,14 +568,6 @@ fn warn_of_disabled(session: &mut Session, ids: &[String]) -> anyhow::Result<()>
 }
 
 fn make(session: &mut Session, create: &Create) -> anyhow::Result<()> {
-    let has = |wanted: &[&str]| create.words.iter().any(|word| wanted.contains(&word.as_str()));
-    if create.promotable && has(&["op"]) && !has(&["role=Promoted", "role=Master"]) {
-        session.warn(&format!(
-            "the promoted instance of {} will not be monitored: add an operation such as 'op monitor \
-             interval=9s role=Promoted'",
-            create.id
-        ));
-    }
     let place = match (&create.group, &create.bundle) {
         (Some(group), _) => Place::Group(group),
         (None, Some(bundle)) => Place::Bundle(bundle),

@@ -300,13 +300,19 @@ impl Session {
     /// made at all; the store then reports why.
     pub(crate) fn check(&self, before: &Doc, after: Option<&Doc>) -> anyhow::Result<()> {
         let Some(after) = after.filter(|_| !self.force) else { return Ok(()) };
-        let found = checks::problems(before, after, &checks::Installed);
-        if found.is_empty() {
+        refuse_any(&checks::problems(before, after, &checks::Installed))?;
+
+        let doubts = checks::new_by_metadata(before, after, &checks::Installed).warnings();
+        doubts.iter().for_each(|text| self.warn(text));
+        Ok(())
+    }
+
+    /// Like `check`, for a configuration that has run before: a setting without effect must not delay a recovery.
+    pub(crate) fn check_restored(&self, before: &Doc, after: &Doc) -> anyhow::Result<()> {
+        if self.force {
             return Ok(());
         }
-        let found = found.join("\n");
-        let reason = format!("{found}\nnothing was changed; use --force to make the change anyway");
-        Err(ErrorKind::Refused.error(reason))
+        refuse_any(&checks::problems_without_mistakes(before, after, &checks::Installed))
     }
 
     /// The policy for a disruptive change.
@@ -377,6 +383,15 @@ impl Session {
         }
         Ok(exit::OK)
     }
+}
+
+fn refuse_any(problems: &[String]) -> anyhow::Result<()> {
+    if problems.is_empty() {
+        return Ok(());
+    }
+    let found = problems.join("\n");
+    let reason = format!("{found}\nnothing was changed; use --force to make the change anyway");
+    Err(ErrorKind::Refused.error(reason))
 }
 
 fn shortened(mut lines: Vec<String>) -> Vec<String> {

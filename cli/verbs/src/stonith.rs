@@ -155,9 +155,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Create { id, agent, words } => {
             session.change(edit::create("resources", &device(&id, &agent, words)?))
         }
-        Verb::Update { id, words } => {
-            session.change_as(&|cib| object::update(cib, find(cib, &id)?, &words))
-        }
+        Verb::Update { id, words } => crate::resource::update(session, &id, &words),
         Verb::Delete { ids } => session.change_as(&|cib| {
             edit::each(cib, &ids, |cib, id| {
                 let remedy = format!("delete it with 'systole resource delete {id}'");

@@ -136,6 +136,10 @@ fn against(agent: &Agent, sources: &[Node<'_>], known: &[AgentParameter]) -> Vec
             None if is_container_secret(agent, name) => {}
             None if known.is_empty() || name.starts_with("trace_") => {}
             None => {
+                if let Some(place) = super::right_place(name) {
+                    found.push(place);
+                    continue;
+                }
                 let fencing = FENCE_DEVICE.iter().map(|o| o.name);
                 let fencing = fencing.filter(|_| is_fencing);
                 let hint = hint(name, known.iter().map(|p| p.name.as_str()).chain(fencing));

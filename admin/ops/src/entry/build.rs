@@ -4,8 +4,8 @@ use admin_base::checks::hint;
 use anyhow::{bail, ensure};
 use cib_xml::{Doc, NodeId};
 
-use super::rule;
 use super::shape::{List, Pairs, Positional, Syntax};
+use super::{monitors, rule};
 use crate::agents;
 
 /// An element under construction.
@@ -37,11 +37,8 @@ pub(super) fn build(
     words: &[String],
 ) -> anyhow::Result<(Doc, Vec<String>)> {
     let (mut doc, members) = parts(shape, words, true)?;
-    let operations = doc.root().descendants().filter(|node| node.name() == "op");
-    let lacking = operations.filter(|op| op.attr("interval").is_none()).map(|op| op.id());
-    let lacking: Vec<NodeId> = lacking.collect();
-    lacking.into_iter().for_each(|op| doc.set_attr(op, "interval", "0s"));
     let root = doc.root_id();
+    monitors::set_missing_intervals(&mut doc, root);
     sort(&mut doc, root, shape);
     Ok((doc, members))
 }

@@ -1,10 +1,11 @@
 //! Partial updates of an existing element.
 
 use anyhow::{bail, ensure};
+use cib_model::Role;
 use cib_xml::{Doc, Node, NodeId};
 
 use super::ids::{CONTAINERS, complete};
-use super::rule;
+use super::{monitors, rule};
 use crate::edit::no_such;
 
 /// Blocks of name-value pairs.
@@ -70,9 +71,7 @@ fn merge(doc: &mut Doc, at: NodeId, new: Node<'_>) -> anyhow::Result<()> {
             Some(old) => merge(doc, old, child)?,
             None => {
                 let added = doc.append_copy(at, child);
-                if child.name() == "op" && child.attr("interval").is_none() {
-                    doc.set_attr(added, "interval", "0s");
-                }
+                monitors::set_missing_intervals(doc, added);
                 // Drop empty values: a new element has nothing to remove.
                 let empty =
                     doc.node(added).descendants().filter(|node| node.attr("value") == Some(""));
@@ -141,7 +140,12 @@ fn find(parent: Node<'_>, like: Node<'_>) -> anyhow::Result<Option<NodeId>> {
     let is_meant = |old: &Node<'_>| {
         keys.iter().all(|key| like.attr(key).is_none_or(|value| old.attr(key) == Some(value)))
     };
-    let mut found = parent.children_named(like.name()).filter(is_meant);
+    // Without an interval, the role Promoted selects a monitor. It does not take one from the other instances.
+    let is_promoted = |op: Node<'_>| op.attr("role").and_then(Role::parse) == Some(Role::Promoted);
+    let selects_by_role =
+        like.name() == "op" && like.attr("interval").is_none() && is_promoted(like);
+    let candidates = parent.children_named(like.name()).filter(is_meant);
+    let mut found = candidates.filter(|old| !selects_by_role || is_promoted(*old));
     let first = found.next();
     if let (Some(first), Some(second), "op") = (first, found.next(), like.name()) {
         let every = [first, second].map(|op| op.attr("interval").unwrap_or_default().to_owned());

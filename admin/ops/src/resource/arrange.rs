@@ -1,11 +1,13 @@
 //! Removes resources from groups and clones.
 
 use anyhow::{Context, bail, ensure};
+use cib_model::Role;
 use cib_store::Operation;
 use cib_xml::{Doc, Node, NodeId};
 
 use super::find;
 use crate::edit::{KINDS, change};
+use crate::entry::monitors;
 
 const SECTION: &str = "constraints";
 /// Constraint attributes that reference a resource.
@@ -48,7 +50,8 @@ pub fn ungroup(cib: &Doc, group: &str, ids: &[String]) -> anyhow::Result<Operati
     })
 }
 
-/// Builds the operation that unclones a resource. The clone's constraints move to the resource.
+/// Builds the operation that unclones a resource. The clone's constraints move to the resource,
+/// which takes the place of the promoted instance.
 ///
 /// # Errors
 /// If the resource is not a clone.
@@ -68,8 +71,73 @@ pub fn unwrap(cib: &Doc, id: &str) -> anyhow::Result<Operation> {
         for (element, name) in references(doc, &ids[0]) {
             doc.set_attr(element, name, &ids[1]);
         }
+        if monitors::is_promotable(top) {
+            for resource in inner.descendants().filter(|node| KINDS.contains(&node.name())) {
+                constrain_without_promotion(doc, resource.attr("id").unwrap_or_default());
+                monitor_without_roles(doc, resource);
+            }
+        }
         Ok(())
     })
+}
+
+fn role(element: Node<'_>, attribute: &str) -> Option<Role> {
+    element.attr(attribute).and_then(Role::parse)
+}
+
+/// Applies the constraints on a resource's promotion to its start. Those that also concern other resources,
+/// or unpromoted instances, are left for the operator.
+fn constrain_without_promotion(doc: &mut Doc, id: &str) {
+    for (reference, name) in references(doc, id) {
+        let element = doc.node(reference);
+        let (holder, role_key, action_key) = match name {
+            "id" => {
+                let Some(set) = element.parent().filter(|set| set.children().count() == 1) else {
+                    continue;
+                };
+                (set, "role", "action")
+            }
+            "first" => (element, "role", "first-action"),
+            "then" => (element, "role", "then-action"),
+            "with-rsc" => (element, "with-rsc-role", "action"),
+            _ if element.name() == "rsc_location" => {
+                (element.child("rule").unwrap_or(element), "role", "action")
+            }
+            _ => (element, "rsc-role", "action"),
+        };
+
+        let is_promoted = role(holder, role_key) == Some(Role::Promoted);
+        let inherited = holder.attr("first-action").map(str::to_owned);
+        let lacks_then_action = holder.attr("then-action").is_none();
+        let action = match holder.attr(action_key).or(inherited.as_deref()) {
+            Some("promote") => Some("start"),
+            Some("demote") => Some("stop"),
+            _ => None,
+        };
+
+        let holder = holder.id();
+        if is_promoted {
+            doc.remove_attr(holder, role_key);
+        }
+        if let Some(action) = action {
+            // The second action must not change with the first, which is its default.
+            if let Some(inherited) = inherited.filter(|_| lacks_then_action) {
+                doc.set_attr(holder, "then-action", &inherited);
+            }
+            doc.set_attr(holder, action_key, action);
+        }
+    }
+}
+
+/// Keeps the monitor of the unpromoted instances, for the only one that is left.
+fn monitor_without_roles(doc: &mut Doc, resource: Node<'_>) {
+    for monitor in monitors::of(resource) {
+        match role(monitor, "role") {
+            Some(Role::Promoted) => doc.detach(monitor.id()),
+            Some(Role::Unpromoted) => _ = doc.remove_attr(monitor.id(), "role"),
+            _ => {}
+        }
+    }
 }
 
 /// The enclosing resource, or the element itself.

@@ -387,7 +387,7 @@ fn check(work: &CommandContext<'_>, xml: &str) -> Result<(), ToolError> {
     let Some(after) = checks::changed(before, &merging("resources", xml.to_string())) else {
         return Ok(());
     };
-    let found = checks::new_problems(before, &after, &checks::Installed);
+    let found = checks::new_problems_for_tools(before, &after, &checks::Installed);
     match found.is_empty() {
         true => Ok(()),
         false => Err(ToolError::new(

@@ -1,0 +1,101 @@
+//! Finds what the schema accepts, but cannot work as it is written.
+//!
+//! Pacemaker stores all of this, so the compatible tools do too. The other front ends refuse a change that
+//! adds an impossible setting, and warn of a doubtful one. `systole verify` reports both kinds.
+//!
+//! A setting is only doubtful if it has some effect, if a later command may make it work, or if a deletion can
+//! cause it. So a configuration can be built, and taken apart, one entry at a time.
+
+mod agents;
+mod constraints;
+mod operations;
+mod resources;
+mod rules;
+pub(super) mod settings;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cib_model::Model;
+use cib_xml::Doc;
+
+use self::resources::Resources;
+use super::Agents;
+use crate::dates::Date;
+use crate::messages::added;
+
+pub use self::resources::is_clone_option;
+
+/// The mistakes in a configuration, each as a sentence with its place and the right form.
+#[derive(Debug, Default)]
+pub struct Mistakes {
+    impossible: Vec<String>,
+    /// These are impossible too, and [`crate::verify::Verification`] already reports them in its own words.
+    invalid: Vec<String>,
+    doubtful: Vec<String>,
+}
+
+impl Mistakes {
+    /// The mistakes that the CIB alone shows.
+    pub fn of(cib: &Doc) -> Mistakes {
+        let model = model_of(cib);
+        let resources = Resources::of(&model);
+        let mut found = Mistakes::default();
+
+        settings::check(cib, &mut found);
+        rules::check(cib, model.now, &mut found);
+        resources::check(&resources, &mut found);
+        operations::check(&resources, &mut found);
+        constraints::check(&model, &resources, &mut found);
+        found
+    }
+
+    /// The mistakes that only the agents' metadata shows.
+    pub fn by_metadata(cib: &Doc, agents: &dyn Agents) -> Mistakes {
+        let model = model_of(cib);
+        let mut found = Mistakes::default();
+        agents::check(&Resources::of(&model), agents, &mut found);
+        found
+    }
+
+    /// Those that `find` reports for `after`, but not for `before`.
+    pub fn added(before: &Doc, after: &Doc, find: impl Fn(&Doc) -> Mistakes) -> Mistakes {
+        let new = find(after);
+        if new.impossible.is_empty() && new.invalid.is_empty() && new.doubtful.is_empty() {
+            return new;
+        }
+
+        let old = find(before);
+        Mistakes {
+            impossible: added(&old.impossible, new.impossible),
+            invalid: added(&old.invalid, new.invalid),
+            doubtful: added(&old.doubtful, new.doubtful),
+        }
+    }
+
+    /// The reasons to refuse the configuration.
+    pub fn refusals(self) -> Vec<String> {
+        distinct(self.impossible.into_iter().chain(self.invalid))
+    }
+
+    /// What to report in addition to a [`crate::verify::Verification`].
+    pub fn warnings(self) -> Vec<String> {
+        distinct(self.impossible.into_iter().chain(self.doubtful))
+    }
+}
+
+fn model_of(cib: &Doc) -> Model {
+    let mut configuration = cib.clone();
+    if let Some(status) = cib.root().child("status") {
+        configuration.detach(status.id());
+    }
+    Model::from_doc(&Arc::new(configuration), Date::now().time())
+}
+
+/// Removes repetitions, and keeps the order.
+pub(super) fn distinct(texts: impl IntoIterator<Item = String>) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    texts.into_iter().filter(|text| seen.insert(text.clone())).collect()
+}

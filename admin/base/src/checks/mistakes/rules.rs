@@ -1,0 +1,101 @@
+//! Conditions of rules that cannot be read, or are never true.
+
+use cib_model::{Time, scan_int};
+use cib_xml::{Doc, Node};
+
+use super::Mistakes;
+
+/// The fields of a `date_spec`, with their lowest and highest values.
+const FIELDS: [(&str, i64, i64); 10] = [
+    ("years", 1, i64::MAX),
+    ("weekyears", 1, i64::MAX),
+    ("months", 1, 12),
+    ("monthdays", 1, 31),
+    ("yeardays", 1, 366),
+    ("weeks", 1, 53),
+    ("weekdays", 1, 7),
+    ("hours", 0, 23),
+    ("minutes", 0, 59),
+    ("seconds", 0, 59),
+];
+
+pub(super) fn check(cib: &Doc, now: Time, found: &mut Mistakes) {
+    if !cib_model::has_rules(cib.root()) {
+        return;
+    }
+    for element in cib.root().child("configuration").into_iter().flat_map(Node::descendants) {
+        match element.name() {
+            "expression" => comparison(element, found),
+            "date_expression" => dates(element, now, found),
+            "date_spec" => calendar_fields(element, found),
+            _ => {}
+        }
+    }
+}
+
+/// The prefix of a message about a condition.
+fn place(condition: Node<'_>) -> String {
+    let mut above = std::iter::successors(condition.parent(), |element| element.parent());
+    let rule = above.find(|element| element.name() == "rule");
+    format!("rule {}", rule.and_then(|rule| rule.attr("id")).unwrap_or_default())
+}
+
+fn comparison(expression: Node<'_>, found: &mut Mistakes) {
+    let is_literal = expression.attr("value-source").is_none_or(|source| source == "literal");
+    let is_numeric = matches!(expression.attr("type"), Some("integer" | "number"));
+    let Some(value) = expression.attr("value").filter(|_| is_literal && is_numeric) else { return };
+
+    // In a constraint with a pattern, `%1` stands for a part of the resource's name.
+    if value.trim().parse::<f64>().is_err() && !value.contains('%') {
+        found.impossible.push(format!(
+            "{}: {} is compared as a number, but '{value}' is not one",
+            place(expression),
+            expression.attr("attribute").unwrap_or_default()
+        ));
+    }
+}
+
+fn dates(expression: Node<'_>, now: Time, found: &mut Mistakes) {
+    let mut read = |name: &str| {
+        let text = expression.attr(name)?;
+        let time = Time::parse(text, Some(now));
+        if time.is_none() {
+            let place = place(expression);
+            found.invalid.push(format!("{place}: '{text}' is not a date, such as 2026-12-31"));
+        }
+        time
+    };
+    let start = read("start");
+    let end = read("end");
+
+    if let (Some(start), Some(end)) = (start, end)
+        && start.seconds > end.seconds
+    {
+        found.impossible.push(format!("{}: its period ends before it begins", place(expression)));
+    }
+}
+
+fn calendar_fields(spec: Node<'_>, found: &mut Mistakes) {
+    for (name, lowest, highest) in FIELDS {
+        let Some(text) = spec.attr(name) else { continue };
+        let (from, to) = text.split_once('-').unwrap_or((text, text));
+        let what = format!("{}: {name}={text}", place(spec));
+
+        let is_number = |bound: &str| bound.trim().bytes().all(|byte| byte.is_ascii_digit());
+        if !is_number(from) || !is_number(to) {
+            found.invalid.push(format!("{what} is not a number, or a range such as 1-5"));
+            continue;
+        }
+
+        let from = scan_int(from).unwrap_or(lowest);
+        let to = scan_int(to).unwrap_or(highest);
+        if from > highest || to < lowest {
+            found.impossible.push(format!("{what} is never true; use {lowest} to {highest}"));
+        } else if from > to {
+            found.impossible.push(format!(
+                "{what} is never true, because a range does not wrap around; join {name}={from}-{highest} \
+                 and {name}={lowest}-{to} with 'or'"
+            ));
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Mistakes that the transcript `cli/systole/tests/verbs/cannot-work.txt` does not cover.
+
+use super::*;
+use crate::agents::Agent;
+
+const MONITOR: &str = "<op id='m' name='monitor' interval='10s'/>";
+
+fn primitive(id: &str, operations: &str) -> String {
+    format!(
+        "<primitive id='{id}' class='ocf' provider='t' type='x'><operations>{operations}</operations>\
+         </primitive>"
+    )
+}
+
+fn promotable(id: &str) -> String {
+    let monitors = format!("{MONITOR}<op id='p' name='monitor' interval='9s' role='Promoted'/>");
+    format!(
+        "<clone id='{id}-clone'><meta_attributes id='{id}-m'><nvpair id='{id}-p' name='promotable' \
+         value='yes'/></meta_attributes>{}</clone>",
+        primitive(id, &monitors)
+    )
+}
+
+fn cib(resources: &str, constraints: &str) -> Doc {
+    let xml = format!(
+        "<cib validate-with='pacemaker-4.0'><configuration><resources>{resources}</resources>\
+         <constraints>{constraints}</constraints><tags><tag id='both'><obj_ref id='db-clone'/>\
+         <obj_ref id='app'/></tag></tags></configuration></cib>"
+    );
+    Doc::parse(&xml).unwrap()
+}
+
+fn with_constraint(constraint: &str) -> Doc {
+    let bundle = "<bundle id='pods'><podman image='i' promoted-max='1'/></bundle>";
+    cib(&[primitive("app", MONITOR), promotable("db"), bundle.to_owned()].concat(), constraint)
+}
+
+#[test]
+fn a_promotable_resource_has_its_roles_under_each_of_its_names() {
+    for name in ["db", "db-clone", "pods"] {
+        let constraints = format!(
+            "<rsc_order id='o' first='{name}' first-action='promote' then='app' then-action='start'/>\
+             <rsc_colocation id='c' rsc='app' with-rsc='{name}' with-rsc-role='Master' score='1'/>\
+             <rsc_location id='l' rsc='{name}' role='Promoted' node='a' score='1'/>\
+             <rsc_ticket id='t' ticket='t' rsc='{name}' rsc-role='Promoted' loss-policy='demote'/>"
+        );
+        assert_eq!(Mistakes::of(&with_constraint(&constraints)).warnings(), [""; 0], "{name}");
+    }
+}
+
+#[test]
+fn a_tag_stands_for_each_of_its_resources() {
+    let location = "<rsc_location id='l' rsc='both' role='Promoted' node='a' score='1'/>";
+    let found = Mistakes::of(&with_constraint(location)).refusals();
+    assert!(found.len() == 1 && found[0].contains("app is not promotable"), "{found:?}");
+
+    let order = "<rsc_order id='o' first='db-clone' first-action='promote' then='both'/>";
+    assert_eq!(Mistakes::of(&with_constraint(order)).refusals(), [""; 0]);
+}
+
+#[test]
+fn an_existing_mistake_does_not_block_other_changes() {
+    let wrong = "<rsc_order id='o' first='db-clone' first-action='promote' then='app'/>";
+    let before = with_constraint(wrong);
+    let after = with_constraint(&format!("{wrong}<rsc_order id='p' first='app' then='pods'/>"));
+
+    assert_eq!(Mistakes::of(&before).refusals().len(), 1);
+    assert_eq!(Mistakes::added(&before, &after, Mistakes::of).refusals(), [""; 0]);
+}
+
+/// An agent of this OCF version that cannot promote.
+struct Plain(&'static str);
+
+impl Agents for Plain {
+    fn metadata(&self, _: &Agent) -> Option<String> {
+        Some(format!(
+            "<resource-agent name='x'><version>{}</version><actions><action name='start'/></actions>\
+             </resource-agent>",
+            self.0
+        ))
+    }
+
+    fn validate(&self, _: &Agent, _: &[(String, String)]) -> Result<(), String> {
+        Ok(())
+    }
+
+    fn similar(&self, _: &Agent) -> Option<String> {
+        None
+    }
+}
+
+#[test]
+fn only_a_recent_agent_must_list_its_promotion() {
+    let cib = cib(&promotable("db"), "");
+    let found = |version| Mistakes::by_metadata(&cib, &Plain(version));
+
+    assert_eq!(found("1.1").refusals().len(), 1);
+    assert_eq!(found("1.0").refusals().len(), 0);
+    assert_eq!(found("1.0").warnings().len(), 1);
+}
