@@ -4,6 +4,7 @@
 //! node is fenced, or to the end.
 
 mod clients;
+pub(crate) mod differential;
 pub(crate) mod endurance;
 mod kinds;
 pub(crate) mod load;

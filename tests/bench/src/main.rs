@@ -4,6 +4,7 @@
 //! [`testbed::Testbed`] is a cluster of either stack on simulated hosts. The method and the current
 //! results are in `manual/src/performance.md`.
 
+mod batch;
 mod config;
 mod database;
 mod deployments;
@@ -45,6 +46,9 @@ enum Verb {
     /// What clients see during deployments of an application, compared with Docker Swarm. Needs root, podman,
     /// docker.io, docker-registry, haproxy and busybox-static
     Deployments(deployments::Args),
+    /// Generated disturbances of the network, each on Systole and on Pacemaker. Needs root, nftables,
+    /// resource-agents, vde-switch and vde-wirefilter
+    Differential(faults::differential::Args),
     /// One cluster under random faults and planned work, with clients and the daemons' growth watched. Needs the
     /// same as `faults`
     Endurance(faults::endurance::Args),
@@ -91,6 +95,7 @@ fn main() -> anyhow::Result<()> {
     match verb {
         Verb::Database(args) => database::run(&args),
         Verb::Deployments(args) => deployments::run(&args),
+        Verb::Differential(args) => faults::differential::run(&args),
         Verb::Endurance(args) => faults::endurance::run(&args),
         Verb::Faults(args) => faults::run(&args),
         Verb::Fences(args) => fences::run(&args),

@@ -5,13 +5,13 @@
 
 mod site;
 
-use std::sync::{RwLock, mpsc};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, anyhow, bail, ensure};
+use anyhow::{Context, bail, ensure};
 use clap::ValueEnum;
 use tests_lab::{ArpWatch, Cluster};
 
+use crate::batch::measure_together;
 use crate::config::VIP;
 use crate::report::Report;
 use crate::stack::{Stack, Stacks};
@@ -121,7 +121,14 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     for run in 1..=args.runs {
         for batch in cases.chunks(args.jobs.into()) {
             eprintln!("{}, run {run} of {}", batch[0].fault.name(), args.runs);
-            let outcomes = measure_together(batch, Duration::from_secs(args.wait));
+            let outcomes = measure_together(
+                batch,
+                |case| Site::start(case.stack, case.layout, case.fault),
+                |index, case, site| {
+                    std::thread::sleep(STAGGER * index);
+                    measure(site, case.fault, Duration::from_secs(args.wait))
+                },
+            );
             for (case, outcome) in batch.iter().zip(outcomes) {
                 let name = case.name();
                 match outcome {
@@ -146,35 +153,6 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     report.print(args.json);
     ensure!(failures == 0, "{failures} measurements failed");
     Ok(())
-}
-
-/// Starts a cluster for each case, and measures them once all are ready.
-fn measure_together(cases: &[Case], wait: Duration) -> Vec<anyhow::Result<Outcome>> {
-    let gate = RwLock::new(());
-    std::thread::scope(|scope| {
-        let closed = gate.write();
-        let (starting, all_started) = mpsc::channel::<()>();
-        let mut threads = Vec::new();
-        for (number, case) in (0..).zip(cases) {
-            let (starting, gate) = (starting.clone(), &gate);
-            threads.push(scope.spawn(move || {
-                let site = Site::start(case.stack, case.layout, case.fault)?;
-                drop(starting);
-                drop(gate.read());
-
-                std::thread::sleep(STAGGER * number);
-                measure(&site, case.fault, wait)
-            }));
-        }
-
-        // This returns once each thread has dropped its sender, even by a panic.
-        drop(starting);
-        let _ = all_started.recv();
-        drop(closed);
-
-        let results = threads.into_iter().map(|thread| thread.join());
-        results.map(|result| result.unwrap_or_else(|_| Err(anyhow!("panicked")))).collect()
-    })
 }
 
 fn measure(site: &Site, fault: Fault, wait: Duration) -> anyhow::Result<Outcome> {

@@ -18,6 +18,8 @@ impl Lab {
     /// Delays a host's packets in the cluster's network by `delay` in each direction, until it is powered off.
     /// A lab can have one such host.
     pub fn delay(&self, host: &str, delay: Duration) -> anyhow::Result<DelayedCable> {
+        self.run_in_switch("command -v vde_switch; command -v wirefilter")
+            .context("vde-switch and vde-wirefilter must be installed")?;
         self.run_in_switch(
             "ip link add distant up type bridge
              ip tuntap add far mode tap; ip link set far master distant up
@@ -58,11 +60,13 @@ impl Lab {
 impl DelayedCable {
     fn start(&mut self, lab: &Lab, program: &str, arguments: &[&str]) -> anyhow::Result<()> {
         // Both programs exit at the end of their standard input.
-        let mut command = Command::new(program);
+        // They have real-time priority, or the machine's load would add to the delay.
+        let mut command = Command::new("chrt");
+        command.args(["--fifo", "60", program]);
         command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::null());
 
         let process = lab.spawn_in_switch(command);
-        self.processes.push(process.context("vde-switch and vde-wirefilter must be installed")?);
+        self.processes.push(process.context("cannot run chrt")?);
         Ok(())
     }
 }

@@ -124,7 +124,7 @@ pub(super) struct Outage {
 }
 
 impl Outage {
-    fn between(since: Instant, answers: &[Instant]) -> Outage {
+    pub(super) fn between(since: Instant, answers: &[Instant]) -> Outage {
         let mut outage = Outage::default();
         let mut last = since;
         for next in answers.iter().copied().filter(|at| *at > since).chain([Instant::now()]) {

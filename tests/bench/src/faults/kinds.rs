@@ -89,7 +89,7 @@ impl Fault {
                 site.freeze(node)?;
             }
             Fault::DaemonKilled => signal(site, node, daemon, SIGKILL)?,
-            Fault::DaemonFrozen => signal(site, node, daemon, SIGSTOP)?,
+            Fault::DaemonFrozen => freeze_daemons(site, daemon)?,
             Fault::CablePulled => site.set_cable(node, false)?,
             Fault::CablePulledBriefly => {
                 site.set_cable(node, false)?;
@@ -163,6 +163,16 @@ fn signal(site: &Site, node: &str, program: &str, signal: Signal) -> anyhow::Res
         let _ = nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), signal);
     }
     Ok(())
+}
+
+/// Systole's one daemon does the work of Corosync and of all daemons of Pacemaker, so these are frozen together.
+fn freeze_daemons(site: &Site, daemon: &str) -> anyhow::Result<()> {
+    if site.manager != Manager::Pacemaker {
+        return signal(site, &site.active, daemon, SIGSTOP);
+    }
+    signal(site, &site.active, "corosync", SIGSTOP)?;
+    signal(site, &site.active, "pacemakerd", SIGSTOP)?;
+    signal(site, &site.active, "/pacemaker-", SIGSTOP)
 }
 
 /// The lab does not list the processes in a container, but its host sees them.
