@@ -27,6 +27,9 @@ const ACUTE: u32 = 5;
 /// The number of pings by which the current loss is judged.
 const RECENT: u32 = 32;
 
+/// Replies that are later than this many pings, or about 13 s, still count, but shift the judged ones no further.
+const IN_FLIGHT_MAX: u32 = 64;
+
 /// The results of the last pings to a peer.
 #[derive(Default)]
 pub(crate) struct LossMeter {
@@ -36,6 +39,8 @@ pub(crate) struct LossMeter {
     sent_at: Instant,
     /// One bit per ping; the lowest is the latest.
     unanswered: u128,
+    /// The pings that had followed the last answered one when its reply came. As many may be on their way now.
+    in_flight: u32,
     /// Since when the loss has not been tolerable, and the number of pings that were sent before.
     intolerable_since: Option<(Instant, u64)>,
 }
@@ -61,6 +66,7 @@ impl LossMeter {
             && age < u128::BITS.into()
         {
             self.unanswered &= !(1 << age);
+            self.in_flight = u32::try_from(age).unwrap_or(u32::MAX).min(IN_FLIGHT_MAX);
         }
     }
 
@@ -69,7 +75,8 @@ impl LossMeter {
     }
 
     fn lost_of_last(&self, count: u32) -> u32 {
-        self.unanswered.checked_shl(u128::BITS - count).unwrap_or(0).count_ones()
+        let overdue = self.unanswered >> self.in_flight;
+        overdue.checked_shl(u128::BITS - count).unwrap_or(0).count_ones()
     }
 
     pub(super) fn is_low(&self) -> bool {

@@ -305,6 +305,12 @@ impl Peer {
         up.map(|link| link.quality.round_trip()).max().unwrap_or_default()
     }
 
+    /// The last known round-trip time of the fastest link, also if it is down.
+    pub(super) fn measured_round_trip(&self) -> Duration {
+        let measured = self.links.iter().filter(|link| link.quality.latency.is_some());
+        measured.map(|link| link.quality.round_trip()).min().unwrap_or_default()
+    }
+
     pub(crate) fn is_present(&self) -> bool {
         !self.left
             && self.incompatible.is_none()
@@ -451,7 +457,9 @@ impl Totem {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         match peer.liveness {
             Liveness::Alive if now >= peer.silent_at(timing) => {
-                peer.suspect(now, confirm);
+                // A distant peer cannot answer a probe sooner, and the delay on a long path varies more.
+                let round_trip = peer.measured_round_trip().min(timing.suspect_max);
+                peer.suspect(now, confirm.max(round_trip));
                 self.timers.probe = Some(now);
             }
             Liveness::Suspect if now >= peer.lost_at => {

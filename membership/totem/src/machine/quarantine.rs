@@ -23,6 +23,8 @@ const EVICTIONS_FREE: u32 = 3;
 const FORGIVE_AFTER: Duration = Duration::from_secs(30);
 /// On a busy host, one disturbance can form several rings in a row. Those within this time count once.
 const EPISODE: Duration = Duration::from_secs(1);
+/// For a distant node, an episode lasts as long as one attempt to form a ring: this many round trips.
+const EPISODE_ROUND_TRIPS: u32 = 4;
 /// The backoff doubles with each further quarantine.
 const BACKOFF_FIRST: Duration = Duration::from_secs(4);
 const BACKOFF_MAX: Duration = Duration::from_secs(32);
@@ -85,7 +87,7 @@ impl Conduct {
         self.absences.returned(now, grace);
     }
 
-    fn evicted(&mut self, now: Instant, cause: Cause, grace: Duration) {
+    fn evicted(&mut self, now: Instant, cause: Cause, grace: Duration, round_trip: Duration) {
         let grace_used = self.absences.left(now, grace);
         let grace_ends = *self.evicted_at.get_or_insert(now) + grace.saturating_sub(grace_used);
 
@@ -98,7 +100,8 @@ impl Conduct {
             self.quarantines = 0;
         }
 
-        if cause != Cause::LastingLoss && self.counted_at.is_some_and(|at| now.since(at) < EPISODE)
+        let episode = EPISODE.max(grace.min(round_trip * EPISODE_ROUND_TRIPS));
+        if cause != Cause::LastingLoss && self.counted_at.is_some_and(|at| now.since(at) < episode)
         {
             return;
         }
@@ -178,6 +181,7 @@ impl Totem {
         let withdrawn: Vec<NodeId> = outside.filter(has_withdrawn).map(|peer| peer.id).collect();
 
         for peer in self.peers.values_mut() {
+            let round_trip = peer.measured_round_trip();
             let conduct = &mut peer.conduct;
             let is_charged_with_stall = std::mem::take(&mut conduct.is_charged_with_stall);
             let was_member = before.contains(&peer.id);
@@ -206,7 +210,7 @@ impl Totem {
                     Cause::Other(Fault::Flapping)
                 };
                 peer.loss.is_wanted = true;
-                conduct.evicted(self.now, cause, grace);
+                conduct.evicted(self.now, cause, grace, round_trip);
             }
         }
     }
@@ -243,11 +247,26 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_distant_node_is_not_kept_out_for_the_attempts_that_it_needs_to_join() {
+        let grace = Duration::from_secs(7);
+        let is_charged = |round_trip| {
+            let mut conduct = Conduct::default();
+            for ms in [0, 1300, 2700, 5700] {
+                let now = Instant::default() + Duration::from_millis(ms);
+                conduct.evicted(now, Cause::Other(Fault::Flapping), grace, round_trip);
+            }
+            conduct.quarantine.is_some()
+        };
+        assert!(is_charged(Duration::ZERO));
+        assert!(!is_charged(Duration::from_millis(1300)));
+    }
+
+    #[test]
     fn rings_that_form_in_quick_succession_are_one_eviction() {
         let mut conduct = Conduct::default();
         let mut evicted_at = |ms: u64| {
             let now = Instant::default() + Duration::from_millis(ms);
-            conduct.evicted(now, Cause::Stall(Instant::default()), Duration::ZERO);
+            conduct.evicted(now, Cause::Stall(Instant::default()), Duration::ZERO, Duration::ZERO);
             conduct.quarantined_for()
         };
         assert_eq!([0, 2, 4, 6].map(&mut evicted_at), [None; 4]);

@@ -227,3 +227,46 @@ fn a_far_node_is_part_of_every_new_ring() {
         world.check();
     }
 }
+
+fn token_timeout(nodes: usize) -> std::time::Duration {
+    ms(3000 + 650 * (nodes as u64 - 2))
+}
+
+/// The first delayed packets leave a gap, in which the node is evicted. Its pings are then late, but not lost.
+#[test]
+fn a_node_that_suddenly_becomes_distant_returns_and_stays() {
+    for (count, far) in [(2, 2), (3, 1), (3, 2), (5, 1), (5, 4)] {
+        for delay in [200, 400, 550, 650, 800] {
+            let case = format!("node {far} of {count}, {delay} ms");
+            let mut world = World::new(delay, count);
+            world.tune = |settings| {
+                settings.timing.token = token_timeout(settings.nodes.len());
+                settings.timing.grace = 2 * settings.timing.token;
+            };
+            let (all, far) = (ids(1..=count), NodeId(far));
+            world.start_all();
+            world.run_for(ms(5000));
+
+            world.far = Some((far, ms(delay)));
+            let began = world.now;
+            world.run_for(ms(1000));
+            let grace = 2 * token_timeout(all.len());
+            let limit = grace + membership_base::timers::joining(grace) - ms(1000);
+            assert!(world.run_until(limit, |world| world.is_one_ring(&all)), "{case}");
+            println!("{case}: {:?}", world.now.since(began));
+
+            let view = world.view(far).unwrap().id;
+            world.run_for(ms(15_000));
+
+            // A gap that is shorter than a round trip cannot be told from a change of the delay.
+            let others = Vec::from_iter(all.iter().copied().filter(|node| *node != far));
+            world.partition(&[far], &others);
+            world.run_for(ms(450));
+            world.cut.clear();
+            world.run_for(ms(15_000));
+            assert!(world.is_one_ring(&all) && world.view(far).unwrap().id == view, "{case}");
+            assert!(world.faults.values().all(|faults| faults.is_empty()), "{:?}", world.faults);
+            world.check();
+        }
+    }
+}
