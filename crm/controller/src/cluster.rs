@@ -13,6 +13,9 @@ use crate::remotes::Remotes;
 use crate::watchdogs::Watchdogs;
 use crate::{Fenced, Hello, IncarnationState, Load, Options, Seen, Setup, WatchdogOf};
 
+/// The node protocol from which nodes extend the grace period.
+const EXTENSION_SINCE: u8 = 14;
+
 /// A member's view of the cluster. The DC machine only reads it.
 pub(crate) struct Cluster {
     pub(crate) setup: Setup,
@@ -69,6 +72,10 @@ pub(crate) struct Cluster {
     reprieved: BTreeMap<NodeId, Instant>,
     /// See [`crate::Input::Joining`].
     pub(crate) joining: Vec<NodeId>,
+    /// See [`crate::Input::GraceExtension`].
+    pub(crate) grace_extension: Duration,
+    /// Whether the last view that lost members had a node without the extension.
+    has_lost_earlier_release: bool,
     /// See [`crate::Input::Unprotected`].
     pub(crate) has_unprotected: bool,
     /// The recent outages, as broadcast by the DC.
@@ -124,6 +131,8 @@ impl Cluster {
             quorum_gained_at: None,
             reprieved: BTreeMap::new(),
             joining: Vec::new(),
+            grace_extension: Duration::ZERO,
+            has_lost_earlier_release: false,
             has_unprotected: false,
             absences: Vec::new(),
             detained: BTreeMap::new(),
@@ -218,10 +227,31 @@ impl Cluster {
         Some((nodes, ends.into_iter().max()?))
     }
 
+    /// How long a node may be apart from the majority before it stops its resources and is fenced. This includes
+    /// the extension, unless another timer relies on the shorter time:
+    ///
+    /// * Without fencing, the node's stops only have a head start on the majority's starts.
+    /// * A watchdog resets the node if its resources do not stop in time.
+    /// * In a split of two nodes, an earlier release would not wait, which would undo the delays that decide
+    ///   the fence race.
+    pub(crate) fn grace_period(&self) -> Duration {
+        // Any watchdog counts, so that both sides of a fence race wait equally long.
+        let is_armed = |node: &NodeId| matches!(self.watchdogs.of(*node), WatchdogOf::Armed(_));
+        let has_watchdog = self.setup.watchdog.is_some() || self.setup.nodes.keys().any(is_armed);
+        if !self.is_protected_by_fencing() || has_watchdog || self.has_lost_earlier_release {
+            return self.setup.grace_period;
+        }
+        self.setup.grace_period + self.grace_extension
+    }
+
+    fn is_protected_by_fencing(&self) -> bool {
+        self.options.fences && !self.has_unprotected
+    }
+
     /// When a partition with quorum stops waiting for a missing node. After an outage of the whole network,
     /// the node cannot be blamed for the time until quorum returned.
     fn grace_ends(&self, node: NodeId, missing_since: Instant) -> Instant {
-        let grace_period = self.setup.grace_period;
+        let grace_period = self.grace_period();
         let since = self.reprieved.get(&node).map_or(missing_since, |at| missing_since.max(*at));
         if self.joining.contains(&node) {
             return since + grace_period + timers::joining(grace_period);
@@ -232,8 +262,8 @@ impl Cluster {
     /// When a partition without quorum stops waiting for the nodes or votes that it has lost.
     fn stops_at(&self) -> Option<Instant> {
         let first_loss = self.lost().map(|(_, since)| *since).chain(self.voter_missing).min()?;
-        let grace_period = self.setup.grace_period;
-        let is_protected = self.options.fences && !self.has_unprotected;
+        let grace_period = self.grace_period();
+        let is_protected = self.is_protected_by_fencing();
         let wait = timers::without_quorum(grace_period, is_protected);
         if !is_protected {
             // The other partition has counted since the first loss.
@@ -293,7 +323,7 @@ impl Cluster {
     pub(crate) fn learn_missing(&mut self, now: Instant, missing: &[(NodeId, u64)]) {
         for (node, ago_ms) in missing {
             let ago = Duration::from_millis(*ago_ms);
-            let counts = ago < self.setup.grace_period && self.setup.nodes.contains_key(node);
+            let counts = ago < self.grace_period() && self.setup.nodes.contains_key(node);
             if counts && !self.is_member(*node) {
                 let since = before(now, ago);
                 let known = self.missing.entry(*node).or_insert(since);
@@ -356,7 +386,10 @@ impl Cluster {
         let returned = self.missing.extract_if(.., |node, _| view.members.contains(node));
         let returned: Vec<(NodeId, Duration)> =
             returned.map(|(node, since)| (node, now.since(since))).collect();
-        let grace_period = self.setup.grace_period;
+        if !lost.is_empty() {
+            self.has_lost_earlier_release = old.version < EXTENSION_SINCE;
+        }
+        let grace_period = self.grace_period();
         self.reprieved.retain(|node, _| !view.members.contains(node));
         self.read_as_off.retain(|node, _| !view.members.contains(node));
         if !view.quorate {

@@ -464,8 +464,11 @@ pub enum Input {
     View(View),
     /// These nodes are not members, but are in contact with all members.
     Joining(Vec<NodeId>),
-    /// Whether any resource may be recovered without fencing (`requires=quorum`). Precedes a view without
-    /// quorum.
+    /// How much longer than [`Setup::grace_period`] to wait where only fencing protects the resources. Zero until
+    /// it is given.
+    GraceExtension(Duration),
+    /// Whether any resource may be recovered without fencing (`requires=quorum`). Precedes a view that lacks
+    /// quorum or has lost a member.
     Unprotected(bool),
     /// The new value of [`Setup::watchdog`].
     Watchdog(Option<Duration>),

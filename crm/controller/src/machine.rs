@@ -99,6 +99,7 @@ impl Controller {
                 self.watch_quorum(now);
             }
             Input::Joining(nodes) => self.cluster.joining = nodes,
+            Input::GraceExtension(time) => self.cluster.grace_extension = time,
             Input::Unprotected(has_any) => self.cluster.has_unprotected = has_any,
             Input::Watchdog(within) => {
                 self.cluster.setup.watchdog = within;
@@ -434,7 +435,7 @@ impl Controller {
         if self.cluster.view.quorate {
             self.cancelled_quorum_lost = self.quorum_lost.take();
         } else if self.cluster.was_quorate {
-            let pause = self.cluster.setup.grace_period.max(QUORUM_PAUSE_MIN);
+            let pause = self.cluster.grace_period().max(QUORUM_PAUSE_MIN);
             self.quorum_lost = Some(now + pause);
         }
     }

@@ -148,6 +148,8 @@ pub enum Input {
     WitnessAsked { ring: u64, members: Vec<NodeId> },
     /// These nodes are not members, but are in contact with all members.
     Joining(Vec<NodeId>),
+    /// See [`crm_controller::Input::GraceExtension`].
+    GraceExtension(Duration),
     /// The result of [`Effect::TestWatchdog`].
     WatchdogTested { asker: NodeId, client: u64, state: crm_api::watchdog::State },
     /// The ring delivers a message.

@@ -263,6 +263,9 @@ impl Node {
             Input::Joining(nodes) => {
                 self.controller.handle(now, crm_controller::Input::Joining(nodes));
             }
+            Input::GraceExtension(time) => {
+                self.controller.handle(now, crm_controller::Input::GraceExtension(time));
+            }
             Input::WatchdogTested { asker, client, state } => {
                 self.answer_survey(asker, client, state);
             }
@@ -600,11 +603,19 @@ impl Node {
         self.requests
     }
 
+    /// Sets the first value of [`Input::GraceExtension`].
+    #[must_use]
+    pub fn with_grace_extension(mut self, time: Duration) -> Node {
+        self.controller.handle(Instant(0), crm_controller::Input::GraceExtension(time));
+        self
+    }
+
     fn view_changed(&mut self, now: Instant, view: View) {
         self.end_vote_wait(&view);
         self.alert_members(now, &view);
         self.watchdogs.view_changed(now, &view, &self.setup);
-        if !view.quorate {
+        let has_lost_member = self.view.members.iter().any(|node| !view.members.contains(node));
+        if !view.quorate || has_lost_member {
             let has_any = cib_model::has_unprotected_resources(self.cib().root());
             self.controller.handle(now, crm_controller::Input::Unprotected(has_any));
         }

@@ -3,7 +3,8 @@
 //! One rule determines them: with fencing, a disturbance that is shorter than the token timeout stops no
 //! resource, and fences or resets no node. The *grace period* is the token timeout, unless a setting asks for
 //! less. It begins when a node is missed, a moment after the disturbance, and that moment is the time in which
-//! a returning node joins.
+//! a returning node joins. Where no other timer relies on the grace period, the controller extends it to match
+//! the patience of Corosync.
 
 use std::time::Duration;
 

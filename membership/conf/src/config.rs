@@ -52,6 +52,10 @@ pub struct TotemConfig {
     /// Grace period before a missing node is fenced, unless it is known to be down earlier. Equals the token
     /// timeout, or zero with `detection: fast` and no `token`.
     pub grace_period: Duration,
+    /// The time by which the grace period is extended where that is safe. Corosync reports a loss only after
+    /// `token` and `consensus`. Its default for `consensus` is 1.2 token timeouts, but it needs a part of that
+    /// to find a link working again, so ours is one.
+    pub grace_extension: Duration,
     pub token_retransmit: Option<Duration>,
     pub hold: Option<Duration>,
     pub join: Option<Duration>,
@@ -276,6 +280,7 @@ fn read_totem(root: &Section, nodes: &[Node], found: &mut Findings<'_>) -> Totem
             "move it to a file of mode 0400 (`systole keygen` creates one) named in `keyfile`",
         );
     }
+    let grace_period = Duration::from_millis(if hurries { 0 } else { token });
     let totem = TotemConfig {
         cluster_name: v.text("cluster_name").unwrap_or_default(),
         transport: match v.text("transport").as_deref() {
@@ -288,7 +293,12 @@ fn read_totem(root: &Section, nodes: &[Node], found: &mut Findings<'_>) -> Totem
         encrypted: is_encrypted(&v, found),
         keyfile: v.text("keyfile"),
         token: Duration::from_millis(token),
-        grace_period: Duration::from_millis(if hurries { 0 } else { token }),
+        grace_period,
+        grace_extension: if hurries {
+            Duration::ZERO
+        } else {
+            v.millis("consensus").unwrap_or(grace_period)
+        },
         token_retransmit: v.millis("token_retransmit"),
         hold: v.millis("hold"),
         join: v.millis("join"),

@@ -430,3 +430,14 @@ fn downscale_requires_lower_expected_votes() {
     assert!(!c.quorum.allow_downscale && !c.quorum.wait_for_all);
     assert!(c.warnings[0].to_string().contains("has no effect"), "{}", c.warnings[0]);
 }
+
+#[test]
+fn consensus_extends_the_grace_period() {
+    let extension_ms = |totem: &str| {
+        let text = PCS.replacen("version: 2", &format!("version: 2\n{totem}"), 1);
+        parse(&text).unwrap().totem.grace_extension.as_millis()
+    };
+    assert_eq!(extension_ms("token: 5000\ntoken_coefficient: 0"), 5000);
+    assert_eq!(extension_ms("token: 5000\nconsensus: 8000"), 8000);
+    assert_eq!(extension_ms("detection: fast\nconsensus: 8000"), 0);
+}

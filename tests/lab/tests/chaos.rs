@@ -12,10 +12,10 @@ at 200 for 500 operator update alpha
 at 500 for 2500 cut-power node2
 at 1000 for 2000 device node2 slow
 at 2500 for 600 operator create
-at 6000 for 7000 split node1,node2 node3
+at 6000 for 11000 split node1,node2 node3
 at 7000 for 1000 operator update beta
-at 14000 for 2000 agent gamma monitor node1 fails
-at 14500 for 300 kill-daemon node3
+at 18000 for 2000 agent gamma monitor node1 fails
+at 18500 for 300 kill-daemon node3
 ";
 
 /// Pauses of a daemon and of a whole host.

@@ -11,6 +11,7 @@ use super::*;
 use crate::{MemberFence, Seen};
 
 mod fences;
+mod grace;
 mod joining;
 mod migrations;
 mod notifications;
@@ -25,6 +26,8 @@ struct Test {
     seen: Vec<Seen>,
     nobody_new: bool,
     quorate: bool,
+    /// The node protocol of the next views.
+    version: u8,
 }
 
 impl Test {
@@ -45,8 +48,14 @@ impl Test {
             start_standby: None,
             watchdog: None,
         });
-        let mut test =
-            Test { controller, view: 0, seen: Vec::new(), nobody_new: true, quorate: true };
+        let mut test = Test {
+            controller,
+            view: 0,
+            seen: Vec::new(),
+            nobody_new: true,
+            quorate: true,
+            version: 0,
+        };
         test.view(&[(1, 1), (2, 2), (3, 3)]);
         test
     }
@@ -82,6 +91,7 @@ impl Test {
         let view = View {
             id: self.view,
             quorate: self.quorate,
+            version: self.version,
             exclusive: true,
             members: ids.clone(),
             transitional_members,

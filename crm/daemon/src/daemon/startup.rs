@@ -115,6 +115,7 @@ impl Daemon {
             version: options.build.to_owned(),
         })
         .with_attributes(attributes)
+        .with_grace_extension(config.totem.grace_extension)
         .with_self_fencing(self_fencing)
         .with_readiness_checks()
         .with_system_uuid(&crm_runner::fence::system_uuid());

@@ -103,6 +103,7 @@ impl Translator {
                     let reason = VOTE_ONLY_ERROR.to_owned();
                     return sink(RingEvent::Node(Input::Fail { reason }));
                 }
+                sink(RingEvent::Node(Input::GraceExtension(config.totem.grace_extension)));
                 sink(RingEvent::Node(Input::Configured {
                     nodes: config.names(),
                     unnamed: config.unnamed(),
@@ -167,4 +168,5 @@ fn describe(reason: Reason, names: &BTreeMap<NodeId, String>) -> String {
 /// a grace period to restart.
 pub(super) fn wait_for_restart(config: &mut Config) {
     config.totem.grace_period = RESTART_TIME;
+    config.totem.grace_extension = Duration::ZERO;
 }

@@ -68,7 +68,7 @@ pub const KEYS: &[Key] = &[
     key("totem", "key", Kind::Text, "")
         .about("Inline key; rejected because this file is world-readable"),
     key("totem", "token", Kind::Millis, "3000")
-        .about("Token timeout: how long a node may be unresponsive before it is fenced"),
+        .about("Token timeout: how long a node may at least be unresponsive before it is fenced"),
     key("totem", "token_coefficient", ANY, "650").about("Time added to `token` for each node beyond two"),
     key("totem", "token_retransmit", Kind::Millis, "8")
         .about("Token retransmission timeout; doubled with 16 members, tripled with 24, and so on"),
@@ -86,7 +86,7 @@ pub const KEYS: &[Key] = &[
         .about("Random delay before ring formation")
         .idle(ADAPTIVE_TIMING),
     key("totem", "consensus", Kind::Millis, "")
-        .about("Timeout for reaching consensus on a new ring"),
+        .about("Timeout for reaching consensus on a new ring. Also extends the grace period of a missing node, by default by the token timeout"),
     key("totem", "merge", Kind::Millis, "200")
         .about("Interval between checks for other partitions")
         .idle(ADAPTIVE_TIMING),

@@ -64,7 +64,7 @@ pub(super) fn timing(config: &Config) -> Timing {
         suspect_max: t.heartbeat_suspect_max.unwrap_or(d.suspect_max).max(suspect),
         confirm: t.heartbeat_confirm.unwrap_or(d.confirm),
         token: t.token,
-        grace: t.grace_period,
+        grace: t.grace_period + t.grace_extension,
         token_retransmit: t.token_retransmit.unwrap_or(d.token_retransmit),
         hold: t.hold.unwrap_or(d.hold).min(t.token / 4),
         join: t.join.unwrap_or(d.join),
