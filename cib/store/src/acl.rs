@@ -3,7 +3,8 @@
 //! The roles of a user's target and groups grant permissions that mark elements as readable, writable or
 //! denied. An unmarked element inherits its parent's mark; the default is to deny. A denial overrides other
 //! marks on the same element. Root, the cluster user and the cluster itself are unrestricted, as is every
-//! user unless `enable-acl` is true.
+//! user unless `enable-acl` is true, and an administrator: a user who may write the whole CIB, and so could
+//! disable the rules.
 
 mod view;
 
@@ -21,6 +22,23 @@ pub(crate) const CHANGE_VISITS: usize = 100;
 
 /// Users to whom no rules apply.
 const PRIVILEGED: [&str; 2] = ["root", "hacluster"];
+
+/// The expressions that select the root element in every CIB.
+const ROOT_PATHS: [&str; 5] = ["/cib", "//cib", "/", "/*", "//*"];
+
+/// The node protocol from which every member exempts an administrator's changes from the rules.
+pub(crate) const ADMINISTRATORS_SINCE: u8 = 14;
+
+/// How much of the CIB the rules leave to a user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Scope {
+    /// Something may be hidden.
+    Part,
+    /// Only the records of procedures are hidden, but not everything is writable.
+    ReadsAll,
+    /// No rules apply.
+    Administrator,
+}
 
 /// The access that a permission grants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +70,7 @@ impl Marks {
     }
 }
 
-/// The start of the ids of the option blocks that record procedures. No ACL grants access to them.
+/// The start of the ids of the option blocks that record procedures. Only administrators have access to them.
 pub const PROCEDURE_PREFIX: &str = "systole-procedure-";
 
 /// Whether rules apply to this user at all.
@@ -63,6 +81,25 @@ pub fn required(who: &Requester) -> bool {
 /// Whether the configuration turns access control on.
 pub fn enabled(doc: &Doc) -> bool {
     cib_model::has_access_control(doc.root())
+}
+
+/// The scope of `who`. This evaluates no XPath expression, so it is cheap enough for every request.
+pub fn scope(doc: &Doc, who: &Requester) -> Scope {
+    if !required(who) || !enabled(doc) {
+        return Scope::Administrator;
+    }
+
+    let mut scope = Scope::Part;
+    for (mode, xpath) in &Rules::of(doc, who).0 {
+        let is_root = ROOT_PATHS.contains(&xpath.trim());
+        match mode {
+            Mode::Deny => return Scope::Part,
+            Mode::Write if is_root => scope = Scope::Administrator,
+            Mode::Read if is_root => scope = scope.max(Scope::ReadsAll),
+            Mode::Write | Mode::Read => {}
+        }
+    }
+    scope
 }
 
 impl Rules {
@@ -210,7 +247,7 @@ impl Rules {
 /// # Errors
 /// If the user may read nothing.
 pub fn readable_copy(doc: &Doc, who: &Requester) -> Result<Option<Doc>, StoreError> {
-    if !required(who) || !enabled(doc) {
+    if scope(doc, who) == Scope::Administrator {
         return Ok(None);
     }
     let rules = Rules::of(doc, who);
@@ -574,7 +611,7 @@ fn may_create(node: Node<'_>, marks: &[Marks]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{ErrorKind, Requester};
+    use super::{ErrorKind, Requester, Scope, scope};
     use crate::{Context, Operation, Target, apply, query};
     use cib_xml::{Doc, Style};
 
@@ -595,6 +632,50 @@ mod tests {
     fn modify(section: &str, xml: &str) -> Operation {
         let target = Target::Section(section.into());
         Operation::Modify { target, xml: xml.into(), allow_create: true, score: false }
+    }
+
+    /// A CIB with the record of a procedure, in which `ann` has these permissions.
+    fn with_permissions(permissions: &[(&str, &str)]) -> Doc {
+        let mut role = String::new();
+        for (number, (kind, xpath)) in permissions.iter().enumerate() {
+            role += &format!("<acl_permission id='p{number}' kind='{kind}' xpath='{xpath}'/>");
+        }
+        let first = CIB.find("<acl_permission").unwrap();
+        let end = CIB.find("</acl_role>").unwrap();
+        let text = format!("{}{role}{}", &CIB[..first], &CIB[end..]);
+        let record = "<cluster_property_set id='systole-procedure-1'/></crm_config>";
+        Doc::parse(&text.replace("</crm_config>", record)).unwrap()
+    }
+
+    fn ann() -> Requester {
+        Requester { user: "ann".into(), ..Requester::default() }
+    }
+
+    #[test]
+    fn only_write_access_to_the_root_without_a_denial_makes_an_administrator() {
+        let of = |permissions: &[(&str, &str)]| scope(&with_permissions(permissions), &ann());
+        assert_eq!(of(&[("write", "/cib")]), Scope::Administrator);
+        assert_eq!(of(&[("write", "//cib"), ("read", "/cib")]), Scope::Administrator);
+        assert_eq!(of(&[("read", "/cib"), ("write", "//resources")]), Scope::ReadsAll);
+        assert_eq!(of(&[("write", "/cib"), ("deny", "//acls")]), Scope::Part);
+        assert_eq!(of(&[("write", "/cib/configuration")]), Scope::Part);
+        assert_eq!(of(&[]), Scope::Part);
+    }
+
+    #[test]
+    fn an_administrator_changes_records_once_all_members_agree() {
+        let who = ann();
+        let mut doc = with_permissions(&[("write", "/cib")]);
+        let seen = query(&doc, &who, &Target::Whole, false, false).unwrap();
+        assert!(seen.root().find_id("systole-procedure-1").is_some());
+
+        let delete = Operation::delete_xpath("//*[@id='systole-procedure-1']".into());
+        let with_older_member = Context { exempts_administrators: false, ..Context::of(&who) };
+        let _ = apply(&mut doc, &delete, &with_older_member);
+        assert!(doc.root().find_id("systole-procedure-1").is_some());
+
+        apply(&mut doc, &delete, &Context::of(&who)).unwrap();
+        assert!(doc.root().find_id("systole-procedure-1").is_none());
     }
 
     #[test]

@@ -60,6 +60,9 @@ pub struct Context<'a> {
     pub valid: bool,
     /// Whether to refuse CIBs with a newer feature set than ours.
     pub check_features: bool,
+    /// Whether no ACLs apply to an [administrator](acl::Scope::Administrator). Release 0.2.0 keeps the records
+    /// of procedures from them.
+    pub exempts_administrators: bool,
 }
 
 impl<'a> Context<'a> {
@@ -72,6 +75,7 @@ impl<'a> Context<'a> {
             validate: false,
             valid: false,
             check_features: false,
+            exempts_administrators: true,
         }
     }
 }
@@ -172,7 +176,7 @@ fn change(
     cx: &Context<'_>,
     old: Version,
 ) -> Run<Option<bool>> {
-    let limits = Limits::of(doc, cx.who);
+    let limits = Limits::of(doc, cx);
     let done = perform(doc, op, &limits);
     let Some(guard) = &limits.guard else {
         done?;

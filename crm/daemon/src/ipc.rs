@@ -4,6 +4,7 @@
 //! disconnected before anything is read. Per-user connection limits and timeouts on requests and replies keep
 //! any client from blocking others.
 
+mod account;
 mod connection;
 pub(crate) mod fair_queue;
 mod login;

@@ -21,7 +21,7 @@ pub enum Authorization {
 
 /// Whether ACLs apply to a user.
 pub(crate) fn is_restricted(cib: &Doc, who: &Requester) -> bool {
-    acl::required(who) && acl::enabled(cib)
+    acl::scope(cib, who) != acl::Scope::Administrator
 }
 
 /// Authorizes any request, whether the node or its driver answers it.

@@ -107,6 +107,7 @@ fn attempt(cib: &Doc, who: &Requester, operation: &Operation) -> Result<(), Stor
         validate: true,
         valid: false,
         check_features: true,
+        exempts_administrators: true,
     };
     cib_store::apply(&mut cib.clone(), operation, &cx).map(|_| ())
 }

@@ -1,6 +1,7 @@
 //! The console in a browser (Chromium, driven through WebDriver) on a running cluster. With
 //! `SYSTOLE_PICTURES=DIRECTORY` the test also saves the screenshots of `manual/src/screenshots`.
 
+mod administrator;
 mod applications;
 mod forms;
 mod overview;
@@ -52,8 +53,9 @@ impl<'a> Browser<'a> {
             "--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage",
             "--user-data-dir=/run/chromium", "--window-size=1100,800",
         ] });
-        let wanted =
-            json!({ "capabilities": { "alwaysMatch": { "goog:chromeOptions": options } } });
+        let timeouts = json!({ "script": 80_000 });
+        let always = json!({ "goog:chromeOptions": options, "timeouts": timeouts });
+        let wanted = json!({ "capabilities": { "alwaysMatch": always } });
         let begun = browser.call("POST", "/session", &wanted);
         browser.session = format!("/session/{}", begun["sessionId"].as_str().expect("a session"));
         browser
@@ -173,6 +175,36 @@ impl<'a> Browser<'a> {
         self.emulate("clearDeviceMetricsOverride", &json!({}));
     }
 
+    /// Checks that no link of the overview, or of a page that it links to, is refused. Returns the menu.
+    #[track_caller]
+    fn open_each_link(&self) -> Vec<String> {
+        self.open("/");
+        let refused = self.script(
+            "const links = (page) => [...page.querySelectorAll('a[href^=\"/\"]')].map((a) => a.getAttribute('href'));
+            return (async () => {
+                const paths = new Set(links(document));
+                const first = new Set(paths);
+                const refused = [];
+                for (const path of paths) {
+                    const response = await fetch(path);
+                    if (response.status === 403) refused.push(path);
+                    if (!first.has(path)) continue;
+                    const page = new DOMParser().parseFromString(await response.text(), 'text/html');
+                    links(page).forEach((next) => paths.add(next));
+                }
+                return refused;
+            })()",
+        );
+        assert_eq!(refused, json!([]));
+        self.text_of("header nav").lines().map(str::to_owned).collect()
+    }
+
+    /// Chooses the option with this text in the list with this id.
+    #[track_caller]
+    fn choose(&self, id: &str, text: &str) {
+        self.click("xpath", &format!("//select[@id='{id}']/option[.='{text}']"));
+    }
+
     /// The text of the first element that matches; empty if there is none.
     fn text_of(&self, css: &str) -> String {
         let text =
@@ -213,6 +245,13 @@ fn start() -> Cluster {
 fn wait_healthy(cluster: &Cluster) {
     let healthy = || cluster.sh("node1", &format!("curl --silent --fail {URL}/health")).is_ok();
     cluster.wait("the server answers", healthy);
+}
+
+/// Enables ACLs, under which `ann` may write the whole CIB.
+fn make_administrator(cluster: &Cluster) {
+    cluster.must("node1", "acl role create all write xpath=/cib");
+    cluster.must("node1", "acl user create ann all");
+    cluster.must("node1", "acl enable");
 }
 
 /// Logs in, finds the manually moved resource `web`, and stops and starts it, using only the keyboard.
@@ -422,6 +461,7 @@ fn an_operator_sees_a_failover_and_moves_and_repairs_a_resource() {
         browser.open(path);
         assert_eq!(browser.text_of("main a.button"), "", "{action} is offered");
     }
+    assert_eq!(browser.open_each_link(), ["Overview", "Constraints", "Planned work"]);
     browser.open("/nodes/node3/change?action=fence");
     browser.enter("#name", &format!("node3{ENTER}"));
     browser.wait_text("Permission denied");

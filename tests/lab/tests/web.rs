@@ -405,7 +405,9 @@ fn the_cluster_is_shown_changed_and_watched_over_http() {
     // Load balancers and Prometheus.
     let here = web.node_of("plain").as_deref() == Some("node1");
     let expected = if here { 200 } else { 503 };
-    assert_eq!(web.ask("GET", "/primary?resource=plain", "").0, expected);
+    web.cluster.wait("the check follows the start", || {
+        web.ask("GET", "/primary?resource=plain", "").0 == expected
+    });
     assert_eq!(web.ask("GET", "/replica?resource=plain", "").0, 503);
     let (status, metrics) = web.ask("GET", "/metrics", "");
     assert_eq!(status, 200, "{metrics}");

@@ -17,6 +17,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use cib_store::Operation;
+use cib_store::acl::Scope;
 use cib_xml::Doc;
 
 use crate::access::User;
@@ -49,8 +50,8 @@ impl FromRequestParts<App> for Caller {
 }
 
 impl Caller {
-    pub(crate) fn new(app: &App, user: User) -> Caller {
-        Caller { daemon: app.daemon.clone(), name: user.name }
+    pub(crate) fn new(app: &App, user: impl Into<User>) -> Caller {
+        Caller { daemon: app.daemon.clone(), name: user.into().name }
     }
 
     /// Runs `work` with the user's permissions, and responds with its result.
@@ -61,16 +62,15 @@ impl Caller {
         self.daemon.run(&self.name, work).await.map(Json)
     }
 
-    /// Rejects users subject to ACLs, because conclusions from their partial view would be wrong.
+    /// Rejects users whom ACLs restrict, because this request needs data that ACLs cannot filter.
     pub(crate) async fn ensure_full_access(&self) -> Result<(), Problem> {
         if self.daemon.has_full_access(&self.name).await? {
             return Ok(());
         }
-        let text = format!(
-            "user {} can read only part of the configuration, but this request requires all of it",
-            self.name
-        );
-        Err(Problem::new(StatusCode::FORBIDDEN, text))
+        let text =
+            format!("user {} is restricted by ACLs, but this request needs full access", self.name);
+        let remedy = "give the user a role with 'write xpath=/cib', and no role with 'deny'";
+        Err(Problem::new(StatusCode::FORBIDDEN, text).remedy(remedy))
     }
 }
 
@@ -90,7 +90,7 @@ impl Writer {
         work: impl FnOnce(&mut Cluster, &Transaction) -> anyhow::Result<Changed> + Send + 'static,
     ) -> ChangeResponse {
         let Writer { caller: Caller { daemon, name }, dry_run, version } = self;
-        let is_restricted = !daemon.has_full_access(&name).await?;
+        let is_restricted = daemon.scope(&name).await? == Scope::Part;
         let changed = daemon.run(&name, move |cluster| {
             let transaction = Transaction {
                 policy: DisruptionPolicy::NOW,

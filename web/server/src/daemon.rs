@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use admin_ops::Cluster;
 use axum::http::StatusCode;
-use cib_store::{Requester, acl};
-use crm_api::Request;
+use cib_store::acl::{self, Scope};
+use cib_store::{Operation, Requester, Target};
+use cib_xml::Doc;
+use crm_api::{Request, Response};
 use crm_ipc::Client;
 use nix::unistd::{Group, User};
 use tokio::sync::Semaphore;
@@ -20,6 +22,8 @@ use crate::problem::Problem;
 const CONCURRENT_MAX: usize = 48;
 /// How long a request waits for a free slot.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a request waits for an answer that it can do without.
+const OPTIONAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Members of this group may use the cluster.
 const GROUP: &str = "haclient";
 
@@ -54,22 +58,43 @@ impl Daemon {
         .await
     }
 
-    /// Whether a user can see the whole CIB because no ACLs apply.
+    /// How much of the CIB the ACLs leave to a user.
     ///
     /// # Errors
-    /// If the daemon is unreachable.
-    pub(crate) async fn has_full_access(&self, user: &str) -> Result<bool, Problem> {
-        let who = Requester { user: user.to_owned(), ..Requester::default() };
+    /// If the daemon is unreachable, or the user may no longer use the cluster.
+    pub(crate) async fn scope(&self, user: &str) -> Result<Scope, Problem> {
+        let mut who = Requester { user: user.to_owned(), ..Requester::default() };
         if !acl::required(&who) {
-            return Ok(true);
+            return Ok(Scope::Administrator);
         }
-        let user = user.to_owned();
         let look = move |cluster: &mut Cluster| {
-            // The user may have been removed from the group since logging in.
-            impersonate(&user)?;
-            Ok(!acl::enabled(&cluster.cib()?))
+            // The user's own view of the CIB may not contain the ACLs.
+            let cib = without_status(cluster)?;
+            cluster.ask(impersonate(&who.user)?)?;
+            who.groups = groups_of(&who.user);
+            Ok(acl::scope(&cib, &who))
         };
         self.run_as_server(look).await
+    }
+
+    /// Whether no ACLs apply to a user.
+    ///
+    /// # Errors
+    /// As [`Daemon::scope`].
+    pub(crate) async fn has_full_access(&self, user: &str) -> Result<bool, Problem> {
+        Ok(self.scope(user).await? == Scope::Administrator)
+    }
+
+    /// For requests that do not need the daemon: `None` if it is unavailable.
+    ///
+    /// # Errors
+    /// If the user may no longer use the cluster.
+    pub(crate) async fn scope_if_known(&self, user: &str) -> Result<Option<Scope>, Problem> {
+        match tokio::time::timeout(OPTIONAL_TIMEOUT, self.scope(user)).await {
+            Ok(Ok(scope)) => Ok(Some(scope)),
+            Ok(Err(problem)) if problem.code() == StatusCode::FORBIDDEN => Err(problem),
+            Ok(Err(_)) | Err(_) => Ok(None),
+        }
     }
 
     /// Runs `work` with this process's permissions, i.e. as the cluster user.
@@ -109,6 +134,16 @@ impl Daemon {
                 Err(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, text))
             }
         }
+    }
+}
+
+/// The CIB without its largest part.
+fn without_status(cluster: &mut Cluster) -> anyhow::Result<Doc> {
+    let target = Target::Section("configuration".to_owned());
+    let operation = Operation::Query { target, no_children: false, paths: false };
+    match cluster.ask(Request::Cib { operation, force: false })? {
+        Response::Cib(Some(xml)) => Ok(Doc::parse(&format!("<cib>{xml}</cib>"))?),
+        _ => anyhow::bail!("unexpected response from the daemon"),
     }
 }
 

@@ -114,6 +114,7 @@ fn manage_tokens(settings: &settings::Settings, verb: Verb) -> anyhow::Result<()
     let tokens = tokens::Tokens::of(&settings.state_dir);
     match verb {
         Verb::Create { user, note, days } => {
+            check_user(&user)?;
             print(format_args!("{}\n", tokens.create(&user, &note, days)?));
         }
         Verb::List => {
@@ -124,6 +125,20 @@ fn manage_tokens(settings: &settings::Settings, verb: Verb) -> anyhow::Result<()
             }
         }
         Verb::Revoke { id } => tokens.revoke(&id)?,
+    }
+    Ok(())
+}
+
+/// A token for a mistyped name would be useless, and would later act for whoever gets that name.
+fn check_user(user: &str) -> anyhow::Result<()> {
+    let found = nix::unistd::User::from_name(user);
+    let found = found.with_context(|| format!("cannot look up user {user}"))?;
+    anyhow::ensure!(
+        found.is_some(),
+        "user {user} does not exist on this node; create it with 'useradd --groups haclient {user}'"
+    );
+    if let Err(problem) = daemon::impersonate(user) {
+        tracing::warn!("the API refuses this token while {}", problem.detail);
     }
     Ok(())
 }

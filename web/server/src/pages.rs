@@ -8,6 +8,7 @@ mod applications;
 mod backup;
 mod clusters;
 mod constraint;
+mod databases;
 mod event;
 mod form;
 mod frame;
@@ -17,6 +18,7 @@ mod history;
 mod incident;
 mod login;
 mod logs;
+mod new_constraint;
 mod node;
 mod overview;
 mod procedures;
@@ -59,10 +61,23 @@ pub(crate) fn routes() -> Router<App> {
             get(applications::preview_rollback).post(applications::begin_rollback),
         )
         .route("/graph", get(graph::show))
+        .route("/constraints/new", get(new_constraint::show))
+        .route(
+            "/constraints/create",
+            get(action::create_constraint).post(action::create_constraint),
+        )
+        .route(
+            "/constraints/{id}/delete",
+            get(action::delete_constraint).post(action::delete_constraint),
+        )
+        .route(
+            "/databases/{id}/switchover",
+            get(databases::preview_switchover).post(databases::switch_over),
+        )
         .route("/readiness", get(readiness::show).post(readiness::check))
         .route("/readiness/faults", get(readiness::simulate))
         .route("/clusters", get(clusters::show))
-        .route("/updates", get(updates::show))
+        .route("/updates", get(procedures::show))
         .route("/updates/new", get(updates::form).post(updates::submit))
         .route("/updates/{id}/change", post(updates::act))
         .route("/history", get(history::show))
@@ -72,7 +87,7 @@ pub(crate) fn routes() -> Router<App> {
         .route("/history/{id}/undo", get(action::undo).post(action::undo))
         .route("/backup", get(backup::show).post(backup::restore))
         .route("/procedures", get(procedures::show).post(procedures::act))
-        .route("/reboot", get(reboot::show).post(reboot::act))
+        .route("/reboot", get(reboot::preview).post(reboot::act))
         .route(
             "/static/backup.js",
             get(async || file("text/javascript", include_str!("../static/backup.js"))),

@@ -1,18 +1,19 @@
-// Keeps a page up to date while it is visible, and closes its menu. Without this script, the user does
+// Keeps a page up to date while it is visible, and closes its menus. Without this script, the user does
 // both manually.
 "use strict";
 
 (() => {
   // An open menu would cover the next focused element.
-  const menu = document.querySelector(".menu");
-  menu?.addEventListener("focusout", ({ relatedTarget: next }) => {
-    if (next && !menu.contains(next)) menu.open = false;
-  });
-  menu?.addEventListener("keydown", ({ key }) => {
-    if (key !== "Escape") return;
-    menu.open = false;
-    menu.querySelector("summary").focus();
-  });
+  for (const menu of document.querySelectorAll(".menu")) {
+    menu.addEventListener("focusout", ({ relatedTarget: next }) => {
+      if (next && !menu.contains(next)) menu.open = false;
+    });
+    menu.addEventListener("keydown", ({ key }) => {
+      if (key !== "Escape") return;
+      menu.open = false;
+      menu.querySelector("summary").focus();
+    });
+  }
 
   const main = document.querySelector("main[data-live]");
   if (!main) return;

@@ -99,11 +99,20 @@ fn recorded_tokens_authenticate() {
 #[test]
 fn a_write_marks_the_directory_and_reproduces_the_file_of_release_0_1_0() {
     let (dir, recorded) = copy(&fixtures().join("0.1.0"));
-    let token = output(dir.path(), "token create bob");
+    let token = output(dir.path(), "token create root");
     output(dir.path(), &format!("token revoke {}", token.split('_').nth(1).unwrap()));
     let read = |name| fs::read_to_string(dir.path().join(name)).unwrap();
     assert_eq!(read("tokens.json"), recorded);
     assert_eq!(read(WEB.marker), "1\n");
+}
+
+#[test]
+fn a_token_needs_an_existing_user() {
+    let (dir, recorded) = copy(&fixtures().join("0.1.0"));
+    let (mut process, started) = Process::start(dir.path(), "token create no-such-user");
+    assert!(started.unwrap_err().contains("user no-such-user does not exist"));
+    assert_eq!(process.0.wait().unwrap().code(), Some(1));
+    assert_eq!(fs::read_to_string(dir.path().join("tokens.json")).unwrap(), recorded);
 }
 
 #[test]
@@ -114,7 +123,7 @@ fn a_newer_or_damaged_format_is_refused_and_nothing_changes() {
     {
         let (dir, recorded) = copy(&fixtures().join("0.1.0"));
         fs::write(dir.path().join(WEB.marker), &marker).unwrap();
-        for words in [SERVE, "token list", "token create bob", "token revoke 0"] {
+        for words in [SERVE, "token list", "token create root", "token revoke 0"] {
             let (mut process, started) = Process::start(dir.path(), words);
             let error = started.unwrap_err();
             assert!(error.contains(WEB.marker) && error.contains(&message), "{words}: {error}");

@@ -193,7 +193,7 @@ impl IpcContext {
                     failed(exit::INSUFFICIENT_PRIVILEGES, reason)
                 }
                 Ok(Some(Request::ActFor { user, groups })) => {
-                    match self.resolver.on_behalf_of(&peer, user, groups).await {
+                    match self.resolver.on_behalf_of_account(&peer, user, groups).await {
                         Ok(other) => {
                             who = other;
                             Response::Done

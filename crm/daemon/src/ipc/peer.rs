@@ -104,6 +104,32 @@ impl PeerResolver {
         Ok((Requester { user: known.name, groups, client, ..Requester::default() }, id))
     }
 
+    /// Like [`Self::on_behalf_of`] for a user of this host, whose account must not be locked or expired.
+    pub(super) async fn on_behalf_of_account(
+        &self,
+        own: &Requester,
+        user: String,
+        groups: Option<Vec<String>>,
+    ) -> Result<Requester, Refusal> {
+        let who = self.on_behalf_of(own, user, groups).await?;
+        if who.user == own.user {
+            return Ok(who);
+        }
+
+        let name = who.user.clone();
+        let user = &who.user;
+        match within(&self.lookups, LOOKUP_TIMEOUT, move || super::account::defect(&name)).await {
+            None => Err(lookup_timed_out(&format!("user {user}"), user)),
+            Some(Some(defect)) => {
+                let reason = format!(
+                    "the account of user {user} {defect} on this node; root can enable it with usermod"
+                );
+                Err((exit::INSUFFICIENT_PRIVILEGES, reason))
+            }
+            Some(None) => Ok(who),
+        }
+    }
+
     /// The identity that applies when the peer `own` impersonates `user`. `groups` are looked up if not
     /// given.
     pub(super) async fn on_behalf_of(

@@ -4,13 +4,15 @@ use crm_node::Authorization;
 
 use super::*;
 
-/// Three nodes on which `ann` may read everything and change one resource.
+/// Three nodes on which `ann` may read everything and change one resource, and `adam` may write everything.
 fn with_reader() -> Cluster {
     let mut cluster = started();
     let rules = "<configuration><crm_config><cluster_property_set id='cib-bootstrap-options'>\
         <nvpair id='acl' name='enable-acl' value='true'/></cluster_property_set></crm_config><acls>\
         <acl_role id='reader'><acl_permission id='all' kind='read' xpath='/cib'/>\
         <acl_permission id='one' kind='write' reference='r'/></acl_role>\
+        <acl_role id='writer'><acl_permission id='any' kind='write' xpath='/cib'/></acl_role>\
+        <acl_target id='adam'><role id='writer'/></acl_target>\
         <acl_target id='ann'><role id='reader'/></acl_target></acls></configuration>";
     cluster.ask(1, "root", modify("configuration", rules));
     cluster.run(300);
@@ -200,6 +202,18 @@ fn each_request_is_authorized_by_user_and_acls() {
             }
         });
         assert_eq!(String::from_iter(found), expected, "{request:?}");
+    }
+}
+
+#[test]
+fn an_administrator_has_the_rights_of_a_user_without_acls() {
+    let who = cib_store::Requester { user: "adam".into(), ..cib_store::Requester::default() };
+    let clusters = [started(), with_reader()];
+    for (request, _) in all_requests() {
+        let [open, with_acls] = clusters.each_ref().map(|cluster| {
+            std::mem::discriminant(&cluster.nodes[&NodeId(1)].authorize(&who, &request))
+        });
+        assert_eq!(open, with_acls, "{request:?}");
     }
 }
 

@@ -38,6 +38,22 @@ fn the_overview_shows_lag_dead_replicas_and_a_missing_primary() {
     assert!(card.contains("pg-clone\npromoted") && card.contains("pg-address"), "{card}");
     browser.check_layout("healthy");
 
+    // The database's own page has the lag too, and a switchover.
+    let standby = cluster.another(&[primary.as_str().unwrap()]);
+    browser.open("/resources/pg");
+    assert_eq!(browser.text_of("#databases").matches("B\t").count(), 2, "{}", browser.text());
+    browser.check_layout("database");
+    browser.choose("to-pg", standby);
+    browser.click("xpath", "//button[.='Switch over']");
+    browser.wait_text(&format!("{standby} becomes the primary"));
+    browser.check_layout("switchover");
+    assert_eq!(cluster.json("node1", "database status pg").unwrap()["primary"], primary);
+    browser.click("css selector", "main form button");
+    browser.wait_text("Done.");
+    assert_eq!(cluster.json("node1", "database status pg").unwrap()["primary"], standby);
+    browser.open("/");
+    browser.wait_text("Healthy: 3 nodes online, 4 services running.");
+
     // Without its directory, the instance stops and cannot start again.
     cluster.sh("node3", "rm -r /run/cache && ln -s /run/gone/cache /run/cache").unwrap();
     browser.wait_text("start failed on node3");

@@ -2,7 +2,7 @@
 
 use tests_lab::{Cluster, PASSWORD, REBOOTS};
 
-use super::{Browser, OPTIONS, wait_healthy};
+use super::{Browser, OPTIONS, make_administrator, wait_healthy};
 
 #[test]
 fn an_operator_restores_a_backup_and_reboots_a_node() {
@@ -14,6 +14,7 @@ fn an_operator_restores_a_backup_and_reboots_a_node() {
     wait_healthy(&cluster);
     cluster.make_fence_devices();
     cluster.must("node1", "resource create app ocf:systole:dummy --clone --wait=60");
+    make_administrator(&cluster);
     let browser = Browser::start(&cluster);
     let press = |next: &str| {
         browser.click("css selector", "main .actions button");
@@ -38,7 +39,7 @@ fn an_operator_restores_a_backup_and_reboots_a_node() {
     press("Done.");
     cluster.settle();
 
-    browser.click("link text", "Reboot");
+    browser.click("link text", "Planned work");
     browser.click("link text", "node3…");
     browser.wait_text("node3: Stop app");
     browser.check_layout("reboot-preview");

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use tests_lab::PASSWORD;
 
-use super::{Browser, start};
+use super::{Browser, make_administrator, start};
 
 /// The status and body of an API request in the browser's session.
 pub(super) fn api(browser: &Browser<'_>, method: &str, path: &str, body: Option<Value>) -> Value {
@@ -24,6 +24,7 @@ fn a_rolling_update_is_begun_resumed_and_aborted() {
         "resource create web ocf:systole:dummy fake=1 op monitor interval=10s --clone",
     );
     cluster.settle();
+    make_administrator(&cluster);
     let browser = Browser::start(&cluster);
     browser.open("/updates");
     browser.log_in(PASSWORD);

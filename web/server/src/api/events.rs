@@ -27,6 +27,7 @@ pub(crate) async fn events(
     user: User,
     headers: HeaderMap,
 ) -> Result<Streamed, Problem> {
+    app.daemon.scope_if_known(&user.name).await?;
     let last = headers.get("last-event-id").and_then(|id| id.to_str().ok());
     let stream = app.feeds.watch(&user.name, last)?;
     let kind = HeaderValue::from_static("text/event-stream");

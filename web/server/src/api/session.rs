@@ -74,8 +74,9 @@ pub(crate) async fn begin(
         (status = 401, description = "Not logged in", body = Problem),
     )
 )]
-pub(crate) async fn show(user: User) -> Json<Session> {
-    Json(Session { user: user.name })
+pub(crate) async fn show(State(app): State<App>, user: User) -> Result<Json<Session>, Problem> {
+    app.daemon.scope_if_known(&user.name).await?;
+    Ok(Json(Session { user: user.name }))
 }
 
 /// Log out.

@@ -5,14 +5,16 @@
 
 use admin_ops::change::Changed;
 use admin_ops::command::{Command, NodeAction, ResourceAction};
+use admin_ops::constraint::{self, NewConstraint};
 use askama::Template;
 use axum::extract::{Form, FromRequest, Path, Request, State as Shared};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
+use cib_xml::Doc;
 use serde::Deserialize;
 
-use super::frame::{ConsoleUser, Frame, PageError, render};
-use crate::access::User;
+use super::frame::{ConsoleUser, Frame, PageError, Visitor, render};
+use super::new_constraint::Submitted;
 use crate::api::input::Params;
 use crate::app::App;
 use crate::caller::{Caller, ChangeResponse, Writer, Written};
@@ -83,7 +85,7 @@ impl FromRequest<App> for ActionRequest {
 }
 
 impl ActionRequest {
-    fn writer(&self, app: &App, user: User) -> Writer {
+    fn writer(&self, app: &App, user: Visitor) -> Writer {
         Writer {
             caller: Caller::new(app, user),
             dry_run: self.agreed.is_none(),
@@ -95,7 +97,7 @@ impl ActionRequest {
     async fn run(
         self,
         app: &App,
-        user: User,
+        user: Visitor,
         command: Command,
         back: String,
     ) -> Result<Response, PageError> {
@@ -193,6 +195,41 @@ pub(super) async fn delete(
     let frame = Frame::new(&app, &user, "overview");
     let answer =
         step.writer(&app, user).change(move |_, cib| admin_ops::resource::delete(cib, &id)).await;
+    step.respond(frame, description, answer)
+}
+
+/// Handles the creation of a constraint.
+pub(super) async fn create_constraint(
+    Shared(app): Shared<App>,
+    ConsoleUser(user): ConsoleUser,
+    Params(submitted): Params<Submitted>,
+    step: ActionRequest,
+) -> Result<Response, PageError> {
+    let new = NewConstraint::from(submitted.clone());
+    let sentence = app.daemon.run(&user.name, move |cluster| {
+        Ok(super::constraint::words(new.element(&cluster.cib()?)?.root()))
+    });
+    let title = format!("Add the constraint “{}”", sentence.await?);
+    let description = Description { title, note: "", back: "/graph".to_owned(), acts: false };
+
+    let frame = Frame::new(&app, &user, "graph");
+    let new = NewConstraint::from(submitted);
+    let plan = move |_: &mut _, cib: &Doc| constraint::create(cib, &new, None);
+    let answer = step.writer(&app, user).change(plan).await;
+    step.respond(frame, description, answer)
+}
+
+/// Handles the deletion of a constraint.
+pub(super) async fn delete_constraint(
+    Shared(app): Shared<App>,
+    ConsoleUser(user): ConsoleUser,
+    Path(id): Path<String>,
+    step: ActionRequest,
+) -> Result<Response, PageError> {
+    let title = format!("Delete the constraint {id}");
+    let description = Description { title, note: "", back: "/graph".to_owned(), acts: false };
+    let frame = Frame::new(&app, &user, "graph");
+    let answer = step.writer(&app, user).change(move |_, cib| constraint::delete(cib, &id)).await;
     step.respond(frame, description, answer)
 }
 

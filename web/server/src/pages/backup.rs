@@ -29,7 +29,9 @@ pub(super) struct Upload {
 }
 
 pub(super) async fn show(State(app): State<App>, ConsoleUser(user): ConsoleUser) -> PageResult {
-    render(&Page { frame: Frame::new(&app, &user, "backup"), preview: None })
+    let frame = Frame::new(&app, &user, "backup");
+    Caller::new(&app, user).ensure_full_access().await?;
+    render(&Page { frame, preview: None })
 }
 
 pub(super) async fn restore(

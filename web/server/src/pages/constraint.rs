@@ -14,13 +14,14 @@ pub(super) fn on(cib: &Doc, ids: &BTreeSet<&str>) -> Vec<String> {
     all.filter(concerns).map(words).collect()
 }
 
-/// Describes all constraints, one sentence each.
-pub(super) fn all(cib: &Doc) -> Vec<String> {
+/// The id and the description of each constraint.
+pub(super) fn all(cib: &Doc) -> Vec<(String, String)> {
     let section = cib_model::section(cib.root(), "constraints");
-    section.into_iter().flat_map(|section| section.children()).map(words).collect()
+    let all = section.into_iter().flat_map(|section| section.children());
+    all.map(|one| (one.attr("id").unwrap_or_default().to_owned(), words(one))).collect()
 }
 
-fn words(constraint: Node<'_>) -> String {
+pub(super) fn words(constraint: Node<'_>) -> String {
     let named = |name: &str| constraint.attr(name).unwrap_or("something");
     let score = constraint.attr("score").unwrap_or("INFINITY");
     let against = score.starts_with('-');

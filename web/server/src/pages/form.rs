@@ -19,8 +19,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 
 use self::fields::{ResourceForm, Subject, Submitted};
-use super::frame::{ConsoleUser, Frame, PageError, render};
-use crate::access::User;
+use super::frame::{ConsoleUser, Frame, PageError, Visitor, render};
 use crate::app::App;
 use crate::caller::{Caller, Writer, Written};
 
@@ -107,7 +106,7 @@ pub(super) async fn update(
     submit(&app, user, Subject::Existing(id), submitted).await
 }
 
-async fn load(app: &App, user: &User, subject: Subject) -> Result<ResourceForm, PageError> {
+async fn load(app: &App, user: &Visitor, subject: Subject) -> Result<ResourceForm, PageError> {
     let describe = |name: &str| agents::describe(&agents::installed(name)?);
     Ok(app
         .daemon
@@ -115,12 +114,12 @@ async fn load(app: &App, user: &User, subject: Subject) -> Result<ResourceForm, 
         .await?)
 }
 
-async fn show(app: &App, user: &User, subject: Subject) -> Answer {
+async fn show(app: &App, user: &Visitor, subject: Subject) -> Answer {
     let (frame, form) = (Frame::new(app, user, "overview"), load(app, user, subject).await?);
     Ok(render(&FormPage { frame, form, error: None })?.into_response())
 }
 
-async fn submit(app: &App, user: User, subject: Subject, mut submitted: Submitted) -> Answer {
+async fn submit(app: &App, user: Visitor, subject: Subject, mut submitted: Submitted) -> Answer {
     let (frame, mut form) = (Frame::new(app, &user, "overview"), load(app, &user, subject).await?);
     let mut agreed = submitted.remove("version");
     form.fill(&submitted);

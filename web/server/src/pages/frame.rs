@@ -8,6 +8,7 @@ use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{Html, IntoResponse, Redirect, Response};
+use cib_store::acl::Scope;
 use tokio::time::timeout;
 
 use crate::access::User;
@@ -16,11 +17,41 @@ use crate::problem::Problem;
 
 const NAME_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The pages of the menu, with the scope that each needs.
+const MENU: [MenuEntry; 7] = [
+    MenuEntry { id: "overview", path: "/", title: "Overview", needs: Scope::Part },
+    MenuEntry {
+        id: "applications",
+        path: "/applications",
+        title: "Applications",
+        needs: Scope::Administrator,
+    },
+    MenuEntry {
+        id: "readiness",
+        path: "/readiness",
+        title: "Readiness",
+        needs: Scope::Administrator,
+    },
+    MenuEntry { id: "graph", path: "/graph", title: "Constraints", needs: Scope::Part },
+    MenuEntry { id: "history", path: "/history", title: "History", needs: Scope::Administrator },
+    MenuEntry { id: "procedures", path: "/procedures", title: "Planned work", needs: Scope::Part },
+    MenuEntry { id: "backup", path: "/backup", title: "Backup", needs: Scope::Administrator },
+];
+
+pub(super) struct MenuEntry {
+    pub(super) id: &'static str,
+    pub(super) path: &'static str,
+    pub(super) title: &'static str,
+    needs: Scope,
+}
+
 /// The layout data around a page's content.
 #[derive(Default)]
 pub(super) struct Frame {
     /// `None` before login. The name is empty on error pages, which do not know it.
     pub(super) user: Option<String>,
+    /// `None` if the user's rights are not known, as on error pages.
+    scope: Option<Scope>,
     /// The cluster's name; unknown before login and on error pages.
     pub(super) cluster: Option<String>,
     /// The menu entry of this page or its parent.
@@ -30,29 +61,64 @@ pub(super) struct Frame {
 }
 
 impl Frame {
-    pub(super) fn new(app: &App, user: &User, entry: &'static str) -> Frame {
+    pub(super) fn new(app: &App, user: &Visitor, entry: &'static str) -> Frame {
         let others = app.clusters.iter();
         let clusters = others.map(|other| (other.name().to_owned(), other.console().to_owned()));
         Frame {
             user: Some(user.name.clone()),
+            scope: user.scope,
             cluster: app.name.get().cloned(),
             entry,
             clusters: clusters.collect(),
         }
     }
+
+    /// Whether the user may open the history, the logs and the other pages that ACLs cannot filter.
+    pub(super) fn is_administrator(&self) -> bool {
+        self.scope == Some(Scope::Administrator)
+    }
+
+    /// The pages that the user may open.
+    pub(super) fn menu(&self) -> Vec<&'static MenuEntry> {
+        let scope = self.scope.unwrap_or(Scope::Part);
+        MENU.iter().filter(|entry| entry.needs <= scope).collect()
+    }
 }
 
-/// A logged-in user. Other visitors are redirected to the login form and back.
-pub(super) struct ConsoleUser(pub(super) User);
+/// A user of the console.
+#[derive(Clone)]
+pub(super) struct Visitor {
+    pub(super) name: String,
+    /// `None` if the daemon does not respond, which the page itself reports.
+    scope: Option<Scope>,
+}
+
+impl Visitor {
+    pub(super) fn reads_everything(&self) -> bool {
+        self.scope >= Some(Scope::ReadsAll)
+    }
+}
+
+impl From<Visitor> for User {
+    fn from(visitor: Visitor) -> User {
+        User { name: visitor.name }
+    }
+}
+
+/// A logged-in user. Others are redirected to the login form and back.
+pub(super) struct ConsoleUser(pub(super) Visitor);
 
 impl FromRequestParts<App> for ConsoleUser {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<ConsoleUser, Response> {
         match User::from_request_parts(parts, app).await {
-            Ok(user) => {
+            Ok(User { name }) => {
                 learn_cluster_name(app).await;
-                Ok(ConsoleUser(user))
+                match app.daemon.scope_if_known(&name).await {
+                    Ok(scope) => Ok(ConsoleUser(Visitor { name, scope })),
+                    Err(problem) => Err(PageError(problem).into_response()),
+                }
             }
             Err(problem) if problem.code() == StatusCode::UNAUTHORIZED => {
                 // A confirmed action returns to its preview, which has the same URL.
@@ -119,7 +185,7 @@ impl IntoResponse for PageError {
             StatusCode::FORBIDDEN => (
                 "Permission denied",
                 "The cluster's access control lists (ACLs) determine what each user can view and change. \
-                 Ask a cluster administrator for access.",
+                 A role with write access to the whole CIB gives a user the whole console.",
             ),
             StatusCode::NOT_FOUND => (
                 "Not found",
@@ -140,6 +206,17 @@ impl IntoResponse for PageError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_menu_has_only_pages_that_the_user_may_open() {
+        let paths = |scope| {
+            let frame = Frame { scope, ..Frame::default() };
+            Vec::from_iter(frame.menu().iter().map(|entry| entry.path))
+        };
+        assert_eq!(paths(Some(Scope::ReadsAll)), ["/", "/graph", "/procedures"]);
+        assert_eq!(paths(None), paths(Some(Scope::Part)));
+        assert_eq!(paths(Some(Scope::Administrator)).len(), MENU.len());
+    }
 
     #[tokio::test]
     async fn error_page_offers_logout_without_a_name() {

@@ -6,12 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use admin_ops::{model_of, resource};
 use askama::Template;
-use axum::extract::State as Shared;
+use axum::extract::{Query, State as Shared};
 use cib_model::{Colocation, Constraint, ResourceSet, Str};
 use cib_xml::{Doc, Node};
 
+use super::action::After;
 use super::constraint;
 use super::frame::{ConsoleUser, Frame, PageResult, render};
+use super::rights::Rights;
 use super::severity::Severity;
 use super::state::State;
 use super::time::Timestamp;
@@ -31,7 +33,10 @@ struct Page {
     height: i32,
     boxes: Vec<Shape>,
     lines: Vec<Line>,
-    words: Vec<String>,
+    /// The id and the description of each constraint.
+    words: Vec<(String, String)>,
+    may_change: bool,
+    done: Option<String>,
     /// Resources without constraints.
     free: Vec<String>,
     is_too_large: bool,
@@ -75,7 +80,12 @@ impl Plan {
     }
 }
 
-pub(super) async fn show(Shared(app): Shared<App>, ConsoleUser(user): ConsoleUser) -> PageResult {
+pub(super) async fn show(
+    Shared(app): Shared<App>,
+    ConsoleUser(user): ConsoleUser,
+    Query(after): Query<After>,
+) -> PageResult {
+    let may_change = Rights::of(&app, &user).await?.may_change("constraints", None);
     // Lay out in the blocking task, because many constraints take a while.
     let read = app.daemon.run(&user.name, |cluster| {
         let state = State::read(cluster)?;
@@ -108,6 +118,8 @@ pub(super) async fn show(Shared(app): Shared<App>, ConsoleUser(user): ConsoleUse
         boxes,
         lines: picture.lines,
         words: constraint::all(&state.cib),
+        may_change,
+        done: after.done,
         free,
         is_too_large,
         at: Timestamp::now(),

@@ -1,6 +1,5 @@
 //! The overview page: cluster health, problems, and what runs where.
 
-mod databases;
 mod nodes;
 mod rows;
 
@@ -9,6 +8,7 @@ use askama::Template;
 use axum::extract::{Query, State as Shared};
 
 use super::action::After;
+use super::databases;
 use super::frame::{ConsoleUser, Frame, PageResult, render};
 use super::health::overall;
 use super::rights::Rights;
@@ -39,7 +39,7 @@ struct Page {
 fn page_of(problem: &Problem) -> Option<(&'static str, &'static str)> {
     let is_about_procedure =
         matches!(problem.code, Code::ProcedureInterrupted | Code::ProcedureRunning);
-    is_about_procedure.then_some(("/procedures", "Show procedures"))
+    is_about_procedure.then_some(("/procedures", "Show planned work"))
 }
 
 pub(super) async fn show(
@@ -48,11 +48,10 @@ pub(super) async fn show(
     Query(after): Query<After>,
 ) -> PageResult {
     let rights = Rights::of(&app, &user).await?;
-    let sees_all = rights.reads_everything();
+    let sees_all = user.reads_everything();
     let read = app.daemon.run(&user.name, move |cluster| {
         let state = State::read(cluster)?;
-        // With part of the replication state hidden, a healthy database would look broken.
-        let databases = if sees_all { databases::read(cluster, &state) } else { Vec::new() };
+        let databases = databases::read(cluster, &state, |_| sees_all);
         Ok((state, databases))
     });
     let (mut state, databases) = read.await?;

@@ -1,6 +1,6 @@
-//! Previews, begins and follows a rolling reboot.
+//! Previews, begins, resumes and cancels a rolling reboot.
 
-use admin_ops::reboot::{self, New, Plan, Progress};
+use admin_ops::reboot::{self, New, Plan};
 use askama::Template;
 use axum::extract::{Form, State};
 use axum::response::Redirect;
@@ -17,10 +17,9 @@ use crate::problem::Problem;
 #[template(path = "reboot.html")]
 struct Page {
     frame: Frame,
-    nodes: Vec<String>,
-    progress: Option<Progress>,
-    /// The selected node, which is empty for all, and the plan.
-    preview: Option<(String, Plan)>,
+    /// Empty for all nodes.
+    node: String,
+    plan: Plan,
 }
 
 #[derive(Deserialize)]
@@ -42,25 +41,18 @@ async fn begin(caller: Caller, node: &str, dry_run: bool) -> Result<Plan, Proble
     Ok(api::reboot::begin(caller, Params(WriteOptions { dry_run }), Body(new)).await?.0)
 }
 
-pub(super) async fn show(
+/// Without a selection, this is the page for planned work.
+pub(super) async fn preview(
     State(app): State<App>,
     ConsoleUser(user): ConsoleUser,
     Params(Selection { node }): Params<Selection>,
 ) -> PageResult {
-    let (frame, caller) = (Frame::new(&app, &user, "reboot"), Caller::new(&app, user));
-    let state =
-        caller.reply(|cluster| Ok((cluster.info()?.nodes, reboot::progress(&cluster.cib()?)?)));
-    let (nodes, progress) = state.await?.0;
-    let preview = match node {
-        Some(node) => Some((node.clone(), begin(caller, &node, true).await?)),
-        None => None,
+    let Some(node) = node else {
+        return super::procedures::show(State(app), ConsoleUser(user)).await;
     };
-    render(&Page {
-        frame,
-        nodes: nodes.into_iter().map(|(_, name, _)| name).collect(),
-        progress,
-        preview,
-    })
+    let frame = Frame::new(&app, &user, "procedures");
+    let plan = begin(Caller::new(&app, user), &node, true).await?;
+    render(&Page { frame, node, plan })
 }
 
 pub(super) async fn act(
@@ -70,9 +62,9 @@ pub(super) async fn act(
 ) -> Result<Redirect, PageError> {
     let caller = Caller::new(&app, user);
     let next = match action {
-        Action::Begin { node } => begin(caller, &node, false).await.map(|_| "/reboot"),
+        Action::Begin { node } => begin(caller, &node, false).await.map(|_| "/procedures"),
         Action::Resume => {
-            caller.reply(|cluster| reboot::resume(cluster, false)).await.map(|_| "/reboot")
+            caller.reply(|cluster| reboot::resume(cluster, false)).await.map(|_| "/procedures")
         }
         // The overview shows a node that stays in standby.
         Action::Cancel => caller.reply(reboot::cancel).await.map(|_| "/"),

@@ -20,7 +20,7 @@ use super::rights::Rights;
 use super::severity::Severity;
 use super::state::State;
 use super::time::{Timestamp, duration};
-use super::{constraint, health};
+use super::{constraint, databases, health};
 use crate::app::App;
 use crate::record::{self, RECENT, durations};
 
@@ -39,6 +39,8 @@ struct Page {
     /// For a bundle: its image, ports, volumes and replicas, and the application that it belongs to.
     containers: Option<ServiceState>,
     application: Option<String>,
+    /// The replication state, if this is a database or its clone.
+    databases: Vec<databases::Panel>,
     /// The step of a rolling update of the resource that has not ended.
     update: Option<String>,
     done: Option<String>,
@@ -89,15 +91,19 @@ pub(super) async fn show(
 ) -> PageResult {
     let rights = Rights::of(&app, &user).await?;
     let asked = id.clone();
+    let sees_all = user.reads_everything();
     // An explanation computes many plans, which must not block other requests.
     let read = app.daemon.run(&user.name, move |cluster| {
         let state = State::read(cluster)?;
         let why = explain::of(state.cib.clone(), &asked, None)?;
         let mut containers = application::of_bundle(&state.cib, &state.view, &asked);
         application::add_usage(cluster, containers.as_mut_slice());
-        Ok((state, record::newest(cluster, RECENT)?.unwrap_or_default(), why, containers))
+        let related = find(&state.cib, &asked).map(family).unwrap_or_default();
+        let databases = databases::read(cluster, &state, |id| sees_all && related.contains(id));
+        let record = record::newest(cluster, RECENT)?.unwrap_or_default();
+        Ok((state, record, why, containers, databases))
     });
-    let (state, record, why, containers) = read.await?;
+    let (state, record, why, containers, databases) = read.await?;
     let update = admin_ops::update::latest(&state.cib)
         .filter(|update| !update.has_ended() && update.resources.contains(&id));
     let element = find(&state.cib, &id).ok();
@@ -128,6 +134,7 @@ pub(super) async fn show(
         part_of: above.and_then(|above| above.attr("id")).map(str::to_owned),
         why,
         containers,
+        databases,
         application: application::containing(&state.cib, &id).map(str::to_owned),
         update: update.map(|update| update.summary),
         done: after.done,

@@ -1,11 +1,11 @@
 //! A user's permissions, so that pages offer only allowed actions. The daemon checks each change again.
 
 use cib_store::Requester;
-use cib_store::acl::{self, Access, StatePart};
+use cib_store::acl::{self, Access, Scope, StatePart};
 use cib_xml::Doc;
 use crm_api::Request;
 
-use crate::access::User;
+use super::frame::Visitor;
 use crate::app::App;
 use crate::daemon::impersonate;
 use crate::problem::Problem;
@@ -20,7 +20,7 @@ pub(super) struct Rights {
 impl Rights {
     /// # Errors
     /// If the daemon is unreachable.
-    pub(super) async fn of(app: &App, user: &User) -> Result<Rights, Problem> {
+    pub(super) async fn of(app: &App, user: &Visitor) -> Result<Rights, Problem> {
         let name = user.name.clone();
         let read = app.daemon.run_as_server(move |cluster| {
             let groups = match impersonate(&name)? {
@@ -30,7 +30,7 @@ impl Rights {
             // The user's own view of the CIB may not contain the ACLs.
             let (cib, who) =
                 (cluster.cib()?, Requester { user: name, groups, ..Requester::default() });
-            let restricted = acl::required(&who) && acl::enabled(&cib);
+            let restricted = acl::scope(&cib, &who) != Scope::Administrator;
             let access = restricted.then(|| acl::access(&cib, &who));
             Ok(Rights { who, cib, access })
         });
@@ -46,14 +46,6 @@ impl Rights {
             None => Some(section),
         });
         found.is_some_and(|node| access[node.id().index()] == Access::Write)
-    }
-
-    pub(super) fn reads_everything(&self) -> bool {
-        let Some(access) = &self.access else { return true };
-        self.cib
-            .root()
-            .descendants()
-            .all(|node| matches!(access[node.id().index()], Access::Read | Access::Write))
     }
 
     pub(super) fn may_fence(&self, node: &str) -> bool {

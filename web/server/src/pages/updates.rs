@@ -1,7 +1,7 @@
-//! The pages that show, begin, resume and abort a rolling update.
+//! The pages that begin, resume and abort a rolling update.
 
 use admin_ops::change::Changed;
-use admin_ops::update::{self, Phase, Progress, Settings};
+use admin_ops::update::{self, Settings};
 use askama::Template;
 use axum::extract::{Form, Path, State as Shared};
 use axum::http::StatusCode;
@@ -9,35 +9,10 @@ use axum::response::{IntoResponse, Redirect, Response};
 use serde::Deserialize;
 
 use super::frame::{ConsoleUser, Frame, PageError, PageResult, render};
-use super::severity::Severity;
-use super::time::Timestamp;
 use crate::api::input::{Body, Params};
 use crate::api::updates::{self, Decision, New};
 use crate::app::App;
 use crate::caller::{Caller, Writer, Written};
-
-#[derive(Template)]
-#[template(path = "updates.html")]
-struct Page {
-    frame: Frame,
-    update: Option<Progress>,
-    tone: Severity,
-    at: String,
-}
-
-pub(super) async fn show(Shared(app): Shared<App>, ConsoleUser(user): ConsoleUser) -> PageResult {
-    let frame = Frame::new(&app, &user, "updates");
-    let caller = Caller::new(&app, user);
-    caller.ensure_full_access().await?;
-    let update = caller.reply(|cluster| Ok(update::latest(&cluster.cib()?))).await?.0;
-    let tone = update.as_ref().map_or(Severity::Off, |update| match update.state {
-        Phase::Complete => Severity::Good,
-        Phase::RollingBack | Phase::RolledBack => Severity::Warning,
-        _ if update.paused.is_some() => Severity::Warning,
-        _ => Severity::Busy,
-    });
-    render(&Page { frame, update, tone, at: Timestamp::now() })
-}
 
 pub(super) async fn act(
     Shared(app): Shared<App>,
@@ -47,7 +22,7 @@ pub(super) async fn act(
 ) -> Result<Redirect, PageError> {
     let writer = Writer { caller: Caller::new(&app, user), dry_run: false, version: None };
     updates::act(writer, id, Body(decision)).await?;
-    Ok(Redirect::to("/updates"))
+    Ok(Redirect::to("/procedures#update"))
 }
 
 /// The form for a new update. It is posted for the preview too, because parameters may be secret.
@@ -84,7 +59,7 @@ pub(super) async fn form(
     ConsoleUser(user): ConsoleUser,
     Params(fields): Params<Fields>,
 ) -> PageResult {
-    let frame = Frame::new(&app, &user, "updates");
+    let frame = Frame::new(&app, &user, "procedures");
     render(&form_page(frame, &Caller::new(&app, user), fields).await?)
 }
 
@@ -93,7 +68,7 @@ pub(super) async fn submit(
     ConsoleUser(user): ConsoleUser,
     Form(fields): Form<Fields>,
 ) -> Result<Response, PageError> {
-    let frame = Frame::new(&app, &user, "updates");
+    let frame = Frame::new(&app, &user, "procedures");
     let caller = Caller::new(&app, user);
     let given = |text: &str| Some(text.trim().to_owned()).filter(|text| !text.is_empty());
     let new = New {
@@ -111,7 +86,7 @@ pub(super) async fn submit(
     let mut status = StatusCode::OK;
     match updates::begin(Writer { caller, dry_run, version }, Body(new)).await {
         Ok(Written(change)) if dry_run => page.preview = Some(change),
-        Ok(_) => return Ok(Redirect::to("/updates").into_response()),
+        Ok(_) => return Ok(Redirect::to("/procedures#update").into_response()),
         Err(problem) => (status, page.error) = (problem.code(), Some(problem.detail)),
     }
     Ok((status, render(&page)?).into_response())

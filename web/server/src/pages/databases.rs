@@ -1,12 +1,21 @@
-//! The replication state of each database.
+//! The replication state of a database, and its switchover.
 
 use admin_ops::Cluster;
 use admin_ops::database::{self, Activity, Instance, Status};
+use admin_ops::disruption::DisruptionPolicy;
 use admin_ops::error::full_text;
 use admin_ops::status::health::{Problem, sentence};
+use askama::Template;
+use axum::extract::{Form, Path, State as Shared};
+use axum::response::Redirect;
+use serde::Deserialize;
 
-use crate::pages::severity::Severity;
-use crate::pages::state::State;
+use super::frame::{ConsoleUser, Frame, PageError, PageResult, render};
+use super::severity::Severity;
+use super::state::State;
+use crate::api::input::Params;
+use crate::app::App;
+use crate::caller::Caller;
 
 pub(super) struct Panel {
     pub(super) id: String,
@@ -16,6 +25,8 @@ pub(super) struct Panel {
     /// The expected outcome if the primary failed.
     pub(super) outlook: String,
     pub(super) servers: Vec<Server>,
+    /// The standbys that are offered for a switchover.
+    pub(super) successors: Vec<String>,
 }
 
 pub(super) struct Server {
@@ -26,7 +37,75 @@ pub(super) struct Server {
     pub(super) note: String,
 }
 
-pub(super) fn read(cluster: &mut Cluster, state: &State) -> Vec<Panel> {
+#[derive(Template)]
+#[template(path = "switchover.html")]
+struct SwitchoverPage {
+    frame: Frame,
+    id: String,
+    from: String,
+    to: String,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Successor {
+    /// Empty for the standby with the least lag.
+    #[serde(default)]
+    to: String,
+}
+
+impl Successor {
+    fn node(&self) -> Option<&str> {
+        Some(self.to.as_str()).filter(|node| !node.is_empty())
+    }
+}
+
+/// Names the old and the new primary, unless the switchover would be refused.
+pub(super) async fn preview_switchover(
+    Shared(app): Shared<App>,
+    ConsoleUser(user): ConsoleUser,
+    Path(id): Path<String>,
+    Params(successor): Params<Successor>,
+) -> PageResult {
+    let frame = Frame::new(&app, &user, "overview");
+    let caller = Caller::new(&app, user);
+    caller.ensure_full_access().await?;
+
+    let page = caller.reply(move |cluster| {
+        let (from, to) = database::switchover_target(cluster, &id, successor.node())?;
+        if from != to {
+            database::check_switchover(cluster, &id, &to, DisruptionPolicy::NOW)?;
+        }
+        Ok(SwitchoverPage { frame, id, from, to })
+    });
+    render(&page.await?.0)
+}
+
+pub(super) async fn switch_over(
+    Shared(app): Shared<App>,
+    ConsoleUser(user): ConsoleUser,
+    Path(id): Path<String>,
+    Form(successor): Form<Successor>,
+) -> Result<Redirect, PageError> {
+    let caller = Caller::new(&app, user);
+    caller.ensure_full_access().await?;
+
+    let done = caller.reply(move |cluster| {
+        let (from, to) = database::switchover_target(cluster, &id, successor.node())?;
+        if from != to {
+            database::switchover(cluster, &id, &to, DisruptionPolicy::NOW)?;
+        }
+        Ok(format!("/resources/{id}?done="))
+    });
+    Ok(Redirect::to(&done.await?.0))
+}
+
+/// The selected databases. Select none for a user who cannot read the whole CIB: with part of the replication
+/// state hidden, a healthy database would look broken.
+pub(super) fn read(
+    cluster: &mut Cluster,
+    state: &State,
+    is_selected: impl Fn(&str) -> bool,
+) -> Vec<Panel> {
     let panel = |id: &str| match database::status(cluster, id) {
         Ok(status) => Panel::of(status, &state.status.health.problems),
         // One unreadable database must not hide the rest of the page.
@@ -36,9 +115,10 @@ pub(super) fn read(cluster: &mut Cluster, state: &State) -> Vec<Panel> {
             about: String::new(),
             outlook: sentence(&format!("The state is unknown: {}", full_text(&error))),
             servers: Vec::new(),
+            successors: Vec::new(),
         },
     };
-    database::all(&state.cib).into_iter().map(panel).collect()
+    database::all(&state.cib).into_iter().filter(|id| is_selected(id)).map(panel).collect()
 }
 
 impl Panel {
@@ -55,8 +135,15 @@ impl Panel {
             None => Severity::Bad,
         };
         let address = status.address.map(|address| format!("{address}, ")).unwrap_or_default();
+        let mut successors = Vec::new();
+        if status.primary.is_some() && !status.paused {
+            let is_streaming = |one: &&Instance| one.activity == Some(Activity::Streaming);
+            successors
+                .extend(status.instances.iter().filter(is_streaming).map(|one| one.node.clone()));
+        }
         Panel {
             id: status.id,
+            successors,
             tone,
             about: format!("{address}port {}, durability {}", status.port, status.durability),
             outlook: status.outlook,
