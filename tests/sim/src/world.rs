@@ -51,7 +51,7 @@ use crm_api::Request;
 use crm_graph::Transition;
 use crm_node::{Input, Load, Node};
 use crm_scheduler::PlanFlags;
-use membership_base::{Instant, NodeId};
+use membership_base::{Instant, NodeId, Rng};
 use membership_quorum::Rules;
 use membership_totem as totem;
 
@@ -246,6 +246,8 @@ pub(crate) struct Network {
     /// How long the ring keeps an unresponsive member while programs on several hosts are in a group. They
     /// nearly always are, so this is zero in most runs, as if `corosync.conf` had `heartbeat_confirm`.
     pub(crate) tolerated: Duration,
+    /// See [`Input::GraceExtension`]. Zero in scripts with fixed times, as with `consensus: 0`.
+    pub(crate) grace_extension: Duration,
 }
 
 impl Network {
@@ -261,6 +263,7 @@ impl Network {
                 Duration::ZERO
             },
             unnamed: seed % 5 == 4,
+            grace_extension: Duration::ZERO,
         }
     }
 }
@@ -326,7 +329,18 @@ impl World {
 
     /// The world of a run with random faults. Unlike that of a script, it may have BMCs.
     fn random(scenario: Scenario) -> World {
-        World { workload: resources::Workload::of(scenario.seed), ..World::new(scenario) }
+        let seed = scenario.seed;
+        let mut world = World { workload: resources::Workload::of(seed), ..World::new(scenario) };
+
+        // Without the extension, more of the drawn faults outlast the grace period.
+        let is_extended = Rng::new(seed ^ 0x6772_6163).chance(500);
+        if is_extended
+            && !world.on_corosync
+            && recorded::allows(seed, recorded::Addition::GraceExtension)
+        {
+            world.network.grace_extension = host::TIME_LIMIT;
+        }
+        world
     }
 
     fn new(scenario: Scenario) -> World {

@@ -8,6 +8,7 @@ use membership_base::NodeId;
 
 use super::bmc::Quirk;
 use super::fault::Fault;
+use super::host::TIME_LIMIT;
 use super::resources::Workload;
 use super::{Network, Report, Scenario, World, ms, operator, option, scenario, votes};
 use crate::check::Checker;
@@ -30,7 +31,8 @@ fn cluster(scenario: &Scenario, nodes: u32, workload: &[&str]) -> World {
     let mut world = World::new(Scenario { nodes, ..scenario.clone() });
     world.workload = Workload::with(workload);
     world.on_corosync = false;
-    world.network = Network { tolerated: Duration::ZERO, ..world.network };
+    world.network =
+        Network { tolerated: Duration::ZERO, grace_extension: TIME_LIMIT, ..world.network };
     world.rules = votes::rules(&world.names, 1);
     world.checker = Checker::new(world.rules.clone());
 

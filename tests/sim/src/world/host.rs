@@ -260,6 +260,7 @@ impl Host {
             version: "sim".to_owned(),
         })
         .with_attributes(self.attributes.clone())
+        .with_grace_extension(network.grace_extension)
         .with_self_fencing(self_fencing);
         let node = if self.readiness.is_some() { node.with_readiness_checks() } else { node };
         self.reserve = crm_node::RESERVED_RECORDS;

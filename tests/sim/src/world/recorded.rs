@@ -19,6 +19,7 @@ pub(super) enum Addition {
     Bmcs,
     HangingDisks,
     CrashDumps,
+    GraceExtension,
     /// A remote node in a cluster with watchdogs or SBD.
     RemoteWithSelfFencing,
 }

@@ -49,7 +49,13 @@ pub fn play_recorded(
     let mut world = World::new(Scenario { nodes: 3, seed: 1, chaos_ms: 0, trace });
     world.rng.hold();
     world.calm = true;
-    world.network = Network { links: 1, encrypted: false, unnamed: false, tolerated: ms(0) };
+    world.network = Network {
+        links: 1,
+        encrypted: false,
+        unnamed: false,
+        tolerated: ms(0),
+        grace_extension: ms(0),
+    };
     world.recorder = Some(Recorder { speeds, ..Recorder::default() });
     (1..=3).for_each(|number| world.schedule(Instant(0), What::Boot(NodeId(number))));
     world.until(1_500);

@@ -70,7 +70,7 @@ impl World {
         settings.salt = incarnation.0.wrapping_mul(0x9e37_79b9);
         settings.timing.tolerated = network.tolerated;
         settings.timing.token = settings.timing.token.max(network.tolerated);
-        settings.timing.grace = self.grace_period();
+        settings.timing.grace = self.grace_period() + network.grace_extension;
         settings.ring_seq = self.hosts[&id].disk.ring_seq;
         Ring {
             totem: Totem::new(settings, self.now),

@@ -252,7 +252,8 @@ impl World {
         world.checker = Checker::new(world.rules.clone());
         let links = find("links").first().map_or(1, |n| n[0].parse().expect("a number of links"));
         let tolerated = if world.on_corosync { TIME_LIMIT } else { ms(0) };
-        world.network = Network { links, encrypted: false, unnamed: false, tolerated };
+        world.network =
+            Network { links, encrypted: false, unnamed: false, tolerated, grace_extension: ms(0) };
         if !find("readiness-checks").is_empty() {
             world.enable_readiness();
         }
