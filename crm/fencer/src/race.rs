@@ -27,8 +27,7 @@ const RESERVATIONS: [&str; 3] = ["fence_mpath", "fence_scsi", "fence_systole_scs
 const RESERVATION_MARGIN: Duration = Duration::from_secs(5);
 
 /// The margin that remains if a BMC reads the rival as off. The reading may be false, and this covers a login and
-/// an ordinary power-off. Recovery is then still no later than with a stock agent, which takes that long to
-/// reboot a host that is off.
+/// an ordinary power-off. A stock agent takes about as long to reboot a host that is off.
 const DOUBT_MARGIN: Duration = Duration::from_secs(7);
 
 /// A missing node that may have quorum too, and may be fencing this one.
