@@ -93,6 +93,7 @@ const FOR_FULL: &[(&str, &str)] = &[
     ("libvirt-daemon", "/usr/sbin/libvirtd"),
     ("libxml2-utils", "/usr/bin/xmllint"),
     ("lintian", "/usr/bin/lintian"),
+    ("logrotate", "/usr/sbin/logrotate"),
     ("mariadb-server", "/usr/sbin/mariadbd"),
     ("mmdebstrap", "/usr/bin/mmdebstrap"),
     ("nginx-light", "/usr/sbin/nginx"),
