@@ -92,15 +92,17 @@ fn split_of_two(scenario: &Scenario) -> World {
     world
 }
 
-/// One of two BMCs with ordinary timing begins to read "off" just before a split.
+/// The BMC of the node that fences first begins to read "off" just before a split.
 fn split_after_false_reading(scenario: &Scenario) -> World {
     let mut world = cluster(scenario, 2, &["bmcs"]);
-    for node in [NodeId(1), NodeId(2)] {
-        let power_off = world.rng.between(ms(3500), ms(5500));
-        world.strike(&Fault::Bmc(node, Quirk::PowersOffAfter(power_off)));
-    }
-    // The node that fences first: only a wait protects it.
+
+    // A power-off that followed the reading at once would leave node 1 the time to send its own.
+    let slow = world.rng.between(ms(9000), ms(15_000));
+    world.strike(&Fault::Bmc(NodeId(1), Quirk::PowersOffAfter(slow)));
     world.strike(&Fault::Bmc(NodeId(1), Quirk::ReadsOffUntilCommand));
+
+    let ordinary = world.rng.between(ms(1000), ms(5500));
+    world.strike(&Fault::Bmc(NodeId(2), Quirk::PowersOffAfter(ordinary)));
 
     world.require_survivor_of_split();
     world
