@@ -15,7 +15,7 @@ use super::fields::{Field, MODES, Op, ResourceForm, Subject, Target};
 pub(super) fn operation(form: &ResourceForm, before: &Doc) -> anyhow::Result<Operation> {
     let (id, changed) = (form.id(), form.changed());
     let mut cib = match &form.subject {
-        Subject::New(agent) => after(before, &creation(form, agent, before)?).map_err(refused)?,
+        Subject::New(agent) => with_bare_resource(form, agent, before)?,
         Subject::Existing(_) => before.clone(),
     };
     for field in &changed {
@@ -49,7 +49,18 @@ pub(super) fn operation(form: &ResourceForm, before: &Doc) -> anyhow::Result<Ope
     Ok(difference(before, &cib))
 }
 
-/// Creates the resource without any settings.
+/// The CIB with the new resource, but without its default monitors: the form's fields define all operations.
+fn with_bare_resource(form: &ResourceForm, agent: &str, before: &Doc) -> anyhow::Result<Doc> {
+    let mut cib = after(before, &creation(form, agent, before)?).map_err(refused)?;
+
+    let defaults = find(&cib, form.id())?.children_named("operations").next().map(|all| all.id());
+    if let Some(defaults) = defaults {
+        cib.detach(defaults);
+    }
+    Ok(cib)
+}
+
+/// Creates the resource without any parameters.
 fn creation(form: &ResourceForm, agent: &str, cib: &Doc) -> anyhow::Result<Operation> {
     let (id, group) = (form.id(), form.general("group"));
     for name in [id].into_iter().chain(Some(group).filter(|group| !group.is_empty())) {
