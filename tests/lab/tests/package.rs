@@ -151,7 +151,8 @@ fn a_cluster_is_installed_upgraded_and_removed() {
     // On a terminal, the command prompts for the other device. The first password is wrong.
     let wrong = format!("fence_systole_ipmi\n{second}\n{BMC_USER}\nwrong\nlanplus=1 cipher=3\n");
     let right = format!("\n{second}\n\n{BMC_PASSWORD}\n\nn\n");
-    let from_readme = &crate::readme::commands()[0];
+    // The README has a third node.
+    let from_readme = crate::readme::commands()[0].replace(" gamma=10.77.0.3", "");
     let setup = format!(
         "printf '{wrong}{right}' | script --quiet --return --command \"{from_readme} --fence @/run/fences\" \
          /dev/null"
