@@ -303,7 +303,9 @@ impl Session {
         refuse_any(&checks::problems(before, after, &checks::Installed))?;
 
         let doubts = checks::new_by_metadata(before, after, &checks::Installed).warnings();
-        doubts.iter().for_each(|text| self.warn(text));
+        for text in &doubts {
+            self.warn(text);
+        }
         Ok(())
     }
 

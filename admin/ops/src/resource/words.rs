@@ -77,9 +77,9 @@ fn add_meta(words: &mut Vec<String>, pairs: Vec<String>) {
 
     // The pairs must not become subject to a rule.
     let has_rule = words.iter().any(|word| word == "rule");
-    match words.iter().position(|word| word == "meta").filter(|_| !has_rule) {
-        Some(at) => drop(words.splice(at + 1..at + 1, pairs)),
-        None => words.extend(std::iter::once("meta".to_owned()).chain(pairs)),
+    match words.iter().position(|word| word == "meta") {
+        Some(at) if !has_rule => drop(words.splice(at + 1..at + 1, pairs)),
+        _ => words.extend(std::iter::once("meta".to_owned()).chain(pairs)),
     }
 }
 

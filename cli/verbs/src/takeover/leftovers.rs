@@ -17,6 +17,7 @@ const UNITS: [&str; 5] = ["corosync", "pacemaker", "pacemaker_remote", "systole"
 
 /// systemd normally drops an empty group within milliseconds; this allows for an overloaded host.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Each check runs `systemctl`, and the switch is waiting for it.
 const POLL: Duration = Duration::from_millis(100);
 
 /// The scope must leave the resources to the cluster, as the managers' units do.

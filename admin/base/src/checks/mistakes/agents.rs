@@ -20,7 +20,10 @@ pub(super) fn check(resources: &Resources<'_>, agents: &dyn Agents, found: &mut 
         let is_alone = resource.top.children.iter().any(|child| child.id == def.id);
         let is_promoted = resource.is_promotable && is_alone;
         let has_strays = def.ops.iter().any(|op| stray_parameters(op).next().is_some());
-        let Some(agent) = agent_of(def).filter(|_| is_promoted || has_strays) else { continue };
+        if !is_promoted && !has_strays {
+            continue;
+        }
+        let Some(agent) = agent_of(def) else { continue };
 
         let describe = |agent: &Agent| AgentMetadata::parse(&agents.metadata(agent)?).ok();
         let Some(metadata) = described.entry(agent.clone()).or_insert_with_key(describe) else {

@@ -79,7 +79,9 @@ impl<'a> Checker<'a> {
         }
         for set in &colocation.sets {
             self.no_action(set);
-            set.members.iter().for_each(|name| self.role(name, set.role.as_deref()));
+            for name in &set.members {
+                self.role(name, set.role.as_deref());
+            }
             if set.require_all == Some(false) {
                 self.warn("require-all has an effect only in an order");
             }
@@ -102,12 +104,14 @@ impl<'a> Checker<'a> {
 
             // With a tag or template, the scheduler reads the two sides as sets, whose default is `start`.
             let is_pair = [first, then].iter().all(|name| self.resources.get(name).is_some());
-            let inherited = first_action.filter(|_| is_pair);
+            let inherited = if is_pair { first_action } else { None };
             self.action(then, order.then_action.as_deref().or(inherited), "then-action");
         }
 
         for set in &order.sets {
-            set.members.iter().for_each(|name| self.action(name, set.action.as_deref(), "action"));
+            for name in &set.members {
+                self.action(name, set.action.as_deref(), "action");
+            }
 
             let role = set.role.as_deref().and_then(Role::parse);
             let meant = match role {

@@ -31,7 +31,8 @@ fn role_of(op: &OpDef) -> Option<Role> {
 }
 
 fn timing(def: &ResourceDef, op: &OpDef, earlier: &[OpDef], found: &mut Mistakes) {
-    let (id, name) = (&def.id, &op.name);
+    let id = &def.id;
+    let name = &op.name;
     if op.interval_ms > 0 && NOT_RECURRING.contains(&&**name) {
         found.invalid.push(format!(
             "resource {id}: the operation {name} cannot recur; omit its interval, or use timeout=…"
@@ -59,7 +60,11 @@ fn timing(def: &ResourceDef, op: &OpDef, earlier: &[OpDef], found: &mut Mistakes
 }
 
 fn role(resource: &Resource<'_>, op: &OpDef, found: &mut Mistakes) {
-    let Some(role) = role_of(op).filter(|_| op.interval_ms > 0) else { return };
+    if op.interval_ms == 0 {
+        return;
+    }
+    let Some(role) = role_of(op) else { return };
+
     let id = &resource.def.id;
     let reason = match (role, resource.is_promotable) {
         (Role::Promoted | Role::Unpromoted, false) => format!("{id} is not promotable"),

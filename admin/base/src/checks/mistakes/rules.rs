@@ -43,7 +43,10 @@ fn place(condition: Node<'_>) -> String {
 fn comparison(expression: Node<'_>, found: &mut Mistakes) {
     let is_literal = expression.attr("value-source").is_none_or(|source| source == "literal");
     let is_numeric = matches!(expression.attr("type"), Some("integer" | "number"));
-    let Some(value) = expression.attr("value").filter(|_| is_literal && is_numeric) else { return };
+    if !is_literal || !is_numeric {
+        return;
+    }
+    let Some(value) = expression.attr("value") else { return };
 
     // In a constraint with a pattern, `%1` stands for a part of the resource's name.
     if value.trim().parse::<f64>().is_err() && !value.contains('%') {
