@@ -5,14 +5,6 @@ use crm_procedures::takeover::record::is_unfinished;
 
 use crate::dates::Date;
 
-/// The line for the status.
-pub fn attention(cib: &Doc) -> Option<String> {
-    let text = "A switch between Pacemaker and Systole is unfinished: resources are not monitored or \
-                recovered, and nodes that run Pacemaker appear to be lost. Do not end maintenance mode; \
-                run 'systole takeover' again.";
-    is_unfinished(cib, Date::now().time()).then(|| text.to_owned())
-}
-
 /// The problem with a change that ends the switch.
 pub(crate) fn abandoned(before: &Doc, after: &Doc) -> Option<String> {
     let text = "this change abandons an unfinished switch between Pacemaker and Systole, so resources could \

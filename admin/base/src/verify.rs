@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cib_model::Model;
 use cib_schema::{Dropped, Step};
 use cib_xml::Doc;
-use crm_scheduler::{PlanFlags, schedule_model};
+use crm_scheduler::{PlanFlags, Topic, schedule_model};
 
 use crate::dates::Date;
 
@@ -65,13 +65,14 @@ impl Verification {
 
     /// Upgrades the configuration to the latest schema. Returns whether that succeeded.
     fn upgrade(&mut self, doc: &mut Doc) -> bool {
-        let upgraded = cib_schema::upgrade_with_progress(doc, None, &mut |step| {
-            let Step::Dropped(Dropped::Unsupported(what)) = step else { return };
-            // Dropped resources are errors; dropped legacy settings are only warnings.
-            match what.ends_with("are no longer supported") {
-                true => self.problems.push((Severity::Error, format!("Ignoring {what}"))),
-                false => self.ineffective.push(format!("Ignoring {what}")),
+        let upgraded = cib_schema::upgrade_with_progress(doc, None, &mut |step| match step {
+            Step::Dropped(Dropped::Resource(what)) => {
+                self.problems.push((Severity::Error, format!("Ignoring {what}")));
             }
+            Step::Dropped(Dropped::Unsupported(what)) => {
+                self.ineffective.push(format!("Ignoring {what}"));
+            }
+            _ => {}
         });
         if upgraded.is_err() {
             self.unusable = Some(format!(
@@ -93,30 +94,10 @@ impl Verification {
         plan.check_operations();
         let mut seen = BTreeSet::new();
         for problem in plan.problems() {
-            if is_configuration(problem.error, &problem.text) && seen.insert(problem.text.clone()) {
+            if problem.topic == Topic::Configuration && seen.insert(problem.text.clone()) {
                 let severity = if problem.error { Severity::Error } else { Severity::Warning };
                 self.problems.push((severity, problem.text));
             }
         }
     }
-}
-
-/// Prefixes of scheduler warnings about the configuration, as opposed to the state.
-const ABOUT_CONFIGURATION: [&str; 7] = [
-    "Cannot invert ",
-    "Ignoring ",
-    "More than one node entry",
-    "No resource, template, or tag",
-    "Resetting ",
-    "Resource ",
-    "Support for ",
-];
-
-/// Whether a message of the scheduler concerns the configuration rather than the state.
-fn is_configuration(error: bool, text: &str) -> bool {
-    if error {
-        return !text.starts_with("Preventing ") && !text.contains(" is active on ");
-    }
-    text.ends_with("cannot be fenced")
-        || ABOUT_CONFIGURATION.iter().any(|start| text.starts_with(start))
 }

@@ -22,11 +22,20 @@ const PRIORITY_DELAY: &str = "priority-fencing-delay";
 /// As [`Cluster::ask`].
 pub fn audit(cluster: &mut Cluster, conf: Option<&Config>) -> anyhow::Result<Vec<Finding>> {
     let (cib, readiness) = (cluster.cib()?, cluster.readiness()?);
-    let (config, agents, site) = facts(cib, conf, &readiness);
-    let mut found = crm_fencer::audit(&config, &agents, &site);
+    let mut found = of_configuration(cib, conf, &readiness);
     found.extend(readiness.iter().filter_map(failing));
     found.sort_by_key(|finding| finding.severity);
     Ok(found)
+}
+
+/// The findings that do not depend on whether the devices answer at the moment.
+pub(crate) fn of_configuration(
+    cib: Doc,
+    conf: Option<&Config>,
+    readiness: &[Readiness],
+) -> Vec<Finding> {
+    let (config, agents, site) = facts(cib, conf, readiness);
+    crm_fencer::audit(&config, &agents, &site)
 }
 
 /// The finding about nodes whose resources would stay down after they lose power, if there are any.

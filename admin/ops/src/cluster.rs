@@ -239,6 +239,14 @@ impl Cluster {
         response.map(|response| Ok(*payload!(response, Membership))).transpose()
     }
 
+    /// The latest outages of nodes, oldest first; empty if the user lacks permission.
+    pub(crate) fn absences(&mut self) -> anyhow::Result<Vec<crm_history::Absence>> {
+        let Some(response) = self.request_if_allowed(Request::Absences)? else {
+            return Ok(Vec::new());
+        };
+        Ok(payload!(response, Absences))
+    }
+
     /// Fencing operations with their times, oldest first.
     ///
     /// # Errors

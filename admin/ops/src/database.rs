@@ -15,20 +15,22 @@ mod settings;
 mod status;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use admin_base::dates::Date;
-use anyhow::anyhow;
+use anyhow::bail;
 use cib_xml::{Doc, Node};
 use crm_failover::promotion::{self, Occasion};
+use crm_health::{ClusterState, workloads};
 use crm_procedures::claims::Claims;
 use crm_procedures::database::Database;
+use crm_procedures::kinds::Refusals;
 use crm_procedures::registry;
-use database_replication::{Record, Report, Reports, election, names};
+use database_replication::{Record, Report, names};
 
 use crate::edit::{pairs_of, unknown};
-use crate::status::view_of;
-use crate::{Cluster, ErrorKind, procedure, resource};
+use crate::{Cluster, ErrorKind, facts, procedure, resource};
 
 pub use create::{Created, New, create, delete};
 pub use crm_procedures::kinds::Selection;
@@ -53,17 +55,17 @@ fn primitives(cib: &Doc) -> impl Iterator<Item = Node<'_>> {
     all.filter(|element| element.name() == "primitive")
 }
 
+/// A parameter of a primitive, or else of its template.
 fn parameter(primitive: Node<'_>, name: &str) -> Option<String> {
-    let pairs = pairs_of(primitive, "instance_attributes").into_iter();
-    pairs.into_iter().find(|(known, _)| known == name).map(|(_, value)| value)
+    let template = primitive.attr("template").and_then(|id| primitive.doc().root().find_id(id));
+    let owners = std::iter::once(primitive).chain(template);
+    let mut pairs = owners.flat_map(|owner| pairs_of(owner, "instance_attributes"));
+    pairs.find(|(known, _)| known == name).map(|(_, value)| value)
 }
 
 /// The names of all databases.
 pub fn all(cib: &Doc) -> Vec<&str> {
-    let is_database = |p: &Node<'_>| {
-        p.attr("provider") == Some("systole") && p.attr("type") == Some("postgresql")
-    };
-    primitives(cib).filter(is_database).filter_map(|primitive| primitive.attr("id")).collect()
+    cib_model::database::databases(cib).map(|(id, _)| id).collect()
 }
 
 /// The primitive of the database with this name.
@@ -91,9 +93,9 @@ fn no_primary(id: &str) -> anyhow::Error {
 /// A database at one moment.
 struct Snapshot {
     id: String,
-    cib: Doc,
-    record: Option<Record>,
-    reports: Reports,
+    cib: Arc<Doc>,
+    cluster: ClusterState,
+    database: Database,
 }
 
 impl Snapshot {
@@ -102,25 +104,28 @@ impl Snapshot {
         let cib = cluster.cib()?;
         find(&cib, id)?;
         let name = names::record(id);
-        let text = cib.root().find_id(&name).and_then(|pair| pair.attr("value"));
-        let record = text.map(str::parse).transpose();
-        let record =
-            record.map_err(|error| anyhow!("the property {name} cannot be read: {error}"))?;
-        let reports = cluster.database_reports(id)?;
-        Ok(Snapshot { id: id.to_owned(), cib, record, reports })
-    }
+        if let Some(text) = cib.root().find_id(&name).and_then(|pair| pair.attr("value"))
+            && let Err(error) = text.parse::<Record>()
+        {
+            bail!("the property {name} cannot be read: {error}");
+        }
 
-    /// The procedures' view, in which only the instances that report count as configured.
-    fn database(&self) -> Database {
-        Database::read(&self.cib, &self.id, self.reports.len(), self.reports.clone())
+        // The facts would omit reports that the user may not read, and the database would seem to be stopped.
+        let reports = cluster.database_reports(id)?;
+        let mut facts = facts::with_cib(cluster, cib)?;
+        facts.reports.insert(id.to_owned(), reports);
+
+        let cluster = ClusterState::of(facts);
+        let database = workloads::database(&cluster, &cluster.view, id);
+        Ok(Snapshot { id: id.to_owned(), cib: Arc::clone(&cluster.cib), cluster, database })
     }
 
     fn ensure_not_paused(&self) -> anyhow::Result<()> {
-        self.database().ensure_not_paused().map_err(procedure::error)
+        self.database.ensure_not_paused().map_err(procedure::error)
     }
 
     fn ensure_supports(&self, feature: &str) -> anyhow::Result<()> {
-        self.database().ensure_supports(feature).map_err(procedure::error)
+        self.database.ensure_supports(feature).map_err(procedure::error)
     }
 
     fn ensure_unclaimed(&self) -> anyhow::Result<()> {
@@ -133,21 +138,20 @@ impl Snapshot {
 
     /// The node that accepts writes, and its report.
     fn primary(&self) -> Option<(&str, &Report)> {
-        let record = self.record.as_ref()?;
-        Some((&record.primary, election::running_primary(record, &self.reports)?))
+        self.database.primary()
     }
 
     /// The standbys that the cluster would not promote, each with the reason.
     fn barred(&self, occasion: Occasion) -> BTreeMap<String, String> {
-        let mut barred = self.database().barred;
-        barred.extend(promotion::barred(&view_of(self.cib.clone()), &self.id, occasion));
+        let mut barred = self.database.barred.clone();
+        barred.extend(promotion::barred(&self.cluster.view, &self.id, occasion));
         barred
     }
 
     /// The report of a node that a command names.
     fn report(&self, node: &str) -> anyhow::Result<&Report> {
-        self.reports.get(node).ok_or_else(|| {
-            let running = Vec::from_iter(self.reports.keys().cloned()).join(", ");
+        self.database.reports.get(node).ok_or_else(|| {
+            let running = Vec::from_iter(self.database.reports.keys().cloned()).join(", ");
             let running = if running.is_empty() { "no node" } else { &running };
             let why =
                 self.absence(node).map(|state| format!(", which is {state}")).unwrap_or_default();
@@ -158,8 +162,7 @@ impl Snapshot {
 
     /// The state of a node, if it explains why no instance runs there.
     fn absence(&self, node: &str) -> Option<&'static str> {
-        let view = view_of(self.cib.clone());
-        let node = view.nodes.iter().find(|known| *known.name == *node)?;
+        let node = self.cluster.view.nodes.iter().find(|known| *known.name == *node)?;
         let states = [(!node.online, "offline"), (node.standby, "in standby")];
         states.into_iter().find(|(holds, _)| *holds).map(|(_, state)| state)
     }
@@ -169,7 +172,7 @@ impl Snapshot {
         let problem = |(node, report): (&String, &Report)| {
             Some(format!("{node}: {}", report.problem.as_ref()?))
         };
-        self.reports.iter().filter_map(problem).collect()
+        self.database.reports.iter().filter_map(problem).collect()
     }
 }
 

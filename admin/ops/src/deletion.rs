@@ -64,7 +64,7 @@ impl Stops {
         let info = cluster.info()?;
         if let Ok(recorded) = node::recorded(before, &info, &info.name, &updates) {
             let stopping = self::after(before, &recorded).map_err(crate::edit::refused)?;
-            disruption::ensure_none(before, &stopping)?;
+            disruption::ensure_none(cluster, before, &stopping)?;
         }
         // Without permission to write node attributes, delete directly, as cibadmin does.
         if cluster.request_if_allowed(Request::UpdateAttributes(updates))?.is_none() {

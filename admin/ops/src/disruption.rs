@@ -1,20 +1,22 @@
-//! Checks planned changes against holds, disruption limits and the copies of databases.
+//! Checks planned changes against holds, disruption limits and the copies of replicated services.
 //!
 //! Violations are determined by [`crm_guard`].
 
 use std::time::{Duration, Instant};
 
-use admin_base::dates::Date;
 use cib_xml::Doc;
 use crm_guard::Verdict;
 use crm_procedures::guard::{self, Objection, Rule, listed};
 use crm_scheduler::disruption;
 
 use crate::change::after;
-use crate::{Cluster, ErrorKind, node};
+use crate::{Cluster, ErrorKind, facts, node};
 
 /// Interval between checks while a change waits for a hold or limit.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a change waits for a standby to catch up without being told to. That is enough for one that has just
+/// started, and keeps the refusal prompt if one is broken.
+const BRIEF_WAIT: Duration = Duration::from_secs(5);
 
 /// The policy for a disruptive change.
 #[derive(Clone, Copy)]
@@ -31,7 +33,7 @@ pub enum DisruptionPolicy {
 }
 
 impl DisruptionPolicy {
-    /// Reject immediately.
+    /// Reject immediately, unless a standby is about to catch up.
     pub const NOW: DisruptionPolicy =
         DisruptionPolicy::Wait { max_wait: Duration::ZERO, on_wait: |_| {} };
 
@@ -61,6 +63,8 @@ impl Waiter {
         let DisruptionPolicy::Wait { max_wait, on_wait } = self.policy else {
             return Err(refusal(objections));
         };
+        let is_brief = objections.iter().all(|objection| objection.rule == Rule::Replication);
+        let max_wait = if is_brief { max_wait.max(BRIEF_WAIT) } else { max_wait };
         if self.began.elapsed() >= max_wait || !objections.iter().all(Objection::may_pass) {
             return Err(refusal(objections));
         }
@@ -83,17 +87,24 @@ fn reasons_to_wait(objections: &[Objection]) -> String {
     text
 }
 
-/// Objections to the change from `before` to `after`.
-pub fn objections(before: &Doc, after: &Doc) -> Vec<Objection> {
-    check(before, after).objections
+/// Objections to the change from `before`, the latest CIB of the cluster, to `after`.
+///
+/// # Errors
+/// As [`Cluster::ask`].
+pub fn objections(
+    cluster: &mut Cluster,
+    before: &Doc,
+    after: &Doc,
+) -> anyhow::Result<Vec<Objection>> {
+    Ok(check(cluster, before, after)?.objections)
 }
 
-pub(crate) fn check(before: &Doc, after: &Doc) -> Verdict {
+pub(crate) fn check(cluster: &mut Cluster, before: &Doc, after: &Doc) -> anyhow::Result<Verdict> {
     // A user who sees only part of the CIB, and thus no version, cannot plan.
-    if before.root().attr("epoch").is_none() {
-        return Verdict::default();
+    if before.root().attr("epoch").is_none() || !crm_guard::may_object(before) {
+        return Ok(Verdict::default());
     }
-    crm_guard::check_change(before, after, Date::now().time())
+    Ok(crm_guard::check_change(facts::with_cib(cluster, before.clone())?, after))
 }
 
 /// Whether there are holds or limits, and this user can check them.
@@ -105,8 +116,8 @@ pub(crate) fn is_guarded(cib: &Doc) -> bool {
 ///
 /// # Errors
 /// Lists the objections.
-pub fn ensure_none(before: &Doc, after: &Doc) -> anyhow::Result<()> {
-    let found = objections(before, after);
+pub fn ensure_none(cluster: &mut Cluster, before: &Doc, after: &Doc) -> anyhow::Result<()> {
+    let found = objections(cluster, before, after)?;
     if found.is_empty() { Ok(()) } else { Err(refusal(&found)) }
 }
 
@@ -124,24 +135,40 @@ pub(crate) fn refused(reasons: &str) -> anyhow::Error {
 /// # Errors
 /// Lists the objections.
 pub fn ensure_may_leave(cluster: &mut Cluster, node: Option<&str>) -> anyhow::Result<()> {
-    // A node may always leave if the cluster state cannot be read.
-    let Ok(cib) = cluster.cib() else { return Ok(()) };
-    let Ok(info) = cluster.info() else { return Ok(()) };
+    let mut waiter = Waiter::new(DisruptionPolicy::NOW);
+    loop {
+        // A node may always leave if the cluster state cannot be read.
+        let found = objections_to_leaving(cluster, node).unwrap_or_default();
+        if found.is_empty() {
+            return Ok(());
+        }
+        waiter.wait_or_refuse(&found)?;
+    }
+}
+
+fn objections_to_leaving(
+    cluster: &mut Cluster,
+    node: Option<&str>,
+) -> anyhow::Result<Vec<Objection>> {
+    let cib = cluster.cib()?;
+    let info = cluster.info()?;
     let node = node.unwrap_or(&info.name);
-    let stop = node::recorded(&cib, &info, node, &[node::shutdown(node)]);
-    let Ok(Ok(stopped)) = stop.map(|stop| after(&cib, &stop)) else { return Ok(()) };
-    let mut found = objections(&cib, &stopped);
+    let stop = node::recorded(&cib, &info, node, &[node::shutdown(node)])?;
+    let stopped = after(&cib, &stop).map_err(crate::edit::refused)?;
+    let mut found = objections(cluster, &cib, &stopped)?;
 
     // Whoever gives up quorum is shutting the cluster down, and its databases with it.
     if !found.is_empty() && !cluster.membership().is_ok_and(|ring| ring.has_quorum_without(&[node]))
     {
-        found.retain(|objection| !matches!(objection.rule, Rule::Copies { .. }));
+        found
+            .retain(|objection| !matches!(objection.rule, Rule::Copies { .. } | Rule::Replication));
     }
-    if found.is_empty() { Ok(()) } else { Err(refusal(&found)) }
+    Ok(found)
 }
 
 #[cfg(test)]
 mod tests {
+    use admin_base::dates::Date;
     use crm_api::Info;
     use membership_base::NodeId;
 
@@ -186,7 +213,10 @@ mod tests {
         let standby = |text: &str, node: &str| {
             let before = Doc::parse(text).unwrap();
             let operation = node::set(&before, &info, node, "standby", "on").unwrap();
-            ensure_none(&before, &after(&before, &operation).unwrap())
+            let after = after(&before, &operation).unwrap();
+            let facts = facts::Facts::new(info.clone(), before.into(), Date::now().time());
+            let found = crm_guard::check_change(facts, &after).objections;
+            if found.is_empty() { Ok(()) } else { Err(refusal(&found)) }
         };
         let refused = standby(&text, "a").unwrap_err();
         assert!(

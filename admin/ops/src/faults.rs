@@ -17,7 +17,7 @@ use crm_failover::services;
 use crm_scheduler::overview::NodeSort;
 use serde::Serialize;
 
-use self::baseline::{Baseline, Facts};
+use self::baseline::Baseline;
 use self::fault::Fault;
 use self::recovery::Durations;
 use self::scenarios::Scenarios;
@@ -241,8 +241,12 @@ pub fn explore(
 ) -> anyhow::Result<Report> {
     readiness::recheck(cluster)?;
     let denied = "the simulation needs the whole configuration, but ACLs restrict this user";
-    let facts = Facts::read(cluster)?.ok_or_else(|| ErrorKind::Denied.error(denied))?;
-    let cib = cluster.cib()?;
+    let facts = crate::facts::read(cluster)?;
+    if facts.is_restricted() {
+        return Err(ErrorKind::Denied.error(denied));
+    }
+
+    let cib = cib_xml::Doc::clone(&facts.cib);
     let durations = Durations::read(cluster, &view_of(cib.clone()))?;
     try_all(&Baseline::new(cib, &facts)?, &durations, pairs, &mut on_progress)
 }

@@ -1,12 +1,10 @@
 //! The fencing history.
 
 use crm_fencer::{Record, State};
-use crm_scheduler::overview::Overview;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::Cluster;
-use crate::outage::Outage;
 
 /// A fencing operation.
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -51,16 +49,4 @@ fn state_name(state: &State) -> &'static str {
         State::Done => "done",
         State::Failed(_) => "failed",
     }
-}
-
-/// Warns about a node that could not be powered on after fencing, unless it has rejoined or been removed since.
-pub(crate) fn left_off(failure: &Record, view: &Overview, away: &[Outage]) -> Option<String> {
-    let node = view.nodes.iter().find(|node| *node.name == *failure.target)?;
-    let at_ms = failure.at_s.saturating_mul(1000);
-    // A node fenced while still a member is recorded as absent slightly later.
-    let has_left_again = |away: &Outage| {
-        away.timeline.node == failure.target
-            && away.timeline.since_ms > at_ms.saturating_add(10_000)
-    };
-    failure.left_off().filter(|_| !node.online && !away.iter().any(has_left_again))
 }

@@ -1,6 +1,5 @@
 //! Begins and follows procedures. The DC carries them out; see [`crm_procedures`].
 
-mod facts;
 mod local;
 
 use std::time::{Duration, Instant};
@@ -13,11 +12,10 @@ use crm_procedures::kinds::{Restore, Work};
 use crm_procedures::step::{Cause, Failure};
 use crm_procedures::{Intent, Progress, State, engine, orders, registry};
 
-pub(crate) use self::facts::facts;
 use crate::disruption::{self, DisruptionPolicy, Waiter};
 pub use crate::procedure_list::{Procedure, ProcedureState, list};
 use crate::transaction::back_off;
-use crate::{Cluster, ErrorKind, procedure_list};
+use crate::{Cluster, ErrorKind, facts, procedure_list};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Longer than any step takes, apart from the time limits that the user has given.
@@ -99,7 +97,7 @@ pub(crate) fn objections(
     work: &Work,
     policy: DisruptionPolicy,
 ) -> anyhow::Result<Vec<Objection>> {
-    let facts = facts(cluster)?;
+    let facts = facts::read(cluster)?;
     if let Some(conflict) = registry::conflict(&facts.cib, facts.now, &work.claims(), None) {
         return Ok(vec![conflict]);
     }
@@ -235,7 +233,7 @@ pub(crate) fn ensure_may_disrupt(
 ) -> anyhow::Result<()> {
     let began = Instant::now();
     loop {
-        let facts = facts(cluster)?;
+        let facts = facts::read(cluster)?;
         let mut found = Vec::from_iter(registry::conflict(&facts.cib, facts.now, claims, None));
         found.extend(crm_guard::observe(&facts).guard.objections(disruption));
         if policy.is_forced() {

@@ -18,9 +18,8 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::edit::{self, no_such};
-use crate::procedure::facts;
 use crate::transaction::back_off;
-use crate::{Cluster, ErrorKind, change, disruption, node, now_ms};
+use crate::{Cluster, ErrorKind, change, disruption, facts, node, now_ms};
 
 /// The default time limit of each phase, in seconds.
 pub const TIMEOUT_S: u32 = 1800;
@@ -88,7 +87,7 @@ fn now_s() -> u64 {
 /// If quorum would be lost; without `force` also for a hold, a limit, or a service that cannot move.
 pub fn plan(cluster: &mut Cluster, new: &New, force: bool) -> anyhow::Result<Plan> {
     cluster.ensure_live()?;
-    let facts = facts(cluster)?;
+    let facts = facts::read(cluster)?;
     ensure_unclaimed(&facts.cib)?;
     if new.timeout_s == Some(0) {
         return Err(ErrorKind::Usage.error("the timeout must be at least 1 second"));
@@ -269,7 +268,7 @@ pub fn has_succeeded(cluster: &mut Cluster, id: u64) -> anyhow::Result<bool> {
 pub fn resume(cluster: &mut Cluster, force: bool) -> anyhow::Result<u64> {
     // Only a user who sees the whole cluster can judge its redundancy.
     cluster.membership()?;
-    let facts = facts(cluster)?;
+    let facts = facts::read(cluster)?;
     let old = read(&facts.cib)?.ok_or_else(|| no_such("there is no reboot to resume"))?;
     let has_failed = old.failure_at(now_s()).is_some();
     let mut new = if has_failed { old.resumed(now_s()) } else { old.clone() };

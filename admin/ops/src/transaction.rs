@@ -3,7 +3,7 @@
 //! Two changes can each respect the holds and disruption limits, and violate them together. So while the CIB
 //! has a hold or limit, a write is conditional on the version that was checked, and a conflict repeats all
 //! steps. That version covers the status too, where holds and running instances are recorded. The same goes
-//! for a change that stops a database server. Other writes are unconditional, so that they succeed
+//! for a change that stops a server of a replicated service. Other writes are unconditional, so that they succeed
 //! however often the status changes.
 
 use std::time::Duration;
@@ -139,7 +139,7 @@ impl Transaction {
             } else if is_checked && let Ok(next) = &next {
                 ensure_update_survives(&cib, next)?;
 
-                let verdict = disruption::check(&cib, next);
+                let verdict = disruption::check(cluster, &cib, next)?;
                 is_conditional |= verdict.reduces_copies;
                 if !verdict.objections.is_empty() {
                     waiter.wait_or_refuse(&verdict.objections)?;

@@ -88,7 +88,7 @@ fn seconds(ms: u32) -> f64 {
 }
 
 fn observe(cib: &Doc) -> Vec<Service> {
-    crm_guard::observe_update(&Facts::new(Arc::new(cib.clone()), Date::now().time()))
+    crm_guard::observe_update(&Facts::hypothetical(Arc::new(cib.clone()), Date::now().time()))
 }
 
 /// The ids of the clones, bundles and resources in them.

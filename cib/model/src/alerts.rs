@@ -35,6 +35,8 @@ pub struct Alert {
     pub urgent_only: bool,
     /// Whether to call the agent for [`UnresolvedProblem::NoFailover`].
     pub failover_readiness: bool,
+    /// Whether to call the agent when a problem of the cluster's health begins or ends.
+    pub health: bool,
 }
 
 /// A problem that the cluster cannot repair itself.
@@ -136,6 +138,7 @@ fn read(reader: &Reader<'_>, alert: Node<'_>, from: &[Node<'_>], now: Time) -> O
         params: params.iter().map(|(n, v)| (n.to_string(), v.to_string())).collect(),
         events: AlertEvents::read(alert),
         failover_readiness: meta.get("failover-readiness").and_then(parse_bool) == Some(true),
+        health: meta.get("health-changes").and_then(parse_bool) == Some(true),
         urgent_only: meta.get("urgent-only").and_then(parse_bool) == Some(true),
     })
 }

@@ -254,6 +254,10 @@ pub const ALERT_META: &[OptionDef] = &[
         Part::Controller,
         "Whether the alert agent is also called when a resource has nowhere to fail over",
     ),
+    option("health-changes", "false", Check::Bool).about(
+        Part::Controller,
+        "Whether the alert agent is also called when a problem that 'systole health' lists begins or ends",
+    ),
     option("urgent-only", "false", Check::Bool).about(
         Part::Controller,
         "Whether the alert agent is called only for problems that the cluster cannot repair automatically",

@@ -63,7 +63,9 @@ pub enum Dropped {
         resource: String,
         name: &'static str,
     },
-    /// An item that the latest major version does not support, and why.
+    /// A resource or template of a kind that the latest major version does not support, and why.
+    Resource(String),
+    /// Another item that it does not support, and why.
     Unsupported(String),
     /// A reference whose target no longer exists: it becomes a separate block.
     Reference {

@@ -77,7 +77,7 @@ fn dropped_items_are_reported() {
     let constraints = "<rsc_order id=\"o\" first=\"r\" then=\"n\"/>";
     let mut told = Vec::new();
     upgrade_with_progress(&mut cib("3.10", options, resources, constraints), None, &mut |step| {
-        if let Step::Dropped(Dropped::Unsupported(what)) = step {
+        if let Step::Dropped(Dropped::Resource(what) | Dropped::Unsupported(what)) = step {
             told.push(what.clone());
         }
     })

@@ -70,6 +70,7 @@ fn main() -> ExitCode {
         }
         Err(BinaryCommand::WatchDisks(disks, node)) => exit(watch_disks(&disks, node)),
         Err(BinaryCommand::Takeover(args, json)) => exit(cli_verbs::takeover(&args, json, &PROBES)),
+        Err(BinaryCommand::Check(args)) => exit(cli_verbs::check(&args, &PROBES)),
         Err(BinaryCommand::Doctor(args, json)) => exit(cli_verbs::doctor(&args, json, &PROBES)),
     }
 }

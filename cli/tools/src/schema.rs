@@ -97,7 +97,7 @@ fn log_dropped(dropped: &Dropped, verbose: usize) {
             "DEBUG: {block}: original element pointed to with @id-ref ({target}) disappeared \
              during upgrade"
         ),
-        Dropped::Unsupported(what) => errln!("WARNING: Dropping {what}"),
+        Dropped::Resource(what) | Dropped::Unsupported(what) => errln!("WARNING: Dropping {what}"),
         _ => {}
     }
 }

@@ -15,7 +15,7 @@ use cib_store::StoreError;
 use cib_xml::Doc;
 use crm_graph::ActionKind;
 use crm_scheduler::overview::{
-    NodeHistoryView, NodeSort, NodeView, Overview, Present, ReplicaView, RscView, overview,
+    NodeHistoryView, NodeSort, NodeView, Overview, Present, ReplicaView, RscView, overview_with,
 };
 use crm_scheduler::{PlanFlags, schedule_model};
 
@@ -153,7 +153,7 @@ impl Cluster {
         let now = Date::now().time();
         let doc = Arc::new(doc);
         let model = Arc::new(Model::from_doc(&doc, now));
-        let view = overview(model.clone(), now);
+        let view = overview_with(model.clone(), now, PlanFlags::default());
         Cluster::new(doc, model, view)
     }
 
@@ -166,8 +166,8 @@ impl Cluster {
     }
 
     fn new(doc: Arc<Doc>, model: Arc<Model>, view: Overview) -> Cluster {
-        for (_, text) in view.problems.iter().filter(|(error, _)| *error) {
-            admin_base::log::error("unpack", "unpack", text);
+        for problem in view.problems.iter().filter(|problem| problem.error) {
+            admin_base::log::error("unpack", "unpack", &problem.text);
         }
         Cluster { doc, model, view }
     }

@@ -138,7 +138,7 @@ pub(crate) fn preview_and_change(
     }
     let mut preview = match rolling {
         Some(rolling) => rolling.preview(session, before, after)?,
-        None => Preview::of(before, after)
+        None => Preview::of(session, before, after)?
             .with(&[], &admin_ops::change::doubtful_starts(session, after)?),
     };
     preview = preview.with(&notes.changes, &notes.warnings);
@@ -158,7 +158,7 @@ pub(crate) fn preview_and_change(
         return Ok(CHANGES_PENDING);
     }
     if session.is_live() && !session.force && rolling.is_none() {
-        disruption::ensure_none(before, after)?;
+        disruption::ensure_none(session, before, after)?;
     }
     if !asking.yes && !is_confirmed(session, &preview)? {
         return Ok(DECLINED);

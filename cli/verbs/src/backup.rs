@@ -123,10 +123,11 @@ fn restore_cluster(
     }
     session.check_restored(&before, &after)?;
     if !args.dry_run && !session.force {
-        disruption::ensure_none(&before, &after)?;
+        disruption::ensure_none(session, &before, &after)?;
     }
     let restore = Restore::of_cluster(backup, session)?;
-    let mut preview = Preview::of(&before, &after).with(&restore.changes, &restore.warnings);
+    let mut preview =
+        Preview::of(session, &before, &after)?.with(&restore.changes, &restore.warnings);
     preview.left_alone = left_alone;
     confirmed(preview, args, session.json, || {
         let force = session.force;

@@ -10,11 +10,13 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use admin_ops::settings::CONF;
+use admin_ops::status::health::{Code, Problem};
 use crm_api::exit;
 use crm_fencer::Severity;
 use membership_conf::{Config, Node};
 use serde::Serialize;
 
+use self::facts::Depth;
 use crate::print_json;
 pub(crate) use facts::{others, running};
 
@@ -115,9 +117,18 @@ struct Finding {
     remedy: String,
 }
 
+/// The findings for `systole check`. The running cluster tests the agents and fence devices itself.
+pub(crate) fn problems(conf: &Path, probes: &Probes) -> Vec<Problem> {
+    let found = examine(&facts::gather(conf, None, Depth::Host, probes));
+    let problem = |finding: Finding| {
+        Problem::new(Code::HostProblem, format!("On this host, {}", finding.what), finding.remedy)
+    };
+    found.into_iter().map(problem).collect()
+}
+
 /// Prints the findings. Exit status: 0 for none, 1 if the node cannot work, 190 for warnings only.
 pub fn run(args: &Args, json: bool, probes: &Probes) -> i32 {
-    let found = examine(&facts::gather(&args.config, args.cib.as_deref(), probes));
+    let found = examine(&facts::gather(&args.config, args.cib.as_deref(), Depth::Agents, probes));
     match json {
         true => print_json(&found),
         false => out!("{}", text(&found)),

@@ -1,12 +1,13 @@
 //! `systole explain`: reasons for the placement of a resource, and for each planned action.
 
-use admin_ops::outage::{self, Outage};
-use admin_ops::{Cluster, explain, model_of};
+use admin_ops::status::ClusterState;
+use admin_ops::status::health::{Code, Problem};
+use admin_ops::{Cluster, explain, facts};
 use cib_xml::Doc;
 use crm_scheduler::explain::{action_lines, explain_plan};
 
-use crate::print_json;
 use crate::session::Session;
+use crate::{health, print_json};
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -17,60 +18,79 @@ pub(crate) struct Args {
     node: Option<String>,
 }
 
-/// Prints the explanation and any absent nodes, which may be why a resource is misplaced or nothing happens.
+/// Prints the explanation, and the problems and absent nodes that may be why a resource is misplaced or nothing
+/// happens.
 pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<()> {
-    let (doc, away) = read_state(session)?;
-    tell(args, doc, session.json, &away)?;
-    if !session.json {
-        out!("{}", missing(&away));
+    let cluster = facts::state(session)?;
+    let node = args.node.as_deref();
+    match (&args.resource, session.json) {
+        (Some(resource), true) => print_json(&resource_json(&cluster, resource, node)?),
+        (Some(resource), false) => out!("{}", resource_text(&cluster, resource, node)?),
+        (None, true) => print_json(&explain_plan(&cluster.model, cluster.now)),
+        (None, false) => out!("{}", plan_text(&cluster)),
     }
     Ok(())
 }
 
 /// Explains a resource's placement, or why it is stopped, as text.
 pub(crate) fn text(cluster: &mut Cluster, resource: &str) -> anyhow::Result<String> {
-    let (doc, away) = read_state(cluster)?;
-    Ok(format!("{}{}", explain::of(doc, resource, None)?, missing(&away)))
+    resource_text(&facts::state(cluster)?, resource, None)
 }
 
-fn read_state(cluster: &mut Cluster) -> anyhow::Result<(Doc, Vec<Outage>)> {
-    let doc = cluster.cib()?;
-    let info = cluster.info()?;
-    let outages = outage::with_disk_faults(outage::present(cluster, &info)?, &doc);
-    Ok((doc, outages))
+fn resource_text(
+    cluster: &ClusterState,
+    resource: &str,
+    node: Option<&str>,
+) -> anyhow::Result<String> {
+    let explanation = explain::of(Doc::clone(&cluster.cib), resource, node)?;
+    let problems = explain::problems(cluster, Some(resource));
+    Ok(format!("{explanation}{}{}", paragraph(&problems), missing(cluster)))
 }
 
-fn missing(away: &[Outage]) -> String {
-    let line =
-        |away: &Outage| format!("Node {} is not a member: {}\n", away.timeline.node, away.since());
-    away.iter().map(line).collect()
-}
-
-fn tell(args: &Args, doc: Doc, json: bool, away: &[Outage]) -> anyhow::Result<()> {
-    match &args.resource {
-        Some(resource) => {
-            let explanation = explain::of(doc, resource, args.node.as_deref())?;
-            if json {
-                let mut all = serde_json::to_value(&explanation)?;
-                if !away.is_empty() {
-                    all["absences"] = serde_json::to_value(away)?;
-                }
-                print_json(&all);
-            } else {
-                out!("{explanation}");
-            }
-        }
-        None => {
-            let (model, now) = model_of(doc);
-            let actions = explain_plan(&model, now);
-            if json {
-                print_json(&actions);
-            } else if actions.is_empty() {
-                outln!("Nothing to do.");
-            } else {
-                out!("{}", action_lines(&actions));
-            }
-        }
+fn resource_json(
+    cluster: &ClusterState,
+    resource: &str,
+    node: Option<&str>,
+) -> anyhow::Result<serde_json::Value> {
+    let mut all = serde_json::to_value(explain::of(Doc::clone(&cluster.cib), resource, node)?)?;
+    all["problems"] = serde_json::to_value(explain::problems(cluster, Some(resource)))?;
+    if !cluster.outages.is_empty() {
+        all["absences"] = serde_json::to_value(&cluster.outages)?;
     }
-    Ok(())
+    Ok(all)
+}
+
+fn plan_text(cluster: &ClusterState) -> String {
+    let actions = explain_plan(&cluster.model, cluster.now);
+    let mut problems = explain::problems(cluster, None);
+
+    // The actions and the absent nodes are listed anyway.
+    problems.retain(|problem| match problem.code {
+        Code::ResourceUnchecked => false,
+        Code::NodeOffline => !cluster.outages.iter().any(|away| problem.is_on(&away.timeline.node)),
+        _ => true,
+    });
+
+    let plan = match (actions.is_empty(), problems.is_empty()) {
+        (false, _) => action_lines(&actions),
+        (true, true) => "Nothing to do.\n".to_owned(),
+        (true, false) => "No action is planned.\n".to_owned(),
+    };
+    format!("{plan}{}{}", paragraph(&problems), missing(cluster))
+}
+
+fn paragraph(problems: &[Problem]) -> String {
+    if problems.is_empty() {
+        return String::new();
+    }
+    let lines: String = health::lines(problems).lines().map(|line| format!("  {line}\n")).collect();
+    format!("\nProblems:\n{lines}")
+}
+
+fn missing(cluster: &ClusterState) -> String {
+    let mut text = String::new();
+    for away in &cluster.outages {
+        text += &format!("Node {} is not a member: {}\n", away.timeline.node, away.since());
+    }
+    text
 }

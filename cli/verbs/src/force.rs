@@ -3,7 +3,7 @@
 use clap::{Arg, ArgAction, Command};
 
 /// Nouns and verbs, at any level, on which the option has no effect.
-const UNUSED: &str = "agents audit cleanup compare completion daemon demo describe diff doctor explain failcount \
+const UNUSED: &str = "agents audit check cleanup compare completion daemon demo describe diff doctor explain failcount \
     fence keygen list man membership quorum readiness rekey relations reload remote replay sbd schemas secret \
     show status support-bundle verify watch witness";
 

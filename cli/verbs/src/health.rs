@@ -2,7 +2,7 @@
 
 use admin_ops::error::full_text;
 use admin_ops::status;
-use admin_ops::status::health::{Health, State};
+use admin_ops::status::health::{Health, Problem, State};
 use common_text::single_line;
 
 use crate::options::Options;
@@ -31,12 +31,26 @@ fn print(health: &Health) {
         State::Critical => "CRITICAL",
         State::Unknown => "UNKNOWN",
     };
-    // Monitoring programs read what follows a '|' as performance data.
-    let plain = |text: &str| single_line(text).replace('|', "/");
-
     outln!("{state}: {}", plain(&health.summary));
-    for problem in &health.problems {
-        outln!("{} {}: {}", problem.severity.name(), problem.code.name(), plain(&problem.cause));
-        outln!("  {}", plain(&problem.remedy));
+    out!("{}", lines(&health.problems));
+}
+
+/// Two lines for each problem: its cause, and its remedy.
+pub(crate) fn lines<'a>(problems: impl IntoIterator<Item = &'a Problem>) -> String {
+    let mut text = String::new();
+    for Problem { severity, code, cause, remedy, .. } in problems {
+        text += &format!(
+            "{} {}: {}\n  {}\n",
+            severity.name(),
+            code.name(),
+            plain(cause),
+            plain(remedy)
+        );
     }
+    text
+}
+
+/// Monitoring programs read what follows a '|' as performance data.
+fn plain(text: &str) -> String {
+    single_line(text).replace('|', "/")
 }

@@ -42,6 +42,7 @@ mod apply;
 mod audit;
 mod backup;
 mod candidates;
+mod check;
 mod cib;
 mod cluster;
 mod compare;
@@ -56,6 +57,7 @@ mod editor;
 mod explain;
 mod force;
 mod health;
+mod help;
 mod history;
 mod import;
 mod incident;
@@ -95,6 +97,7 @@ use admin_base::error::ToolError;
 use admin_ops::error::full_text as text_of;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
+pub use crate::check::{Args as CheckArgs, run as check};
 pub use crate::doctor::{Args as DoctorArgs, Probes, run as doctor};
 use crate::options::Options;
 use crate::session::Session;
@@ -181,6 +184,8 @@ pub enum BinaryCommand {
     Keygen(PathBuf, bool),
     /// Watch these disks for messages to the host with this name.
     WatchDisks(Vec<PathBuf>, Option<String>),
+    /// Run [`check`](check()).
+    Check(CheckArgs),
     /// Run [`doctor`], with JSON output if the flag is set.
     Doctor(DoctorArgs, bool),
     /// Run [`takeover`], with JSON output if the flag is set.
@@ -232,8 +237,13 @@ enum Noun {
     /// The exit status is 0 if all is fine, 1 if the cluster is degraded, 2 if a service is down or data is at
     /// risk, and 3 if the state is unknown, as when the daemon cannot be asked.
     Health,
-    /// Explain resource placement and planned actions
+    /// Explain why a resource is where it is, or what the cluster does next
     Explain(explain::Args),
+    /// Show what would fail next: failover readiness, fencing, this host and the configuration
+    ///
+    /// Lists the present problems and the risks, the most severe first. The exit status is 0 if there are only
+    /// notices, 1 if a service is down or data is at risk, and 190 otherwise.
+    Check(CheckArgs),
     /// Apply a configuration file, after previewing its effects
     Apply(apply::Args),
     /// Confirm a change made with --confirm-within
@@ -326,7 +336,7 @@ enum Noun {
     Verify(verify::Args),
     /// Show whether each running resource could fail over, and why a node could not take over
     ///
-    /// The exit status is 190 if a resource has nowhere to fail over.
+    /// It covers the fence, the quorum and the data too. The exit status is 190 if a resource cannot fail over.
     Readiness(readiness::Args),
     /// Collect diagnostic data for troubleshooting
     SupportBundle(report::Args),
@@ -378,7 +388,8 @@ impl Noun {
 
 /// Builds the complete clap command.
 fn command() -> clap::Command {
-    force::described(options::added(Cli::command())).after_long_help(outcome::help())
+    let command = force::described(options::added(Cli::command()));
+    help::grouped(command).after_long_help(outcome::help())
 }
 
 /// Runs a command line (program name first). Returns the exit status, or the command that the
@@ -427,6 +438,10 @@ pub fn run(
         Noun::Remote(args) => return Err(BinaryCommand::Remote(args)),
         Noun::Keygen { out } => return Err(BinaryCommand::Keygen(out, cli.json)),
         Noun::Doctor(args) => return Err(BinaryCommand::Doctor(args, cli.json)),
+        Noun::Check(mut args) => {
+            args.options = options;
+            return Err(BinaryCommand::Check(args));
+        }
         Noun::Takeover(args) => return Err(BinaryCommand::Takeover(args, cli.json)),
         Noun::Demo(args) => demo::run(&args, tools.names).map(|()| 0),
         Noun::Completion { shell, program } => {
@@ -562,6 +577,7 @@ fn execute(noun: Noun, session: &mut Session) -> anyhow::Result<()> {
         | Noun::Keygen { .. }
         | Noun::Demo(_)
         | Noun::Doctor(_)
+        | Noun::Check(_)
         | Noun::Health
         | Noun::Compare(_)
         | Noun::Takeover(_)

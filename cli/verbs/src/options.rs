@@ -10,10 +10,11 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 const DEFAULT_WAIT: &str = "3600";
 
 /// Nouns that accept `--file`, and whether their changes support preview and waiting.
-const NOUNS: [(&str, bool); 18] = [
+const NOUNS: [(&str, bool); 19] = [
     ("acl", true),
     ("alert", true),
     ("apply", false),
+    ("check", false),
     ("cib", true),
     ("config", true),
     ("constraint", true),

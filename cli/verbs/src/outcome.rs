@@ -26,7 +26,7 @@ pub(crate) const STATUSES: [(i32, &str); 16] = [
     (124, "timed out"),
     (
         190,
-        "success with warnings (doctor, readiness, stonith audit, stonith drill, verify --faults)",
+        "success with warnings (check, doctor, readiness, stonith audit, stonith drill, verify --faults)",
     ),
 ];
 

@@ -2,7 +2,7 @@
 
 use admin_ops::change::{differences, effects};
 use admin_ops::disruption::objections;
-use admin_ops::{advice, deletion};
+use admin_ops::{Cluster, advice, deletion};
 use cib_xml::Doc;
 use serde::Serialize;
 
@@ -51,7 +51,7 @@ pub(crate) enum Outcome {
 
 impl Preview {
     /// The change from `before` to `after`.
-    pub(crate) fn of(before: &Doc, after: &Doc) -> Preview {
+    pub(crate) fn of(cluster: &mut Cluster, before: &Doc, after: &Doc) -> anyhow::Result<Preview> {
         let changes = differences(before, after);
         let (mut actions, mut warnings, mut outcome) =
             (Vec::new(), Vec::new(), Outcome::NothingToDo);
@@ -59,9 +59,9 @@ impl Preview {
             (actions, warnings, outcome) =
                 (effects(after), advice::new(before, after), Outcome::Outstanding);
             warnings.extend(deletion::warning(before, after));
-            warnings.extend(objections(before, after).iter().map(ToString::to_string));
+            warnings.extend(objections(cluster, before, after)?.iter().map(ToString::to_string));
         }
-        Preview { changes, effects: actions, warnings, left_alone: Vec::new(), outcome }
+        Ok(Preview { changes, effects: actions, warnings, left_alone: Vec::new(), outcome })
     }
 
     pub(crate) fn print(&self) {

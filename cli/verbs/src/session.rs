@@ -290,7 +290,8 @@ impl Session {
         if !wrong.is_empty() {
             return Err(ErrorKind::Invalid.error(wrong.join("; ")));
         }
-        let preview = Preview::of(before, after).with(&[], &change::doubtful_starts(self, after)?);
+        let preview =
+            Preview::of(self, before, after)?.with(&[], &change::doubtful_starts(self, after)?);
         self.is_outstanding |= preview.outcome == Outcome::Outstanding;
         preview.tell(self.json);
         Ok(())

@@ -43,15 +43,21 @@ impl Rolling {
     /// Previews a change as a rolling update.
     pub(crate) fn preview(
         &self,
-        session: &Session,
+        session: &mut Session,
         before: &Doc,
         after: &Doc,
     ) -> anyhow::Result<Preview> {
-        Rolling::preview_with(&self.policy(session)?, before, after)
+        let policy = self.policy(session)?;
+        Rolling::preview_with(session, &policy, before, after)
     }
 
-    fn preview_with(policy: &Policy, before: &Doc, after: &Doc) -> anyhow::Result<Preview> {
-        let mut preview = Preview::of(before, after);
+    fn preview_with(
+        session: &mut Session,
+        policy: &Policy,
+        before: &Doc,
+        after: &Doc,
+    ) -> anyhow::Result<Preview> {
+        let mut preview = Preview::of(session, before, after)?;
         if policy.refresh.is_some() {
             preview.outcome = Outcome::Outstanding;
         }
@@ -64,7 +70,7 @@ impl Rolling {
             }
             let planned = update::plan(before, after, policy)?;
             // These objections are to restarting all instances together.
-            let objections = admin_ops::disruption::objections(before, after);
+            let objections = admin_ops::disruption::objections(session, before, after)?;
             preview.warnings.retain(|text| objections.iter().all(|one| one.to_string() != *text));
             preview.warnings.extend(planned.warnings);
             preview.effects = planned.effects;
@@ -122,7 +128,7 @@ impl Rolling {
         session.check(&before, Some(&after))?;
         let policy =
             Policy { refresh: update::refreshed_by(&before, id, words), ..self.policy(session)? };
-        let preview = Rolling::preview_with(&policy, &before, &after)?;
+        let preview = Rolling::preview_with(session, &policy, &before, &after)?;
         if session.previews(&preview) {
             return Ok(());
         }

@@ -12,6 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use cib_model::{Alert, AlertEvents, UnresolvedProblem, exit_status_text};
+use crm_service::{Code, Problem, Subject};
 
 /// Maximum number of queued calls per recipient.
 const WAITING_MAX: usize = 256;
@@ -92,6 +93,21 @@ pub enum Event {
         /// Whether the problem has cleared.
         over: bool,
     },
+    /// A problem that `systole health` lists has persisted or cleared.
+    Health {
+        problem: Problem,
+        /// Whether the problem has cleared.
+        over: bool,
+    },
+}
+
+/// The result of one of the DC's periodic checks of the health.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Findings {
+    /// All problems except notices.
+    pub problems: Vec<Problem>,
+    /// Those that the cluster cannot repair, as urgent and failover alerts name them.
+    pub unresolved: BTreeSet<UnresolvedProblem>,
 }
 
 /// Cause of a failed fencing operation.
@@ -171,6 +187,8 @@ pub struct Alerts {
     recipients: BTreeMap<String, Recipient>,
     /// Current problems that the cluster cannot repair, and whether each has been reported.
     unresolved_problems: BTreeMap<UnresolvedProblem, bool>,
+    /// Current problems of the health, and whether each has been reported. The text of one may change.
+    health: BTreeMap<(Code, Subject), (Problem, bool)>,
     events: u64,
     calls: u64,
     effects: VecDeque<Effect>,
@@ -192,19 +210,41 @@ impl Alerts {
         self.config.iter().any(|alert| alert.events.attributes.is_some())
     }
 
-    /// Whether any agent is called for problems that the cluster cannot repair.
+    /// Whether any agent is called for [`Findings`].
     pub fn reports_problems(&self) -> bool {
-        self.config.iter().any(|alert| alert.urgent_only) || self.reports_failover()
+        self.config
+            .iter()
+            .any(|alert| alert.urgent_only || alert.failover_readiness || alert.health)
     }
 
-    /// Whether any agent is called for resources that have nowhere to fail over.
-    pub fn reports_failover(&self) -> bool {
-        self.config.iter().any(|alert| alert.failover_readiness)
+    /// Takes the result of a periodic check. A problem is reported when two consecutive checks have found it,
+    /// and again when it clears.
+    pub fn found(&mut self, at_ms: u64, findings: Findings) {
+        self.unresolved_problems(at_ms, findings.unresolved);
+
+        let mut before = std::mem::take(&mut self.health);
+        let mut begun = Vec::new();
+        for problem in findings.problems {
+            let key = (problem.code, problem.subject.clone());
+            if self.health.contains_key(&key) {
+                continue;
+            }
+            let was_told = before.remove(&key).map(|(_, was_told)| was_told);
+            if was_told == Some(false) {
+                begun.push(problem.clone());
+            }
+            self.health.insert(key, (problem, was_told.is_some()));
+        }
+
+        for (problem, _) in before.into_values().filter(|(_, was_told)| *was_told) {
+            self.event(at_ms, &Event::Health { problem, over: true });
+        }
+        for problem in begun {
+            self.event(at_ms, &Event::Health { problem, over: false });
+        }
     }
 
-    /// Updates the set of problems that the cluster cannot repair; call periodically. A problem is reported
-    /// when two consecutive calls contain it, and again when it clears.
-    pub fn unresolved_problems(&mut self, at_ms: u64, found: BTreeSet<UnresolvedProblem>) {
+    fn unresolved_problems(&mut self, at_ms: u64, found: BTreeSet<UnresolvedProblem>) {
         let before = std::mem::take(&mut self.unresolved_problems);
         let found: BTreeSet<_> = found.into_iter().map(|new| as_known(&before, new)).collect();
         for (trouble, _) in before.iter().filter(|(known, told)| **told && !found.contains(*known))
@@ -226,6 +266,7 @@ impl Alerts {
     /// Discards the tracked problems because this node no longer reports them.
     pub fn clear_problems(&mut self) {
         self.unresolved_problems.clear();
+        self.health.clear();
     }
 
     /// Number of queued and in-flight calls.
@@ -346,6 +387,7 @@ fn wants(alert: &Alert, event: &Event) -> bool {
             return alert.failover_readiness;
         }
         Event::UnresolvedProblem { .. } => alert.urgent_only,
+        Event::Health { .. } => true,
         _ => !alert.urgent_only,
     };
     is_for_it && selects(alert, event)
@@ -360,6 +402,7 @@ fn selects(alert: &Alert, event: &Event) -> bool {
         }
         Event::Fencing { .. } | Event::Readiness { .. } => alert.events.fencing,
         Event::Resource { .. } | Event::UnresolvedProblem { .. } => alert.events.resources,
+        Event::Health { .. } => alert.health,
         Event::Attribute { name, .. } => {
             let names = alert.events.attributes.as_ref();
             names.is_some_and(|names| names.is_empty() || names.contains(name))
@@ -433,6 +476,16 @@ fn details(event: &Event) -> Vec<(&'static str, String)> {
             ("attribute_value", value.clone().unwrap_or_default()),
         ],
         Event::UnresolvedProblem { trouble, over } => problem_details(trouble, *over),
+        Event::Health { problem, over } => vec![
+            ("kind", "health".to_owned()),
+            ("code", problem.code.name().to_owned()),
+            ("severity", problem.severity.name().to_owned()),
+            ("rsc", problem.subject.resource.clone().unwrap_or_default()),
+            ("node", problem.subject.nodes.join(",")),
+            ("rc", i32::from(!over).to_string()),
+            ("desc", problem.cause.clone()),
+            ("remedy", problem.remedy.clone()),
+        ],
     }
 }
 
@@ -538,6 +591,32 @@ mod tests {
         assert_eq!(
             told(&URGENT.replace("urgent-only", "failover-readiness")),
             ["failover db 1 first", "failover db 0 no longer lacks a node to fail over to"]
+        );
+    }
+
+    #[test]
+    fn health_alerts_are_opt_in_and_report_each_lasting_problem_once() {
+        let down = |cause: &str| vec![Problem::new(Code::ServiceDown, cause, "Repair it").of("db")];
+        let told = |meta: &str| {
+            let mut machine = configured(&format!("<alert id='a' path='/x'>{meta}</alert>"));
+            let mut told = Vec::new();
+            for problems in [down("brief"), vec![], down("a"), down("b"), down("c"), vec![], vec![]]
+            {
+                machine.found(0, Findings { problems, ..Findings::default() });
+                for (id, text) in
+                    calls(&mut machine, &["_kind", "_code", "_severity", "_rsc", "_rc", "_desc"])
+                {
+                    machine.ended(id, Ok(()));
+                    told.push(text);
+                }
+            }
+            told
+        };
+
+        assert!(told("").is_empty() && told(URGENT).is_empty());
+        assert_eq!(
+            told(&URGENT.replace("urgent-only", "health-changes")),
+            ["health service-down critical db 1 b.", "health service-down critical db 0 c."]
         );
     }
 

@@ -27,7 +27,6 @@ use crm_logging::{Log, panics};
 use crm_node::{Driver, Input, Node, Query};
 use crm_runner::{Agents, KillHandles, StartParams};
 use crm_settings::environment::Environment;
-use membership_base::Instant;
 use sd_notify::NotifyState;
 use tokio::sync::mpsc;
 use tracing::{info, warn};
@@ -56,9 +55,6 @@ use load::LoadMeter;
 use reboot_worker::RebootWorker;
 use vip_watcher::Vips;
 
-/// Polling interval for problems that the cluster cannot repair. A problem is reported when it is found
-/// twice.
-const POLL_INTERVAL: Duration = Duration::from_secs(45);
 /// The number of inputs that are handled before the timers are checked again.
 const BURST: usize = 64;
 /// Timeout for pending disk writes on exit.
@@ -123,8 +119,6 @@ struct Daemon {
     views: u64,
     load: LoadMeter,
     reboot_worker: RebootWorker,
-    /// Time of the last poll for problems that the cluster cannot repair.
-    polled_at: Instant,
     requests: ipc::Requests,
     remote: ipc::Remote,
     /// Tools that wait for a reply.
@@ -155,7 +149,7 @@ impl Daemon {
                 self.input(Input::Load(load));
             }
             self.reboot_worker.update(&self.node);
-            self.poll_problems();
+            self.check_health();
             self.preflight.update(&self.node);
             let beat = self.beat_interval();
             let wait =
@@ -198,32 +192,6 @@ impl Daemon {
                 return Ok(status);
             }
         }
-    }
-
-    /// Polls periodically for problems that the cluster cannot repair, if an alert agent is configured for
-    /// them.
-    fn poll_problems(&mut self) {
-        let now = self.clock.now();
-        if now.since(self.polled_at) < POLL_INTERVAL {
-            return;
-        }
-        self.polled_at = now;
-        let Some((cib, time)) = self.node.problem_check_input(now) else { return };
-        let checked = self.node.alerts_on_failover().then(|| self.node.readiness_results());
-        let sender = self.sender.clone();
-        tokio::task::spawn_blocking(move || {
-            // A panic is logged and only skips this poll.
-            let find = || {
-                let mut found = crm_scheduler::overview::unresolved_problems(&cib, time);
-                found.extend(
-                    checked.iter().flat_map(|results| crm_failover::problems(&cib, time, results)),
-                );
-                found
-            };
-            if let Ok(found) = panics::contain(find) {
-                sender.send_from_thread(Input::UnresolvedProblems(found).into());
-            }
-        });
     }
 
     /// Acts on SBD messages from other nodes.

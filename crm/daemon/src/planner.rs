@@ -140,14 +140,22 @@ pub(crate) fn compute(
 
 /// A round of decisions about procedures; `None` if the scheduler fails. The node requests one at a time.
 pub(crate) async fn decide_procedures(job: Job) -> Option<Round> {
-    let (done, observed) = oneshot::channel();
+    on_thread("systole-steps", move || crm_guard::run(&job)).await
+}
+
+/// Runs work that uses the scheduler on a thread with a large enough stack; `None` if it panics.
+pub(crate) async fn on_thread<T: Send + 'static>(
+    name: &str,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Option<T> {
+    let (done, result) = oneshot::channel();
     let work = move || {
         // The receiver is gone if the daemon is exiting.
-        let _ = done.send(panics::contain(|| crm_guard::run(&job)));
+        let _ = done.send(panics::contain(work));
     };
-    let thread = std::thread::Builder::new().name("systole-steps".to_owned());
+    let thread = std::thread::Builder::new().name(name.to_owned());
     thread.stack_size(STACK).spawn(work).ok()?;
-    observed.await.ok()?.ok()
+    result.await.ok()?.ok()
 }
 
 #[cfg(test)]

@@ -41,12 +41,27 @@ pub enum Failover {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Assessment {
     pub name: String,
+    /// The node whose loss is assessed: for a service on a guest node, the guest's host.
+    pub host: String,
+    /// Whether the service is down until that node has been fenced.
+    pub needs_fence: bool,
+    /// Whether it runs only in a partition with quorum.
+    pub needs_quorum: bool,
+    /// Where it would run, if the fence and the quorum allow that.
     pub failover: Failover,
     /// The state of each node, by name.
     pub nodes: Vec<(String, Candidate)>,
+    /// Its index in the [`Survey`].
+    at: usize,
 }
 
 impl Assessment {
+    /// The services that this one may need: it follows them in a group, an order or a colocation.
+    pub fn prerequisites<'a>(&self, survey: &Survey<'a>) -> Vec<&'a str> {
+        let found = survey.prerequisites.of(self.at);
+        found.into_iter().map(|at| survey.services[at].name).collect()
+    }
+
     fn has_defect(&self) -> bool {
         self.nodes.iter().any(|(_, state)| matches!(state, Candidate::NotReady { .. }))
     }
@@ -120,7 +135,21 @@ fn assess_where(
             true => Failover::Unknown("the cluster is too large to plan every failover".to_owned()),
             false => Failover::Nowhere,
         };
-        let assessment = Assessment { name: service.name.to_owned(), failover, nodes };
+
+        // The other instances of a clone keep serving while the lost node is being fenced.
+        let has_twin = service.nodes.len() > 1 && promoted_on(survey, at).is_none();
+        let meta = &view.resources[service.placed[0]].meta;
+        let requires =
+            meta.iter().find(|(name, _)| &**name == "requires").map(|(_, value)| &**value);
+        let assessment = Assessment {
+            name: service.name.to_owned(),
+            host: view.nodes[host].name.to_string(),
+            needs_fence: !has_twin && !matches!(requires, Some("nothing" | "quorum")),
+            needs_quorum: requires != Some("nothing"),
+            failover,
+            nodes,
+            at,
+        };
         if is_wanted(&assessment) {
             by_host.entry(host).or_default().push((at, assessment));
         }

@@ -17,13 +17,14 @@ mod survey;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cib_model::{Model, Time, UnresolvedProblem};
+use cib_model::{Model, Time};
 use cib_xml::Doc;
 use crm_readiness::{Check, Results};
 use crm_scheduler::overview::overview;
 
 pub use assessment::{Assessment, Effort, Failover, assess, stranded};
 pub use preview::doubtful_starts;
+pub use requirements::parameters;
 pub use survey::{Ban, Candidate, Survey};
 
 /// The distinct checks that a member has to run.
@@ -35,11 +36,4 @@ pub fn checks(cib: &Arc<Doc>, now: Time, node: &str) -> Vec<Check> {
     let mut seen = BTreeSet::new();
     all.retain(|check| seen.insert(check.id()));
     all
-}
-
-/// The resources of [`stranded`], for alerts.
-pub fn problems(cib: &Arc<Doc>, now: Time, results: &Results) -> Vec<UnresolvedProblem> {
-    let view = overview(Arc::new(Model::from_doc(cib, now)), now);
-    let problem = |one: Assessment| UnresolvedProblem::NoFailover(one.name.clone(), one.warning());
-    stranded(&view, results).into_iter().map(problem).collect()
 }

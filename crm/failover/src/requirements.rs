@@ -54,9 +54,17 @@ impl Mode {
 
 /// The parameters of a resource on a node.
 pub(crate) fn params(view: &Overview, ix: usize, node: usize) -> Attrs {
+    parameters(view, ix, Some(node))
+}
+
+/// The parameters of a resource, with templates and rules applied. Without a node, no rule on a node attribute
+/// finds one.
+pub fn parameters(view: &Overview, ix: usize, node: Option<usize>) -> Attrs {
     let blocks = || lineage(view, ix).map(|ix| &view.resources[ix].def.params);
     let (mut attrs, mut params) = (Attrs::new(), Attrs::new());
-    if blocks().any(|blocks| blocks.have_rules()) {
+    if let Some(node) = node
+        && blocks().any(|blocks| blocks.have_rules())
+    {
         view.nodes[node].attrs.iter().for_each(|(name, value)| attrs.set_str(name, value));
     }
     let now = Some(view.model().now);

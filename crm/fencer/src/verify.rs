@@ -57,11 +57,13 @@ struct Task {
     failures: u32,
     /// The last result contradicted the device, and the node has not restarted since.
     was_contradicted: bool,
+    /// No member has a result yet, so the check does not wait for the device's cooldown.
+    is_first: bool,
 }
 
 impl Task {
     fn new(due: Instant) -> Task {
-        Task { due, failures: 0, was_contradicted: false }
+        Task { due, failures: 0, was_contradicted: false, is_first: false }
     }
 
     /// Counts a result, and returns whether it is certain enough to be reported.
@@ -69,6 +71,7 @@ impl Task {
     /// A contradiction makes the device unusable, so it has to be seen twice in a row. Between the two checks,
     /// the ring has delivered messages with the node as a member, so the node was running after the first one.
     fn count(&mut self, problem: Option<&str>) -> bool {
+        self.is_first = false;
         let is_contradicted = problem.is_some_and(|reason| reason.contains(WRONG_HOST));
         let was_contradicted = std::mem::replace(&mut self.was_contradicted, is_contradicted);
         self.failures = if problem.is_some() { self.failures.saturating_add(1) } else { 0 };
@@ -253,7 +256,8 @@ impl Fencer {
 
             let is_urgent = self.is_first_to_check(key);
             let task = self.verifier.tasks.entry(key.clone()).or_insert(Task::new(due));
-            if is_urgent && task.failures == 0 {
+            task.is_first = is_urgent && task.failures == 0;
+            if task.is_first {
                 task.due = task.due.min(now);
             }
         }
@@ -339,8 +343,11 @@ impl Fencer {
             _ => true,
         };
         let free = tasks.iter().filter(|(key, _)| is_free(&key.0) && is_useful(key));
-        let due = |(device, _): &Key, task: &Task| rests.get(device).max(Some(&task.due)).copied();
-        free.filter_map(|(key, task)| Some((due(key, task)?, key))).min()
+        let due = |(device, _): &Key, task: &Task| match rests.get(device) {
+            Some(until) if !task.is_first => task.due.max(*until),
+            _ => task.due,
+        };
+        free.map(|(key, task)| (due(key, task), key)).min()
     }
 
     pub(crate) fn verification_due(&self) -> Option<Instant> {

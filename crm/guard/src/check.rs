@@ -1,40 +1,56 @@
 //! The check before a disruption.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
 use std::sync::Arc;
 
-use cib_model::{Model, Role, Time, base_name};
+use cib_model::{Model, Role, base_name};
 use cib_store::Operation;
 use cib_xml::Doc;
 use crm_failover::{Candidate, services, stranded};
-use crm_procedures::database::Database;
+use crm_health::ClusterState;
 use crm_procedures::guard::{Disruption, Guard, Interruption, Objection, Rule};
 use crm_procedures::kinds::NEVER;
 use crm_procedures::pause::Pause;
 use crm_procedures::{Facts, edit};
 use crm_scheduler::{Change, PlanFlags, disruption, schedule_model};
-
-use crate::cluster::Cluster;
+use crm_service::{Mode, Service};
+use membership_base::mutant::{Mutant, mutant};
 
 /// The result of [`check_change`].
 #[derive(Default)]
 pub struct Verdict {
     pub objections: Vec<Objection>,
-    /// The change stops a database server. Two such changes could be safe alone, and unsafe together.
+    /// The change stops a server of a replicated service. Two such changes could be safe alone, and unsafe together.
     pub reduces_copies: bool,
 }
 
-/// Checks an operator's change of the CIB.
-pub fn check_change(before: &Doc, after: &Doc, now: Time) -> Verdict {
-    if !disruption::is_guarded(before) && cib_model::database::databases(before).next().is_none() {
-        return Verdict::default();
-    }
-    let facts = Facts::new(Arc::new(before.clone()), now);
-    let after = Arc::new(Model::from_doc(&Arc::new(after.clone()), now));
-    Cluster::of(&facts).check_model(&after)
+/// Whether a change of this CIB can meet an objection. If not, the facts need not be collected.
+pub fn may_object(cib: &Doc) -> bool {
+    disruption::is_guarded(cib) || crm_health::workloads::has_services(cib)
 }
 
-impl Guard for Cluster<'_> {
+/// Checks an operator's change from the CIB in `facts` to `after`.
+pub fn check_change(mut facts: Facts, after: &Doc) -> Verdict {
+    if mutant(Mutant::BlindGuard) {
+        facts.reports.clear();
+    }
+    let after = Arc::new(Model::from_doc(&Arc::new(after.clone()), facts.now));
+    Checker::new(facts).check_model(&after)
+}
+
+/// The guard of one state of the cluster.
+pub(crate) struct Checker(ClusterState);
+
+impl Deref for Checker {
+    type Target = ClusterState;
+
+    fn deref(&self) -> &ClusterState {
+        &self.0
+    }
+}
+
+impl Guard for Checker {
     fn objections(&self, disruption: &Disruption) -> Vec<Objection> {
         // The plans below would count on the instances of a missing node.
         if let Some(node) = self.view.nodes.iter().find(|node| self.is_missing(node)) {
@@ -57,7 +73,11 @@ impl Guard for Cluster<'_> {
     }
 }
 
-impl Cluster<'_> {
+impl Checker {
+    pub(crate) fn new(facts: Facts) -> Checker {
+        Checker(ClusterState::of(facts))
+    }
+
     /// A change that cannot be made disrupts nothing.
     fn model_after(&self, change: &Operation) -> Arc<Model> {
         match edit::after(&self.facts.cib, change) {
@@ -75,19 +95,19 @@ impl Cluster<'_> {
     fn check_model(&self, after: &Arc<Model>) -> Verdict {
         let mut verdict =
             Verdict { objections: self.check_protections(after), reduces_copies: false };
-        if self.databases.is_empty() {
+        if self.services.is_empty() {
             return verdict;
         }
 
         let anyway = self.plan(&self.model);
         let planned = self.plan(after);
-        for database in self.databases.values() {
-            let stopped = stopped_servers(&planned, &database.id);
-            let is_affected = !stopped.is_subset(&stopped_servers(&anyway, &database.id));
-            // Whoever stops all servers means to stop the database.
-            if is_affected && !self.servers(database).is_subset(&stopped) {
+        for service in &self.services {
+            let stopped = stopped_servers(&planned, &service.id);
+            let is_affected = !stopped.is_subset(&stopped_servers(&anyway, &service.id));
+            // Whoever stops all servers means to stop the service.
+            if is_affected && !self.servers(service).is_subset(&stopped) {
                 verdict.reduces_copies = true;
-                verdict.objections.extend(self.check_copies(database, &stopped));
+                verdict.objections.extend(self.check_copies(service, &stopped));
             }
         }
         verdict
@@ -102,46 +122,55 @@ impl Cluster<'_> {
         found.iter().map(protection).collect()
     }
 
-    fn servers(&self, database: &Database) -> BTreeSet<&str> {
-        self.instances_of(&database.id).filter_map(|rsc| Some(&*self.host(rsc)?.name)).collect()
+    fn servers(&self, service: &Service) -> BTreeSet<&str> {
+        self.instances_of(&service.id).filter_map(|rsc| Some(&*self.host(rsc)?.name)).collect()
     }
 
-    /// Whether a database still commits without some of its servers.
-    fn check_copies(&self, database: &Database, stopped: &BTreeSet<&str>) -> Option<Objection> {
-        if database.follows_outside {
+    /// Whether a service still commits without some of its servers.
+    fn check_copies(&self, service: &Service, stopped: &BTreeSet<&str>) -> Option<Objection> {
+        if service.mode == Mode::Following {
             return None;
         }
 
-        let id = &database.id;
+        let Service { id, noun, .. } = service;
         let nodes = Vec::from_iter(stopped.iter().copied()).join(" and ");
-        let needed = database.servers_needed();
-        let running = self.servers(database);
+        let needed = service.needed;
+        let running = self.servers(service);
 
         // Nothing gets worse if commits are blocked already, or do not depend on these servers.
-        let has_reports = !database.reports.is_empty();
+        let has_reports = !service.reporting().is_empty();
         let is_used = |node: &&str| {
-            database.counts_for_commits(node) && (!has_reports || database.serves_on(node))
+            service.counts_for_commits(node)
+                && (!has_reports || service.has(node, |member| member.serves))
         };
-        if database.servers_among(&running) < needed || !stopped.iter().any(is_used) {
+        if service.servers_among(&running) < needed || !stopped.iter().any(is_used) {
             return None;
         }
 
-        if database.servers_among(&(&running - stopped)) < needed {
-            let counted = stopped.iter().filter(|node| database.counts_for_commits(node)).count();
-            let may_pass = database.counted_instances() >= needed + counted;
+        if service.servers_among(&(&running - stopped)) < needed {
+            let counted = stopped.iter().filter(|node| service.counts_for_commits(node)).count();
+            let may_pass = service.counted_instances() >= needed + counted;
             let servers = if needed == 1 { "server" } else { "servers" };
             let reason = format!(
-                "without {nodes}, the database {id} accepts no writes: it needs {needed} {servers}"
+                "without {nodes}, the {noun} {id} accepts no writes: it needs {needed} {servers}"
             );
             return Some(Objection::new(Rule::Copies { may_pass }, reason));
         }
 
-        let mut ready = BTreeSet::from_iter(database.ready_standbys());
-        ready.extend(database.primary().map(|(node, _)| node));
+        // If no standby follows the primary any more, stopping it lets one of them take over.
+        let is_blocked =
+            service.servers_among(&service.nodes_where(|member| member.serves)) < needed;
+        let has_successor = !service.nodes_where(|member| member.has_all_commits).is_empty();
+        if is_blocked && has_successor && stopped.iter().copied().eq(service.primary()) {
+            return None;
+        }
+
+        let mut ready = service.nodes_where(|member| member.has_caught_up);
+        ready.extend(service.primary());
         ready.retain(|node| !stopped.contains(node));
-        if has_reports && database.servers_among(&ready) < needed {
+        if has_reports && service.servers_among(&ready) < needed {
             let reason = format!(
-                "without {nodes}, the database {id} accepts no writes until a standby has caught up"
+                "without {nodes}, the {noun} {id} accepts no writes until a standby has caught up"
             );
             return Some(Objection::new(Rule::Replication, reason));
         }
@@ -167,18 +196,16 @@ impl Cluster<'_> {
             }
         }
 
-        let Some(database) = self.databases.get(id) else { return objections };
-        let is_primary = database.primary().is_some_and(|(primary, _)| primary == node);
+        let Some(service) = self.service(id) else { return objections };
+        let is_primary = service.primary() == Some(node);
         let must_keep_committing = match interruption {
             Interruption::Rebuild => true,
             // A short pause of the commits is accepted if no better moment can come.
-            Interruption::Restart => {
-                !is_primary && database.counted_instances() > database.servers_needed()
-            }
+            Interruption::Restart => !is_primary && service.counted_instances() > service.needed,
             Interruption::Switchover => false,
         };
         if must_keep_committing {
-            objections.extend(self.check_copies(database, &[node].into()));
+            objections.extend(self.check_copies(service, &[node].into()));
         }
         objections
     }
@@ -198,7 +225,7 @@ impl Cluster<'_> {
             Some(node) if node.maintenance || self.view.in_maintenance => {
                 "resources cannot move until maintenance mode is disabled".to_owned()
             }
-            Some(_) if !self.facts.dispensable.contains(name) => format!(
+            Some(_) if self.has_quorum_without(name) != Some(true) => format!(
                 "without {name}, the online nodes have no quorum: first start the offline nodes, and the \
                  witness if there is one"
             ),
@@ -223,7 +250,7 @@ impl Cluster<'_> {
     fn stranded_on(&self, node: &str) -> Option<String> {
         let is_here =
             |(name, state): &(String, Candidate)| name == node && *state == Candidate::Active;
-        let all = stranded(&self.view, &self.facts.checks);
+        let all = stranded(&self.view, self.checks.as_ref()?);
         let service = all.iter().find(|service| service.nodes.iter().any(is_here))?;
         Some(service.warning().trim_end_matches('.').to_owned())
     }
@@ -277,7 +304,7 @@ fn protection(objection: &disruption::Objection) -> Objection {
     Objection::new(rule, objection.to_string())
 }
 
-/// The nodes on which a plan stops a database's server. A demoted one rejoins at once.
+/// The nodes on which a plan stops a service's server. A demoted one rejoins at once.
 fn stopped_servers<'a>(plan: &'a [Change], id: &str) -> BTreeSet<&'a str> {
     let own = plan.iter().filter(|change| change.resource.as_deref().map(base_name) == Some(id));
     let stops = own

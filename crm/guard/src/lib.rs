@@ -1,12 +1,11 @@
 //! The part of planned work that needs the scheduler: what is running, and whether a disruption is safe.
 //!
 //! There is one check, whichever command or procedure asks. It covers holds, disruption limits and the copies
-//! of databases, and for a node that goes down also quorum and failover readiness.
+//! of replicated services, and for a node that goes down also quorum and failover readiness.
 
 #![forbid(unsafe_code)]
 
 mod check;
-mod cluster;
 mod observe;
 
 use cib_model::update::Service;
@@ -14,7 +13,9 @@ use crm_procedures::guard::{self, Disruption, Guard, Objection};
 use crm_procedures::job::{Job, Round};
 use crm_procedures::{Facts, record, update};
 
-pub use check::{Verdict, check_change};
+use self::check::Checker;
+
+pub use check::{Verdict, check_change, may_object};
 pub use observe::observe;
 
 /// Makes one round of the DC's decisions.
@@ -36,7 +37,7 @@ pub fn observe_update(facts: &Facts) -> Vec<Service> {
 
     // An instance with a hold is left for later, so each objection may bring up another one.
     while let Some((name, change)) = update::next_switch(&facts.cib, &services) {
-        let cluster = cluster.get_or_insert_with(|| cluster::Cluster::of(facts));
+        let cluster = cluster.get_or_insert_with(|| Checker::new(facts.clone()));
         let mut objections = cluster.objections(&Disruption::Change(change));
         objections.retain(Objection::yields_to_force);
 

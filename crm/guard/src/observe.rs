@@ -3,20 +3,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::{ResourceKind, Role, base_name, parse_op_key, parse_score};
+use crm_failover::promotion::{self, Occasion};
 use crm_failover::services;
+use crm_health::{ClusterState, workloads};
 use crm_procedures::Facts;
+use crm_procedures::database::Database;
 use crm_procedures::observation::{FailedOperation, Instance, Observation};
 use crm_procedures::redundancy::{Measure, Redundancy};
 use crm_scheduler::overview::{NodeSort, NodeView, Overview, RscView};
 use crm_scheduler::{PlanFlags, schedule_model};
 
-use crate::cluster::Cluster;
+use crate::check::Checker;
 
 /// The id of each primitive, with its own and those of the resources that contain it.
 type Lineages<'a> = BTreeMap<&'a str, Vec<String>>;
 
 pub fn observe(facts: &Facts) -> Observation<'_> {
-    let cluster = Cluster::of(facts);
+    let cluster = Checker::new(facts.clone());
     let view = &cluster.view;
     let lineages = primitives(view).map(|(ix, rsc)| (&*rsc.def.id, lineage(view, ix))).collect();
     let name = |node: &NodeView| node.name.to_string();
@@ -30,10 +33,22 @@ pub fn observe(facts: &Facts) -> Observation<'_> {
         instances: instances(&cluster),
         busy: busy(&cluster, &lineages),
         failures: failures(view, &lineages),
-        databases: cluster.databases.clone(),
+        databases: databases(&cluster),
+        services: cluster.services.clone(),
         redundancy: redundancy(&cluster),
         guard: Box::new(cluster),
     }
+}
+
+/// The databases, for the procedures that work on their servers.
+fn databases(cluster: &ClusterState) -> BTreeMap<String, Database> {
+    let mut found = BTreeMap::new();
+    for (id, _) in cib_model::database::databases(&cluster.cib) {
+        let mut database = workloads::database(cluster, &cluster.view, id);
+        database.barred.extend(promotion::barred(&cluster.view, id, Occasion::Switchover));
+        found.insert(id.to_owned(), database);
+    }
+    found
 }
 
 fn primitives(view: &Overview) -> impl Iterator<Item = (usize, &RscView)> {
@@ -44,7 +59,7 @@ fn lineage(view: &Overview, ix: usize) -> Vec<String> {
     services::lineage(view, ix).map(|ix| view.resources[ix].def.id.to_string()).collect()
 }
 
-fn instances(cluster: &Cluster<'_>) -> Vec<Instance> {
+fn instances(cluster: &ClusterState) -> Vec<Instance> {
     let view = &cluster.view;
     let mut instances = Vec::new();
     for (ix, rsc) in primitives(view) {
@@ -73,7 +88,7 @@ fn instances(cluster: &Cluster<'_>) -> Vec<Instance> {
     instances
 }
 
-fn busy(cluster: &Cluster<'_>, lineages: &Lineages<'_>) -> BTreeSet<String> {
+fn busy(cluster: &ClusterState, lineages: &Lineages<'_>) -> BTreeSet<String> {
     let plan =
         schedule_model(cluster.model.clone(), cluster.facts.now, PlanFlags::for_live_cluster(), 0);
     let actions = plan.transition.synapses.iter().map(|synapse| &synapse.action);
@@ -104,7 +119,7 @@ fn failures(view: &Overview, lineages: &Lineages<'_>) -> Vec<FailedOperation> {
     failures
 }
 
-fn redundancy(cluster: &Cluster<'_>) -> Redundancy {
+fn redundancy(cluster: &ClusterState) -> Redundancy {
     let view = &cluster.view;
     let mut counts = Redundancy::default();
     for node in view.nodes.iter().filter(|node| node.sort == NodeSort::Cluster) {
@@ -123,10 +138,10 @@ fn redundancy(cluster: &Cluster<'_>) -> Redundancy {
         }
         counts.add(Measure::Promoted, name, (host.is_some() && rsc.role == Role::Promoted).into());
 
-        // Databases report their standbys more precisely than by a promotion score.
-        if let Some(database) = cluster.databases.get(name) {
+        // Replicated services report their standbys more precisely than by a promotion score.
+        if let Some(service) = cluster.service(name) {
             let is_ready =
-                host.is_some_and(|node| database.ready_standbys().contains(&&*node.name));
+                host.is_some_and(|node| service.has(&node.name, |member| member.has_caught_up));
             counts.add(Measure::Standbys, name, is_ready.into());
         } else {
             counts.add(

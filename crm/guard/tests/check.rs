@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use cib_model::Time;
 use cib_xml::{Doc, Style};
-use crm_api::{ProcedureOrder, exit};
+use crm_api::{Info, Membership, ProcedureOrder, exit};
 use crm_procedures::database::best_standby;
 use crm_procedures::guard::{Disruption, Interruption, Rule};
 use crm_procedures::job::{Job, Timers};
@@ -17,7 +17,7 @@ use crm_procedures::kinds::{NEVER, Restart, Settings, Switchover, Work};
 use crm_procedures::pause::Pause;
 use crm_procedures::{Facts, Intent, State, edit, orders, record, registry};
 use database_replication::{Position, Report};
-use membership_base::Instant;
+use membership_base::{Instant, NodeId};
 
 const NOW: Time = Time { seconds: 1_700_000_000, offset: 0 };
 const HOLD: &str = "<nvpair id='hold' name='hold-pg' value='2023-11-16T00:00:00Z backup'/>";
@@ -53,7 +53,15 @@ fn database(copies: u32, attributes: &str) -> Facts {
          </configuration><status>{states}</status></cib>"
     );
 
-    let mut facts = Facts::new(Arc::new(Doc::parse(&xml).unwrap()), NOW);
+    let nodes = Vec::from_iter(
+        (1..).zip(["a", "b", "c"]).map(|(id, name)| (NodeId(id), name.to_owned(), true)),
+    );
+    let members = nodes.iter().map(|(id, name, _)| (*id, name.clone(), 1, String::new())).collect();
+    let mut facts =
+        Facts::new(Info { nodes, ..Info::default() }, Arc::new(Doc::parse(&xml).unwrap()), NOW);
+    facts.membership =
+        Some(Membership { quorate: true, quorum: 2, members, ..Membership::default() });
+
     for node in ["a", "b", "c"] {
         use database_replication::State::{Primary, Streaming};
         let report = Report {
@@ -64,7 +72,6 @@ fn database(copies: u32, attributes: &str) -> Facts {
             ..Report::default()
         };
         facts.reports.entry("pg".to_owned()).or_default().insert(node.to_owned(), report);
-        facts.dispensable.insert(node.to_owned());
     }
     facts
 }
@@ -107,6 +114,37 @@ fn the_only_streaming_standby_is_not_restarted() {
 }
 
 #[test]
+fn a_plain_command_does_not_stop_the_only_streaming_standby() {
+    let standby = |facts: &Facts, node: &str| -> Vec<Rule> {
+        assert!(crm_guard::may_object(&facts.cib));
+        let after = edit::after(&facts.cib, &edit::standby(&facts.cib, node, true)).unwrap();
+        crm_guard::check_change(facts.clone(), &after)
+            .objections
+            .iter()
+            .map(|one| one.rule)
+            .collect()
+    };
+    assert_eq!(standby(&database(1, ""), "c"), []);
+
+    let mut broken = database(1, "");
+    broken.reports.get_mut("pg").unwrap().insert("b".to_owned(), Report::default());
+    assert_eq!(standby(&broken, "c"), [Rule::Replication]);
+    assert_eq!(standby(&broken, "b"), []);
+
+    let mut cut_off = database(1, "");
+    for node in ["b", "c"] {
+        let report = cut_off.reports.get_mut("pg").unwrap().get_mut(node).unwrap();
+        report.state = database_replication::State::Detached;
+    }
+    assert_eq!(standby(&cut_off, "a"), [], "its commits are blocked, and a standby can take over");
+
+    // The CIB and the last report still show a missing node as online.
+    let mut missing = database(1, "");
+    missing.info.nodes[1].2 = false;
+    assert_eq!(standby(&missing, "c"), [Rule::Replication]);
+}
+
+#[test]
 fn a_hold_protects_against_every_disruption_of_its_instance() {
     let facts = database(1, HOLD);
     let in_place = [Interruption::Restart, Interruption::Switchover].map(|how| server("a", how));
@@ -120,9 +158,9 @@ fn a_hold_protects_against_every_disruption_of_its_instance() {
 fn a_node_stays_up_if_quorum_needs_it_or_another_is_missing() {
     let mut facts = database(1, "");
     let take_down = Disruption::TakeDown { node: "c".to_owned() };
-    facts.dispensable.clear();
+    facts.membership.as_mut().unwrap().quorum = 3;
     assert_eq!(rules(&facts, &take_down), [Rule::Node]);
-    facts.absent.insert("b".to_owned());
+    facts.info.nodes[1].2 = false;
     assert_eq!(rules(&facts, &take_down), [Rule::Membership]);
 }
 

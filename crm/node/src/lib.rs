@@ -29,7 +29,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cib_model::{Time, UnresolvedProblem};
+use cib_model::Time;
 use cib_store::{Requester, Version, disk};
 use cib_xml::Doc;
 use crm_api::secret::{Change, Place};
@@ -219,8 +219,8 @@ pub enum Input {
     },
     /// The result of [`Effect::CallAlertAgent`].
     AlertAgentEnded { id: AlertCallId, result: Result<(), String> },
-    /// The current problems that the cluster cannot repair; see [`Node::problem_check_input`].
-    UnresolvedProblems(BTreeSet<UnresolvedProblem>),
+    /// The result of [`Node::begin_health_check`]; `None` if the scheduler has failed.
+    HealthChecked(Option<crm_alerts::Findings>),
     /// The result of [`Effect::DecideProcedures`]; `None` if the scheduler has failed.
     ProceduresDecided(Option<crm_procedures::job::Round>),
     /// A plan has been computed.

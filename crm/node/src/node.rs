@@ -7,6 +7,7 @@ mod disk_faults;
 mod edits;
 mod effects;
 mod emergency_stop;
+mod health;
 mod images;
 mod incidents;
 mod log;
@@ -104,6 +105,7 @@ pub struct Node {
     store: Store,
     attributes: Attributes,
     alerts: Alerts,
+    health_checks: health::HealthChecks,
     fencer: Fencer,
     executor: Executor,
     remotes: Remotes,
@@ -196,6 +198,7 @@ impl Node {
             store,
             attributes: Attributes::new(&name).with_own(FEATURE_SET_OF, cib_model::FEATURE_SET),
             alerts: Alerts::new(&setup.version),
+            health_checks: health::HealthChecks::default(),
             fencer: Fencer::new(&name, setup.incarnation, setup.wall_ms).with_left(setup.left_by),
             executor: Executor::new(setup.started.clone()),
             remotes: Remotes::default(),
@@ -319,9 +322,7 @@ impl Node {
                 self.fencer.handle(now, crm_fencer::Input::Finished { run, result });
             }
             Input::AlertAgentEnded { id, result } => self.alerts.ended(id, result),
-            Input::UnresolvedProblems(found) => {
-                self.alerts.unresolved_problems(self.wall_ms(now), found)
-            }
+            Input::HealthChecked(findings) => self.health_checked(now, findings),
             Input::Planned { plan, result, input } => {
                 // Settings that depend on the time or on node attributes are re-evaluated with each plan.
                 if cib_model::has_rules(self.cib().root()) {

@@ -83,9 +83,14 @@ fn is_plain(block: &Node<'_>) -> bool {
     block.child("rule").is_none() && block.attr("id").is_some()
 }
 
-/// The value that [`set_in_resource`] would replace.
-pub(crate) fn parameter<'a>(cib: &'a Doc, id: &str, name: &str) -> Option<&'a str> {
-    let blocks = resource(cib, id)?.children_named("instance_attributes").filter(is_plain);
+/// The value that [`set_in_resource`] would replace or override: the resource's own, or else its template's.
+pub fn parameter<'a>(cib: &'a Doc, id: &str, name: &str) -> Option<&'a str> {
+    let primitive = resource(cib, id)?;
+    let template = primitive.attr("template").and_then(|id| resource(cib, id));
+
+    let owners = std::iter::once(primitive).chain(template);
+    let blocks =
+        owners.flat_map(|owner| owner.children_named("instance_attributes")).filter(is_plain);
     blocks.flat_map(Node::children).find(|pair| pair.attr("name") == Some(name))?.attr("value")
 }
 

@@ -1,61 +1,93 @@
-//! The input of all decisions.
+//! The input of all verdicts and decisions.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cib_model::Time;
 use cib_xml::Doc;
-use crm_api::Membership;
+use crm_api::{CibProblems, Info, Membership};
+use crm_history::Absence;
 use database_replication::Reports;
 
 /// The results of the pulls of container images, by node and key.
 pub type Pulls = BTreeMap<(String, String), String>;
 
-/// What one node knows about the cluster at one time.
+/// What one node knows about the cluster at one time, as far as the user may see it.
+///
+/// It is collected in two places: `Node::facts` for the DC, and `admin_ops::facts` for clients.
 #[derive(Clone, Debug)]
 pub struct Facts {
+    /// False for a CIB file, of which nothing else is known.
+    pub is_live: bool,
     pub cib: Arc<Doc>,
     /// The wall clock, by which rules and holds are evaluated.
     pub now: Time,
     /// The same in milliseconds since the epoch.
     pub now_ms: u64,
-    /// Changes with the membership.
+    pub info: Info,
+    /// Changes with the members in `info`. The ring in `membership` may be a later one.
     pub ring: u64,
-    /// The configured nodes that are not members.
-    pub absent: BTreeSet<String>,
-    /// The members without which the others keep quorum.
-    pub dispensable: BTreeSet<String>,
+    /// Votes and links; `None` if they are not known.
+    pub membership: Option<Membership>,
+    /// The latest outages of nodes, oldest first.
+    pub absences: Vec<Absence>,
     /// The reports of each database's servers.
     pub reports: BTreeMap<String, Reports>,
-    /// The results of the failover readiness checks.
-    pub checks: crm_readiness::Results,
+    /// The results of the failover readiness checks; `None` if ACLs restrict the user.
+    pub checks: Option<crm_readiness::Results>,
     /// The fencing history, oldest first.
     pub fences: Vec<crm_fencer::Record>,
+    /// Empty if the fence devices are not verified.
     pub fence_readiness: Vec<crm_fencer::Readiness>,
+    pub cib_problems: CibProblems,
+    /// The encoded progress of the user's own procedures, whose records ACLs hide in the CIB.
+    pub own_procedures: Vec<String>,
+    /// The number of settings without effect in the node's files. Only clients read those.
+    pub idle_settings: usize,
+    /// Only the DC knows these.
     pub pulls: Pulls,
 }
 
 impl Facts {
-    /// The facts that a CIB alone provides.
-    pub fn new(cib: Arc<Doc>, now: Time) -> Facts {
+    /// A running cluster of which nothing else is known yet.
+    pub fn new(info: Info, cib: Arc<Doc>, now: Time) -> Facts {
         Facts {
+            is_live: true,
             cib,
             now,
             now_ms: now.seconds.unsigned_abs().saturating_mul(1000),
+            info,
             ring: 0,
-            absent: BTreeSet::new(),
-            dispensable: BTreeSet::new(),
+            membership: None,
+            absences: Vec::new(),
             reports: BTreeMap::new(),
-            checks: crm_readiness::Results::new(),
+            checks: Some(crm_readiness::Results::new()),
             fences: Vec::new(),
             fence_readiness: Vec::new(),
+            cib_problems: CibProblems::default(),
+            own_procedures: Vec::new(),
+            idle_settings: 0,
             pulls: Pulls::new(),
         }
     }
 
-    /// Sets [`Facts::dispensable`].
-    pub fn count_votes(&mut self, ring: &Membership) {
-        let names = ring.members.iter().map(|(_, name, ..)| name);
-        self.dispensable = names.filter(|name| ring.has_quorum_without(&[name])).cloned().collect();
+    /// A CIB that no cluster runs, such as a file or the result of a change.
+    pub fn hypothetical(cib: Arc<Doc>, now: Time) -> Facts {
+        Facts { is_live: false, ..Facts::new(Info::default(), cib, now) }
+    }
+
+    /// Whether ACLs may hide some facts. What is missing is then unknown, and not absent.
+    pub fn is_restricted(&self) -> bool {
+        self.checks.is_none()
+    }
+
+    /// Whether a configured node is not a member.
+    pub fn is_absent(&self, node: &str) -> bool {
+        self.info.nodes.iter().any(|(_, name, is_member)| name == node && !is_member)
+    }
+
+    /// Whether the other members keep quorum without a node; `None` if the votes are not known.
+    pub fn has_quorum_without(&self, node: &str) -> Option<bool> {
+        Some(self.membership.as_ref()?.has_quorum_without(&[node]))
     }
 }

@@ -18,7 +18,7 @@ pub type Timers = BTreeMap<String, Timer>;
 
 #[derive(Clone, Debug)]
 pub struct Job {
-    /// The driver adds [`Facts::dispensable`].
+    /// The driver adds [`Facts::membership`].
     pub facts: Facts,
     pub now: Instant,
     /// From the previous round.

@@ -19,6 +19,7 @@ pub use self::adoption::Adoption;
 pub use self::database_restore::DatabaseRestore;
 pub use self::deployment::Deployment;
 pub use self::drill::Drill;
+pub use self::refusals::Refusals;
 pub use self::restart::Restart;
 pub use self::restore::Restore;
 pub use self::settings::{Selection, Settings};

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crm_api::Request;
+use crm_service::Service;
 
 use crate::database::Database;
 use crate::facts::Facts;
@@ -22,6 +23,8 @@ pub struct Observation<'a> {
     pub busy: BTreeSet<String>,
     pub failures: Vec<FailedOperation>,
     pub databases: BTreeMap<String, Database>,
+    /// The summaries of all replicated services.
+    pub services: Vec<Service>,
     pub redundancy: Redundancy,
 }
 
@@ -107,12 +110,12 @@ impl Observation<'_> {
             return Some(outage);
         }
 
-        for (id, database) in &self.databases {
-            let needed = database.servers_needed();
+        for service in &self.services {
+            let Service { id, noun, needed, .. } = service;
             let nodes = self.instances_of(id).map(|one| one.node.as_str()).collect();
-            let running = database.servers_among(&nodes);
-            if self.is_at_rest(id) && running < needed && baseline.running(id) >= needed {
-                return Some(format!("the database {id} accepts no writes"));
+            let running = service.servers_among(&nodes);
+            if self.is_at_rest(id) && running < *needed && baseline.running(id) >= *needed {
+                return Some(format!("the {noun} {id} accepts no writes"));
             }
         }
         None

@@ -47,9 +47,9 @@ use self::status::Status;
 
 pub use base::{ActionIx, NodeIx, RscIx};
 pub use notes::Note;
-pub use plan::{Change, Plan, Problem};
+pub use plan::{Change, Plan};
 pub use reasons::{Contribution, Reason, Reasons};
-pub use status::{DELETING, PlanFlags};
+pub use status::{DELETING, PlanFlags, Problem, Topic};
 
 /// Plans for a CIB at a certain time.
 ///

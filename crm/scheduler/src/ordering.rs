@@ -78,7 +78,7 @@ impl Ordered {
         }
         if !self.shortfalls.contains(&text) {
             self.shortfalls.push(text.clone());
-            self.warn(text);
+            self.warn_of_state(text);
         }
     }
 

@@ -4,17 +4,13 @@
 //! resources are active, what failed, and what is banned from where. With a [`Present`], planning
 //! can continue from there.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cib_model::{
-    HistoryOp, Model, ResourceDef, Role, Str, Time, UnresolvedProblem, eq_ci, parse_score_with,
-};
-use cib_xml::Doc;
+use cib_model::{HistoryOp, Model, ResourceDef, Role, Str, Time, eq_ci, parse_score_with};
 
 use crate::base::{NodeIx, Replica, RscFlags, RscIx};
 use crate::constraints::Constrained;
-use crate::status::{PlanFlags, Status, Where};
+use crate::status::{PlanFlags, Problem, Status, Where};
 
 /// A cluster at one moment.
 #[derive(Clone, Debug)]
@@ -49,8 +45,7 @@ pub struct Overview {
     pub in_maintenance: bool,
     /// Whether all resources are stopped by `stop-all-resources`.
     pub stop_all: bool,
-    /// Configuration errors (true) and warnings.
-    pub problems: Vec<(bool, String)>,
+    pub problems: Vec<Problem>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -293,9 +288,14 @@ impl Overview {
     }
 }
 
-/// Interprets a CIB, including its constraints and the consequences of lost tickets.
+/// Interprets a CIB as the DC does, including its constraints and the consequences of lost tickets.
 pub fn overview(model: Arc<Model>, now: Time) -> Overview {
-    let mut constrained = Constrained::configured(Status::new(model, now, PlanFlags::default()));
+    overview_with(model, now, PlanFlags::for_live_cluster())
+}
+
+/// As [`overview`], in the mode that `flags` select. The compatible tools display what Pacemaker would.
+pub fn overview_with(model: Arc<Model>, now: Time, flags: PlanFlags) -> Overview {
+    let mut constrained = Constrained::configured(Status::new(model, now, flags));
     let mut overview = view(&mut constrained);
     overview.add_constraints(&constrained);
     overview
@@ -320,25 +320,6 @@ impl Present {
     }
 }
 
-/// The problems that the cluster cannot repair, or has not repaired yet.
-pub fn unresolved_problems(cib: &Arc<Doc>, now: Time) -> BTreeSet<UnresolvedProblem> {
-    let model = Arc::new(Model::from_doc(cib, now));
-    let view = Present::new(model, now, PlanFlags::default()).overview();
-    let lost = view.nodes.iter().filter(|node| node.unclean);
-    let lost = lost.map(|node| UnresolvedProblem::NotFenced(node.name.to_string()));
-    let resources = view.resources.iter().filter_map(|rsc| match rsc.children.is_empty() {
-        true => rsc.blocked.then(|| UnresolvedProblem::Blocked(rsc.shown_id.to_string())),
-        false => lacks_promoted(&view, rsc)
-            .then(|| UnresolvedProblem::NotPromoted(rsc.shown_id.to_string())),
-    });
-    let tried = view.history.iter().flat_map(|node| &node.resources);
-    let given_up = tried.filter(|history| is_stopped_by_failures(&view, history));
-    let given_up = given_up.map(|history| view.resources[history.rsc].shown_id.to_string());
-    let reported = reported_problems(&view)
-        .map(|(id, node, _)| UnresolvedProblem::Reported(id.into(), node.into()));
-    lost.chain(resources).chain(given_up.map(UnresolvedProblem::GivenUp)).chain(reported).collect()
-}
-
 /// The problems that agents report for resources that keep running: resource, node and description.
 pub fn reported_problems(view: &Overview) -> impl Iterator<Item = (&str, &str, &str)> {
     view.nodes.iter().filter(|node| node.online).flat_map(|node| {
@@ -347,18 +328,6 @@ pub fn reported_problems(view: &Overview) -> impl Iterator<Item = (&str, &str, &
             Some((name.strip_prefix(cib_model::PROBLEM_PREFIX)?, &*node.name, &**text))
         })
     })
-}
-
-/// Whether a resource should run and runs nowhere, and has failed too often on this node.
-fn is_stopped_by_failures(view: &Overview, history: &RscHistoryView) -> bool {
-    let rsc = &view.resources[history.rsc];
-    let is_banned = rsc.ban_after > 0 && history.fail_count >= rsc.ban_after;
-    let is_wanted = rsc.managed && !rsc.disabled && !rsc.removed && !view.stop_all;
-    // Instances of an anonymous clone have the same id.
-    let is_up = |other: &RscView| {
-        other.shown_id == rsc.shown_id && (!other.nodes.is_empty() || other.pending.is_some())
-    };
-    is_banned && is_wanted && !view.resources.iter().any(is_up)
 }
 
 /// Whether a running clone lacks a promoted instance that it should have, with no operation in flight.

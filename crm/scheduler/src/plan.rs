@@ -10,16 +10,9 @@ use crate::graph;
 use crate::notes::Note;
 use crate::ordering::Ordered;
 use crate::reasons::Reasons;
+use crate::status::Problem;
 
 pub use summary::Change;
-
-/// A problem with the configuration or state of the cluster that was found while planning.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Problem {
-    /// True for an error, which caused something to be ignored; false for a warning.
-    pub error: bool,
-    pub text: String,
-}
 
 pub struct Plan {
     /// The actions to execute, and their order.
@@ -64,12 +57,9 @@ impl Plan {
         self.ordered.check_operations();
     }
 
-    /// Problems found in the configuration.
+    /// The problems that were found while planning.
     pub fn problems(&self) -> impl Iterator<Item = Problem> {
-        self.ordered
-            .problems
-            .iter()
-            .map(|(error, text)| Problem { error: *error, text: text.clone() })
+        self.ordered.problems.iter().cloned()
     }
 
     /// The contributions to each score.

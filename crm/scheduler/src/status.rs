@@ -94,6 +94,24 @@ pub(crate) struct ParamCheck {
     pub(crate) last_failure: bool,
 }
 
+/// A problem that was found while interpreting a CIB, or planning for it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Problem {
+    /// True for an error, which caused something to be ignored; false for a warning.
+    pub error: bool,
+    pub topic: Topic,
+    pub text: String,
+}
+
+/// What a [`Problem`] concerns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Topic {
+    /// A fault of the CIB itself, which lasts until the CIB is edited.
+    Configuration,
+    /// An event in the cluster, such as a failed operation or a lost node.
+    State,
+}
+
 /// Numbers of resource instances.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
@@ -143,7 +161,7 @@ pub(crate) struct Status {
     pub(crate) dc: Known<Option<NodeIx>>,
     pub(crate) recheck_by: Option<i64>,
     pub(crate) notes: Vec<crate::Note>,
-    pub(crate) problems: Vec<(bool, String)>,
+    pub(crate) problems: Vec<Problem>,
     pub(crate) counts: Known<Counts>,
     pub(crate) reasons: Reasons,
 }
@@ -183,7 +201,8 @@ impl Status {
         };
         let model = status.model.clone();
         for note in &model.notes {
-            status.problems.push((note.error, note.text.clone()));
+            let text = note.text.clone();
+            status.problems.push(Problem { error: note.error, topic: Topic::Configuration, text });
         }
         let policy = model.options.no_quorum_policy();
         if policy == NoQuorumPolicy::Fence && !status.config.fencing_enabled {
@@ -202,12 +221,22 @@ impl Status {
         status
     }
 
+    /// Warns about the configuration.
     pub(crate) fn warn(&mut self, text: String) {
-        self.problems.push((false, text));
+        self.problems.push(Problem { error: false, topic: Topic::Configuration, text });
     }
 
+    /// Reports an error in the configuration.
     pub(crate) fn error(&mut self, text: String) {
-        self.problems.push((true, text));
+        self.problems.push(Problem { error: true, topic: Topic::Configuration, text });
+    }
+
+    pub(crate) fn warn_of_state(&mut self, text: String) {
+        self.problems.push(Problem { error: false, topic: Topic::State, text });
+    }
+
+    pub(crate) fn error_of_state(&mut self, text: String) {
+        self.problems.push(Problem { error: true, topic: Topic::State, text });
     }
 
     pub(crate) fn now(&self) -> i64 {

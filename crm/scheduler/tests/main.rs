@@ -10,4 +10,3 @@ mod replanning;
 mod rules;
 mod support;
 mod total;
-mod troubles;

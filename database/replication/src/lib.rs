@@ -16,6 +16,7 @@
 #![forbid(unsafe_code)]
 
 pub mod archive;
+mod database;
 pub mod election;
 pub mod list;
 pub mod liveness;
@@ -36,8 +37,10 @@ mod shared_stall;
 pub mod shutdown;
 pub mod slots;
 mod stopwatch;
+mod summary;
 mod voters;
 
+pub use database::{Database, best_standby};
 pub use local::{Data, Files, Job, JobError, Link, Local, Log, Repair, Role, Server};
 pub use local::{Rejection, Replay, Staged, Symptoms};
 pub use member::{Action, DRAIN_TIME, Decision, Health, Member, OUTSIDE, Shared};

@@ -66,6 +66,15 @@ impl Members {
         !self.never_promoted.contains(node) && !self.delays.contains_key(node)
     }
 
+    /// Why a node [may not lead](Members::may_lead).
+    pub(crate) fn bar(&self, node: &str) -> Option<String> {
+        if self.may_lead(node) {
+            return None;
+        }
+        let parameter = if self.delay(node).is_some() { "delay" } else { "never_promote" };
+        Some(format!("the parameter {parameter} names {node}"))
+    }
+
     /// Whether commits may wait for a node.
     pub fn may_vote(&self, node: &str) -> bool {
         !self.never_synchronous.contains(node)

@@ -128,7 +128,6 @@ pub struct Report {
     pub restore: Option<(u64, Outcome)>,
     /// The state of the request to undo the adoption.
     pub hand_back: Option<Outcome>,
-    /// Information used only by drivers and tools.
     pub details: Details,
 }
 
@@ -162,7 +161,8 @@ pub struct Answer {
     pub offset: u64,
 }
 
-/// The part of a [`Report`] that no decision depends on.
+/// The part of a [`Report`] that no election or quorum depends on. Health, the tools and the procedures read it.
+/// Members decide on one field only: [`Details::is_storage_stalled`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Details {
@@ -187,7 +187,8 @@ pub struct Details {
     pub is_replay_paused: bool,
     /// The server is running, but a new connection fails. [`Report::problem`] has the reason.
     pub refuses_connections: bool,
-    /// A write has been pending for some seconds.
+    /// A write has been pending for some seconds. If half of the members report this, they postpone a failover:
+    /// see [`SharedStall`](crate::SharedStall).
     pub is_storage_stalled: bool,
     /// The log is not being archived, or the archive may have a gap.
     pub is_archive_failing: bool,

@@ -72,6 +72,14 @@ mutants! {
     NoClaims = "claims-ignored",
     /// A procedure that fails or is cancelled ends without being undone.
     NoUndo = "procedure-not-undone",
+    /// The guard of a plain command ignores the state of the replication.
+    BlindGuard = "guard-ignores-replication",
+    /// The health takes a stopped resource for one that is being probed.
+    HiddenOutage = "outage-not-reported",
+    /// A failover is promised from a node that cannot be fenced.
+    ReadyWithoutFence = "ready-without-fence",
+    /// A failover is promised from a node that quorum needs.
+    ReadyWithoutQuorum = "ready-without-quorum",
     /// A node that has lost its CIB gives quorum to a stale one.
     ForgetfulVouches = "forgetful-node-vouches",
     /// A CIB with acknowledged changes is superseded without a report.

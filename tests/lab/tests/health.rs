@@ -89,11 +89,7 @@ fn prometheus_fires_for_a_stopped_service_a_lagging_standby_and_a_failing_archiv
 
     on_all("touch /run/full; rm -r /run/site; ln -s /run/gone/site /run/site");
     sql(&cluster, "node2", "drop table filler; select pg_switch_wal()");
-    wait_health(
-        &cluster,
-        2,
-        &["service-down", "operation-failed", "archive-failing", "standby-lagging"],
-    );
+    wait_health(&cluster, 2, &["service-down", "archive-failing", "standby-lagging"]);
 
     let expected = [
         "ClusterServiceDown site",

@@ -23,7 +23,8 @@
 //! It also checks invariant 9: no agent starts while an operation that a mandatory ordering puts before it is
 //! running. Most seeds add random orderings and shuffle the resources in the CIB.
 //!
-//! [`short_disturbances`] checks invariant 8 for stops and resets too, and [`procedure_pairs`] invariant 13.
+//! [`short_disturbances`] checks invariant 8 for stops and resets too, [`procedure_pairs`] invariant 13, and
+//! [`verdicts`] invariant 15.
 
 #![forbid(unsafe_code)]
 
@@ -40,14 +41,14 @@ pub use world::{
     cut_off_migration, deployment, draw, fence_that_does_nothing, forgetful_node,
     incompatible_release, one_stop_fails_everywhere, play, play_recorded, procedure_pairs,
     refused_everywhere, rolling_update, rolling_upgrade, run, run_with_readiness,
-    short_disturbances, short_outages, slow_start, two_nodes_apart,
+    short_disturbances, short_outages, slow_start, two_nodes_apart, verdicts,
 };
 
 /// A run with predefined events.
 pub type Script = fn(&Scenario) -> Report;
 
 /// Scripts by name. The first [`HUNTERS`] expose defects that random runs rarely find.
-pub const SCRIPTS: [(&str, Script); 11] = [
+pub const SCRIPTS: [(&str, Script); 12] = [
     ("cut-off-migration", cut_off_migration),
     ("short-outages", short_outages),
     ("forgetful-node", forgetful_node),
@@ -59,6 +60,7 @@ pub const SCRIPTS: [(&str, Script); 11] = [
     ("deployment", deployment),
     ("bad-devices", bad_devices),
     ("short-disturbances", short_disturbances),
+    ("verdicts", verdicts),
 ];
 
 /// The number of scripts used to detect mutants.

@@ -69,7 +69,7 @@ pub use fault::{Fault, Kind, Often};
 pub use fault_plan::{Planned, draw};
 pub use forgetting::forgetful_node;
 use host::Host;
-pub use procedures::procedure_pairs;
+pub use procedures::{procedure_pairs, verdicts};
 pub use recorder::play_recorded;
 pub use releases::{incompatible_release, rolling_upgrade};
 use resources::PROMOTED;

@@ -18,7 +18,7 @@ struct Search {
     command: fn(u64) -> String,
 }
 
-const SEARCHES: [Search; 9] = [
+const SEARCHES: [Search; 10] = [
     Search {
         name: "cluster",
         needs_root: false,
@@ -31,6 +31,14 @@ const SEARCHES: [Search; 9] = [
         needs_root: false,
         command: |seed| {
             let runs = format!("--script procedures --nodes 2,3,5 --from {seed} --seeds 100");
+            format!("{} {runs} --record {}", program("tests-sim"), gate::SEEDS)
+        },
+    },
+    Search {
+        name: "verdicts",
+        needs_root: false,
+        command: |seed| {
+            let runs = format!("--script verdicts --nodes 2,3,5 --from {seed} --seeds 50");
             format!("{} {runs} --record {}", program("tests-sim"), gate::SEEDS)
         },
     },

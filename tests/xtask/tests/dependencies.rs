@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::Value;
 
 /// Crates without clock, socket, file, environment or randomness of their own.
-const PURE: [&str; 30] = [
+const PURE: [&str; 32] = [
     "cib-model",
     "cib-schema",
     "cib-store",
@@ -22,12 +22,14 @@ const PURE: [&str; 30] = [
     "crm-fencer",
     "crm-graph",
     "crm-guard",
+    "crm-health",
     "crm-history",
     "crm-node",
     "crm-procedures",
     "crm-readiness",
     "crm-remote",
     "crm-scheduler",
+    "crm-service",
     "crm-settings",
     "database-replication",
     "membership-api",
@@ -41,7 +43,7 @@ const PURE: [&str; 30] = [
 ];
 
 /// External crates that pure crates may use: data and computation only.
-const DATA: [&str; 18] = [
+const DATA: [&str; 19] = [
     "aes-gcm-siv",
     "bitflags",
     "bytes",
@@ -59,6 +61,7 @@ const DATA: [&str; 18] = [
     "smallvec",
     "strsim",
     "thiserror",
+    "utoipa",
     "zeroize",
 ];
 
@@ -169,7 +172,7 @@ fn a_node_reads_no_attribute_of_a_document() {
 fn the_controller_does_not_link_the_policy_engine() {
     check("rule 4", |name, used| {
         !matches!(name, "crm-controller" | "crm-node" | "crm-procedures")
-            || !matches!(used, "crm-scheduler" | "crm-guard")
+            || !matches!(used, "crm-scheduler" | "crm-guard" | "crm-health")
     });
 }
 
@@ -210,7 +213,7 @@ fn only_the_web_server_speaks_http() {
     check("rule 8", |name, used| {
         matches!(name, "web-server" | "tests-features")
             // The shared types carry their OpenAPI schemas.
-            || (name, used) == ("admin-ops", "utoipa")
+            || (matches!(name, "admin-ops" | "crm-health" | "crm-service") && used == "utoipa")
             || !["axum", "hyper", "utoipa", "askama", "web-server"].contains(&used)
     });
 }

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_ops::status::{Facts, Serving, serving};
+use admin_ops::status::{ClusterState, Serving, serving};
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::routing::get;
@@ -27,12 +27,12 @@ const AGE: Duration = Duration::from_millis(250);
 #[derive(Clone)]
 pub(crate) struct HealthState {
     daemon: Daemon,
-    latest: Arc<Cached<Facts>>,
+    latest: Arc<Cached<ClusterState>>,
 }
 
 impl HealthState {
-    async fn seen(&self) -> Result<Arc<Facts>, Problem> {
-        self.latest.get(self.daemon.run_as_server(Facts::read_services)).await
+    async fn seen(&self) -> Result<Arc<ClusterState>, Problem> {
+        self.latest.get(self.daemon.run_as_server(admin_ops::facts::for_load_balancers)).await
     }
 }
 
@@ -218,8 +218,12 @@ mod tests {
 
     #[test]
     fn reports_role_of_local_instance() {
-        let facts =
-            Facts::new(Info::default(), recorded::cib(), admin_base::dates::Date::now().time());
+        let now = admin_base::dates::Date::now().time();
+        let facts = ClusterState::of(admin_ops::facts::Facts::new(
+            Info::default(),
+            recorded::cib().into(),
+            now,
+        ));
         let role = |id: &str, node: &str| serving(&facts, id, node).map(|found| found.role);
         assert_eq!(role("db-clone", "node1"), Some(Some(Role::Promoted)));
         assert_eq!(role("db", "node2"), Some(Some(Role::Unpromoted)));

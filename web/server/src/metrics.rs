@@ -19,7 +19,7 @@ use admin_base::dates::Date;
 use admin_ops::Cluster;
 use admin_ops::readiness::{Effort, Report};
 use admin_ops::status::health::Health;
-use admin_ops::status::{Facts, Status, role};
+use admin_ops::status::{ClusterState, Status, role};
 use axum::Router;
 use axum::extract::{FromRef, State as Shared};
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
@@ -115,7 +115,7 @@ pub(crate) async fn metrics(
 
 /// The raw data for the metrics.
 struct Collected {
-    facts: Facts,
+    facts: ClusterState,
     health: Health,
     ring: Membership,
     failover: Report,
@@ -132,12 +132,11 @@ fn collect(cluster: &mut Cluster) -> anyhow::Result<Collected> {
         anyhow::bail!("unexpected response from the daemon");
     };
     let transitions = record::transitions(record::entries(cluster, None, HISTORY)?);
-    let facts = Facts::read(cluster)?;
-    let failover =
-        Report::of(&facts.view, &facts.checks.clone().unwrap_or_default(), Effort::QUICK);
+    let facts = admin_ops::facts::state(cluster)?;
+    let failover = Report::of(&facts, Effort::QUICK);
     Ok(Collected {
         health: Status::of(&facts).health,
-        fencing: facts.fencing.iter().filter(|(record, _)| record.state == State::Pending).count(),
+        fencing: facts.fences.iter().filter(|record| record.state == State::Pending).count(),
         drbd: drbd::resources(),
         statistics: Statistics::read(cluster)?,
         facts,
@@ -193,7 +192,8 @@ fn without_cluster(problem: &Problem) -> Result<String, std::fmt::Error> {
 }
 
 fn text(all: &Collected, timings: &Timings, traces: &Traces) -> Result<String, std::fmt::Error> {
-    let Facts { cib, model, view, .. } = &all.facts;
+    let ClusterState { model, view, .. } = &all.facts;
+    let cib = &all.facts.cib;
     let (fencing, maintenance) =
         (model.options.flag("fencing-enabled"), model.options.flag("maintenance-mode"));
     let mut registry = Registry::default();
@@ -221,7 +221,7 @@ fn text(all: &Collected, timings: &Timings, traces: &Traces) -> Result<String, s
     Ok(text)
 }
 
-fn nodes(to: &mut Registry, all: &Facts, view: &Overview) {
+fn nodes(to: &mut Registry, all: &ClusterState, view: &Overview) {
     let states = view.nodes.iter().flat_map(|node| {
         let kind = if node.sort == NodeSort::Cluster { "member" } else { "remote" };
         let dc = all.info.dc.as_deref() == Some(&*node.name);
@@ -487,12 +487,17 @@ mod tests {
             nodes: (1..=3).map(|id| (node(id), format!("node{id}"), id < 3)).collect(),
             ..Info::default()
         };
-        let mut facts = Facts::new(info, Doc::parse(&cib).unwrap(), Date::now().time());
+        let mut facts = admin_ops::facts::Facts::new(
+            info,
+            Doc::parse(&cib).unwrap().into(),
+            Date::now().time(),
+        );
         facts.fence_readiness = vec![readiness(1, Ready::Yes), readiness(2, Ready::No)];
+        let facts = ClusterState::of(facts);
         let all = Collected {
             ring,
             health: Status::of(&facts).health,
-            failover: Report::of(&facts.view, &Default::default(), Effort::QUICK),
+            failover: Report::of(&facts, Effort::QUICK),
             facts,
             absences: Vec::new(),
             transitions: Vec::new(),

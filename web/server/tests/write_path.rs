@@ -162,6 +162,15 @@ impl Daemon {
                 Request::CheckLogin { login, .. } => Response::User(login.user),
                 Request::ActFor { .. } => Response::Done,
                 Request::FailoverChecks => Response::FailoverChecks([].into()),
+                Request::Membership
+                | Request::FencingHistory
+                | Request::Readiness
+                | Request::Absences
+                | Request::CibProblems
+                | Request::Procedures => Response::Failed {
+                    code: crm_api::exit::PROTOCOL,
+                    reason: "holds and limits do not depend on this".to_owned(),
+                },
                 other => panic!("unexpected request: {other:?}"),
             };
             stream.write_all(&crm_ipc::encode(&response).unwrap()).unwrap();

@@ -331,7 +331,7 @@ pub fn delete(
     let user = parameter(primitive, "user").unwrap_or_else(|| "postgres".to_owned());
     let data_dir =
         parameter(primitive, "data_dir").unwrap_or_else(|| format!("~{user}/systole/{id}/data"));
-    let record = Snapshot::read(cluster, id).ok().and_then(|snapshot| snapshot.record);
+    let record = Snapshot::read(cluster, id).ok().and_then(|snapshot| snapshot.database.record);
     let mut secrets = Vec::from_iter(parameters::SECRETS.into_iter().chain(["password"]));
     secrets.retain(|name| parameter(primitive, name).as_deref() == Some(MARK));
     Transaction::new(consent).commit(cluster, cib, &mut |_, cib| {

@@ -38,13 +38,13 @@ pub(super) fn plan_promotion(snapshot: &Snapshot, node: Option<&str>) -> anyhow:
         snapshot.report(node)?;
     }
 
-    let members = snapshot.database().members;
+    let members = &snapshot.database.members;
     let is_eligible = |(name, report): &(&String, &Report)| {
         node.is_none_or(|node| node == *name)
             && members.may_lead(name)
             && matches!(report.state, State::Streaming | State::Detached)
     };
-    let eligible = snapshot.reports.iter().filter(is_eligible);
+    let eligible = snapshot.database.reports.iter().filter(is_eligible);
     let Some((best, _)) = eligible.min_by_key(|(_, report)| std::cmp::Reverse(report.position))
     else {
         return Err(unsafe_refusal(format!(
@@ -54,7 +54,7 @@ pub(super) fn plan_promotion(snapshot: &Snapshot, node: Option<&str>) -> anyhow:
     };
 
     let mut loss = None;
-    if snapshot.reports.values().any(|report| report.state == State::Streaming) {
+    if snapshot.database.reports.values().any(|report| report.state == State::Streaming) {
         loss = Some(format!(
             "{id} is still streaming, so the outside primary is running. Its later commits will be missing from \
              {id}, and both will accept writes. Shut it down first to lose nothing."

@@ -44,7 +44,7 @@ pub fn switchover_target(
                 )));
             }
         },
-        None => best_standby(report, &snapshot.reports, &barred).ok_or_else(|| {
+        None => best_standby(report, &snapshot.database.reports, &barred).ok_or_else(|| {
             let mut reasons: Vec<&str> = barred.values().map(String::as_str).collect();
             reasons.dedup();
             unsafe_refusal(if reasons.is_empty() {
@@ -114,7 +114,7 @@ pub fn plan_promotion(
     node: Option<&str>,
 ) -> anyhow::Result<Promotion> {
     let snapshot = Snapshot::read(cluster, id)?;
-    if snapshot.database().follows_outside {
+    if snapshot.database.follows_outside {
         return follow::plan_promotion(&snapshot, node);
     }
 
@@ -133,7 +133,7 @@ fn loss(snapshot: &Snapshot, node: &str) -> anyhow::Result<Option<String>> {
         )));
     }
     let report = snapshot.report(node)?;
-    let Some(record) = &snapshot.record else {
+    let Some(record) = &snapshot.database.record else {
         return Err(unsafe_refusal(format!(
             "{id} has not been created yet; see 'systole database status {id}'"
         )));
@@ -146,8 +146,10 @@ fn loss(snapshot: &Snapshot, node: &str) -> anyhow::Result<Option<String>> {
             report.state.name()
         )));
     }
-    let why = match election::outlook(record, &snapshot.reports) {
-        Ok((_, best)) if report.position.is_some_and(|at| snapshot.reports[best].continues(at)) => {
+    let why = match election::outlook(record, &snapshot.database.reports) {
+        Ok((_, best))
+            if report.position.is_some_and(|at| snapshot.database.reports[best].continues(at)) =>
+        {
             return Ok(None);
         }
         Ok((_, best)) => format!("{best} has commits that {node} cannot fetch"),
@@ -170,7 +172,7 @@ fn loss(snapshot: &Snapshot, node: &str) -> anyhow::Result<Option<String>> {
 /// If it is not promoted.
 pub fn promote(cluster: &mut Cluster, id: &str, node: &str) -> anyhow::Result<String> {
     let before = Snapshot::read(cluster, id)?;
-    let has_followed = before.database().follows_outside;
+    let has_followed = before.database.follows_outside;
     if has_followed {
         follow::end(cluster, &before, node)?;
     } else {
@@ -203,7 +205,7 @@ pub fn rebuild(
     before.ensure_not_paused()?;
     let primary = match before.primary() {
         Some((primary, _)) => primary,
-        None if before.database().follows_outside => OUTSIDE,
+        None if before.database.follows_outside => OUTSIDE,
         None => return Err(no_primary(id)),
     };
     if primary == node {

@@ -17,7 +17,7 @@ const NOTICE_TIME: Duration = Duration::from_secs(60);
 /// If a procedure claims the database, or a supervisor does not follow.
 pub fn pause(cluster: &mut Cluster, id: &str) -> anyhow::Result<bool> {
     let snapshot = Snapshot::read(cluster, id)?;
-    let was_paused = snapshot.database().is_paused;
+    let was_paused = snapshot.database.is_paused;
     if !was_paused {
         snapshot.ensure_supports("a pause")?;
         snapshot.ensure_unclaimed()?;
@@ -44,14 +44,18 @@ pub fn resume(cluster: &mut Cluster, id: &str) -> anyhow::Result<bool> {
     })?)?;
 
     await_supervisors(cluster, id, false)?;
-    Ok(snapshot.database().is_paused)
+    Ok(snapshot.database.is_paused)
 }
 
 fn await_supervisors(cluster: &mut Cluster, id: &str, is_paused: bool) -> anyhow::Result<()> {
     let state = if is_paused { "paused" } else { "resumed" };
     let what = format!("{id} is {state}, but not all supervisors confirmed that");
     wait(cluster, id, (&what, NOTICE_TIME), |snapshot| {
-        Ok(snapshot.reports.values().all(|report| report.details.is_hands_off == is_paused))
+        Ok(snapshot
+            .database
+            .reports
+            .values()
+            .all(|report| report.details.is_hands_off == is_paused))
     })?;
     Ok(())
 }

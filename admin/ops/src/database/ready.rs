@@ -6,7 +6,6 @@ use anyhow::bail;
 use database_replication::{Report, State};
 
 use super::{ProgressFn, Snapshot, wait};
-use crate::status::view_of;
 use crate::{Cluster, settle};
 
 /// Waits until there is a primary, inside or outside the cluster, and every other instance follows it.
@@ -29,8 +28,12 @@ pub fn wait_until_ready(
             bail!("{failure}; see 'systole status'");
         }
 
-        let lines: Vec<String> =
-            snapshot.reports.iter().filter_map(|(node, report)| progress(node, report)).collect();
+        let lines: Vec<String> = snapshot
+            .database
+            .reports
+            .iter()
+            .filter_map(|(node, report)| progress(node, report))
+            .collect();
         for line in lines.iter().filter(|line| !told.contains(*line)) {
             on_progress(line);
         }
@@ -56,7 +59,7 @@ fn progress(node: &str, report: &Report) -> Option<String> {
 }
 
 fn is_ready(snapshot: &Snapshot) -> bool {
-    let database = snapshot.database();
+    let database = &snapshot.database;
     if !database.reports.keys().all(|node| database.serves_on(node)) {
         return false;
     }
@@ -74,8 +77,8 @@ fn is_ready(snapshot: &Snapshot) -> bool {
 }
 
 fn all_instances_report(snapshot: &Snapshot) -> bool {
-    let view = view_of(snapshot.cib.clone());
+    let view = &snapshot.cluster.view;
     let instances = view.resources.iter().filter(|rsc| *rsc.def.id == *snapshot.id);
     let mut nodes = instances.flat_map(|rsc| &rsc.nodes);
-    nodes.all(|node| snapshot.reports.contains_key(&*view.nodes[*node].name))
+    nodes.all(|node| snapshot.database.reports.contains_key(&*view.nodes[*node].name))
 }

@@ -80,10 +80,10 @@ impl Restore {
 
 /// The latest primary, or else the local node, or else any.
 fn default_node(snapshot: &Snapshot, local: &str) -> anyhow::Result<String> {
-    let members = snapshot.database().members;
-    let recorded = snapshot.record.as_ref().map(|record| &record.primary);
+    let members = &snapshot.database.members;
+    let recorded = snapshot.database.record.as_ref().map(|record| &record.primary);
 
-    let eligible = snapshot.reports.keys().filter(|node| members.may_lead(node));
+    let eligible = snapshot.database.reports.keys().filter(|node| members.may_lead(node));
     let best = eligible.min_by_key(|node| (Some(*node) != recorded, *node != local));
     best.cloned().ok_or_else(|| {
         let id = &snapshot.id;
@@ -97,7 +97,8 @@ fn default_node(snapshot: &Snapshot, local: &str) -> anyhow::Result<String> {
 pub type KeptData = BTreeMap<String, Vec<String>>;
 
 fn kept_in(snapshot: &Snapshot) -> KeptData {
-    let keeping = snapshot.reports.iter().filter(|(_, own)| !own.details.kept_data.is_empty());
+    let keeping =
+        snapshot.database.reports.iter().filter(|(_, own)| !own.details.kept_data.is_empty());
     keeping.map(|(node, report)| (node.clone(), report.details.kept_data.clone())).collect()
 }
 

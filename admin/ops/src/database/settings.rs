@@ -80,12 +80,12 @@ fn check_parameters(
     }
 
     if let Some(source) = changed.get("follow") {
-        if !source.is_empty() && snapshot.record.is_some() {
+        if !source.is_empty() && snapshot.database.record.is_some() {
             return Err(unsafe_refusal(format!(
                 "{id} has had a primary of its own, so it cannot follow another: create a database with --follow"
             )));
         }
-        if source.is_empty() && snapshot.database().follows_outside {
+        if source.is_empty() && snapshot.database.follows_outside {
             return Err(unsafe_refusal(format!(
                 "{id} needs the parameter follow until 'systole database promote {id}'"
             )));
@@ -97,7 +97,7 @@ fn check_parameters(
     }
     let params = pairs_of(find(after, id)?, "instance_attributes");
     let nodes = nodes_of(cluster, after, id)?;
-    let primary = match &snapshot.record {
+    let primary = match &snapshot.database.record {
         Some(record) => Some(record.primary.as_str()),
         None => parameters::get(&params, "initial_primary"),
     };

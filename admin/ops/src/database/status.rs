@@ -1,17 +1,16 @@
 //! The state of a database, and what would happen if its primary failed.
 
-use admin_base::dates::Date;
 use cib_model::redaction;
 use cib_xml::Node;
-use crm_failover::promotion::Occasion;
-use crm_procedures::database::{Database, successors};
+use crm_health::failover::{self, Kind, Takeover};
+use crm_procedures::database::Database;
+use crm_service::Service;
 use database_replication::{Durability, OUTSIDE, Record, Report, State, election};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::{Snapshot, create, find, nodes_of, parameter, primitives};
 use crate::Cluster;
-use crate::status::view_of;
 
 /// A database.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -33,7 +32,7 @@ pub struct Status {
     pub primary: Option<String>,
     /// The latest timeline.
     pub timeline: Option<u32>,
-    /// Whether another node would take over now.
+    /// Whether another node would take over now: it has the data, and the fence and the quorum allow it.
     pub can_fail_over: bool,
     /// What would happen if the primary failed now, or why there is no primary.
     pub outlook: String,
@@ -102,19 +101,24 @@ pub struct Instance {
 /// If there is none, or the cluster cannot be asked.
 pub fn status(cluster: &mut Cluster, id: &str) -> anyhow::Result<Status> {
     let snapshot = Snapshot::read(cluster, id)?;
-    let database = snapshot.database();
+    let database = &snapshot.database;
     let primitive = find(&snapshot.cib, id)?;
     let mut nodes = nodes_of(cluster, &snapshot.cib, id)?;
     nodes.extend(
-        snapshot.reports.keys().filter(|node| !nodes.contains(node)).cloned().collect::<Vec<_>>(),
+        snapshot
+            .database
+            .reports
+            .keys()
+            .filter(|node| !nodes.contains(node))
+            .cloned()
+            .collect::<Vec<_>>(),
     );
-    let durability = parameter(primitive, "durability").and_then(|text| text.parse().ok());
-    let durability = durability.unwrap_or(Durability::default_for(nodes.len()));
+    let durability = database.durability;
     let address = |id: String| {
         let is_it = |primitive: &Node<'_>| primitive.attr("id") == Some(&id);
         primitives(&snapshot.cib).find(is_it).and_then(|vip| parameter(vip, "ip"))
     };
-    let (can_fail_over, outlook) = outlook(&snapshot, &database, durability);
+    let (can_fail_over, outlook) = outlook(&snapshot);
     let source = parameter(primitive, "follow").filter(|_| database.follows_outside);
     Ok(Status {
         id: id.to_owned(),
@@ -124,15 +128,15 @@ pub fn status(cluster: &mut Cluster, id: &str) -> anyhow::Result<Status> {
             .and_then(|text| text.parse().ok())
             .unwrap_or(create::PORT),
         durability: durability.name().to_owned(),
-        guarantee: guarantee(durability, nodes.len()).to_owned(),
+        guarantee: guarantee(durability, database.instances).to_owned(),
         primary: snapshot.primary().map(|(node, _)| node.to_owned()),
-        timeline: snapshot.record.as_ref().map(|record| record.timeline),
+        timeline: snapshot.database.record.as_ref().map(|record| record.timeline),
         can_fail_over,
         outlook,
         paused: database.is_paused,
         follows: source.map(|text| redaction::value("follow", &text)),
         archiver: snapshot.primary().and_then(|(_, primary)| archiver(primary)),
-        instances: nodes.into_iter().map(|node| instance(&snapshot, &database, node)).collect(),
+        instances: nodes.into_iter().map(|node| instance(&snapshot, database, node)).collect(),
     })
 }
 
@@ -164,7 +168,7 @@ fn guarantee(durability: Durability, nodes: usize) -> &'static str {
 }
 
 fn instance(snapshot: &Snapshot, database: &Database, node: String) -> Instance {
-    let report = snapshot.reports.get(&node);
+    let report = snapshot.database.reports.get(&node);
     let role = match report.map(|report| report.state) {
         None => "stopped",
         Some(State::Primary) => "primary",
@@ -173,7 +177,8 @@ fn instance(snapshot: &Snapshot, database: &Database, node: String) -> Instance 
     let counts = |record: &Record| record.quorum.copies > 0 && record.quorum.voters.contains(&node);
     let details = report.map(|report| report.details.clone()).unwrap_or_default();
     let is_primary = |name: &String| {
-        name == OUTSIDE || snapshot.record.as_ref().is_some_and(|record| record.primary == *name)
+        name == OUTSIDE
+            || snapshot.database.record.as_ref().is_some_and(|record| record.primary == *name)
     };
     Instance {
         role: role.to_owned(),
@@ -181,7 +186,7 @@ fn instance(snapshot: &Snapshot, database: &Database, node: String) -> Instance 
         state: report.map_or("stopped", |report| report.state.name()).to_owned(),
         timeline: report.and_then(|report| report.position).map(|position| position.timeline),
         lag_bytes: database.lag_of(&node),
-        synchronous: snapshot.record.as_ref().is_some_and(counts),
+        synchronous: snapshot.database.record.as_ref().is_some_and(counts),
         pending_restart: details.pending_restart,
         copy_progress: details.progress,
         special: database.members.describe(&node),
@@ -201,7 +206,7 @@ fn why_stopped(snapshot: &Snapshot, node: &str) -> Option<String> {
         return Some(format!("the node is {state}"));
     }
 
-    let view = view_of(snapshot.cib.clone());
+    let view = &snapshot.cluster.view;
     let start = format!("{}_start_0", snapshot.id);
     let failed = view
         .failed
@@ -211,8 +216,8 @@ fn why_stopped(snapshot: &Snapshot, node: &str) -> Option<String> {
     Some(format!("its start failed: {}", reason.unwrap_or("see 'systole status'")))
 }
 
-fn outlook(snapshot: &Snapshot, database: &Database, durability: Durability) -> (bool, String) {
-    let Snapshot { id, record, reports, .. } = snapshot;
+fn outlook(snapshot: &Snapshot) -> (bool, String) {
+    let Snapshot { id, cluster, database, .. } = snapshot;
     if database.is_paused {
         let text = format!(
             "The database is paused: no server is restarted or promoted until 'systole database resume {id}'."
@@ -225,72 +230,55 @@ fn outlook(snapshot: &Snapshot, database: &Database, durability: Durability) -> 
         );
         return (false, text);
     }
-    let Some(record) = record else {
+    let (Some(record), Some(service)) = (&database.record, cluster.service(id)) else {
         return (false, "The database has not been created yet.".to_owned());
     };
 
-    let now_s = Date::now().epoch();
-    if let Some((node, _)) = reports.iter().find(|(_, report)| report.is_stale(now_s)) {
-        return (
-            false,
-            format!(
-                "The outlook is unknown: the report from {node} is stale, or its clock is wrong."
-            ),
-        );
-    }
-
-    let successors = successors(record, reports, &snapshot.barred(Occasion::Failover));
-    let text = match (snapshot.primary(), successors) {
-        (Some((primary, _)), Ok(nodes)) => {
-            return (true, takeover(database, record, durability, primary, &nodes));
+    let text = match (service.primary(), failover::takeover(cluster, service)) {
+        (Some(primary), Ok(takeover)) => return (true, describe(record, primary, &takeover)),
+        (_, Err(obstacle)) if obstacle.kind == Kind::Doubt => {
+            format!("The outlook is unknown: {}.", obstacle.reason)
         }
-        (Some((primary, _)), Err(reason)) => {
-            format!("If {primary} failed now, no node would take over: {reason}.")
+        (Some(primary), Err(obstacle)) => {
+            format!("If {primary} failed now, no node would take over: {}.", obstacle.reason)
         }
-        (None, _) if reports.is_empty() => {
-            format!("The database is stopped. Its last primary was {}.", record.primary)
-        }
-        (None, Err(reason)) => match election::outlook(record, reports) {
-            Ok(_) => format!("There is no primary, and no node can be promoted yet: {reason}."),
-            Err(obstacle) => format!(
-                "There is no primary: {obstacle}. Restore that node, or see 'systole database promote {id} \
-                 --node NODE'."
-            ),
-        },
-        (None, Ok(nodes)) => format!(
-            "There is no primary. {} can be promoted; see 'systole explain {id}' if this persists.",
-            nodes.join(" or ")
-        ),
+        (None, _) => without_primary(snapshot, service, record),
     };
     (false, text)
 }
 
-/// Describes a failover from `primary` to one of its `successors`.
-fn takeover(
-    database: &Database,
-    record: &Record,
-    durability: Durability,
-    primary: &str,
-    successors: &[&str],
-) -> String {
-    let names = successors.join(" or ");
+fn without_primary(snapshot: &Snapshot, service: &Service, record: &Record) -> String {
+    let Snapshot { id, cluster, database, .. } = snapshot;
+    if database.reports.is_empty() {
+        return format!("The database is stopped. Its last primary was {}.", record.primary);
+    }
+
+    match (failover::successors(cluster, service), election::outlook(record, &database.reports)) {
+        (Ok(nodes), _) => format!(
+            "There is no primary. {} can be promoted; see 'systole explain {id}' if this persists.",
+            nodes.join(" or ")
+        ),
+        (Err(reason), Ok(_)) => {
+            format!("There is no primary, and no node can be promoted yet: {reason}.")
+        }
+        (Err(_), Err(obstacle)) => format!(
+            "There is no primary: {obstacle}. Restore that node, or see 'systole database promote {id} \
+             --node NODE'."
+        ),
+    }
+}
+
+fn describe(record: &Record, primary: &str, takeover: &Takeover<'_>) -> String {
+    let names = takeover.nodes.join(" or ");
     let loss = if record.is_async {
         "might lose the latest commits"
     } else {
         "lose no acknowledged commit"
     };
+
     let mut text = format!("If {primary} failed now, {names} would take over and {loss}.");
-
-    let survivors = database.reports.keys().map(String::as_str).filter(|node| *node != primary);
-    let servers = database.servers_among(&survivors.collect());
-    if durability == Durability::Strict && servers <= record.quorum.copies as usize {
-        text += " Writes would then wait for another standby.";
-    }
-
-    for node in successors {
-        if let Some(reason) = &database.reports[*node].unready {
-            text += &format!(" But {node} is not ready for the clients: {reason}.");
-        }
+    if let Some(shortcoming) = &takeover.shortcoming {
+        text += &format!(" But {}.", shortcoming.reason);
     }
     text
 }

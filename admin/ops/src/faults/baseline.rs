@@ -5,7 +5,7 @@ use std::sync::Arc;
 use admin_base::simulation::{Event, Failures, OpResult, SimulationResult, simulate};
 use cib_model::base_name;
 use cib_xml::Doc;
-use crm_api::{Info, Membership};
+use crm_api::Membership;
 use crm_failover::{Ban, Survey};
 use crm_readiness::Results;
 use crm_scheduler::overview::NodeSort;
@@ -13,31 +13,9 @@ use crm_scheduler::overview::NodeSort;
 use super::fault::{self, Fault};
 use super::{Consequence, Outcome, consequences, listed};
 use crate::edit::{refusal, refused};
+use crate::facts::Facts;
 use crate::status::view_of;
-use crate::{Cluster, advice, change, node};
-
-/// The inputs of a simulation in addition to the CIB.
-#[derive(Default)]
-pub(super) struct Facts {
-    pub(super) info: Info,
-    /// `None` for a CIB file.
-    pub(super) ring: Option<Membership>,
-    pub(super) results: Results,
-    /// The nodes whose fence devices fail their verification.
-    pub(super) unfenceable: Vec<String>,
-}
-
-impl Facts {
-    /// `None` for a user who is restricted by ACLs.
-    pub(super) fn read(cluster: &mut Cluster) -> anyhow::Result<Option<Facts>> {
-        let Some(results) = cluster.failover_checks()? else { return Ok(None) };
-        let failing =
-            cluster.readiness()?.into_iter().filter(|one| one.state == crm_fencer::Ready::No);
-        let unfenceable = failing.map(|one| one.node).collect();
-        let (info, ring) = (cluster.info()?, cluster.membership_if_allowed()?);
-        Ok(Some(Facts { info, ring, results, unfenceable }))
-    }
-}
+use crate::{advice, change, node};
 
 /// A cluster after its pending actions, with bans for the nodes that are not ready.
 pub(super) struct Baseline<'a> {
@@ -75,8 +53,9 @@ fn run(
 impl<'a> Baseline<'a> {
     pub(super) fn new(cib: Doc, facts: &'a Facts) -> anyhow::Result<Baseline<'a>> {
         let view = view_of(cib.clone());
-        let survey = Survey::new(&view, &facts.results);
-        let (bans, unchecked) = (survey.bans(), unchecked(&survey, &facts.results));
+        let results = facts.checks.clone().unwrap_or_default();
+        let survey = Survey::new(&view, &results);
+        let (bans, unchecked) = (survey.bans(), unchecked(&survey, &results));
         let cib = cib_schema::latest(&Arc::new(with_bans(cib, &bans)));
         let mut idle = run(&cib, &[], Failures::default())?;
         let assumed_up = !idle.view.nodes.iter().any(|node| node.online);
@@ -87,7 +66,7 @@ impl<'a> Baseline<'a> {
             idle = run(&cib, &events, Failures::default())?;
         }
         let assumed = || fault::votes(&idle.view, facts.info.quorate || assumed_up);
-        let ring = facts.ring.clone().unwrap_or_else(assumed);
+        let ring = facts.membership.clone().unwrap_or_else(assumed);
         let uncovered = advice::uncovered(&cib, idle.view.model());
         Ok(Baseline { facts, idle, ring, bans, assumed_up, unchecked, uncovered })
     }
@@ -114,7 +93,11 @@ impl<'a> Baseline<'a> {
     fn unfenced(&self, nodes: &[String]) -> Vec<Consequence> {
         let (uncovered, mut failing): (Vec<_>, Vec<_>) =
             nodes.iter().cloned().partition(|node| self.uncovered.contains(node));
-        failing.retain(|node| self.has_fencing() && self.facts.unfenceable.contains(node));
+        let is_unfenceable = |node: &String| {
+            let mut all = self.facts.fence_readiness.iter();
+            all.any(|one| one.node == *node && one.state == crm_fencer::Ready::No)
+        };
+        failing.retain(|node| self.has_fencing() && is_unfenceable(node));
         let all = [(uncovered, ""), (failing, "see 'systole stonith readiness'")].into_iter();
         all.filter(|(names, _)| !names.is_empty())
             .map(|(names, detail)| Consequence {

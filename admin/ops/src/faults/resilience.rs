@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use cib_xml::Doc;
 use crm_failover::services;
 
-use super::baseline::{Baseline, Facts};
+use super::baseline::Baseline;
 use super::fault::{self, Fault};
 use super::{Finding, Outcome, partitions};
 use crate::Cluster;
+use crate::facts::{self, Facts};
 
 /// The limit on the product of simulations, primitives and nodes, which keeps a preview fast.
 const EFFORT_MAX: usize = 20_000;
@@ -17,8 +18,11 @@ const WARNINGS_MAX: usize = 5;
 /// The failures that running resources survive with the configuration `before`, but not with `after`.
 /// A failure of the simulation is a warning too, because it must not prevent the change.
 pub fn warnings(cluster: &mut Cluster, before: &Doc, after: &Doc) -> Vec<String> {
-    let compared = Facts::read(cluster)
-        .and_then(|facts| facts.map_or(Ok(Vec::new()), |facts| compare(&facts, before, after)));
+    let compared =
+        facts::with_cib(cluster, before.clone()).and_then(|facts| match facts.is_restricted() {
+            true => Ok(Vec::new()),
+            false => compare(&facts, before, after),
+        });
     compared.unwrap_or_else(|error| vec![format!("the effect on resilience is unknown: {error:#}")])
 }
 

@@ -4,13 +4,15 @@ use crm_history::{Absence, DeclaredLost, Reason};
 use membership_base::NodeId;
 
 use super::*;
+use crate::facts::Facts;
 use crate::readiness::tests::{APP, checked, cluster, with};
 
 fn facts(cib: &Doc, missing: &[&str]) -> Facts {
     let results = checked(cib, missing);
     let nodes = (1..).zip(results.keys()).map(|(id, name)| (NodeId(id), name.clone(), true));
     let info = Info { quorate: true, nodes: nodes.collect(), ..Info::default() };
-    Facts { info, results, ..Facts::default() }
+    let now = admin_base::dates::Date::now().time();
+    Facts { checks: Some(results), ..Facts::new(info, cib.clone().into(), now) }
 }
 
 fn report(cib: Doc, missing: &[&str], durations: &Durations) -> Report {

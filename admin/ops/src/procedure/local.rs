@@ -9,10 +9,10 @@ use crm_procedures::engine::{self, Decision, Timer};
 use crm_procedures::step::Cause;
 use crm_procedures::{Intent, Progress, Record};
 
-use super::{Follower, facts};
+use super::Follower;
 use crate::disruption::DisruptionPolicy;
 use crate::transaction::back_off;
-use crate::{Cluster, ErrorKind};
+use crate::{Cluster, ErrorKind, facts};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -33,7 +33,7 @@ pub(super) fn run(
             return Ok(before);
         }
 
-        let facts = facts(cluster)?;
+        let facts = facts::read(cluster)?;
         let now = membership_base::Instant(0) + began.elapsed();
         let (next, edit, request) =
             match engine::advance(&record, &crm_guard::observe(&facts), &mut timer, now) {

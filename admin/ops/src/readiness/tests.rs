@@ -2,9 +2,12 @@ use std::sync::Arc;
 
 use admin_base::simulation::{Event, Failures, simulate};
 use cib_xml::Doc;
+use crm_failover::Assessment;
 use crm_readiness::{NodeResults, Requirement, Verdict};
+use crm_scheduler::overview::Overview;
 
 use super::*;
+use crate::model_of;
 
 pub(crate) const APP: &str = "primitive app ocf:systole:process command=/opt/app op monitor interval=5s\n\
     location home app node=n1 score=100\n";
@@ -14,6 +17,12 @@ const FS: &str =
 fn view_of(cib: Doc) -> Overview {
     let (model, now) = model_of(cib);
     crm_scheduler::overview::overview(model, now)
+}
+
+/// The readiness if only the nodes' checks matter.
+fn assessed(cib: Doc, results: Results, effort: Effort) -> Report {
+    let facts = facts::Facts::hypothetical(Arc::new(cib), admin_base::dates::Date::now().time());
+    Report::of(&ClusterState::of(facts::Facts { checks: Some(results), ..facts }), effort)
 }
 
 /// A settled cluster with fencing, and these entries in the text syntax.
@@ -62,8 +71,8 @@ pub(crate) fn checked(cib: &Doc, missing: &[&str]) -> Results {
 /// The readiness of `app`, and the lines of the status.
 fn app(nodes: usize, entries: &str, missing: &[&str]) -> (Resource, Vec<String>) {
     let cib = cluster(nodes, entries);
-    let (results, view) = (checked(&cib, missing), view_of(cib));
-    let report = Report::of(&view, &results, Effort::QUICK);
+    let (results, view) = (checked(&cib, missing), view_of(cib.clone()));
+    let report = assessed(cib, results.clone(), Effort::QUICK);
     assert!(report.pending.is_empty());
     let warnings =
         crm_failover::stranded(&view, &results).iter().map(Assessment::warning).collect();
@@ -136,16 +145,14 @@ fn clones_and_bundles_need_another_instance_or_node() {
 #[test]
 fn results_for_an_earlier_definition_do_not_apply() {
     let results = checked(&cluster(2, APP), &["n2:/opt/app"]);
-    let view = view_of(cluster(2, &APP.replace("/opt/app", "/opt/new")));
-    let report = Report::of(&view, &results, Effort::QUICK);
+    let report = assessed(cluster(2, &APP.replace("/opt/app", "/opt/new")), results, Effort::QUICK);
     assert_eq!((report.worst(), report.pending), (State::Unknown, vec!["n2".to_owned()]));
 }
 
 #[test]
 fn missing_software_is_found_without_planning() {
     let cib = cluster(2, APP);
-    let state =
-        |missing| Report::of(&view_of(cib.clone()), &checked(&cib, missing), Effort(0)).worst();
+    let state = |missing| assessed(cib.clone(), checked(&cib, missing), Effort(0)).worst();
     assert_eq!((state(&["n2:/opt/app"]), state(&[])), (State::NotReady, State::Unknown));
 }
 

@@ -15,7 +15,7 @@ use super::{SUCCEEDED, command_place, discard_command, read};
 use crate::disruption::DisruptionPolicy;
 use crate::error::full_text;
 use crate::transaction::Transaction;
-use crate::{Cluster, edit, procedure};
+use crate::{Cluster, edit, facts};
 
 const POLL: Duration = Duration::from_secs(1);
 /// The worker exits after this many consecutive errors. A running daemon starts another one.
@@ -73,7 +73,7 @@ impl Worker<'_> {
     /// Executes one step, unless the turn is over.
     fn advance(&mut self) -> anyhow::Result<bool> {
         let cluster = &mut Cluster::over(crm_ipc::Client::connect()?);
-        let facts = procedure::facts(cluster)?;
+        let facts = facts::read(cluster)?;
         let name = &cluster.info()?.name;
         let is_due = |reboot: &Reboot| reboot.node == *name && reboot.failure.is_none();
         let Some(reboot) = read(&facts.cib)?.filter(is_due) else { return Ok(false) };

@@ -528,7 +528,13 @@ fn unsupported(doc: &mut Doc, on_dropped: OnDropped<'_>) {
         }
     }
     let told = everything.iter().filter(|id| drop.contains(id)).map(|id| doc.node(*id));
-    told.filter_map(drop_reason).for_each(|text| on_dropped(Dropped::Unsupported(text)));
+    for node in told {
+        let Some(text) = drop_reason(node) else { continue };
+        match node.name() {
+            "template" | "primitive" | "bundle" => on_dropped(Dropped::Resource(text)),
+            _ => on_dropped(Dropped::Unsupported(text)),
+        }
+    }
     drop.into_iter().for_each(|id| doc.detach(id));
 }
 

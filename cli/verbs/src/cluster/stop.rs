@@ -110,7 +110,7 @@ fn is_zombie(pid: Pid) -> bool {
     status.lines().any(|line| line.starts_with("State:\tZ"))
 }
 
-/// Fails if stopping `node` (default: the local node) would violate a hold or disruption limit.
+/// Fails if stopping `node` (default: the local node) would violate a hold or disruption limit, or block commits.
 pub(super) fn ensure_may_leave(session: &Session, node: Option<&str>) -> anyhow::Result<()> {
     if session.force || !session.is_live() {
         return Ok(());

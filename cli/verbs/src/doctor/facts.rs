@@ -34,7 +34,15 @@ const SYS: &str = "/sys";
 /// Timeout for a fence device test.
 const DEVICE_TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) fn gather(conf: &Path, cib: Option<&Path>, probes: &Probes) -> Facts {
+/// How much is examined.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Depth {
+    Host,
+    /// Also calls the agents of resources and fence devices, which may take minutes.
+    Agents,
+}
+
+pub(super) fn gather(conf: &Path, cib: Option<&Path>, depth: Depth, probes: &Probes) -> Facts {
     let session = Session::connect(false);
     let has_daemon = session.is_ok();
     // May fail for lack of permission, or because the daemon has a different version.
@@ -69,7 +77,7 @@ pub(super) fn gather(conf: &Path, cib: Option<&Path>, probes: &Probes) -> Facts 
         Err(reasons) => facts.refused.extend(reasons.lines().map(str::to_owned)),
     }
     match cib.or(Some(Path::new(CIB)).filter(|own| own.exists())).map(read_cib) {
-        Some(Ok(cib)) => tried(cib, name.as_deref(), &mut facts),
+        Some(Ok(cib)) => tried(cib, name.as_deref(), depth, &mut facts),
         Some(Err(reason)) => facts.refused.push(format!("{reason:#}")),
         None => {}
     }
@@ -135,7 +143,7 @@ fn links(config: &Config, node: &Node, is_free: bool) -> Vec<Link> {
 }
 
 /// Tests the agents and fence devices that the cluster uses on node `name`.
-fn tried(cib: Doc, name: Option<&str>, facts: &mut Facts) {
+fn tried(cib: Doc, name: Option<&str>, depth: Depth, facts: &mut Facts) {
     let schema = cib.root().attr("validate-with").map(str::to_owned);
     facts.newer_schema = schema.filter(|name| cib_schema::Schema::named(name).is_none());
     let now = Date::now().time();
@@ -147,6 +155,10 @@ fn tried(cib: Doc, name: Option<&str>, facts: &mut Facts) {
     facts.lacks_key = by_mpath && !has_key(Path::new("/etc"));
     facts.has_only_watchdogs =
         !devices.is_empty() && devices.values().all(|device| device.agent == WATCHDOG_AGENT);
+    if depth == Depth::Host {
+        return;
+    }
+
     let model = Model::from_doc(&Arc::new(cib), now);
     // A node does not fence itself, and often cannot reach its own BMC.
     let uses = |device: &&Device| {

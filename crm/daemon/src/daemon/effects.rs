@@ -32,6 +32,33 @@ pub(super) const EXIT_DISK: i32 = 74;
 /// The exit status of a daemon that must be restarted, to join as a new incarnation (`EX_TEMPFAIL`).
 const EXIT_REJOIN: i32 = 75;
 
+impl Daemon {
+    /// Asks the ring for the part of the facts that the node lacks.
+    fn membership(&self) -> impl Future<Output = Option<crm_api::Membership>> + use<> {
+        let (answer, mut answers) = tokio::sync::mpsc::channel(1);
+        self.ring.membership(self.node.names().clone(), answer);
+        async move {
+            match answers.recv().await {
+                Some(Response::Membership(membership)) => Some(*membership),
+                _ => None,
+            }
+        }
+    }
+
+    /// Begins a check of the health for the alert agents, if one is due.
+    pub(super) fn check_health(&mut self) {
+        let Some(mut facts) = self.node.begin_health_check(self.clock.now()) else { return };
+        let membership = self.membership();
+        let sender = self.sender.clone();
+        tasks::spawn(async move {
+            facts.membership = membership.await;
+            let findings =
+                planner::on_thread("systole-health", || crm_health::alerts::findings(facts)).await;
+            sender.send(Input::HealthChecked(findings).into()).await;
+        });
+    }
+}
+
 impl Driver for Daemon {
     fn send(&mut self, bytes: Vec<u8>, guarantee: Guarantee) -> Result<(), String> {
         self.ring.queue.send(bytes, guarantee)
@@ -160,14 +187,10 @@ impl Driver for Daemon {
     }
 
     fn decide_procedures(&mut self, mut job: crm_procedures::job::Job) {
-        let (answer, mut membership) = tokio::sync::mpsc::channel(1);
-        self.ring.membership(self.node.names().clone(), answer);
-
+        let membership = self.membership();
         let sender = self.sender.clone();
         tasks::spawn(async move {
-            if let Some(Response::Membership(ring)) = membership.recv().await {
-                job.facts.count_votes(&ring);
-            }
+            job.facts.membership = membership.await;
             let round = planner::decide_procedures(job).await;
             sender.send(Input::ProceduresDecided(round).into()).await;
         });

@@ -8,7 +8,7 @@ use anyhow::Context;
 use crm_logging::Log;
 use crm_node::{Node, SelfFencing};
 use crm_runner::{Agents, KillHandles, StartParams};
-use membership_base::{Instant, timers};
+use membership_base::timers;
 use membership_conf::Config;
 use tracing::{info, warn};
 
@@ -181,7 +181,6 @@ impl Daemon {
             disks,
             views: 0,
             load,
-            polled_at: Instant::default(),
             requests,
             remote,
             clients: BTreeMap::new(),

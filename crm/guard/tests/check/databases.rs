@@ -8,7 +8,7 @@ use cib_xml::{Doc, Style};
 use crm_api::Request;
 use crm_attributes::Change;
 use crm_failover::{Candidate, Effort, Survey, assess};
-use crm_procedures::database::{Database, best_standby, successors};
+use crm_procedures::database::{Database, best_standby};
 use crm_procedures::guard::{Interruption, Rule};
 use crm_procedures::job::{Job, Timers};
 use crm_procedures::kinds::{DatabaseRestore, Selection, Settings, Switchover, Work};
@@ -158,9 +158,9 @@ fn a_successor_may_lead_and_is_ready_if_possible() {
         let mut facts = with(&[("never_promote", never_promote)]);
         report(&mut facts, "b").unready = Some("it lacks a locale".to_owned());
 
-        let Database { record, reports, barred, .. } = pg(&facts);
+        let Database { reports, barred, .. } = pg(&facts);
         assert_eq!(best_standby(&reports["a"], &reports, &barred), Some(expected));
-        assert_eq!(successors(&record.unwrap(), &reports, &barred), Ok(vec![expected]));
+        assert_eq!(pg(&facts).summarize(NOW.seconds).successors(&[].into()), Ok(vec![expected]));
     }
 }
 
@@ -184,7 +184,7 @@ fn an_unready_standby_is_no_failover_candidate() {
 
     let model = Arc::new(cib_model::Model::from_doc(&facts.cib, NOW));
     let view = crm_scheduler::overview::overview(model, NOW);
-    let nodes = assess(&Survey::new(&view, &facts.checks), Effort::QUICK).remove(0).nodes;
+    let nodes = assess(&Survey::new(&view, &[].into()), Effort::QUICK).remove(0).nodes;
     assert!(
         matches!(&nodes[1].1, Candidate::NotReady { reason, .. } if reason == "it lacks a locale")
     );

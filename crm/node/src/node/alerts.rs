@@ -3,10 +3,7 @@
 //! Every member reports nodes (including remote nodes), its links to other members, and fencing. An operation
 //! is reported by the node that executed it, and a node attribute by the node that writes it to the CIB.
 
-use std::sync::Arc;
-
-use cib_model::{RecordedNode, Time, expected_status};
-use cib_xml::Doc;
+use cib_model::{RecordedNode, expected_status};
 use crm_alerts::{Event, FenceFailure};
 use crm_attributes::Written;
 use crm_executor::{Report, Status, code};
@@ -33,19 +30,6 @@ impl Node {
             crm_alerts::Effect::Warning(text) => Effect::Log(Level::Warning, text),
         });
         true
-    }
-
-    /// On the DC, if an alert agent is configured for problems that the cluster cannot repair, returns the
-    /// CIB and the time for checking them. Pass the result as [`Input::UnresolvedProblems`](crate::Input).
-    pub fn problem_check_input(&mut self, now: Instant) -> Option<(Arc<Doc>, Time)> {
-        let dc = self.controller.dc();
-        if dc.is_some_and(|dc| dc != self.setup.local) || !self.alerts.reports_problems() {
-            // Otherwise a recurrence of an already reported problem would be missed.
-            self.alerts.clear_problems();
-            return None;
-        }
-        let time = self.local_time(now);
-        dc.map(|_| (self.snapshot(), time))
     }
 
     /// Raises alerts for a new ring membership, including vote-only nodes.

@@ -382,7 +382,7 @@ impl Node {
     }
 
     /// The state of this node and of the cluster.
-    fn info(&self, now: Instant) -> Info {
+    pub(super) fn info(&self, now: Instant) -> Info {
         let name_of = |id| self.setup.nodes.get(&id).cloned();
         let node =
             |(id, name): (&NodeId, &String)| (*id, name.clone(), self.view.members.contains(id));

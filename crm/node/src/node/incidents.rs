@@ -9,8 +9,9 @@ use crm_history::incident::{
     Active, Failure, Finding, HOST, Input, Kind, Operation, View, active_on, monitored,
 };
 use crm_history::{Absence, Fact, Note, Outcome, TransitionId, finding};
-use crm_procedures::database::Database;
-use database_replication::{Report, Request, State, names};
+use crm_procedures::database::{self, Definition};
+use crm_service::Writes;
+use database_replication::{Report, Request, names};
 use membership_base::Instant;
 
 use super::Node;
@@ -111,23 +112,18 @@ impl Node {
     }
 
     fn database_finding(&self, id: &str, node: &str, report: Report) -> Finding {
-        if report.state != State::Primary {
-            return Finding::NotPrimary("its server stopped accepting writes".to_owned());
-        }
-        if report.details.is_storage_stalled {
-            return Finding::Waits("its storage is stalled".to_owned());
-        }
-        if report.details.refuses_connections {
-            return Finding::Refuses("its server refuses connections".to_owned());
-        }
+        // Whether a server commits depends on the record and its own report, and not on the parameters.
+        let reports = [(node.to_owned(), report)].into();
+        let service = database::read(self.cib(), id, &Definition::default(), reports).summarize(0);
 
-        let instances = report.instances.unwrap_or(1);
-        let database =
-            Database::read(self.cib(), id, instances, [(node.to_owned(), report)].into());
-        if database.commits_on(node) {
-            Finding::Commits
-        } else {
-            Finding::Waits("its commits are waiting".to_owned())
+        match service.members.get(node).map(|member| member.writes).unwrap_or_default() {
+            Writes::NotPrimary => {
+                Finding::NotPrimary("its server stopped accepting writes".to_owned())
+            }
+            Writes::Stalled => Finding::Waits("its storage is stalled".to_owned()),
+            Writes::Refused => Finding::Refuses("its server refuses connections".to_owned()),
+            Writes::Waiting => Finding::Waits("its commits are waiting".to_owned()),
+            Writes::Committed => Finding::Commits,
         }
     }
 

@@ -108,20 +108,20 @@ impl Node {
         self.effects.push_back(Effect::DecideProcedures(Box::new(job)));
     }
 
-    /// What this node knows for the decisions of procedures. Only the driver can count the votes.
+    /// What this node knows about the cluster. Only the driver can add the votes and links.
     pub fn facts(&mut self, now: Instant) -> Facts {
         let cib = self.store.snapshot();
-        let absent = self.setup.nodes.keys().filter(|id| !self.view.members.contains(id));
         Facts {
             now_ms: self.wall_ms(now),
             ring: self.view.id,
-            absent: self.names_of(absent).into_iter().collect(),
+            absences: self.controller.absences().to_vec(),
             reports: self.database_reports(),
-            checks: self.readiness_results(),
+            checks: Some(self.readiness_results()),
             fences: self.fencer.history().cloned().collect(),
             fence_readiness: self.fencer.readiness(),
+            cib_problems: self.cib_problems(),
             pulls: self.pull_results(),
-            ..Facts::new(cib, self.local_time(now))
+            ..Facts::new(self.info(now), cib, self.local_time(now))
         }
     }
 

@@ -21,11 +21,6 @@ impl Node {
         all.filter_map(|(node, results)| Some((self.name_of(*node)?, results.clone()))).collect()
     }
 
-    /// Whether an alert agent is called for resources that have nowhere to fail over.
-    pub fn alerts_on_failover(&self) -> bool {
-        self.alerts.reports_failover()
-    }
-
     pub(super) fn readiness_input(&mut self, now: Instant, input: Input) {
         if let Some(checker) = &mut self.readiness {
             checker.handle(now, input);

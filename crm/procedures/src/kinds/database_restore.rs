@@ -15,6 +15,7 @@ use super::{NEVER, expiry, find_database, find_resource, write};
 use crate::claims::Claims;
 use crate::database::{self, Database};
 use crate::edit;
+use crate::kinds::Refusals;
 use crate::observation::Observation;
 use crate::pause::Pause;
 use crate::step::{Action, Age, Cause, Failure, Kind, Step};

@@ -3,10 +3,18 @@
 use crate::database::Database;
 use crate::step::{Cause, Failure};
 
-impl Database {
+pub trait Refusals {
     /// # Errors
     /// If the database is paused.
-    pub fn ensure_not_paused(&self) -> Result<(), Failure> {
+    fn ensure_not_paused(&self) -> Result<(), Failure>;
+
+    /// # Errors
+    /// If a supervisor is of release 0.1, which would ignore the `feature`.
+    fn ensure_supports(&self, feature: &str) -> Result<(), Failure>;
+}
+
+impl Refusals for Database {
+    fn ensure_not_paused(&self) -> Result<(), Failure> {
         if !self.is_paused {
             return Ok(());
         }
@@ -15,9 +23,7 @@ impl Database {
             .because(format!("{id} is paused: run 'systole database resume {id}' first")))
     }
 
-    /// # Errors
-    /// If a supervisor is of release 0.1, which would ignore the `feature`.
-    pub fn ensure_supports(&self, feature: &str) -> Result<(), Failure> {
+    fn ensure_supports(&self, feature: &str) -> Result<(), Failure> {
         let outdated = self.reports.iter().filter(|(_, report)| report.details.version == 0);
         let nodes: Vec<&str> = outdated.map(|(node, _)| node.as_str()).collect();
         if nodes.is_empty() {

@@ -18,6 +18,7 @@ use crate::claims::Claims;
 use crate::database::{self, Database, best_standby};
 use crate::edit;
 use crate::guard::{Disruption, Interruption};
+use crate::kinds::Refusals;
 use crate::observation::Observation;
 use crate::step::{Action, Age, Cause, Failure, Kind, Step};
 

@@ -8,6 +8,7 @@ use super::find_database;
 use crate::claims::Claims;
 use crate::database;
 use crate::guard::{Disruption, Interruption};
+use crate::kinds::Refusals;
 use crate::observation::Observation;
 use crate::step::{Action, Age, Cause, Failure, Kind, Step};
 

@@ -48,7 +48,7 @@ impl Scheduled {
                 fenced = true;
                 let fencing = self.fence_op(node, None, false, Some("node is unclean"), false);
                 let text = format!("Scheduling node {} for fencing", self[node].name);
-                self.warn(text);
+                self.warn_of_state(text);
                 self.order_vs_fencing(fencing);
                 if is_dc {
                     dc_down = Some(fencing);

@@ -432,7 +432,7 @@ impl Scheduled {
         }
         let Some(node) = self[rsc].assigned_node() else {
             let text = format!("{} is not allocated but has a next role", self[rsc].id);
-            self.error(text);
+            self.error_of_state(text);
             return;
         };
         let goes_on =

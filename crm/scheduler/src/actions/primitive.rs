@@ -206,7 +206,7 @@ impl Scheduled {
             class.as_deref().unwrap_or("Untyped"),
             self[rsc].id
         );
-        self.error(text);
+        self.error_of_state(text);
         match self[rsc].multiply_active {
             MultiplyActive::Restart => needs.stop = true,
             MultiplyActive::Unexpected => {
@@ -297,7 +297,7 @@ impl Scheduled {
                         "Stopping {} until {} can be unfenced",
                         self[rsc].id, self[node].name
                     );
-                    self.error(text);
+                    self.error_of_state(text);
                 }
             }
         }

@@ -203,7 +203,7 @@ impl Constrained {
              again)",
             self[banned].id, self[node].name
         );
-        self.warn(text);
+        self.warn_of_state(text);
         Some(banned)
     }
 

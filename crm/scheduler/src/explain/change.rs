@@ -46,7 +46,9 @@ impl Change {
     /// A description that starts with a verb.
     pub(super) fn text(&self) -> String {
         match self {
-            Change::Cleanup { rsc, node } => format!("clear the failures of {rsc} on {node}"),
+            Change::Cleanup { rsc, node } => {
+                format!("repair {rsc} on {node}, and clear its failures")
+            }
             Change::Clear { rsc, id } => {
                 format!("remove the constraint left by a move or ban of {rsc} ({id})")
             }

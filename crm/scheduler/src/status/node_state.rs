@@ -103,7 +103,7 @@ impl Status {
         }
         if self[node].unclean {
             let text = format!("{} is unclean", self[node].name);
-            self.warn(text);
+            self.warn_of_state(text);
         }
     }
 

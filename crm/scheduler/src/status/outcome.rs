@@ -100,7 +100,7 @@ impl Status {
                 self.op(op).id().unwrap_or_default()
             );
             if history.rc != 5 {
-                self.error(text);
+                self.error_of_state(text);
             }
             self.resource_location(banned, Some(node), -INFINITY, Reason::HardError);
         } else if history.status == ExecStatus::ErrorFatal {
@@ -109,7 +109,7 @@ impl Status {
                 self[banned].id,
                 exit_status_text(history.rc)
             );
-            self.error(text);
+            self.error_of_state(text);
             self.resource_location(banned, None, -INFINITY, Reason::FatalError);
         }
     }
@@ -241,7 +241,7 @@ impl Status {
             self[h.node].name,
             exit_status_text(h.rc)
         );
-        self.error(text);
+        self.error_of_state(text);
         self[h.rsc].clear(RscFlags::MANAGED);
         self[h.rsc].set(RscFlags::BLOCKED);
     }
@@ -335,7 +335,7 @@ impl Status {
                 self[h.rsc].id,
                 self[h.node].name,
             );
-            self.warn(text);
+            self.warn_of_state(text);
             self.record_failed(h);
         }
         if *on_fail < strategy {

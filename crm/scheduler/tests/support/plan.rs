@@ -8,7 +8,7 @@ use std::sync::Arc;
 use cib_model::{Model, Role, Time};
 use cib_xml::Doc;
 use crm_graph::{Action, ActionKind, Transition};
-use crm_scheduler::overview::{Overview, overview};
+use crm_scheduler::overview::{Overview, overview_with};
 use crm_scheduler::{Change, PlanFlags, schedule_model};
 
 use super::small::NOW;
@@ -38,7 +38,7 @@ impl PlanText {
         PlanText {
             changes: plan.summary().iter().map(|change| words(&change.text)).collect(),
             actions,
-            places: places(&overview(model, now), plan.summary(), &stuck),
+            places: places(&overview_with(model, now, flags), plan.summary(), &stuck),
             stuck,
             detained: plan
                 .transition

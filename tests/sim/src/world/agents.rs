@@ -415,6 +415,8 @@ impl World {
         let Some(member) = member else { return };
         let score = if self.checker.is_active(PROMOTED, id) {
             "100"
+        } else if self.hooks.detached.contains(&id) {
+            "-1"
         } else if self.hooks.bidder == Some(id) {
             "900000"
         } else {

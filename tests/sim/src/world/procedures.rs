@@ -6,6 +6,7 @@
 mod checks;
 mod operator;
 mod supervisors;
+mod verdicts;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,6 +24,8 @@ use super::randomness::Luck;
 use super::resources::{self, Workload};
 use super::{Fault, Report, Scenario, What, World, ms};
 
+pub use self::verdicts::verdicts;
+
 const TICK_MS: u64 = 100;
 /// Longer than two procedures take if all their time limits expire.
 const END_WITHIN_MS: u64 = 900_000;
@@ -38,6 +41,8 @@ pub(super) struct AgentHooks {
     pub(super) bidder: Option<NodeId>,
     /// No server starts with the adopted data, so no instance of `pg` has a score.
     pub(super) has_unusable_data: bool,
+    /// The nodes whose standby of `pg` runs, but does not replicate.
+    pub(super) detached: BTreeSet<NodeId>,
 }
 
 struct Trial {
@@ -85,12 +90,17 @@ pub fn procedure_pairs(scenario: &Scenario) -> Report {
 impl World {
     /// Counts only the nodes' own votes, as the runs with procedures have no witness.
     pub(super) fn count_votes(&self, facts: &mut Facts) {
-        let present = self.names.iter().filter(|(_, name)| !facts.absent.contains(*name));
+        let present = self.names.iter().filter(|(_, name)| !facts.is_absent(name));
         let votes = |id: &NodeId| self.rules.votes.get(id).copied().unwrap_or(0);
-        let total: u32 = present.clone().map(|(id, _)| votes(id)).sum();
-        let needed = if self.rules.two_node { 1 } else { self.rules.expected_votes / 2 + 1 };
-        let dispensable = present.filter(|(id, _)| total - votes(id) >= needed);
-        facts.dispensable = dispensable.map(|(_, name)| name.clone()).collect();
+        let members = present.map(|(id, name)| (*id, name.clone(), votes(id), String::new()));
+        facts.membership = Some(crm_api::Membership {
+            ring: facts.ring,
+            quorate: facts.info.quorate,
+            expected_votes: self.rules.expected_votes,
+            quorum: if self.rules.two_node { 1 } else { self.rules.expected_votes / 2 + 1 },
+            members: members.collect(),
+            ..crm_api::Membership::default()
+        });
     }
 }
 

@@ -1,12 +1,12 @@
 //! The cluster's problems, and the lag of standbys.
 
-use admin_ops::status::Facts;
+use admin_ops::status::ClusterState;
 use admin_ops::status::health::{Health, Problem};
 use prometheus_client::registry::Registry;
 
 use super::{Labels, many, one};
 
-pub(super) fn register(to: &mut Registry, facts: &Facts, health: &Health) {
+pub(super) fn register(to: &mut Registry, cluster: &ClusterState, health: &Health) {
     let help = "The exit status of 'systole health': 0 fine, 1 degraded, 2 critical, 3 unknown";
     one(to, "systole_health", help, f64::from(health.state.exit_status()));
 
@@ -14,14 +14,10 @@ pub(super) fn register(to: &mut Registry, facts: &Facts, health: &Health) {
     many(to, "systole_problem", "The problems that 'systole health' lists; always 1", problems);
 
     let mut lags = Vec::new();
-    for database in &facts.databases {
-        let Some((_, primary)) = database.primary() else { continue };
-        if primary.is_stale(facts.model.now.seconds) {
-            continue;
-        }
-        for node in database.reports.keys() {
-            let labels = vec![("node", node.clone()), ("resource", database.id.clone())];
-            lags.extend(primary.lag_of(node).map(|bytes| (labels, bytes as f64)));
+    for service in &cluster.services {
+        for node in service.reporting() {
+            let labels = vec![("node", node.to_owned()), ("resource", service.id.clone())];
+            lags.extend(service.lag_of(node).map(|bytes| (labels, bytes as f64)));
         }
     }
     let help = "The WAL that each connected standby has yet to replay";

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use admin_ops::Cluster;
-use admin_ops::status::{self, Facts, Resource, Status};
+use admin_ops::status::{self, ClusterState, Resource, Status};
 use cib_model::{Model, parse_op_key};
 use cib_xml::Doc;
 use crm_api::Membership;
@@ -28,10 +28,16 @@ impl State {
     /// # Errors
     /// If the daemon is unreachable or rejects the request.
     pub(super) fn read(cluster: &mut Cluster) -> anyhow::Result<State> {
-        let facts = Facts::read(cluster)?;
+        let facts = admin_ops::facts::state(cluster)?;
         let status = Status::of(&facts);
-        let Facts { view, model, cib, ring, .. } = facts;
-        Ok(State { status, view, model, cib: Arc::unwrap_or_clone(cib), ring })
+        let ClusterState { facts, view, model, .. } = facts;
+        Ok(State {
+            status,
+            view,
+            model,
+            cib: Arc::unwrap_or_clone(facts.cib),
+            ring: facts.membership,
+        })
     }
 
     /// The severity of a resource, including problems that its agent reports while it keeps running.

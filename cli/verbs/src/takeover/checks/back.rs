@@ -20,13 +20,14 @@ const RELEASES: [([u32; 3], &str, &str); 8] = [
 /// The release that renamed the `stonith-*` and `stop-orphan-*` options.
 const NEW_NAMES: [u32; 3] = [3, 0, 2];
 
-const OWN_SETTINGS: [&str; 10] = [
+const OWN_SETTINGS: [&str; 11] = [
     "disruption-min-running",
     "failover-readiness",
     "fence-limit",
     "fence-limit-interval",
     "fencing-race-margin",
     "fencing-verify-interval",
+    "health-changes",
     "monitor-retries",
     "readiness-check",
     "readiness-check-interval",

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::STOP_S;
 use crate::database::{Database, forget_record};
 use crate::edit;
+use crate::kinds::Refusals;
 use crate::kinds::find_database;
 use crate::observation::Observation;
 use crate::step::{Action, Age, Failure, Step};

@@ -14,7 +14,7 @@ impl Status {
                     "Guest node {} will be fenced (by recovering its guest resource {}): {reason}",
                     self[node].name, self[launcher].id
                 );
-                self.warn(text);
+                self.warn_of_state(text);
                 self.node_mut(node).remote_reset = true;
                 self[launcher].set(RscFlags::FAILED | RscFlags::STOP_IF_FAILED);
             }
@@ -31,14 +31,14 @@ impl Status {
                 self.node_mut(node).remote_reset = true;
                 let what = if self.can_fence(node) { "will be fenced" } else { "is unclean" };
                 let text = format!("Remote node {} {what}: {reason}", self[node].name);
-                self.warn(text);
+                self.warn_of_state(text);
             }
             self.node_mut(node).unclean = true;
             self.fence_op(node, None, true, Some(reason), false);
         } else if !self[node].unclean {
             let what = if self.can_fence(node) { "will be fenced" } else { "is unclean" };
             let text = format!("Cluster node {} {what}: {reason}", self[node].name);
-            self.warn(text);
+            self.warn_of_state(text);
             self.node_mut(node).unclean = true;
             self.fence_op(node, None, true, Some(reason), priority_delay);
         }

@@ -223,14 +223,14 @@ impl Trial {
         }
         report.details.started_ms = server.started_ms;
         report.position = Some(Position { timeline: 1, offset: 1 });
-        report.is_candidate = true;
-        report.state = State::Streaming;
+        let detached = &self.world.hooks.detached;
+        report.is_candidate = !detached.contains(&id);
+        report.state = if report.is_candidate { State::Streaming } else { State::Detached };
 
         if self.world.checker.is_active(PROMOTED, id) {
-            let standbys = self
-                .servers
-                .iter()
-                .filter(|(other, server)| **other != id && server.settings.is_some());
+            let standbys = self.servers.iter().filter(|(other, server)| {
+                **other != id && server.settings.is_some() && !detached.contains(other)
+            });
             report.lag = standbys.map(|(other, _)| (self.world.names[other].clone(), 0)).collect();
             report.state = State::Primary;
             self.record_primary(id);

@@ -6,18 +6,19 @@ use cib_model::reachability::{self, Unreachable};
 use crm_api::Membership;
 use crm_fencer::{Ready, Record, State, Verdict, listens_for_dumps};
 use crm_history::Absence;
-use crm_scheduler::overview::{NodeSort, NodeView};
+use crm_scheduler::overview::{NodeSort, NodeView, Overview};
 
 use super::{Code, Problem, partial};
-use crate::fencing::left_off;
-use crate::status::{Facts, FenceState, Fencing, Node, NodeFlag, Status, last_of_each};
+use crate::outage::Outage;
+use crate::state::ClusterState;
+use crate::status::{FenceState, Fencing, Node, NodeFlag, Status, last_of_each};
 use crate::time;
 
-pub(super) fn problems(facts: &Facts, status: &Status) -> Vec<Problem> {
+pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> {
     let mut found = Vec::new();
-    for node in &facts.view.nodes {
+    for node in &cluster.view.nodes {
         let fence = status.fencing.iter().find(|fence| *fence.target == *node.name);
-        found.extend(lost(facts, node, fence));
+        found.extend(lost(cluster, node, fence));
         if node.online {
             found.extend(fence.and_then(not_unfenced));
             found.extend(unreachable_addresses(node));
@@ -25,16 +26,16 @@ pub(super) fn problems(facts: &Facts, status: &Status) -> Vec<Problem> {
         }
     }
 
-    for (name, why) in &facts.info.detained {
+    for (name, why) in &cluster.info.detained {
         let cause = format!("Node {name} cannot leave the cluster: {why}");
         let remedy = "After shutdown-escalation it leaves anyway";
         found.push(Problem::new(Code::NodeCannotLeave, cause, remedy).on(name));
     }
-    found.extend(after_fencing(facts, status));
-    found.extend(partial::problems(facts));
+    found.extend(after_fencing(cluster, status));
+    found.extend(partial::problems(cluster));
 
-    let expected = status.nodes.iter().filter(|node| is_expected(facts, status, &node.name));
-    let running = partial::running_outside(facts);
+    let expected = status.nodes.iter().filter(|node| is_expected(cluster, status, &node.name));
+    let running = partial::running_outside(cluster);
     for node in expected {
         let Some(mut problem) = out_of_service(node) else { continue };
         if problem.code == Code::NodeOffline && running.contains(node.name.as_str()) {
@@ -42,13 +43,13 @@ pub(super) fn problems(facts: &Facts, status: &Status) -> Vec<Problem> {
         }
         found.push(problem);
     }
-    found.extend(facts.ring.iter().flat_map(failed_links));
+    found.extend(cluster.membership.iter().flat_map(failed_links));
     found
 }
 
 /// A guest's absence is a problem of its resource, and a remote node's connection may be disabled.
-fn is_expected(facts: &Facts, status: &Status, name: &str) -> bool {
-    match facts.view.nodes.iter().find(|node| *node.name == *name).map(|node| node.sort) {
+fn is_expected(cluster: &ClusterState, status: &Status, name: &str) -> bool {
+    match cluster.view.nodes.iter().find(|node| *node.name == *name).map(|node| node.sort) {
         Some(NodeSort::Guest) => false,
         Some(NodeSort::Remote) => {
             let mut primitives = status.resources.iter().flat_map(|top| top.leaves());
@@ -77,9 +78,9 @@ pub(super) fn out_of_service(node: &Node) -> Option<Problem> {
     Some(Problem::new(code, cause, remedy).on(&node.name))
 }
 
-fn lost(facts: &Facts, node: &NodeView, fence: Option<&Fencing>) -> Option<Problem> {
+fn lost(cluster: &ClusterState, node: &NodeView, fence: Option<&Fencing>) -> Option<Problem> {
     let name = &*node.name;
-    if let Some((_, left_ms)) = facts.info.awaited.iter().find(|(awaited, _)| awaited == name) {
+    if let Some((_, left_ms)) = cluster.info.awaited.iter().find(|(awaited, _)| awaited == name) {
         let cause = format!(
             "Node {name} is missing. Its resources are not recovered until it returns, its fence \
              device reports it as off, or the grace period ends in {:.1} s",
@@ -142,29 +143,41 @@ fn not_unfenced(fence: &Fencing) -> Option<Problem> {
 }
 
 /// Fenced nodes that stay away for a known reason.
-fn after_fencing(facts: &Facts, status: &Status) -> Vec<Problem> {
+fn after_fencing(cluster: &ClusterState, status: &Status) -> Vec<Problem> {
     let is_listener = |device: &str| {
-        let agents = facts.view.resources.iter().filter(|rsc| *rsc.def.id == *device);
+        let agents = cluster.view.resources.iter().filter(|rsc| *rsc.def.id == *device);
         agents.filter_map(|rsc| rsc.def.agent.as_deref()).any(listens_for_dumps)
     };
 
     let mut found = Vec::new();
-    for last in last_of_each(&facts.fencing) {
+    for last in last_of_each(&cluster.fences) {
         // The fencing history outlasts a node that has been removed.
         let is_known = status.nodes.iter().any(|node| node.name == last.target);
-        if !is_known || !is_expected(facts, status, &last.target) {
+        if !is_known || !is_expected(cluster, status, &last.target) {
             continue;
         }
 
-        if let Some(cause) = left_off(last, &facts.view, &facts.outages) {
+        if let Some(cause) = left_off(last, &cluster.view, &cluster.outages) {
             let remedy = "Then check its fence device";
             found.push(Problem::new(Code::NodeLeftOff, cause, remedy).on(&last.target));
         }
-        for away in facts.outages.iter().filter(|away| away.timeline.node == last.target) {
-            found.extend(dumping(&away.timeline, last, is_listener));
+        for away in cluster.outages.iter().filter(|away| away.timeline.node == last.target) {
+            found.extend(dumping(&away.timeline, last, is_listener, cluster.now.offset));
         }
     }
     found
+}
+
+/// Warns about a node that could not be powered on after fencing, unless it has rejoined or been removed since.
+fn left_off(failure: &Record, view: &Overview, away: &[Outage]) -> Option<String> {
+    let node = view.nodes.iter().find(|node| *node.name == *failure.target)?;
+    let at_ms = failure.at_s.saturating_mul(1000);
+    // A node fenced while still a member is recorded as absent slightly later.
+    let has_left_again = |away: &Outage| {
+        away.timeline.node == failure.target
+            && away.timeline.since_ms > at_ms.saturating_add(10_000)
+    };
+    failure.left_off().filter(|_| !node.online && !away.iter().any(has_left_again))
 }
 
 /// Warns about a node that counts as fenced because it reported a crash dump: it appears to be off, and an
@@ -173,6 +186,7 @@ fn dumping(
     absence: &Absence,
     last: &Record,
     is_listener: impl Fn(&str) -> bool,
+    offset: i32,
 ) -> Option<Problem> {
     let at_ms = last.at_s.saturating_mul(1000);
     // The node may have rejoined and been shut down since.
@@ -182,16 +196,18 @@ fn dumping(
     }
 
     let node = &last.target;
-    let cause =
-        format!("Node {node} crashed and has been writing a crash dump since {}", time(at_ms));
+    let cause = format!(
+        "Node {node} crashed and has been writing a crash dump since {}",
+        time::text(at_ms, offset)
+    );
     let remedy = "It reboots automatically when the dump is complete; check its console before you \
                   restart it";
     Some(Problem::new(Code::NodeDumping, cause, remedy).on(node))
 }
 
-pub(super) fn fence_readiness(facts: &Facts) -> Vec<Problem> {
+pub(super) fn fence_readiness(cluster: &ClusterState) -> Vec<Problem> {
     let mut found = Vec::new();
-    for verdict in Verdict::all(&facts.fence_readiness) {
+    for verdict in Verdict::all(&cluster.fence_readiness) {
         let code = match verdict.state {
             Ready::Yes => continue,
             Ready::Unknown => Code::FencingUnchecked,
@@ -283,7 +299,7 @@ mod tests {
             });
             serde_json::from_value(record).unwrap()
         };
-        let told = |record| dumping(&story, &record, |device| device == "dump").is_some();
+        let told = |record| dumping(&story, &record, |device| device == "dump", 0).is_some();
         assert!(told(fence("dump", 50, "Done")) && told(fence("dump", 60, "Done")));
         assert!(!told(fence("dump", 40, "Done")), "it was back since");
         assert!(!told(fence("bmc", 60, "Done")) && !told(fence("dump", 60, "Pending")));

@@ -1,26 +1,26 @@
 //! Whether a node would serve a new client of a resource, for load balancers.
 
 use cib_model::{ResourceKind, Role};
-use crm_procedures::database::Database;
 use crm_scheduler::overview::{Overview, RscView};
-use database_replication::State;
+use crm_service::{Freshness, Service};
 
-use super::{Facts, primitives, role};
+use crate::state::ClusterState;
+use crate::status::{primitives, role};
 
 /// A resource on one node.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Serving {
     /// `None` unless it is active there, and neither failed nor changing its role.
     pub role: Option<Role>,
-    /// Why a database serves no new connection in that role.
+    /// Why a replicated service accepts no new connection in that role.
     pub obstacle: Option<&'static str>,
-    /// For a database's standby: the WAL that it has yet to replay, if that is known.
+    /// For a standby: how far it is behind the primary, if that is known.
     pub lag_bytes: Option<u64>,
 }
 
 /// The state of the resource `id` on a node; `None` if there is no such resource.
-pub fn serving(facts: &Facts, id: &str, node: &str) -> Option<Serving> {
-    let view = &facts.view;
+pub fn serving(cluster: &ClusterState, id: &str, node: &str) -> Option<Serving> {
+    let view = &cluster.view;
     let is_named = |rsc: &&RscView| *rsc.id == *id || *rsc.shown_id == *id || *rsc.def.id == *id;
     let named: Vec<&RscView> = view.resources.iter().filter(is_named).collect();
     if named.is_empty() {
@@ -34,33 +34,26 @@ pub fn serving(facts: &Facts, id: &str, node: &str) -> Option<Serving> {
 
     let mut found = Serving { role: Some(role), ..Serving::default() };
     let parts = primitives(view, named);
-    let is_part = |database: &&Database| parts.iter().any(|part| *part.def.id == *database.id);
-    if let Some(database) = facts.databases.iter().find(is_part) {
-        found.obstacle = obstacle(database, node, role, facts.now_s());
-        if let Some((_, primary)) = database.primary()
-            && !primary.is_stale(facts.now_s())
-        {
-            found.lag_bytes = database.lag_of(node);
-        }
+    let is_part = |service: &&Service| parts.iter().any(|part| *part.def.id == *service.id);
+    if let Some(service) = cluster.services.iter().find(is_part) {
+        found.obstacle = obstacle(service, node, role);
+        found.lag_bytes = service.lag_of(node);
     }
     Some(found)
 }
 
 /// An instance counts as started while its supervisor runs, whatever the state of its server.
-fn obstacle(database: &Database, node: &str, role: Role, now_s: i64) -> Option<&'static str> {
-    let Some(report) = database.reports.get(node).filter(|report| !report.is_stale(now_s)) else {
+fn obstacle(service: &Service, node: &str, role: Role) -> Option<&'static str> {
+    let Some(member) =
+        service.members.get(node).filter(|member| member.report == Freshness::Current)
+    else {
         return Some("the state of the server is unknown");
     };
 
-    let has_role = match role {
-        Role::Promoted => database.primary().is_some_and(|(primary, _)| primary == node),
-        _ => {
-            matches!(report.state, State::Streaming | State::Detached) && report.position.is_some()
-        }
-    };
+    let has_role = if role == Role::Promoted { member.is_primary } else { member.is_readable };
     if !has_role {
         Some("the server is not ready")
-    } else if report.details.refuses_connections {
+    } else if member.refuses_connections {
         Some("the server refuses new connections")
     } else {
         None

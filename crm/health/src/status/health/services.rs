@@ -1,28 +1,30 @@
 //! Problems of resources.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use cib_model::monitor_retries::{self, Tolerated};
 use cib_model::reachability::{self, Unreachable};
-use cib_model::{Time, base_name, exit_status_text, not_ready, parse_op_key};
-use crm_failover::{Effort, stranded};
+use cib_model::{OpDef, Role, Time, base_name};
+use crm_failover::{Effort, services, stranded};
 use crm_scheduler::explain::{Obstacles, obstacles};
 
 use super::{Code, HEADLINES_MAX, Problem};
-use crate::status::{Facts, Failure, Instances, Note, Resource, ResourceState, Status};
+use crate::state::ClusterState;
+use crate::status::{Instances, Note, Resource, ResourceState, Status};
 
-pub(super) fn problems(facts: &Facts, status: &Status) -> Vec<Problem> {
-    let mut found = conditions(status, &scheduler_reasons(facts, status));
-    if facts.view.in_maintenance {
+pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> {
+    let mut found = conditions(status, &scheduler_reasons(cluster, status));
+    if cluster.view.in_maintenance {
         found.retain(|problem| problem.code != Code::ResourceInMaintenance);
     }
-    found.extend(cut_off(facts));
-    found.extend(tolerated_failures(facts));
+    found.extend(unmonitored(cluster));
+    found.extend(cut_off(cluster));
+    found.extend(tolerated_failures(cluster));
 
-    if let Some(checks) = &facts.checks
+    if let Some(checks) = &cluster.checks
         && !checks.is_empty()
     {
-        for service in stranded(&facts.view, checks) {
+        for service in stranded(&cluster.view, checks) {
             let remedy = "After a repair, run 'systole readiness --check'";
             found.push(Problem::new(Code::NoFailover, service.warning(), remedy).of(&service.name));
         }
@@ -31,21 +33,21 @@ pub(super) fn problems(facts: &Facts, status: &Status) -> Vec<Problem> {
 }
 
 /// Why the first few services that are down cannot start. That takes a plan, so large clusters go without.
-fn scheduler_reasons<'a>(facts: &Facts, status: &'a Status) -> BTreeMap<&'a str, String> {
+fn scheduler_reasons<'a>(cluster: &ClusterState, status: &'a Status) -> BTreeMap<&'a str, String> {
     let down = status.resources.iter().flat_map(Resource::down);
     let ids: Vec<&str> = down.map(|part| part.id.as_str()).take(HEADLINES_MAX).collect();
-    let size = facts.view.resources.len() * facts.view.nodes.len();
+    let size = cluster.view.resources.len() * cluster.view.nodes.len();
 
     // With part of the CIB hidden, the plan would differ from the DC's.
     let mut reasons = BTreeMap::new();
-    if ids.is_empty() || size > Effort::QUICK.0 || facts.checks.is_none() {
+    if ids.is_empty() || size > Effort::QUICK.0 || cluster.is_restricted() {
         return reasons;
     }
 
-    for (id, Obstacles { causes, nodes, .. }) in obstacles(&facts.model, facts.model.now, ids) {
+    for (id, Obstacles { causes, nodes, .. }) in obstacles(&cluster.model, cluster.model.now, ids) {
         if let Some(cause) = causes.first() {
             reasons.insert(id, cause.clone());
-        } else if nodes.len() == facts.view.nodes.len()
+        } else if nodes.len() == cluster.view.nodes.len()
             && let Some((node, reason)) = nodes.first()
         {
             reasons.insert(id, format!("no node can run it ({node}: {reason})"));
@@ -56,25 +58,18 @@ fn scheduler_reasons<'a>(facts: &Facts, status: &'a Status) -> BTreeMap<&'a str,
 
 /// The problems that follow from the states of the resources. `reasons` tells why some cannot start.
 pub(super) fn conditions(status: &Status, reasons: &BTreeMap<&str, String>) -> Vec<Problem> {
-    let mut failures: Vec<&Failure> = status.failures.iter().collect();
-    failures.sort_by_key(|failure| failure.at_s);
-    let latest_failures: BTreeMap<&str, String> =
-        failures.into_iter().filter_map(describe).collect();
-
     let mut found = Vec::new();
     for top in &status.resources {
         found.extend(unattended(top));
 
-        // A connection that is down shows as a problem of its node.
-        if !top.is_wanted() || top.is_connection() {
+        // A connection that is down shows as a problem of its node, and a blocked resource has one already.
+        if !top.is_wanted() || top.is_connection() || top.has_note(Note::Blocked) {
             continue;
         }
 
         let down = top.down();
         for part in &down {
-            let failure =
-                part.leaves().iter().find_map(|leaf| latest_failures.get(base_name(&leaf.id)));
-            found.push(not_running(part, failure, reasons.get(&*part.id)));
+            found.push(not_running(part, reasons.get(&*part.id)));
         }
         if down.is_empty() {
             found.extend(incomplete(top));
@@ -87,16 +82,12 @@ fn explain(id: &str) -> String {
     format!("See 'systole explain {id}'")
 }
 
-fn not_running(part: &Resource, failure: Option<&String>, obstacle: Option<&String>) -> Problem {
+fn not_running(part: &Resource, obstacle: Option<&String>) -> Problem {
     let id = &part.id;
-    let mut remedy = explain(id);
     let cause = if part.has_note(Note::Lost) {
         format!("{id} is not known to be running: its node is lost")
     } else if part.has_state(ResourceState::Starting) {
         format!("{id} is not running yet: it is starting")
-    } else if let Some(failure) = failure {
-        remedy = format!("Repair the cause, and run 'systole resource cleanup {id}'");
-        format!("{id} is not running: {failure}")
     } else if let Some(obstacle) = obstacle {
         format!("{id} is not running: {obstacle}")
     } else {
@@ -104,7 +95,7 @@ fn not_running(part: &Resource, failure: Option<&String>, obstacle: Option<&Stri
     };
 
     let code = if part.is_fence_device() { Code::FenceDeviceStopped } else { Code::ServiceDown };
-    Problem::new(code, cause, remedy).of(id)
+    Problem::new(code, cause, explain(id)).of(id)
 }
 
 /// Whether a clone or bundle should have a promoted instance, and has none.
@@ -165,9 +156,51 @@ fn unattended(top: &Resource) -> Option<Problem> {
     Some(problem.of(id))
 }
 
+/// Running services whose failure nothing would notice.
+fn unmonitored(cluster: &ClusterState) -> Vec<Problem> {
+    let view = &cluster.view;
+    let mut found = BTreeMap::new();
+    for (_, ix) in services::all(view) {
+        let rsc = &view.resources[ix];
+
+        // Maintenance is a problem of its own, and a lost connection is noticed without a monitor.
+        let is_exempt = rsc.disabled || rsc.maintenance || rsc.def.is_remote_connection();
+        if is_exempt || view.in_maintenance || cluster.host(rsc).is_none() {
+            continue;
+        }
+        let is_promoted = rsc.role == Role::Promoted;
+        if rsc.def.ops.iter().any(|op| monitors(op, is_promoted)) {
+            continue;
+        }
+
+        // The two monitors of a promotable resource need different intervals.
+        let id = &*rsc.def.id;
+        let (which, operation) = match is_promoted {
+            true => (" in the promoted role", "interval=9s role=Promoted"),
+            false => ("", "interval=10s"),
+        };
+        let cause = format!("{id} has no monitor{which}, so its failure would not be noticed");
+        let remedy = format!("Run 'systole resource update {id} op monitor {operation}'");
+        found
+            .entry(id)
+            .or_insert_with(|| Problem::new(Code::ResourceUnmonitored, cause, remedy).of(id));
+    }
+    found.into_values().collect()
+}
+
+/// Whether an operation watches an active instance. One without a role does not apply to a promoted instance.
+fn monitors(op: &OpDef, is_promoted: bool) -> bool {
+    let has_role = match op.role.as_deref().map(Role::parse) {
+        None | Some(Some(Role::Started | Role::Unpromoted)) => !is_promoted,
+        Some(Some(Role::Promoted)) => is_promoted,
+        Some(_) => false,
+    };
+    has_role && op.interval_ms > 0 && op.enabled != Some(false)
+}
+
 /// Addresses that are active, as a last resort, on a node where clients cannot reach them.
-fn cut_off(facts: &Facts) -> Vec<Problem> {
-    let view = &facts.view;
+fn cut_off(cluster: &ClusterState) -> Vec<Problem> {
+    let view = &cluster.view;
     let mut found = Vec::new();
     for node in view.nodes.iter().filter(|node| node.online) {
         for (name, value) in &node.attrs {
@@ -184,9 +217,9 @@ fn cut_off(facts: &Facts) -> Vec<Problem> {
 }
 
 /// The monitor failures that `monitor-retries` has kept from causing a recovery.
-fn tolerated_failures(facts: &Facts) -> Vec<Problem> {
+fn tolerated_failures(cluster: &ClusterState) -> Vec<Problem> {
     let mut found = Vec::new();
-    for node in facts.view.nodes.iter().filter(|node| node.online) {
+    for node in cluster.view.nodes.iter().filter(|node| node.online) {
         for (name, value) in &node.attrs {
             let Some(id) = name.strip_prefix(monitor_retries::ATTRIBUTE) else { continue };
             let Some(Tolerated { count, at_s, reason }) = Tolerated::decode(value) else {
@@ -205,60 +238,4 @@ fn tolerated_failures(facts: &Facts) -> Vec<Problem> {
         }
     }
     found
-}
-
-/// The id of the failed resource, and the failure in words.
-fn describe(failure: &Failure) -> Option<(&str, String)> {
-    let (id, action, _) = parse_op_key(&failure.operation)?;
-    let reason = match failure.reason.as_str() {
-        "" => exit_status_text(failure.code),
-        reason => reason,
-    };
-    Some((base_name(id), format!("{action} failed on {}: {reason}", failure.node)))
-}
-
-/// The failed operations, except those of resources that are no longer meant to run.
-pub(super) fn failures(status: &Status) -> Vec<Problem> {
-    let primitives = status.resources.iter().flat_map(Resource::leaves);
-    let relevant = primitives.filter(|leaf| leaf.is_wanted() || !leaf.nodes.is_empty());
-    let relevant: BTreeSet<&str> = relevant.map(|leaf| base_name(&leaf.id)).collect();
-
-    let mut found = Vec::new();
-    for failure in &status.failures {
-        if let Some((id, text)) = describe(failure)
-            && relevant.contains(id)
-        {
-            let remedy = format!("To clear it, run 'systole resource cleanup {id}'");
-            let problem = Problem::new(Code::OperationFailed, format!("{id}: {text}"), remedy);
-            found.push(problem.of(id).on(&failure.node));
-        }
-    }
-    found
-}
-
-/// Corrects the problems that need no cleanup, because the cluster is waiting for a host to be ready.
-pub(super) fn note_waits(facts: &Facts, status: &Status, problems: &mut [Problem]) {
-    for node in facts.view.nodes.iter().filter(|node| node.online) {
-        for (name, lack) in &node.attrs {
-            let Some(id) = name.strip_prefix(not_ready::ATTRIBUTE).map(base_name) else { continue };
-            let contains =
-                |top: &&Resource| top.leaves().iter().any(|leaf| base_name(&leaf.id) == id);
-            let top = status.resources.iter().find(contains).map_or(id, |top| &top.id);
-            let remedy = format!(
-                "Provide the missing {lack} on {}; the cluster keeps checking, and needs no cleanup.",
-                node.name
-            );
-
-            for problem in problems.iter_mut() {
-                match problem.code {
-                    Code::OperationFailed if problem.is_about(id) && problem.is_on(&node.name) => {
-                        problem.code = Code::HostNotReady;
-                    }
-                    Code::ServiceDown if problem.is_about(id) || problem.is_about(top) => {}
-                    _ => continue,
-                }
-                problem.remedy.clone_from(&remedy);
-            }
-        }
-    }
 }

@@ -1,5 +1,7 @@
 //! Whether a resource provides its service.
 
+use membership_base::mutant::{Mutant, mutant};
+
 use super::{Note, Resource, ResourceState};
 
 impl Resource {
@@ -30,7 +32,7 @@ impl Resource {
     }
 
     /// Whether it is the connection to a remote or guest node.
-    pub(super) fn is_connection(&self) -> bool {
+    pub(crate) fn is_connection(&self) -> bool {
         self.agent == "ocf:pacemaker:remote"
     }
 
@@ -59,8 +61,9 @@ impl Resource {
             return Vec::new();
         }
         if self.members.is_empty() {
-            let is_unknown =
-                self.state == ResourceState::Checking || self.has_note(Note::Maintenance);
+            let is_unknown = self.state == ResourceState::Checking
+                || self.has_note(Note::Maintenance)
+                || (self.nodes.is_empty() && mutant(Mutant::HiddenOutage));
             return if self.is_up() || is_unknown { Vec::new() } else { vec![self] };
         }
 

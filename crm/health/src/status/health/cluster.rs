@@ -1,14 +1,15 @@
 //! Problems of the partition as a whole.
 
 use super::{Code, Problem};
-use crate::status::{Facts, Node, NodeFlag, Status};
+use crate::state::ClusterState;
+use crate::status::{Node, NodeFlag, Status};
 
 /// Why nothing can be said about nodes and resources, if so.
-pub(super) fn unknown_state(facts: &Facts) -> Option<Problem> {
-    let members = facts.info.nodes.iter().filter(|(.., is_member)| *is_member);
+pub(super) fn unknown_state(cluster: &ClusterState) -> Option<Problem> {
+    let members = cluster.info.nodes.iter().filter(|(.., is_member)| *is_member);
     let members: Vec<&str> = members.map(|(_, name, _)| name.as_str()).collect();
 
-    if !facts.is_live && (members.is_empty() || facts.info.dc.is_none()) {
+    if !cluster.is_live && (members.is_empty() || cluster.info.dc.is_none()) {
         let cause = "The file does not contain the state of a running cluster";
         return Some(Problem::new(Code::StateUnavailable, cause, "Ask a node instead"));
     }
@@ -23,31 +24,31 @@ pub(super) fn unknown_state(facts: &Facts) -> Option<Problem> {
     }
 
     let is_visible = |name: &&str| {
-        facts.view.nodes.iter().any(|node| *node.name == **name && (node.online || node.pending))
+        cluster.view.nodes.iter().any(|node| *node.name == **name && (node.online || node.pending))
     };
-    let has_formed = facts.info.quorate && facts.info.dc.is_some();
-    if facts.checks.is_none() && has_formed && !members.iter().all(is_visible) {
+    let has_formed = cluster.info.quorate && cluster.info.dc.is_some();
+    if cluster.is_restricted() && has_formed && !members.iter().all(is_visible) {
         let cause = "The state of some nodes is not visible to this user";
         return Some(Problem::new(Code::StateUnavailable, cause, "Grant read access to /cib"));
     }
     None
 }
 
-pub(super) fn problems(facts: &Facts, status: &Status) -> Vec<Problem> {
+pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> {
     const MEMBERSHIP: &str = "See 'systole membership'";
-    let info = &facts.info;
+    let info = &cluster.info;
     let mut found = Vec::new();
 
-    for loss in &facts.cib_problems.losses {
+    for loss in &cluster.cib_problems.losses {
         found.push(Problem::new(Code::DataLoss, loss, "Repeat the changes that you still need"));
     }
-    if let Some(wait) = &facts.cib_problems.wait {
+    if let Some(wait) = &cluster.cib_problems.wait {
         found.push(Problem::new(Code::NoQuorum, wait, MEMBERSHIP));
     } else if !info.quorate {
-        found.push(no_quorum(facts, status));
+        found.push(no_quorum(cluster, status));
     }
 
-    let witness = facts.ring.as_ref().and_then(|ring| ring.device.as_ref());
+    let witness = cluster.membership.as_ref().and_then(|ring| ring.device.as_ref());
     if witness.is_some_and(|(_, holders)| holders.is_empty()) {
         let cause = "The witness gives this partition no vote";
         found.push(Problem::new(
@@ -71,7 +72,7 @@ pub(super) fn problems(facts: &Facts, status: &Status) -> Vec<Problem> {
     }
 
     if let Some(dc) = &info.dc
-        && let Some(reason) = cib_model::write::blocked(facts.cib.root(), dc)
+        && let Some(reason) = cib_model::write::blocked(cluster.cib.root(), dc)
     {
         let cause = format!("The cluster cannot complete its plan: {reason}");
         found.push(Problem::new(
@@ -81,14 +82,14 @@ pub(super) fn problems(facts: &Facts, status: &Status) -> Vec<Problem> {
         ));
     }
 
-    if facts.view.in_maintenance && facts.takeover.is_none() {
+    if cluster.view.in_maintenance && !cluster.is_in_takeover() {
         found.push(Problem::new(
             Code::MaintenanceMode,
             "The whole cluster is in maintenance: resources are not monitored or recovered",
             "To resume, run 'systole property set maintenance-mode=false'",
         ));
     }
-    if facts.checks.is_none() {
+    if cluster.is_restricted() {
         found.push(Problem::new(
             Code::ViewRestricted,
             "ACLs apply to this user, so links, failover readiness and hidden resources are not covered",
@@ -98,18 +99,18 @@ pub(super) fn problems(facts: &Facts, status: &Status) -> Vec<Problem> {
     found
 }
 
-fn no_quorum(facts: &Facts, status: &Status) -> Problem {
+fn no_quorum(cluster: &ClusterState, status: &Status) -> Problem {
     // Corosync does not report which vote-only nodes are online.
     let mut voters: Vec<&Node> = Vec::new();
-    if facts.ring.as_ref().is_some_and(|ring| !ring.health.peers.is_empty()) {
+    if cluster.membership.as_ref().is_some_and(|ring| !ring.health.peers.is_empty()) {
         voters.extend(status.nodes.iter().filter(|node| node.state.has(NodeFlag::VotesOnly)));
     }
     let missing = voters.iter().filter(|voter| voter.state.has(NodeFlag::Offline));
     let missing: Vec<&str> = missing.map(|voter| voter.name.as_str()).collect();
 
-    let members = facts.info.nodes.iter().filter(|(.., is_member)| *is_member).count();
+    let members = cluster.info.nodes.iter().filter(|(.., is_member)| *is_member).count();
     let online = members + voters.len() - missing.len();
-    let all = facts.info.nodes.len() + voters.len();
+    let all = cluster.info.nodes.len() + voters.len();
     let cause =
         format!("No quorum: only {online} of {all} nodes are online; no resources will be started");
 
@@ -120,7 +121,7 @@ fn no_quorum(facts: &Facts, status: &Status) -> Problem {
     };
 
     // Packets with another key or cluster name are rejected, so their senders look like nodes that are off.
-    let peers = facts.ring.iter().flat_map(|ring| &ring.health.peers);
+    let peers = cluster.membership.iter().flat_map(|ring| &ring.health.peers);
     let unheard = peers.filter(|peer| peer.state == "never heard");
     let unheard: Vec<&str> = unheard.map(|peer| peer.name.as_str()).collect();
     if unheard.is_empty() {

@@ -7,7 +7,7 @@ use crm_api::faults::{
 };
 
 use super::{Code, Problem};
-use crate::status::Facts;
+use crate::state::ClusterState;
 
 pub(super) const DISK_REMEDY: &str =
     "Check that the disk with its CIB (by default /var/lib/pacemaker) works and has free space";
@@ -24,36 +24,36 @@ impl Reports<'_> {
     }
 }
 
-pub(super) fn problems(facts: &Facts) -> Vec<Problem> {
+pub(super) fn problems(cluster: &ClusterState) -> Vec<Problem> {
     let mut found = Vec::new();
-    for (node, reports) in by_node(facts, &[EXCLUDED]) {
+    for (node, reports) in by_node(cluster, &[EXCLUDED]) {
         let cause = format!("Node {node} is kept out of the cluster: {}", reports.cause());
         let remedy =
             "Check its cables, switch ports and firewall. It rejoins by itself once they work";
         found.push(Problem::new(Code::NodeExcluded, cause, remedy).on(node));
     }
 
-    for (node, reports) in by_node(facts, &[NO_CONTACT]) {
+    for (node, reports) in by_node(cluster, &[NO_CONTACT]) {
         let cause = format!("Node {node} cannot join this partition: {}", reports.cause());
         let remedy = "Check the routes and firewalls between these nodes";
         found.push(Problem::new(Code::NodesDisconnected, cause, remedy).on(node));
     }
 
-    for (node, reports) in by_node(facts, &[DUPLICATE]) {
+    for (node, reports) in by_node(cluster, &[DUPLICATE]) {
         let cause = format!("Node {node} runs twice: {}", reports.cause());
         let remedy = "Power off the copy, such as a cloned virtual machine. It is kept out only while the \
                       original runs";
         found.push(Problem::new(Code::NodeDuplicated, cause, remedy).on(node));
     }
 
-    for (node, reports) in by_node(facts, &[REJECTED]) {
+    for (node, reports) in by_node(cluster, &[REJECTED]) {
         let cause = format!("Node {node} runs, but its packets are rejected: {}", reports.cause());
         let remedy = "Give all nodes the same key (/etc/corosync/authkey) and corosync.conf, and restart \
                       the daemon where you change them";
         found.push(Problem::new(Code::NodeRejected, cause, remedy).on(node));
     }
 
-    for (node, reports) in by_node(facts, &[SMALL_MTU]) {
+    for (node, reports) in by_node(cluster, &[SMALL_MTU]) {
         let senders = reports.reporters.join(", ");
         let cause = format!("Large packets from {senders} to {node} are lost: {}", reports.cause());
         let remedy =
@@ -61,7 +61,7 @@ pub(super) fn problems(facts: &Facts) -> Vec<Problem> {
         found.push(Problem::new(Code::MtuReduced, cause, remedy).on(node));
     }
 
-    for (node, reports) in by_node(facts, &[DISK_STALLED, DISK_FAILED]) {
+    for (node, reports) in by_node(cluster, &[DISK_STALLED, DISK_FAILED]) {
         let cause = format!("Node {node} stores no changes: {}", reports.cause());
         found.push(Problem::new(Code::StateDiskFailing, cause, DISK_REMEDY).on(node));
     }
@@ -69,14 +69,14 @@ pub(super) fn problems(facts: &Facts) -> Vec<Problem> {
 }
 
 /// The nodes that are not members, although their daemons are known to run.
-pub(super) fn running_outside(facts: &Facts) -> BTreeSet<&str> {
-    by_node(facts, &[EXCLUDED, NO_CONTACT, REJECTED]).into_keys().collect()
+pub(super) fn running_outside(cluster: &ClusterState) -> BTreeSet<&str> {
+    by_node(cluster, &[EXCLUDED, NO_CONTACT, REJECTED]).into_keys().collect()
 }
 
 /// The reports of online nodes, by faulty node.
-fn by_node<'a>(facts: &'a Facts, prefixes: &[&str]) -> BTreeMap<&'a str, Reports<'a>> {
+fn by_node<'a>(cluster: &'a ClusterState, prefixes: &[&str]) -> BTreeMap<&'a str, Reports<'a>> {
     let mut all: BTreeMap<&str, Reports<'_>> = BTreeMap::new();
-    for reporter in facts.view.nodes.iter().filter(|node| node.online) {
+    for reporter in cluster.view.nodes.iter().filter(|node| node.online) {
         for (name, cause) in &reporter.attrs {
             let Some(node) = prefixes.iter().find_map(|prefix| name.strip_prefix(prefix)) else {
                 continue;

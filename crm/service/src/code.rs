@@ -63,6 +63,7 @@ codes! {
         DataLoss = "data-loss",
         NoQuorum = "no-quorum",
         FencingFailed = "fencing-failed",
+        FencingUnsafe = "fencing-unsafe",
     }
     Unknown {
         DaemonUnreachable = "daemon-unreachable",
@@ -85,6 +86,7 @@ codes! {
         NoFailover = "no-failover",
         NoSuccessor = "no-successor",
         ResourceUnmanaged = "resource-unmanaged",
+        ResourceUnmonitored = "resource-unmonitored",
         AddressUnreachable = "address-unreachable",
         NodeOffline = "node-offline",
         NodeLost = "node-lost",
@@ -108,6 +110,10 @@ codes! {
         EditReplaced = "edit-replaced",
         RollbackOverdue = "rollback-overdue",
         ProcedureInterrupted = "procedure-interrupted",
+        QuorumAtRisk = "quorum-at-risk",
+        FailoverRestricted = "failover-restricted",
+        FencingFragile = "fencing-fragile",
+        HostProblem = "host-problem",
         Other = "other",
     }
     Notice {
@@ -117,6 +123,8 @@ codes! {
         MtuReduced = "mtu-reduced",
         SettingIgnored = "setting-ignored",
         ViewRestricted = "view-restricted",
+        FailoverUnchecked = "failover-unchecked",
+        HostUnchecked = "host-unchecked",
     }
 }
 
@@ -146,5 +154,28 @@ impl Code {
 impl From<String> for Code {
     fn from(name: String) -> Code {
         Code::ALL.iter().copied().find(|code| code.name() == name).unwrap_or(Code::Other)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn released_codes_keep_their_names_and_severities() {
+        for line in include_str!("released_codes.txt").lines() {
+            let (name, _) = line.split_once(' ').unwrap();
+            let code = Code::from(name.to_owned());
+            assert_eq!(format!("{} {}", code.name(), code.severity().name()), line);
+        }
+    }
+
+    #[test]
+    fn the_manual_lists_every_code_with_its_severity() {
+        let manual = include_str!("../../../manual/src/health.md");
+        for code in Code::ALL {
+            let row = format!("| `{}` | {} |", code.name(), code.severity().name());
+            assert!(manual.contains(&row), "{row}");
+        }
     }
 }

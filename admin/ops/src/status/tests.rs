@@ -1,27 +1,38 @@
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use admin_base::dates::Date;
 use admin_base::simulation::{Event, Failures, OpResult, simulate};
-use cib_model::Role;
+use cib_model::{Role, UnresolvedProblem};
 use cib_xml::{Doc, Style};
 use crm_api::{Info, Membership};
 use crm_failover::promotion::{Occasion, barred};
-use crm_procedures::database::{Database, best_standby};
-use database_replication::{Position, Report, State as ServerState};
+use crm_fencer::{Readiness, Ready};
+use crm_health::{Facts, alerts, failover, workloads};
+use database_replication::{Position, Report, State as ServerState, best_standby, names};
 use membership_base::NodeId;
 
-use super::*;
-use crate::readiness::tests::{cluster, with};
-use crate::status::serving;
+use super::health::{Health, Problem, Severity, State};
+use super::{ClusterState, Status, serving};
+use crate::check;
+use crate::readiness::tests::{checked, cluster, with};
+use crate::readiness::{self, Effort};
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
-const WEB: &str = "primitive web ocf:x:y\n";
+const WEB: &str = "primitive web ocf:x:y op monitor interval=10s\n";
 const NONE: [&str; 0] = [];
 
-fn facts(cib: Doc) -> Facts {
+fn facts(cib: Doc) -> ClusterState {
     let nodes = (1..).zip(NODES).map(|(id, name)| (NodeId(id), name.to_owned(), true)).collect();
     let info = Info { nodes, dc: Some("n1".to_owned()), quorate: true, ..Info::default() };
-    Facts::new(info, cib, Date::now().time())
+    ClusterState::of(Facts::new(info, Arc::new(cib), Date::now().time()))
+}
+
+/// The state after a change of the facts.
+fn changed(state: ClusterState, change: impl FnOnce(&mut Facts)) -> ClusterState {
+    let mut facts = state.facts;
+    change(&mut facts);
+    ClusterState::of(facts)
 }
 
 /// The CIB once the cluster has reacted to these events, if these operations fail at first.
@@ -38,7 +49,7 @@ fn replaced(cib: &Doc, old: &str, new: &str) -> Doc {
 }
 
 /// The code and subject of each problem.
-fn found(facts: &Facts) -> Vec<String> {
+fn found(facts: &ClusterState) -> Vec<String> {
     let describe = |Problem { code, subject, .. }| {
         let words = [vec![code.name().to_owned()], Vec::from_iter(subject.resource), subject.nodes];
         words.concat().join(" ")
@@ -47,7 +58,7 @@ fn found(facts: &Facts) -> Vec<String> {
 }
 
 fn failed_everywhere() -> Doc {
-    let entries = "primitive vip ocf:x:y\ngroup site web vip meta migration-threshold=1";
+    let entries = "primitive vip ocf:x:y op monitor interval=10s\ngroup site web vip meta migration-threshold=1";
     let failures = ["web_start_0@n1=1", "web_start_0@n2=1", "web_start_0@n3=1"];
     let events = failures.map(|text| Event::Result(OpResult::parse(text).unwrap()));
     settled(cluster(3, &format!("{WEB}{entries}")), &events, &[])
@@ -104,7 +115,10 @@ fn an_optional_dependency_does_not_excuse_an_outage() {
 
 #[test]
 fn a_group_needs_all_members_and_a_clone_one_instance() {
-    let group = with(&cluster(3, ""), &format!("{WEB}primitive fs ocf:x:y\ngroup g fs web"));
+    let group = with(
+        &cluster(3, ""),
+        &format!("{WEB}primitive fs ocf:x:y op monitor interval=10s\ngroup g fs web"),
+    );
     let failing = ["web_start_0@n1=6", "web_start_0@n2=6", "web_start_0@n3=6"];
     assert_eq!(found(&facts(settled(group, &[], &failing)))[0], "service-down web");
 
@@ -132,9 +146,9 @@ fn a_clone_without_a_primary_and_a_blocked_member_are_critical() {
 #[test]
 fn what_was_not_checked_is_unknown() {
     let mut not_joined = facts(failed_everywhere());
-    not_joined.info.nodes.clear();
+    not_joined.facts.info.nodes.clear();
     let mut hidden = facts(with(&cluster(0, ""), WEB));
-    hidden.checks = None;
+    hidden.facts.checks = None;
 
     for (facts, expected) in [
         (not_joined, "not-joined"),
@@ -142,7 +156,10 @@ fn what_was_not_checked_is_unknown() {
         (facts(with(&cluster(3, ""), WEB)), "resource-unchecked web"),
         (facts(with(&cluster(3, WEB), "property maintenance-mode=true")), "maintenance-mode"),
         (
-            facts(cluster(3, "primitive web ocf:x:y meta maintenance=true")),
+            facts(cluster(
+                3,
+                "primitive web ocf:x:y op monitor interval=10s meta maintenance=true",
+            )),
             "resource-in-maintenance web",
         ),
     ] {
@@ -153,7 +170,8 @@ fn what_was_not_checked_is_unknown() {
 
 #[test]
 fn an_instance_counts_only_once_all_its_parts_have_started() {
-    let entries = "primitive fs ocf:x:y\ngroup g fs web\nclone gs g meta clone-max=1";
+    let entries =
+        "primitive fs ocf:x:y op monitor interval=10s\ngroup g fs web\nclone gs g meta clone-max=1";
     let mut facts = facts(cluster(3, &format!("{WEB}{entries}")));
     assert_eq!(found(&facts), NONE);
 
@@ -166,7 +184,8 @@ fn an_instance_counts_only_once_all_its_parts_have_started() {
 fn a_witness_without_a_vote_degrades_the_cluster() {
     let mut facts = facts(cluster(3, WEB));
     for (holders, expected) in [(vec![NodeId(1)], &NONE[..]), (Vec::new(), &["witness-down"])] {
-        facts.ring = Some(Membership { device: Some((1, holders)), ..Membership::default() });
+        facts.facts.membership =
+            Some(Membership { device: Some((1, holders)), ..Membership::default() });
         assert_eq!(found(&facts), expected);
     }
 }
@@ -174,7 +193,7 @@ fn a_witness_without_a_vote_degrades_the_cluster() {
 #[test]
 fn a_minority_does_not_call_services_down() {
     let mut facts = facts(settled(cluster(3, WEB), &[Event::Quorum("0")], &[]));
-    facts.info.quorate = false;
+    facts.facts.info.quorate = false;
     assert_eq!(found(&facts), ["no-quorum"]);
 }
 
@@ -192,8 +211,8 @@ fn a_node_that_never_heard_its_peers_suspects_the_key() {
         ring.health.peers = [(2, "n2"), (3, "n3")].map(peer).into();
 
         let mut facts = facts(settled(cluster(3, WEB), &[Event::Quorum("0")], &[]));
-        facts.info.quorate = false;
-        facts.ring = Some(ring);
+        facts.facts.info.quorate = false;
+        facts.facts.membership = Some(ring);
         Status::of(&facts).health.problems.remove(0).remedy
     };
 
@@ -204,14 +223,15 @@ fn a_node_that_never_heard_its_peers_suspects_the_key() {
 
 #[test]
 fn the_status_counts_what_it_does_not_list() {
-    let entries: String = (10..22).map(|n| format!("primitive r{n} ocf:x:y\n")).collect();
+    let entries: String =
+        (10..22).map(|n| format!("primitive r{n} ocf:x:y op monitor interval=10s\n")).collect();
     let status = Status::of(&facts(cluster(
         3,
         &format!("{entries}property symmetric-cluster=false\nlocation l bmc node=n1 score=1"),
     )));
     assert_eq!(status.health.summary, "r10, r11, r12 and 9 more are not running.");
-    assert_eq!(status.attention.len(), HEADLINES_MAX + 1);
-    assert!(status.attention[HEADLINES_MAX].starts_with("In all, 12 problems"));
+    assert_eq!(status.attention.len(), 11);
+    assert!(status.attention[10].starts_with("In all, 12 problems"));
 }
 
 #[test]
@@ -229,10 +249,11 @@ fn the_status_of_another_release_is_rated() {
 }
 
 /// The primary and its address are on `n1`. `entries` are added afterwards.
-fn database(entries: &str) -> Facts {
+fn database(entries: &str) -> ClusterState {
     let mut cib = cluster(
         3,
-        "primitive pg ocf:systole:postgresql\nclone pgs pg meta promotable=true\nprimitive vip ocf:x:y\n\
+        "primitive pg ocf:systole:postgresql op monitor interval=2s op monitor interval=1s role=Promoted\n\
+         clone pgs pg meta promotable=true\nprimitive vip ocf:x:y op monitor interval=10s\n\
          colocation c vip with pgs score=INFINITY with-rsc-role=Promoted",
     );
     for (node, score) in [(1, 1000), (2, 100), (3, 100)] {
@@ -243,7 +264,14 @@ fn database(entries: &str) -> Facts {
         );
         cib = replaced(&cib, &anchor, &attributes);
     }
-    let mut facts = facts(with(&settled(cib, &[], &[]), entries));
+    let mut cib = with(&settled(cib, &[], &[]), entries);
+
+    let record =
+        "format=1 serial=1 system=1 timeline=1 primary=n1 floor=1:0/0 voters=n2,n3 copies=1";
+    let name = names::record("pg");
+    let options = cib_model::section(cib.root(), "crm_config").unwrap().id();
+    let block = cib.append_with(options, "cluster_property_set", &[("id", names::RECORDS)]);
+    cib.append_with(block, "nvpair", &[("id", &name), ("name", &name), ("value", record)]);
 
     let standby = Report {
         state: ServerState::Streaming,
@@ -253,66 +281,251 @@ fn database(entries: &str) -> Facts {
         ..Report::default()
     };
     let reports = NODES.map(|node| (node.to_owned(), standby.clone()));
-    let mut database = Database::read(&facts.cib, "pg", 3, reports.into());
-    let record =
-        "format=1 serial=1 system=1 timeline=1 primary=n1 floor=1:0/0 voters=n2,n3 copies=1";
-    database.record = record.parse().ok();
-    facts.databases.push(database);
+    let state =
+        changed(facts(cib), |facts| facts.reports = [("pg".to_owned(), reports.into())].into());
 
-    let primary = report(&mut facts, "n1");
-    primary.state = ServerState::Primary;
-    primary.lag = [("n2".to_owned(), 0), ("n3".to_owned(), 0)].into();
-    facts
+    reported(state, "n1", |primary| {
+        primary.state = ServerState::Primary;
+        primary.lag = [("n2".to_owned(), 0), ("n3".to_owned(), 0)].into();
+    })
 }
 
-fn report<'a>(facts: &'a mut Facts, node: &str) -> &'a mut Report {
-    facts.databases[0].reports.get_mut(node).unwrap()
+/// The state after a change of one report.
+fn reported(state: ClusterState, node: &str, change: impl FnOnce(&mut Report)) -> ClusterState {
+    changed(state, |facts| change(facts.reports.get_mut("pg").unwrap().get_mut(node).unwrap()))
+}
+
+fn lagging(state: ClusterState) -> ClusterState {
+    reported(state, "n1", |primary| {
+        primary.details.replay_lag = [("n2".to_owned(), 76 << 20)].into()
+    })
+}
+
+/// The state after the primitive `pg` has been given these parameters by a template.
+fn templated(state: ClusterState, parameters: &str) -> ClusterState {
+    let mut cib = with(&state.cib, &format!("template base ocf:systole:postgresql {parameters}"));
+    let resources = cib_model::section(cib.root(), "resources").unwrap();
+    let primitive = resources.find_id("pg").unwrap().id();
+    for name in ["class", "provider", "type"] {
+        cib.remove_attr(primitive, name);
+    }
+    cib.set_attr(primitive, "template", "base");
+    changed(state, |facts| facts.cib = Arc::new(cib))
 }
 
 #[test]
 fn lag_includes_replay() {
-    let mut facts = database("");
+    let facts = database("");
     assert_eq!(found(&facts), NONE);
 
-    report(&mut facts, "n1").details.replay_lag.insert("n2".to_owned(), 76 << 20);
+    let facts = lagging(facts);
     assert_eq!(found(&facts), ["standby-lagging pg n2"]);
     assert_eq!(serving(&facts, "pgs", "n2").unwrap().lag_bytes, Some(76 << 20));
 
-    let reports = &facts.databases[0].reports;
+    let reports = &facts.reports["pg"];
     assert_eq!(best_standby(&reports["n1"], reports, &BTreeMap::new()), Some("n3"));
 }
 
 #[test]
 fn a_delayed_standby_lags_only_if_its_replay_is_paused() {
-    let mut facts = database("");
-    let delay = |name: &str| (name == "delay").then_some("n2:1h");
-    facts.databases[0].members = database_replication::Members::parse(delay).unwrap();
-    report(&mut facts, "n1").details.replay_lag.insert("n2".to_owned(), 76 << 20);
+    let facts = lagging(templated(database(""), "delay=n2:1h"));
     assert_eq!(found(&facts), NONE);
 
-    report(&mut facts, "n2").details.is_replay_paused = true;
+    let facts = reported(facts, "n2", |report| report.details.is_replay_paused = true);
     assert_eq!(found(&facts), ["standby-lagging pg n2"]);
+}
+
+#[test]
+fn a_template_defines_a_database_for_all_commands() {
+    let facts = templated(database(""), "durability=async");
+    assert_eq!(crate::database::all(&facts.cib), ["pg"]);
+    assert_eq!(workloads::database(&facts, &facts.view, "pg").durability.name(), "async");
+    assert_eq!((facts.services[0].needed, database("").services[0].needed), (1, 2));
 }
 
 #[test]
 fn a_promoted_instance_is_judged_by_its_server() {
     let check = |change: fn(&mut Report), expected: &str, is_served: bool| {
-        let mut facts = database("");
-        change(report(&mut facts, "n1"));
+        let facts = reported(database(""), "n1", change);
         assert_eq!(found(&facts), [expected]);
         assert_eq!(serving(&facts, "pg", "n1").unwrap().obstacle.is_none(), is_served);
     };
     check(|report| report.state = ServerState::Starting, "service-down pg", false);
     check(|report| report.details.published_s = Some(1), "database-unchecked pg n1", false);
     check(|report| report.lag.clear(), "writes-blocked pg", true);
+    check(|report| report.details.is_storage_stalled = true, "writes-blocked pg n1", true);
+    check(
+        |report| report.details.refuses_connections = true,
+        "primary-refuses-connections pg n1",
+        false,
+    );
 }
 
 #[test]
 fn a_standby_without_a_server_does_not_serve() {
-    let mut facts = database("");
+    let facts = database("");
     assert_eq!(serving(&facts, "pg", "n2").unwrap().obstacle, None);
-    *report(&mut facts, "n2") = Report::default();
+    let facts = reported(facts, "n2", |report| *report = Report::default());
     assert!(serving(&facts, "pg", "n2").unwrap().obstacle.is_some());
+}
+
+/// The state with passed readiness checks, these verdicts on all fence devices, and this quorum of three votes.
+fn verified(state: ClusterState, fence: Ready, quorum: u32) -> ClusterState {
+    changed(state, |facts| {
+        facts.checks = Some(checked(&facts.cib, &[]));
+        let readiness = |node: &str| Readiness {
+            node: node.to_owned(),
+            state: fence,
+            problems: Vec::new(),
+            verified_s: None,
+        };
+        facts.fence_readiness = NODES.map(readiness).into();
+
+        let members =
+            facts.info.nodes.iter().map(|(id, name, _)| (*id, name.clone(), 1, String::new()));
+        let members = members.collect();
+        facts.membership =
+            Some(Membership { quorate: true, quorum, members, ..Membership::default() });
+    })
+}
+
+fn readiness_of(state: &ClusterState, id: &str) -> readiness::Resource {
+    let mut resources = readiness::Report::of(state, Effort::QUICK).resources.into_iter();
+    resources.find(|resource| resource.id == id).unwrap()
+}
+
+#[test]
+fn a_failover_needs_the_fence_and_the_quorum() {
+    use readiness::State::{NotReady, Ready as IsReady, Restricted, Unknown};
+
+    for (entries, fence, quorum, expected) in [
+        ("", Ready::Yes, 2, IsReady),
+        ("", Ready::Reduced, 2, IsReady),
+        ("", Ready::No, 2, NotReady),
+        ("", Ready::Unknown, 2, Unknown),
+        ("", Ready::Yes, 3, Restricted),
+        ("", Ready::Unknown, 3, Restricted),
+        ("property fencing-enabled=false", Ready::No, 2, IsReady),
+        ("property no-quorum-policy=ignore", Ready::Yes, 3, IsReady),
+    ] {
+        let state = verified(database(entries), fence, quorum);
+        let case = format!("{entries} {fence:?} {quorum}");
+        for id in ["pg", "vip"] {
+            assert_eq!(readiness_of(&state, id).state, expected, "{id}: {case}");
+        }
+        assert_eq!(
+            failover::takeover(&state, &state.services[0]).is_ok(),
+            expected == IsReady,
+            "{case}"
+        );
+    }
+}
+
+#[test]
+fn the_other_instances_of_a_clone_serve_without_a_fence() {
+    let state = |quorum| {
+        let clone = facts(cluster(3, &format!("{WEB}clone webs web")));
+        readiness_of(&verified(clone, Ready::No, quorum), "web").state
+    };
+    assert_eq!([2, 3].map(state), [readiness::State::Ready, readiness::State::Restricted]);
+}
+
+#[test]
+fn a_failover_needs_a_current_copy_and_enough_standbys() {
+    let broken = |state, node| reported(state, node, |report| *report = Report::default());
+
+    let state = broken(verified(database(""), Ready::Yes, 2), "n3");
+    let pg = readiness_of(&state, "pg");
+    assert_eq!(pg.state, readiness::State::NotReady);
+    assert_eq!(pg.summary, "would not be recovered: writes would then wait for another standby");
+    assert_eq!(readiness_of(&state, "vip").state, readiness::State::Unknown);
+
+    let pg = readiness_of(&broken(state, "n2"), "pg");
+    assert_eq!(pg.summary, "would not be recovered: no standby is known to have all commits");
+}
+
+#[test]
+fn the_check_lists_a_fault_of_the_nodes_once_for_all_their_resources() {
+    let codes = |fence, quorum| {
+        let report =
+            check::Report::of(&verified(database(""), fence, quorum), &check::Host::default());
+        let codes = report.problems.iter().map(|problem| problem.code.name());
+        // The audit's findings depend on the fence agents that are installed.
+        Vec::from_iter(codes.filter(|code| *code != "fencing-fragile"))
+    };
+    assert_eq!(codes(Ready::Yes, 2), NONE);
+    assert_eq!(codes(Ready::No, 2), ["cannot-fence"]);
+    assert_eq!(codes(Ready::Yes, 3), ["quorum-at-risk"]);
+}
+
+#[test]
+fn one_fault_is_one_problem_with_the_agents_error() {
+    let mut cib = failed_everywhere();
+    let failed = cib.root().descendants().filter(|op| op.attr("rc-code") == Some("1"));
+    for operation in Vec::from_iter(failed.map(|op| op.id())) {
+        cib.set_attr(operation, "exit-reason", "no disk.");
+    }
+    let facts = facts(cib);
+    assert_eq!(found(&facts), ["service-down site"]);
+
+    for id in ["site", "web"] {
+        let problems = crate::explain::problems(&facts, Some(id));
+        assert_eq!(
+            problems[0].cause,
+            "site is not running: start failed on n1, n2 and n3: no disk."
+        );
+    }
+    assert_eq!(crate::explain::problems(&facts, Some("bmc")), []);
+}
+
+#[test]
+fn a_fatal_failure_is_no_error_of_the_configuration() {
+    let cib = settled(with(&cluster(3, ""), WEB), &[], &["web_start_0@n1=6", "web_start_0@n2=6"]);
+    assert_eq!(crate::verify::Findings::of(cib.clone(), Vec::new()).errors, NONE);
+    assert_eq!(found(&facts(cib)), ["service-down web"]);
+}
+
+#[test]
+fn what_is_not_monitored_is_not_healthy() {
+    for (operations, is_monitored) in [
+        ("op monitor interval=5s", true),
+        ("op start timeout=90s", false),
+        ("op monitor interval=0", false),
+        ("op monitor interval=5s enabled=false", false),
+        ("op monitor interval=5s role=Stopped", false),
+    ] {
+        let facts = facts(cluster(3, &format!("primitive app ocf:x:y {operations}")));
+        let expected = if is_monitored { &NONE[..] } else { &["resource-unmonitored app"] };
+        assert_eq!(found(&facts), expected, "{operations}");
+    }
+
+    let cib = replaced(&database("").cib, " role=\"Promoted\"", "");
+    assert!(found(&facts(cib)).contains(&"resource-unmonitored pg".to_owned()));
+}
+
+#[test]
+fn urgent_alerts_name_the_problems_that_need_an_operator() {
+    let unresolved = |cib: Doc| Vec::from_iter(alerts::findings(facts(cib).facts).unresolved);
+    assert_eq!(unresolved(cluster(3, WEB)), []);
+
+    assert_eq!(unresolved(failed_everywhere()), [UnresolvedProblem::GivenUp("web".into())]);
+    assert_eq!(unresolved(with(&failed_everywhere(), "defaults target-role=Stopped")), []);
+    let failure = Event::Result(OpResult::parse("web_start_0@n1=1").unwrap());
+    assert_eq!(unresolved(settled(cluster(3, WEB), &[failure], &[])), []);
+
+    let unfenced =
+        cluster(3, &format!("{WEB}location l web node=n1 score=9\nproperty fencing-enabled=false"));
+    let blocked =
+        settled(with(&unfenced, "defaults target-role=Stopped"), &[], &["web_stop_0@n1=1"]);
+    assert_eq!(unresolved(blocked), [UnresolvedProblem::Blocked("web".into())]);
+
+    let unpromoted = cluster(3, &format!("{WEB}clone webs web meta promotable=true"));
+    assert_eq!(unresolved(unpromoted), [UnresolvedProblem::NotPromoted("webs".into())]);
+    assert_eq!(unresolved(Doc::clone(&database("").cib)), []);
+
+    let no_fence = Failures { operations: &[], fencing: true };
+    let lost = simulate(Arc::new(cluster(3, WEB)), &[Event::NodeFail("n3")], no_fence).unwrap();
+    assert_eq!(unresolved(Doc::clone(&lost.cib)), [UnresolvedProblem::NotFenced("n3".into())]);
 }
 
 /// Checks each prediction against the scheduler's reaction to a bid of `n2`, and to the loss of `n1`.
@@ -353,15 +566,6 @@ fn barred_standbys_are_those_that_would_not_take_over() {
 }
 
 #[test]
-fn the_manual_lists_every_code_with_its_severity() {
-    let manual = include_str!("../../../../../manual/src/health.md");
-    for code in Code::ALL {
-        let row = format!("| `{}` | {} |", code.name(), code.severity().name());
-        assert!(manual.contains(&row), "{row}");
-    }
-}
-
-#[test]
 fn a_running_node_that_cannot_join_need_not_be_started() {
     for (attribute, code) in [
         ("#rejected-n3", "node-rejected n3"),
@@ -387,13 +591,20 @@ fn a_second_host_with_the_identity_of_a_member_is_a_problem() {
 
 #[test]
 fn a_host_that_is_not_ready_needs_no_cleanup() {
-    let mut facts = facts(failed_everywhere());
-    facts.view.nodes[1].attrs.push(("#not-ready-web".into(), "image".into()));
-    assert!(found(&facts).contains(&"host-not-ready web n2".to_owned()));
-    assert!(found(&facts).contains(&"operation-failed web n1".to_owned()));
+    let waiting = |cib| {
+        let mut facts = facts(cib);
+        facts.view.nodes[1].attrs.push(("#not-ready-web".into(), "image".into()));
+        facts
+    };
 
-    let outage = &Status::of(&facts).health.problems[0];
+    let outage = &Status::of(&waiting(failed_everywhere())).health.problems[0];
     assert!(outage.remedy.starts_with("Provide the missing image on n2"), "{outage}");
+
+    let events = ["web_start_0@n1=1", "web_start_0@n2=1"]
+        .map(|text| Event::Result(OpResult::parse(text).unwrap()));
+    let mut recovered = found(&waiting(settled(cluster(3, WEB), &events, &[])));
+    recovered.sort();
+    assert_eq!(recovered, ["host-not-ready web n2", "operation-failed web n1"]);
 }
 
 #[test]
@@ -405,7 +616,7 @@ fn a_removed_node_that_was_left_off_is_forgotten() {
             "target": target, "action": "on", "incarnation": null, "client": "power-on-after-reboot",
             "state": {"Failed": "no reply"}, "cause": null, "device": "bmc", "executor": null, "at_s": 1
         });
-        facts.fencing.push((serde_json::from_value(record).unwrap(), 1));
+        facts.facts.fences.push(serde_json::from_value(record).unwrap());
         found(&facts).contains(&format!("node-left-off {target}"))
     };
     assert!(left_off("n3"));
@@ -421,12 +632,12 @@ fn a_withdrawn_request_does_not_hide_the_fence_that_made_it_needless() {
             "target": "n3", "action": action, "incarnation": null, "client": "c",
             "state": state, "cause": null, "device": null, "executor": null, "at_s": 1
         });
-        (serde_json::from_value(record).unwrap(), 1)
+        serde_json::from_value(record).unwrap()
     };
     let reason = "cancelled before any action was taken: fencing is no longer needed";
     let mut facts = facts(settled(cluster(3, WEB), &[Event::NodeFail("n3")], &[]));
-    facts.fencing.push(record("off", serde_json::json!("Done")));
-    facts.fencing.push(record("reboot", serde_json::json!({"Failed": reason})));
+    facts.facts.fences.push(record("off", serde_json::json!("Done")));
+    facts.facts.fences.push(record("reboot", serde_json::json!({"Failed": reason})));
 
     let fencing = Status::of(&facts).fencing;
 

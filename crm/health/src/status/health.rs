@@ -1,27 +1,26 @@
-//! The one definition of health: a list of problems, as a pure function of the [`Facts`].
+//! The one definition of health: a list of problems, as a pure function of the [`ClusterState`].
 //!
+//! One fault is one problem: a failed operation that explains an outage is part of that outage.
 //! Front ends display this list, and decide by its codes, severities and subjects, never by its text.
 
 mod cluster;
-mod code;
 mod configuration;
-mod databases;
+mod failures;
 mod nodes;
 mod partial;
+mod replicated;
 mod services;
-#[cfg(test)]
-mod tests;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{Facts, Status};
+use super::Status;
+use crate::state::ClusterState;
 
-pub use code::{Code, Severity};
+pub use crm_service::{Code, Problem, Severity, Subject, sentence};
 pub use nodes::failed_links;
 
 /// Maximum number of resources with the same problem at the top of the status.
@@ -65,87 +64,27 @@ impl State {
     }
 }
 
-/// Something that is wrong, or could not be checked.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(as = HealthProblem)]
-pub struct Problem {
-    /// A stable name, such as `service-down`. Later releases may add codes.
-    #[schema(value_type = String)]
-    pub code: Code,
-    pub severity: Severity,
-    pub subject: Subject,
-    /// What is wrong and why. The wording may change.
-    pub cause: String,
-    /// What to do, or where to look next.
-    pub remedy: String,
-}
-
-/// What a problem concerns. Without a resource and nodes, that is the whole cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(as = ProblemSubject)]
-pub struct Subject {
-    pub resource: Option<String>,
-    pub nodes: Vec<String>,
-}
-
-impl Problem {
-    fn new(code: Code, cause: impl AsRef<str>, remedy: impl AsRef<str>) -> Problem {
-        Problem {
-            code,
-            severity: code.severity(),
-            subject: Subject::default(),
-            cause: sentence(cause.as_ref()),
-            remedy: sentence(remedy.as_ref()),
-        }
-    }
-
-    fn of(mut self, resource: &str) -> Problem {
-        self.subject.resource = Some(resource.to_owned());
-        self
-    }
-
-    fn on(mut self, node: &str) -> Problem {
-        self.subject.nodes.push(node.to_owned());
-        self
-    }
-
-    pub fn is_about(&self, resource: &str) -> bool {
-        self.subject.resource.as_deref() == Some(resource)
-    }
-
-    pub fn is_on(&self, node: &str) -> bool {
-        self.subject.nodes.iter().any(|own| own == node)
-    }
-}
-
-impl fmt::Display for Problem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.cause, self.remedy)
-    }
-}
-
 impl Health {
-    /// Finds all problems. `status` has the nodes, resources and failures for the same facts.
-    pub(super) fn of(facts: &Facts, status: &Status) -> Health {
+    /// Finds all problems. `status` has the nodes, resources and failures for the same state.
+    pub(super) fn of(cluster: &ClusterState, status: &Status) -> Health {
         let mut problems = Vec::new();
-        if let Some(problem) = cluster::unknown_state(facts) {
+        if let Some(problem) = cluster::unknown_state(cluster) {
             problems.push(problem);
         } else {
-            problems.extend(cluster::problems(facts, status));
-            problems.extend(nodes::problems(facts, status));
+            problems.extend(cluster::problems(cluster, status));
+            problems.extend(nodes::problems(cluster, status));
 
             // Otherwise the services may be running in another partition, or under Pacemaker.
-            if status.quorate && status.dc.is_some() && facts.takeover.is_none() {
-                problems.extend(services::problems(facts, status));
-                problems.extend(databases::problems(facts, status));
+            if status.quorate && status.dc.is_some() && !cluster.is_in_takeover() {
+                problems.extend(services::problems(cluster, status));
+                problems.extend(replicated::problems(cluster, status));
             }
-            problems.extend(services::failures(status));
-            services::note_waits(facts, status, &mut problems);
-            problems.extend(databases::reported_by_agents(facts));
+            failures::add(status, &failures::waits(cluster), &mut problems);
+            problems.extend(replicated::reported_by_agents(cluster));
         }
 
-        problems.extend(nodes::fence_readiness(facts));
-        problems.extend(configuration::problems(facts));
+        problems.extend(nodes::fence_readiness(cluster));
+        problems.extend(configuration::problems(cluster, status));
         Health::rate(problems, status)
     }
 
@@ -176,7 +115,7 @@ impl Health {
         }
         problems.extend(status.attention.iter().map(|text| problem(Code::Other, text)));
         problems.extend(status.nodes.iter().filter_map(nodes::out_of_service));
-        problems.extend(services::failures(status));
+        failures::add(status, &failures::Waits::new(), &mut problems);
         Health::rate(problems, status)
     }
 
@@ -276,9 +215,4 @@ pub fn list(names: &[&str]) -> String {
         }
         _ => format!("{} and {} more", names[..NAMES_MAX].join(", "), names.len() - NAMES_MAX),
     }
-}
-
-/// Ends a text, which may come from an agent, with exactly one full stop.
-pub fn sentence(text: &str) -> String {
-    format!("{}.", text.trim_end_matches(['.', ' ']))
 }

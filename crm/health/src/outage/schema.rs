@@ -1,4 +1,4 @@
-//! The API description of an [`Outage`](super::Outage), whose fields come from a pure crate without schemas.
+//! The API description of an [`Outage`](super::Outage), whose fields come from a crate without schemas.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -3,20 +3,25 @@
 use cib_store::unconfirmed;
 use cib_xml::Doc;
 use crm_procedures::registry;
+use crm_scheduler::Topic;
 use crm_scheduler::disruption::unreadable;
 
 use super::{Code, Problem};
-use crate::procedure_list::ProcedureState;
-use crate::status::Facts;
+use crate::procedure::ProcedureState;
+use crate::state::ClusterState;
+use crate::status::Status;
 
-pub(super) fn problems(facts: &Facts) -> Vec<Problem> {
+pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> {
     const PROCEDURES: &str = "See 'systole procedure list'";
     let mut found = Vec::new();
 
-    if let Some(warning) = &facts.takeover {
+    if cluster.is_in_takeover() {
+        let warning = "A switch between Pacemaker and Systole is unfinished: resources are not monitored or \
+                       recovered, and nodes that run Pacemaker appear to be lost. Do not end maintenance mode; \
+                       run 'systole takeover' again.";
         found.push(Problem::new(Code::TakeoverUnfinished, warning, PROCEDURES));
     }
-    for procedure in facts.procedures.iter().filter(|one| one.kind != registry::TAKEOVER) {
+    for procedure in status.procedures.iter().filter(|one| one.kind != registry::TAKEOVER) {
         let code = match procedure.state {
             ProcedureState::Running | ProcedureState::Succeeded => Code::ProcedureRunning,
             _ => Code::ProcedureInterrupted,
@@ -25,18 +30,20 @@ pub(super) fn problems(facts: &Facts) -> Vec<Problem> {
         problem.subject.nodes.clone_from(&procedure.nodes);
         found.push(problem);
     }
-    found.extend(unconfirmed_change(&facts.cib, facts.now_s()));
+    found.extend(unconfirmed_change(&cluster.cib, cluster.now.seconds));
 
-    let unsupported = cib_model::unsupported(facts.cib.root());
-    let errors = facts.view.problems.iter().filter(|(is_error, _)| *is_error).map(|(_, text)| text);
-    for error in errors.chain(&unsupported) {
+    let unsupported = cib_model::unsupported(cluster.cib.root());
+    let errors =
+        cluster.view.problems.iter().filter(|one| one.error && one.topic == Topic::Configuration);
+    for error in errors.map(|one| &one.text).chain(&unsupported) {
         found.push(Problem::new(Code::ConfigurationError, error, "See 'systole verify'"));
     }
 
-    for hold in unreadable(&facts.view, facts.model.now) {
+    for hold in unreadable(&cluster.view, cluster.model.now) {
         found.push(Problem::new(Code::SettingIgnored, hold, "Correct or delete it"));
     }
-    let idle = facts.idle_settings.saturating_sub(unsupported.len());
+    let in_cib = cib_model::without_effect(cluster.cib.root(), None).len();
+    let idle = (in_cib + cluster.idle_settings).saturating_sub(unsupported.len());
     if idle > 0 {
         let what = if idle == 1 { "1 setting has" } else { &format!("{idle} settings have") };
         let cause = format!("{what} no effect: see 'systole cluster verify'");
@@ -88,7 +95,7 @@ mod tests {
             .unwrap()
         };
         let change = unconfirmed::change(&cib("old"), &cib("new"), "1970-01-01 01:00:00Z").unwrap();
-        let waits = crate::change::after(&cib("old"), &change).unwrap();
+        let waits = crm_procedures::edit::after(&cib("old"), &change).unwrap();
         assert_eq!(unconfirmed_change(&cib("old"), 0), None);
         assert!(
             unconfirmed_change(&waits, 3475).unwrap().cause.contains("rolled back in 2 min 5 s")

@@ -1,0 +1,74 @@
+//! Collects from the local daemon what the DC knows. No other file asks for the input of a verdict.
+
+use std::sync::Arc;
+
+use admin_base::dates::Date;
+use cib_xml::Doc;
+use crm_health::ClusterState;
+
+use crate::cluster::is_unavailable;
+use crate::{Cluster, now_ms, settings};
+
+pub use crm_health::Facts;
+
+/// Reads and interprets the facts.
+///
+/// # Errors
+/// As [`Cluster::ask`].
+pub fn state(cluster: &mut Cluster) -> anyhow::Result<ClusterState> {
+    Ok(ClusterState::of(read(cluster)?))
+}
+
+/// Facts that the user may not see, or that a remote node of a Pacemaker cluster cannot get, are left out.
+pub(crate) fn read(cluster: &mut Cluster) -> anyhow::Result<Facts> {
+    let cib = cluster.cib()?;
+    with_cib(cluster, cib)
+}
+
+/// As [`read`], for a CIB that has just been read.
+pub(crate) fn with_cib(cluster: &mut Cluster, cib: Doc) -> anyhow::Result<Facts> {
+    // The votes are read first, so that the members are never older than `ring`.
+    let membership = if_available(cluster.membership())?;
+    let mut facts = of_services(cluster, cib)?;
+    facts.ring = membership.as_ref().map_or(0, |membership| membership.ring);
+    facts.membership = membership;
+
+    let fences = if_available(cluster.fencing_history())?.unwrap_or_default();
+    facts.fences = fences.into_iter().map(|(record, _)| record).collect();
+    facts.fence_readiness = if_available(cluster.readiness())?.unwrap_or_default();
+    facts.absences = if_available(cluster.absences())?.unwrap_or_default();
+    facts.checks = cluster.failover_checks()?;
+    facts.cib_problems = cluster.cib_problems()?.unwrap_or_default();
+    facts.idle_settings = settings::without_effect_here().len();
+    facts.own_procedures = cluster.procedures()?.unwrap_or_default();
+    Ok(facts)
+}
+
+/// Reads only what [`serving`](crate::status::serving()) needs, because load balancers ask often.
+///
+/// # Errors
+/// As [`Cluster::ask`].
+pub fn for_load_balancers(cluster: &mut Cluster) -> anyhow::Result<ClusterState> {
+    let cib = cluster.cib()?;
+    Ok(ClusterState::of(of_services(cluster, cib)?))
+}
+
+/// The members, and the reports of the replicated services.
+fn of_services(cluster: &mut Cluster, cib: Doc) -> anyhow::Result<Facts> {
+    let mut facts = Facts::new(cluster.info()?, Arc::new(cib), Date::now().time());
+    facts.is_live = cluster.is_live();
+    facts.now_ms = now_ms();
+
+    for (id, _) in cib_model::database::databases(&facts.cib) {
+        let reports = if_available(cluster.database_reports(id))?.unwrap_or_default();
+        facts.reports.insert(id.to_owned(), reports);
+    }
+    Ok(facts)
+}
+
+fn if_available<T>(result: anyhow::Result<T>) -> anyhow::Result<Option<T>> {
+    match result {
+        Err(error) if is_unavailable(&error) => Ok(None),
+        result => result.map(Some),
+    }
+}

@@ -1,0 +1,29 @@
+//! The state of a cluster, and the verdicts on it.
+//!
+//! The [`Facts`] are collected once, and a [`ClusterState`] interprets them as the DC does. Each verdict is a
+//! pure function of that state, so no two commands, pages or alerts can disagree:
+//!
+//! | question | module |
+//! |---|---|
+//! | what runs where, and what is wrong | [`status`] |
+//! | whether the loss of a node would be recovered | [`failover`], [`readiness`], [`risks`] |
+//! | whether a node would serve a client | [`serving`] |
+//! | what alert agents are told | [`alerts`] |
+//! | whether a disruption is safe | `crm/guard` |
+
+#![forbid(unsafe_code)]
+
+pub mod alerts;
+pub mod failover;
+pub mod outage;
+pub mod procedure;
+pub mod readiness;
+pub mod risks;
+pub mod serving;
+mod state;
+pub mod status;
+mod time;
+pub mod workloads;
+
+pub use crm_procedures::Facts;
+pub use state::ClusterState;

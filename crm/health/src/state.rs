@@ -1,0 +1,80 @@
+//! The facts, interpreted as the DC interprets them.
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use cib_model::Model;
+use crm_failover::services;
+use crm_procedures::{Facts, takeover};
+use crm_scheduler::overview::{NodeSort, NodeView, Overview, RscView, overview};
+use crm_service::Service;
+
+use crate::outage::{self, Outage};
+use crate::workloads;
+
+/// The input of every verdict.
+pub struct ClusterState {
+    pub facts: Facts,
+    pub model: Arc<Model>,
+    pub view: Overview,
+    /// The summaries of the replicated services.
+    pub services: Vec<Service>,
+    /// The outages that have not ended.
+    pub outages: Vec<Outage>,
+}
+
+impl Deref for ClusterState {
+    type Target = Facts;
+
+    fn deref(&self) -> &Facts {
+        &self.facts
+    }
+}
+
+impl ClusterState {
+    pub fn of(facts: Facts) -> ClusterState {
+        let model = Arc::new(Model::from_doc(&facts.cib, facts.now));
+        let view = overview(Arc::clone(&model), facts.now);
+        let services = workloads::summaries(&facts, &view);
+        let outages = outage::present(&facts);
+        ClusterState { facts, model, view, services, outages }
+    }
+
+    /// The replicated service whose primitive has this id.
+    pub fn service(&self, id: &str) -> Option<&Service> {
+        self.services.iter().find(|service| service.id == id)
+    }
+
+    /// The instances of a primitive.
+    pub fn instances_of(&self, id: &str) -> impl Iterator<Item = &RscView> {
+        self.view.resources.iter().filter(move |rsc| *rsc.def.id == *id)
+    }
+
+    /// The CIB shows a missing node as online during its grace period.
+    pub fn is_missing(&self, node: &NodeView) -> bool {
+        let host = node.host.map_or(node, |ix| &self.view.nodes[ix]);
+        services::is_up(node) && self.is_absent(&host.name)
+    }
+
+    pub fn is_present(&self, node: &NodeView) -> bool {
+        services::is_up(node) && !self.is_missing(node)
+    }
+
+    /// Whether a cluster node is a member that is neither joining nor leaving.
+    pub fn is_online(&self, node: &NodeView) -> bool {
+        node.sort == NodeSort::Cluster && self.is_present(node) && !node.pending && !node.shutdown
+    }
+
+    /// The node on which an instance runs without having failed.
+    pub fn host(&self, rsc: &RscView) -> Option<&NodeView> {
+        if rsc.failed {
+            return None;
+        }
+        services::host(&self.view, rsc).filter(|node| self.is_present(node))
+    }
+
+    /// Whether some nodes may run Pacemaker, and form another cluster.
+    pub(crate) fn is_in_takeover(&self) -> bool {
+        takeover::record::is_unfinished(&self.cib, self.now)
+    }
+}

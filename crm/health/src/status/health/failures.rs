@@ -1,0 +1,172 @@
+//! Failed operations. Those that explain an outage become part of it, and only the others are problems of their own.
+
+use std::collections::BTreeMap;
+
+use cib_model::{base_name, exit_status_text, not_ready, parse_op_key};
+
+use super::{Code, NAMES_MAX, Problem, list, sentence};
+use crate::state::ClusterState;
+use crate::status::{Note, Resource, ResourceState, Status};
+
+/// What a host lacks for a primitive that waits for it, by primitive and node. Such a failure needs no cleanup.
+pub(super) type Waits<'a> = BTreeMap<(&'a str, &'a str), &'a str>;
+
+/// One fault of a primitive: the same operation has failed in the same way on these nodes.
+struct Fault<'a> {
+    action: &'a str,
+    reason: &'a str,
+    /// What the hosts lack, if the cluster is waiting for them.
+    lack: Option<&'a str>,
+    nodes: Vec<&'a str>,
+    latest_s: Option<i64>,
+}
+
+/// By the id of the primitive.
+type Faults<'a> = BTreeMap<&'a str, Vec<Fault<'a>>>;
+
+impl Fault<'_> {
+    fn text(&self) -> String {
+        let reason = self.reason.trim_end_matches('.');
+        format!("{} failed on {}: {reason}", self.action, list(&self.nodes))
+    }
+
+    /// The remedy if the cluster is waiting for the hosts.
+    fn provision(&self) -> Option<String> {
+        let lack = self.lack?;
+        let nodes = list(&self.nodes);
+        Some(format!(
+            "Provide the missing {lack} on {nodes}; the cluster keeps checking, and needs no cleanup"
+        ))
+    }
+}
+
+pub(super) fn waits(cluster: &ClusterState) -> Waits<'_> {
+    let mut found = Waits::new();
+    for node in cluster.view.nodes.iter().filter(|node| node.online) {
+        for (name, lack) in &node.attrs {
+            if let Some(id) = name.strip_prefix(not_ready::ATTRIBUTE) {
+                found.insert((base_name(id), &node.name), lack);
+            }
+        }
+    }
+    found
+}
+
+/// Adds the failed operations to the problems that they explain, or else as new ones.
+pub(super) fn add(status: &Status, waits: &Waits<'_>, problems: &mut Vec<Problem>) {
+    let mut faults = faults(status, waits);
+    if faults.is_empty() {
+        return;
+    }
+
+    let mut resources = BTreeMap::new();
+    for top in &status.resources {
+        resources.insert(top.id.as_str(), top);
+        resources.extend(top.down().into_iter().map(|part| (part.id.as_str(), part)));
+    }
+
+    for problem in problems.iter_mut() {
+        if let Some(resource) = problem.subject.resource.as_deref().and_then(|id| resources.get(id))
+        {
+            explain(problem, resource, &mut faults);
+        }
+    }
+
+    // The failures of a resource that is no longer meant to run do not matter.
+    for leaf in status.resources.iter().flat_map(Resource::leaves) {
+        if leaf.is_wanted() || !leaf.nodes.is_empty() {
+            let id = base_name(&leaf.id);
+            problems.extend(faults.remove(id).iter().flatten().map(|fault| by_itself(id, fault)));
+        }
+    }
+}
+
+fn faults<'a>(status: &'a Status, waits: &Waits<'a>) -> Faults<'a> {
+    let mut found = Faults::new();
+    for failure in &status.failures {
+        let Some((id, action, _)) = parse_op_key(&failure.operation) else { continue };
+        let id = base_name(id);
+        let node = failure.node.as_str();
+        let lack = waits.get(&(id, node)).copied();
+        let reason = match failure.reason.as_str() {
+            "" => exit_status_text(failure.code),
+            reason => reason,
+        };
+
+        let own = found.entry(id).or_default();
+        let is_same = |known: &&mut Fault<'_>| {
+            (known.action, known.reason, known.lack) == (action, reason, lack)
+        };
+        match own.iter_mut().find(is_same) {
+            Some(known) => {
+                known.latest_s = known.latest_s.max(failure.at_s);
+                known.nodes.push(node);
+                known.nodes.sort_unstable();
+                known.nodes.dedup();
+            }
+            None => {
+                own.push(Fault { action, reason, lack, nodes: vec![node], latest_s: failure.at_s })
+            }
+        }
+    }
+    found
+}
+
+/// Moves the faults of a resource's primitives into its problem, if they are the cause of that.
+fn explain(problem: &mut Problem, resource: &Resource, faults: &mut Faults<'_>) {
+    let is_stopped = matches!(problem.code, Code::ServiceDown | Code::FenceDeviceStopped);
+    let is_recovering =
+        resource.has_note(Note::Lost) || resource.has_state(ResourceState::Starting);
+    let missing_on = resource.instances.as_ref().map_or(&[][..], |instances| &instances.missing_on);
+    let is_cause = |fault: &mut Fault<'_>| match problem.code {
+        _ if is_stopped => !is_recovering && !resource.down().is_empty(),
+        Code::ResourceBlocked => true,
+        Code::NotPromoted => fault.action == "promote",
+        // The status shows a host that is not ready at its top, unlike a missing instance.
+        Code::InstancesMissing if fault.lack.is_none() => {
+            fault.nodes.iter().all(|node| missing_on.iter().any(|own| own == node))
+        }
+        _ => false,
+    };
+
+    let mut causes = Vec::new();
+    for leaf in resource.leaves() {
+        if let Some(own) = faults.get_mut(base_name(&leaf.id)) {
+            causes.extend(own.extract_if(.., &is_cause));
+        }
+    }
+    if causes.is_empty() {
+        return;
+    }
+
+    causes.sort_by_key(|fault| std::cmp::Reverse(fault.latest_s));
+    let mut texts: Vec<String> = causes.iter().take(NAMES_MAX).map(Fault::text).collect();
+    if causes.len() > NAMES_MAX {
+        texts.push("'systole status' lists more failures".to_owned());
+    }
+
+    // The agent's error replaces the scheduler's reason, which is only its consequence.
+    let id = &resource.id;
+    let effect = match is_stopped {
+        true => format!("{id} is not running"),
+        false => problem.cause.trim_end_matches('.').to_owned(),
+    };
+    problem.cause = sentence(&format!("{effect}: {}", texts.join("; ")));
+
+    if problem.code != Code::ResourceBlocked {
+        let repair = || format!("Repair the cause, and run 'systole resource cleanup {id}'");
+        problem.remedy = sentence(&causes.iter().find_map(Fault::provision).unwrap_or_else(repair));
+    }
+}
+
+fn by_itself(id: &str, fault: &Fault<'_>) -> Problem {
+    let (code, remedy) = match fault.provision() {
+        Some(remedy) => (Code::HostNotReady, remedy),
+        None => {
+            (Code::OperationFailed, format!("To clear it, run 'systole resource cleanup {id}'"))
+        }
+    };
+    let mut problem = Problem::new(code, format!("{id}: {}", fault.text()), remedy).of(id);
+    problem.subject.nodes = fault.nodes.iter().map(|node| (*node).to_owned()).collect();
+    problem
+}

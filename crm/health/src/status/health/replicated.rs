@@ -1,0 +1,115 @@
+//! Problems of resources that count as running: what replicated services and other agents report.
+
+use crm_scheduler::overview::reported_problems;
+use crm_service::{Freshness, Mode, Service};
+
+use super::services::lacks_promoted;
+use super::{Code, Problem};
+use crate::failover;
+use crate::state::ClusterState;
+use crate::status::{Resource, Status};
+
+pub(super) fn reported_by_agents(cluster: &ClusterState) -> Vec<Problem> {
+    let mut found = Vec::new();
+    for (id, node, text) in reported_problems(&cluster.view) {
+        let cause = format!("{id} on {node}: {text}");
+        let service = cluster.service(id).filter(|service| service.reporting().contains(node));
+        let remedy = match service {
+            Some(service) => service.see_also.clone(),
+            None => format!("See 'systole resource logs {id}'"),
+        };
+
+        let mut codes =
+            service.map_or_else(Vec::new, |service| service.members[node].alarms.clone());
+        if codes.is_empty() {
+            codes.push(Code::AgentProblem);
+        }
+        found.extend(
+            codes.into_iter().map(|code| Problem::new(code, &cause, &remedy).of(id).on(node)),
+        );
+    }
+
+    // The agent's description may arrive later than the member's report.
+    for service in &cluster.services {
+        let id = &service.id;
+        let Some(primary) = service.primary() else { continue };
+        if found.iter().any(|problem| problem.is_about(id) && problem.is_on(primary)) {
+            continue;
+        }
+        for code in &service.members[primary].alarms {
+            let cause = format!("{id} on {primary} reports a problem");
+            found.push(Problem::new(*code, cause, &service.see_also).of(id).on(primary));
+        }
+    }
+    found
+}
+
+pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> {
+    let mut found = Vec::new();
+    for service in &cluster.services {
+        let contains = |top: &&Resource| top.leaves().iter().any(|leaf| leaf.id == service.id);
+        let Some(clone) = status.resources.iter().find(contains) else { continue };
+
+        // These states are intended, or already problems of the clone.
+        if service.mode == Mode::Following
+            || !clone.is_wanted()
+            || !clone.is_up()
+            || lacks_promoted(clone)
+        {
+            continue;
+        }
+
+        let unchecked = unchecked(cluster, service, clone);
+        let is_primary_known = match &service.leader {
+            Some(leader) => !unchecked.iter().any(|problem| problem.is_on(leader)),
+            None => unchecked.is_empty(),
+        };
+        found.extend(unchecked);
+        if is_primary_known {
+            found.extend(replication(cluster, service));
+        }
+    }
+    found
+}
+
+fn unchecked(cluster: &ClusterState, service: &Service, clone: &Resource) -> Vec<Problem> {
+    let id = &service.id;
+    if service.leader.is_none() && cluster.is_restricted() {
+        let cause = format!("The replication state of {id} is not visible to this user");
+        return vec![
+            Problem::new(Code::DatabaseUnchecked, cause, "Grant read access to /cib").of(id),
+        ];
+    }
+
+    let mut found = Vec::new();
+    let running = clone.leaves().into_iter().filter(|leaf| leaf.id == *id && leaf.is_up());
+    for node in running.flat_map(|leaf| &leaf.nodes) {
+        if !service.has(node, |member| member.report == Freshness::Current) {
+            let cause = format!("There is no current report of {id} from {node}");
+            let remedy = "Check the agent's log there, and that the nodes' clocks agree";
+            found.push(Problem::new(Code::DatabaseUnchecked, cause, remedy).of(id).on(node));
+        }
+    }
+    found
+}
+
+fn replication(cluster: &ClusterState, service: &Service) -> Vec<Problem> {
+    let id = &service.id;
+    let problem = |code, cause: String| Problem::new(code, cause, &service.see_also).of(id);
+    let Some(primary) = service.primary() else {
+        return vec![problem(Code::ServiceDown, format!("{id} has no server that accepts writes"))];
+    };
+
+    let mut found = service.problems.clone();
+
+    // Maintenance is a problem of its own.
+    let is_managed = service.mode == Mode::Managed && !cluster.view.in_maintenance;
+    if is_managed
+        && service.promotable_instances() > 1
+        && let Err(reason) = failover::successors(cluster, service)
+    {
+        let cause = format!("If {primary} failed now, no node would take over {id}: {reason}");
+        found.push(problem(Code::NoSuccessor, cause));
+    }
+    found
+}

@@ -1,0 +1,14 @@
+//! The terms in which a cluster is judged, shared by the core and the workloads.
+//!
+//! A [`Problem`] is anything that is wrong. A [`Service`] summarizes a replicated service, such as a database,
+//! without the terms of its engine. A workload supplies that summary, and the core judges only the summary.
+
+#![forbid(unsafe_code)]
+
+mod code;
+mod problem;
+mod service;
+
+pub use code::{Code, Severity};
+pub use problem::{Problem, Subject, sentence};
+pub use service::{Freshness, Member, Mode, Service, Writes};

@@ -1,0 +1,163 @@
+//! Summarizes a database for the core, which knows nothing of logs, timelines or voters.
+
+use crm_service::{Code, Freshness, Member, Mode, Problem, Service, Writes};
+
+use crate::database::{Database, LAG_MAX_BYTES};
+use crate::{Durability, Report, State, election};
+
+impl Database {
+    /// `now_s` is the wall clock, by which reports become stale.
+    pub fn summarize(&self, now_s: i64) -> Service {
+        let mut service = Service {
+            id: self.id.clone(),
+            noun: "database",
+            see_also: format!("See 'systole database status {}'", self.id),
+            mode: self.mode(),
+            instances: self.instances,
+            needed: self.servers_needed(),
+            leader: self.record.as_ref().map(|record| record.primary.clone()),
+            ..Service::default()
+        };
+
+        for node in self.members.named().chain(self.reports.keys()) {
+            service.members.insert(node.clone(), self.member(node, now_s));
+        }
+        self.mark_standbys(&mut service);
+        service.problems = self.problems(&service);
+        service
+    }
+
+    fn mode(&self) -> Mode {
+        if self.follows_outside {
+            Mode::Following
+        } else if self.is_paused {
+            Mode::Paused
+        } else {
+            Mode::Managed
+        }
+    }
+
+    /// A strict primary never lowers its recorded number of copies because a standby is missing.
+    fn servers_needed(&self) -> usize {
+        match (self.durability, &self.record) {
+            (Durability::Strict, Some(record)) => 1 + record.quorum.copies as usize,
+            _ => 1,
+        }
+    }
+
+    fn member(&self, node: &str, now_s: i64) -> Member {
+        let configured = Member {
+            barred: self.members.bar(node),
+            never_votes: !self.members.may_vote(node),
+            ..Member::default()
+        };
+        let Some(report) = self.reports.get(node) else { return configured };
+
+        let is_standby = matches!(report.state, State::Streaming | State::Detached);
+        let writes = self.writes_on(node, report);
+        Member {
+            report: if report.is_stale(now_s) { Freshness::Stale } else { Freshness::Current },
+            serves: self.serves_on(node),
+            is_readable: is_standby && report.position.is_some(),
+            unready: report.unready.clone(),
+            refuses_connections: report.details.refuses_connections,
+            lag_bytes: self.lag_of(node),
+            is_primary: self.primary().is_some_and(|(primary, _)| primary == node),
+            writes,
+            alarms: alarms(report, writes),
+            ..configured
+        }
+    }
+
+    fn writes_on(&self, node: &str, report: &Report) -> Writes {
+        if report.state != State::Primary {
+            Writes::NotPrimary
+        } else if report.details.is_storage_stalled {
+            Writes::Stalled
+        } else if report.details.refuses_connections {
+            Writes::Refused
+        } else if self.commits_on(node) {
+            Writes::Committed
+        } else {
+            Writes::Waiting
+        }
+    }
+
+    /// Finds the standbys that have all commits, and those that have caught up.
+    fn mark_standbys(&self, service: &mut Service) {
+        let Some(record) = &self.record else { return };
+        if election::outlook(record, &self.reports).is_err() {
+            return;
+        }
+
+        let is_candidate = |report: &Report| report.is_candidate && report.state != State::Primary;
+        let lacks_candidate =
+            !self.reports.values().any(is_candidate) && service.promotable_instances() > 1;
+
+        for (node, member) in &mut service.members {
+            let Some(report) = self.reports.get(node) else { continue };
+            member.has_all_commits = is_candidate(report);
+
+            let Some((_, primary)) = self.primary() else { continue };
+            let is_synchronous = record.quorum.copies > 0 && record.quorum.voters.contains(node);
+            let counts = is_synchronous || self.durability == Durability::Async;
+            let is_close = primary.lag.get(node).is_none_or(|lag| *lag < LAG_MAX_BYTES);
+            member.has_caught_up =
+                report.state == State::Streaming && counts && is_close && !lacks_candidate;
+        }
+    }
+
+    fn problems(&self, service: &Service) -> Vec<Problem> {
+        let id = &self.id;
+        let mut found = Vec::new();
+        let (Some(record), Some(primary)) = (&self.record, service.primary()) else { return found };
+
+        if service.has(primary, |member| member.writes == Writes::Waiting) {
+            let cause = format!(
+                "Commits of {id} are waiting: {} of the {} required standbys are connected",
+                self.connected_voters(),
+                record.quorum.copies
+            );
+            found.push(Problem::new(Code::WritesBlocked, cause, &service.see_also).of(id));
+        }
+
+        for (node, standby) in &self.reports {
+            let is_intended = self.is_delayed(node) && !standby.details.is_replay_paused;
+            if !is_intended && let Some(lag) = self.lag_of(node) {
+                found.extend(lagging(id, node, standby, lag));
+            }
+        }
+        found
+    }
+}
+
+fn alarms(report: &Report, writes: Writes) -> Vec<Code> {
+    let mut codes = Vec::new();
+    match writes {
+        Writes::Refused => codes.push(Code::PrimaryRefusesConnections),
+        Writes::Stalled => codes.push(Code::WritesBlocked),
+        Writes::NotPrimary | Writes::Waiting | Writes::Committed => {}
+    }
+    if report.details.is_archive_failing {
+        codes.push(Code::ArchiveFailing);
+    }
+    if report.details.has_kept_commits {
+        codes.push(Code::DataLoss);
+    }
+    codes
+}
+
+fn lagging(id: &str, node: &str, standby: &Report, lag: u64) -> Option<Problem> {
+    let behind =
+        format!("{id} on {node} is {:.1} MiB behind the primary", lag as f64 / f64::from(1 << 20));
+    let problem = if standby.details.is_replay_paused {
+        let cause = format!("{behind}: its replay is paused");
+        Problem::new(Code::StandbyLagging, cause, "Run 'select pg_wal_replay_resume()' there")
+    } else if lag >= LAG_MAX_BYTES {
+        let remedy = "Check its disk and network, and end queries that hold up its replay";
+        Problem::new(Code::StandbyLagging, behind, remedy)
+    } else {
+        return None;
+    };
+    Some(problem.of(id).on(node))
+}
