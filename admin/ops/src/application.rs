@@ -12,8 +12,8 @@ use std::time::Duration;
 use anyhow::Context;
 use cib_model::container::{COMPLETION, JOB};
 use cib_xml::Doc;
+use crm_api::LogLine;
 use crm_api::secret::Change;
-use crm_api::{LogLine, ProcedureOrder};
 use crm_procedures::application::history::History;
 use crm_procedures::application::{self, Definition};
 use crm_procedures::kinds::{Deployment, Work};
@@ -108,17 +108,11 @@ pub fn nodes_running(cib: &Doc, id: &str) -> Vec<String> {
 }
 
 /// # Errors
-/// If a member runs a release whose agent would ignore a service's environment, files and networks.
+/// If the cluster's agent would ignore a service's environment, files and networks.
 pub fn ensure_supported(cluster: &mut Cluster) -> anyhow::Result<()> {
-    if !cluster.is_live() {
-        return Ok(());
-    }
-
-    let is_old = cluster.procedures()?.is_none()
-        || procedure::order(cluster, &ProcedureOrder::Check)
-            .is_err_and(|error| ErrorKind::of(&error) == Some(ErrorKind::Incompatible));
-    if is_old {
-        let reason = "a node runs a release that cannot run the services of a Compose file; finish the upgrade first";
+    if cluster.is_live() && cluster.procedures()?.is_none() {
+        let reason = "this cluster cannot run the services of a Compose file: it needs Systole 0.2.0 or later on \
+            all nodes";
         return Err(ErrorKind::Incompatible.error(reason));
     }
     Ok(())

@@ -171,7 +171,7 @@ fn ensure_stoppable(cib: &Doc, view: &Overview, deleted: &[Node<'_>]) -> anyhow:
     Err(ErrorKind::Refused.error(reason))
 }
 
-/// Also returns if the cluster does not stop them, as under a DC of release 0.1.0.
+/// Also returns if the cluster does not stop them.
 fn wait_until_stopped(cluster: &mut Cluster, ids: &BTreeSet<String>) -> anyhow::Result<Doc> {
     let since = Instant::now();
     loop {

@@ -109,7 +109,7 @@ pub(crate) fn objections(
     Ok(found)
 }
 
-/// Returns `None` if the cluster has a node that cannot carry out procedures.
+/// Returns `None` if the cluster has no procedures: see [`local`].
 fn begin(
     cluster: &mut Cluster,
     work: &Work,
@@ -132,7 +132,6 @@ fn begin(
             Err(error) => error,
         };
         match ErrorKind::of(&error) {
-            Some(ErrorKind::Incompatible) => return Ok(None),
             // Another procedure was faster, or is hidden from this user.
             Some(ErrorKind::Refused) => {
                 let conflict =
@@ -196,9 +195,7 @@ fn follow(
         if quorate_at.elapsed() > NO_QUORUM_TIME
             || changed_at.elapsed() > STEP_TIME.saturating_add(follower.timeout)
         {
-            let reason = format!(
-                "there is no progress without quorum and a DC of this release; {continues}"
-            );
+            let reason = format!("there is no progress without quorum and a DC; {continues}");
             return Err(ErrorKind::Timeout.error(reason));
         }
     }

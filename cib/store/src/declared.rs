@@ -1,7 +1,7 @@
 //! Keeps new changes within the schema that a CIB declares, so that Pacemaker can still read it.
 //!
-//! The check runs on the requesting node, not on every replica, because release 0.1.0 replicas accept more
-//! and all replicas must reach the same result.
+//! The check runs on the requesting node, not on every replica, because replicas of the previous release
+//! do not make it, and all replicas must reach the same result.
 
 use cib_schema::{Schema, lacks_additions};
 use cib_xml::Doc;

@@ -293,7 +293,7 @@ pub struct Store {
     lived: bool,
     provenance: Provenance,
     vouching: Vouching,
-    /// The members' reports, until the view is in sync. Empty if a member runs an earlier release.
+    /// The members' reports, until the view is in sync.
     evidence: BTreeMap<NodeId, Evidence>,
     /// See [`Evidence::unused_since`].
     unused_since: Option<Term>,
@@ -491,10 +491,8 @@ impl Store {
 
     fn on_message(&mut self, sender: NodeId, message: Message) {
         match message {
-            Message::State(state) => self.on_state(sender, state, None),
-            Message::StateWithEvidence(state, evidence) => {
-                self.on_state(sender, state, Some(*evidence));
-            }
+            Message::State(_) => {}
+            Message::StateWithEvidence(state, evidence) => self.on_state(sender, state, *evidence),
             Message::StopWaiting { view } => {
                 // The order applies only to the members that the operator saw.
                 if view == self.view.id {

@@ -152,7 +152,7 @@ pub(crate) type Lineage = (u64, u64, String);
 pub enum Message {
     /// Change the CIB.
     Write(Write),
-    /// The state of the sender.
+    /// No supported release sends this.
     State(State),
     /// The CIB that all members of this view adopt.
     Full {
@@ -180,9 +180,9 @@ pub enum Message {
         /// The next chunk.
         xml: String,
     },
-    /// Precedes [`Message::State`] if the sender knows of a reserved generation that its CIB does not have.
+    /// Precedes [`Message::StateWithEvidence`] if the sender knows of a reserved generation that its CIB does not have.
     Reserved { generation: u64 },
-    /// Replaces [`Message::State`] if all members support it.
+    /// The state of the sender.
     StateWithEvidence(State, Box<Evidence>),
     /// An operator orders the members of this view to continue without the CIBs of the absent nodes.
     StopWaiting { view: u64 },
@@ -196,17 +196,12 @@ pub enum Message {
 pub struct BadMessage(String);
 
 impl Message {
-    /// First cluster protocol version with [`Message::Reserved`].
-    pub const RESERVED_SINCE: u8 = 11;
-    /// First cluster protocol version with [`Evidence`].
-    pub(crate) const EVIDENCE_SINCE: u8 = 13;
-
     /// The first cluster protocol version that supports this message.
     pub fn since(&self) -> u8 {
         match self {
-            Message::Reserved { .. } => Message::RESERVED_SINCE,
+            Message::Reserved { .. } => 11,
             Message::StateWithEvidence(..) | Message::StopWaiting { .. } | Message::Dismiss(_) => {
-                Message::EVIDENCE_SINCE
+                13
             }
             _ => 10,
         }

@@ -8,7 +8,7 @@ use cib_store::{
     Effect, Input, Message, Operation, Requester, Setup, Store, Target, Version, disk,
 };
 use cib_xml::{Doc, Style};
-use membership_base::{Instant, NodeId, PROTOCOL, Rng, View};
+use membership_base::{Feature, Instant, NodeId, PROTOCOL, Rng, View};
 
 struct Host {
     store: Store,
@@ -914,7 +914,9 @@ fn newer_changes_win_over_a_stale_node_that_keeps_its_status() {
 
 #[test]
 fn conflicting_changes_and_earlier_releases_leave_the_highest_term_the_winner() {
-    for (has_conflict, version) in [(true, PROTOCOL.highest), (false, 13)] {
+    for (has_conflict, version) in
+        [(true, PROTOCOL.highest), (false, Feature::NEWER_CHANGES_WIN.since - 1)]
+    {
         let mut cluster = stale_node_in_use(2, usize::MAX);
         if has_conflict {
             cluster.request(2, "other", create_op("other"), false);

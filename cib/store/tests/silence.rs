@@ -32,7 +32,7 @@ fn first_of_three() -> (Store, Message) {
 fn unreadable_cib_is_logged_and_fatal_only_if_others_can_read_it() {
     for all in [true, false] {
         let (mut store, own) = first_of_three();
-        let Message::State(mine) = &own else { panic!("{own:?}") };
+        let Message::StateWithEvidence(mine, evidence) = &own else { panic!("{own:?}") };
         let term = cib_store::Term { generation: 0, view: 4 };
         let other = cib_store::State { term, digest: "other".into(), ..mine.clone() };
         let mut hear = |sender, message| {
@@ -40,8 +40,8 @@ fn unreadable_cib_is_logged_and_fatal_only_if_others_can_read_it() {
             said(&mut store)
         };
         hear(1, own.clone());
-        hear(2, Message::State(other.clone()));
-        hear(3, Message::State(other));
+        hear(2, Message::StateWithEvidence(other.clone(), evidence.clone()));
+        hear(3, Message::StateWithEvidence(other, evidence.clone()));
         let full = Message::Full {
             view: 5,
             xml: "<cib".into(),
@@ -77,7 +77,8 @@ fn missing_member_state_is_logged_and_requested_again() {
     let due = store.poll_timeout().expect("it does not wait in silence");
     store.handle_timeout(due);
     let effects = said(&mut store);
-    let [Effect::Warning(text), Effect::Broadcast(Message::State(_))] = &effects[..] else {
+    let [Effect::Warning(text), Effect::Broadcast(Message::StateWithEvidence(..))] = &effects[..]
+    else {
         panic!("{effects:?}")
     };
     assert!(text.contains("node 3 has not reported its CIB version in 5 s"), "{text}");

@@ -182,8 +182,8 @@ pub enum Request {
     /// The procedures in progress, and the latest results. This request and the next require protocol version
     /// [`ProcedureOrder::SINCE`].
     Procedures,
-    /// Answered with the progress once the order is stored. Fails with [`exit::PROTOCOL`] while a member cannot
-    /// carry out procedures, and with [`exit::UNSAFE`] if another procedure has a conflicting claim.
+    /// Answered with the progress once the order is stored. Fails with [`exit::UNSAFE`] if another procedure has a
+    /// conflicting claim.
     OrderProcedure(ProcedureOrder),
     /// The watchdog of each node. Requires protocol version [`watchdog::SINCE`], and fails with
     /// [`exit::PROTOCOL`] while a member runs an earlier release.
@@ -201,7 +201,7 @@ pub enum ProcedureOrder {
     Cancel(String),
     /// The client has done the work for which it took the claim with this id.
     Complete(String),
-    /// Changes nothing, but fails as `Begin` would if a member runs an earlier release.
+    /// Changes nothing. Tools of 0.2.0 send it before they import a Compose file.
     Check,
 }
 
@@ -334,7 +334,7 @@ pub enum Idle {
     Reached,
     /// The timeout has expired. The text describes what the cluster is waiting for.
     Busy(String),
-    /// Unavailable because a member runs an older release.
+    /// Unavailable on a remote node of a Pacemaker cluster, and with a daemon of an older release.
     Unsupported,
 }
 

@@ -299,9 +299,6 @@ pub enum Message {
 }
 
 impl Message {
-    /// The first version of the node protocol that has [`Message::Watchdogs`].
-    pub const WATCHDOGS_SINCE: u8 = 14;
-
     /// The delivery guarantee. A migration affects a node other than the one that executes it, so it starts
     /// only once all members have the message. Otherwise, members that lose contact with both nodes would
     /// fence the source without probing the target. Likewise, a resource started on a remote node keeps

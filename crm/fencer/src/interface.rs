@@ -108,8 +108,8 @@ impl Message {
         }
     }
 
-    /// Whether fencing works without this message. An optional message is never waited for, and is dropped if
-    /// any member does not support it.
+    /// Whether fencing works without this message. An optional message is never waited for, and is dropped
+    /// while the node is no member.
     pub fn is_optional(&self) -> bool {
         matches!(self, Message::SystemUuid(_) | Message::PoweredOn { .. })
     }

@@ -355,7 +355,7 @@ impl Node {
                 self.resource_log_read(asker, selection, log);
             }
             Input::Incident(message) => {
-                if self.view.version >= incident::Message::SINCE {
+                if !self.view.members.is_empty() {
                     self.send(Message::Incident(message));
                 }
             }
@@ -750,10 +750,7 @@ impl Node {
                 self.readiness_input(now, crm_readiness::Input::Delivered(sender, message));
             }
             Ok(Message::Name(name)) => self.named(now, sender, name),
-            Ok(Message::Log(message)) => {
-                self.ping_echoed(sender, &message);
-                self.log_delivered(sender, message);
-            }
+            Ok(Message::Log(message)) => self.log_delivered(sender, message),
             Ok(Message::Incident(message)) => {
                 self.record(
                     now,

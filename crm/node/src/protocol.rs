@@ -8,23 +8,20 @@ use membership_base::Guarantee;
 use postcard::Error;
 
 use crate::Message;
-use crate::node::{BarrierMessage, PingMessage, SurveyMessage};
 
 impl Message {
-    /// The first protocol version that supports this message, including its contents.
+    /// The first protocol version that supports this message, including its contents. It is part of the
+    /// encoding, so it never changes.
     fn since(&self) -> u8 {
         match self {
             Message::Cib(message) => message.since(),
             Message::Fencer(message) => message.since(),
-            Message::Barrier(_) => BarrierMessage::SINCE,
-            Message::Ping(_) => PingMessage::SINCE,
-            Message::Readiness(_) => crm_readiness::Message::SINCE,
-            Message::Incident(_) => crm_history::incident::Message::SINCE,
             Message::Log(message) => message.since(),
-            Message::Survey(_) => SurveyMessage::SINCE,
-            Message::Controller(crm_controller::Message::Watchdogs(_)) => {
-                crm_controller::Message::WATCHDOGS_SINCE
-            }
+            Message::Barrier(_)
+            | Message::Ping(_)
+            | Message::Readiness(_)
+            | Message::Incident(_) => 12,
+            Message::Survey(_) | Message::Controller(crm_controller::Message::Watchdogs(_)) => 14,
             _ => 10,
         }
     }

@@ -14,7 +14,7 @@ use std::time::Duration;
 use cib_model::{Model, ResourceDef, Time};
 use cib_store::Store;
 use cib_xml::Doc;
-use crm_api::secret::{Change, MARK, Place, Secret};
+use crm_api::secret::{Change, MARK, Place};
 use crm_api::{Response, exit};
 use crm_controller::{Level, Seen};
 use membership_base::{Instant, NodeId, Rng, View};
@@ -31,11 +31,6 @@ const KEEP_TIME: Duration = Duration::from_secs(20);
 /// How long a new secret is sent to joining nodes although the CIB does not name it. Tools store the value
 /// first, and a node may join before they have changed the CIB.
 const MARK_TIME: Duration = Duration::from_secs(60);
-
-/// The protocol version since which values may have several lines.
-const MULTILINE_SINCE: u8 = 13;
-/// The protocol version since which members compare again if a view change has interrupted the transfer.
-const RECOMPARE_SINCE: u8 = 13;
 
 /// The messages between members about secrets.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -140,7 +135,7 @@ impl Secrets {
                 in corosync.conf";
             return self.fail(client, exit::ERROR, reason);
         }
-        if let Err(reason) = check(cx, &change) {
+        if let Err(reason) = change.check() {
             return self.fail(client, exit::DATAERR, &reason);
         }
         if let Err(reason) = self.may_change(cx) {
@@ -189,7 +184,7 @@ impl Secrets {
                     asked.deadline = Some(cx.now + KEEP_TIME);
                     asked.waiting = cx.view.members.iter().copied().collect();
                 }
-                match check(cx, &change).and_then(|()| self.may_change(cx)) {
+                match change.check().and_then(|()| self.may_change(cx)) {
                     Ok(()) => {
                         // A clock that is behind must not make the latest change look old.
                         let newest = self.newest.entry(change.place.clone()).or_default();
@@ -408,7 +403,7 @@ impl Secrets {
         self.is_disk_stalled = false;
 
         // The member that was to send a value may have left.
-        if !self.undelivered.is_empty() && cx.view.version >= RECOMPARE_SINCE {
+        if !self.undelivered.is_empty() {
             self.compared = false;
         }
 
@@ -449,15 +444,6 @@ impl Secrets {
             self.fail(client, exit::ERROR, &errors.join("; "));
         }
     }
-}
-
-/// Checks that every member can store the change.
-fn check(cx: &Context<'_>, change: &Change) -> Result<(), String> {
-    let is_multiline = change.value.as_ref().is_some_and(Secret::is_multiline);
-    if is_multiline && cx.view.version < MULTILINE_SINCE {
-        return Err("some nodes run a release that cannot store a secret with several lines: upgrade them first".to_owned());
-    }
-    change.check()
 }
 
 /// The parameters of resources that the CIB marks as secret.

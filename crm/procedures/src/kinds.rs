@@ -76,7 +76,7 @@ impl Work {
 pub const NEVER: &str = "9999-01-01 00:00:00Z";
 
 /// The expiry of a pause for a stop with this time limit. It takes effect only if no DC ends the pause, as when a
-/// node of an earlier release has become the DC.
+/// command that takes the steps itself is interrupted.
 fn expiry(seen: &Observation<'_>, limit_s: u64) -> String {
     const YEAR_S: u64 = 365 * 86_400;
     seen.facts.now.plus(limit_s.min(YEAR_S).cast_signed() + 5).text()

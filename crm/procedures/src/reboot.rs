@@ -278,9 +278,7 @@ impl Reboot {
     fn timed_out(&self) -> String {
         let (node, seconds) = (&self.node, self.timeout_s);
         let what = match (&self.phase, &self.waiting_for) {
-            (Phase::Checking, None) => {
-                format!("{node} is offline or runs release 0.1.0: it did not begin")
-            }
+            (Phase::Checking, None) => format!("{node} is offline: it did not begin"),
             (Phase::Checking | Phase::Draining, _) => format!("{node} could not be drained"),
             (Phase::Command, _) => format!("the command did not finish on {node}"),
             (Phase::Rebooting(_), None) => format!("{node} did not reboot and rejoin"),

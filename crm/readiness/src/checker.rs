@@ -172,14 +172,14 @@ impl Checker {
         timers.into_iter().flatten().min()
     }
 
-    /// The results of each member; none while checks are disabled or a member has an older release.
+    /// The results of each member; none while checks are disabled.
     pub fn results(&self) -> impl Iterator<Item = (&NodeId, &NodeResults)> {
         self.results.iter().filter(|_| self.is_active())
     }
 
-    /// Whether checks are enabled, and all members support them.
+    /// Whether checks are enabled, and this node is a member.
     pub fn is_active(&self) -> bool {
-        self.interval.is_some() && self.view.version >= Message::SINCE
+        self.interval.is_some() && !self.view.members.is_empty()
     }
 
     fn next_listing(&self) -> Option<Instant> {
@@ -198,13 +198,12 @@ impl Checker {
 
     fn view_changed(&mut self, now: Instant, view: View) {
         let old = std::mem::replace(&mut self.view, view);
-        let View { id, members, transitional_members, version, .. } = &self.view;
-        if (old.id, &old.members, old.version) == (*id, members, *version) {
+        let View { id, members, transitional_members, .. } = &self.view;
+        if (old.id, &old.members) == (*id, members) {
             return;
         }
-        let is_current = |node: &NodeId| {
-            old.version == *version && members.contains(node) && transitional_members.contains(node)
-        };
+        let is_current =
+            |node: &NodeId| members.contains(node) && transitional_members.contains(node);
         self.results.retain(|node, _| is_current(node));
         if self.results.len() < members.len() {
             self.sends_all = true;
@@ -307,7 +306,7 @@ impl Checker {
             let known = self.entries.iter().filter_map(|(id, e)| Some((*id, e.last.as_ref()?)));
             verdicts.extend(known.map(|(id, (verdict, _))| (id, Some(verdict.clone()))));
         }
-        if !verdicts.is_empty() && self.view.version >= Message::SINCE {
+        if !verdicts.is_empty() && !self.view.members.is_empty() {
             let verdicts = verdicts.into_iter().collect();
             self.effects.push_back(Effect::Broadcast(Message::Update { replaces, verdicts }));
         }

@@ -23,11 +23,6 @@ pub enum Message {
     Recheck,
 }
 
-impl Message {
-    /// The first version of the node protocol that has these messages.
-    pub const SINCE: u8 = 12;
-}
-
 /// The results of the members that run checks, by node name.
 pub type Results = BTreeMap<String, NodeResults>;
 

@@ -19,9 +19,9 @@ fn validation(resource: impl ToString) -> Check {
     }
 }
 
-fn view(id: u64, version: u8, members: &[u32]) -> Input {
+fn view(id: u64, members: &[u32]) -> Input {
     let members = members.iter().copied().map(NodeId).collect();
-    Input::View(View { id, version, members, transitional_members: vec![LOCAL], ..View::default() })
+    Input::View(View { id, members, transitional_members: vec![LOCAL], ..View::default() })
 }
 
 /// A checker whose checks take 100 ms, or hang without a `verdict`.
@@ -41,7 +41,7 @@ impl Host {
     fn with(count: usize, verdict: Option<Verdict>) -> Host {
         let mut host =
             Host { checks: (0..count).map(validation).collect(), verdict, ..Host::default() };
-        host.input(view(1, Message::SINCE, &[1, 2]));
+        host.input(view(1, &[1, 2]));
         host.input(Input::Interval(Some(Duration::from_secs(300))));
         host
     }
@@ -171,12 +171,8 @@ fn recheck_marks_results_stale_until_they_are_confirmed() {
 }
 
 #[test]
-fn nothing_runs_with_an_older_member_or_when_disabled() {
+fn nothing_runs_when_disabled() {
     let mut host = Host::with(1, Some(Verdict::Passed));
-    host.input(view(2, Message::SINCE - 1, &[1, 2, 3]));
-    host.wait(1000);
-    assert_eq!((host.runs, host.messages, host.checker.results().count()), (0, 0, 0));
-    host.input(view(3, Message::SINCE, &[1, 2]));
     host.wait(5);
     assert_eq!(host.verdicts(), [Verdict::Passed]);
     host.input(Input::Interval(None));

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-pub use versions::{PROTOCOL, Versions};
+pub use versions::{Feature, PROTOCOL, Versions};
 
 /// A point on a monotonic clock, in nanoseconds from an origin that the driver chose.
 #[derive(
@@ -135,6 +135,13 @@ pub struct View {
     /// The highest [cluster protocol](PROTOCOL) version that all members support; identical on all members.
     #[serde(default)]
     pub version: u8,
+}
+
+impl View {
+    /// Whether all members have the feature. If not, they all use its fallback.
+    pub fn supports(&self, feature: Feature) -> bool {
+        self.version >= feature.since
+    }
 }
 
 /// A message delivered by the ring: all members of a view receive the same ones in the same order.

@@ -1,4 +1,4 @@
-//! Protocol version ranges, for interoperability between adjacent releases.
+//! Protocol version ranges, and the fallbacks with which two consecutive releases form a cluster.
 
 use std::fmt;
 
@@ -7,7 +7,38 @@ use serde::{Deserialize, Serialize};
 /// The cluster protocol: ring frames and everything sent over the ring.
 ///
 /// See `CONTRIBUTING.md` for how to change a message and when to raise these numbers.
-pub const PROTOCOL: Versions = Versions::new(10, 14);
+pub const PROTOCOL: Versions = Versions::new(13, 14);
+
+/// The previous release, which added the lowest version of [`PROTOCOL`].
+const PREVIOUS_RELEASE: &str = "0.2.0";
+
+/// Behaviour that members of the previous release lack. Each constant is a row of the table of fallbacks: it
+/// says what the members do until all of them [support](crate::View::supports) the feature.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Feature {
+    /// The first version of [`PROTOCOL`] that has the feature.
+    pub since: u8,
+}
+
+macro_rules! features {
+    ($($(#[$fallback:meta])+ $name:ident since $since:literal;)*) => {
+        impl Feature {
+            $($(#[$fallback])+ pub const $name: Feature = Feature { since: $since };)*
+
+            #[cfg(test)]
+            const ALL: &[(&str, Feature)] = &[$((stringify!($name), Feature::$name)),*];
+        }
+    };
+}
+
+features! {
+    /// Fallback: the CIB with the highest term wins, and a member's newer changes are reported as lost.
+    NEWER_CHANGES_WIN since 14;
+    /// Fallback: members do not announce their watchdogs, so the DC knows only the configured timeout.
+    WATCHDOG_ANNOUNCEMENTS since 14;
+    /// Fallback: a request to report or test the members' watchdogs is refused.
+    WATCHDOG_SURVEY since 14;
+}
 
 /// An inclusive range of supported protocol versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +58,18 @@ impl Versions {
         let (lowest, highest) = (self.lowest.max(other.lowest), self.highest.min(other.highest));
         (lowest <= highest).then_some(Versions { lowest, highest })
     }
+
+    /// What to do about a node that announces these versions, none of which this node can use.
+    pub fn remedy(self) -> String {
+        // A member announces only the versions of its whole ring, so the old release may be another member's.
+        if self.highest < PROTOCOL.lowest {
+            return format!(
+                "That node or a member of its cluster runs a release before {PREVIOUS_RELEASE}: upgrade \
+                 all nodes to {PREVIOUS_RELEASE} first, or stop all of them before you start this release"
+            );
+        }
+        "Install the release that the other nodes have, or the next one".to_owned()
+    }
 }
 
 impl fmt::Display for Versions {
@@ -43,6 +86,39 @@ impl fmt::Display for Versions {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_fallback_is_still_needed() {
+        for (name, feature) in Feature::ALL {
+            assert!(
+                feature.since > PROTOCOL.lowest,
+                "every supported release has {name}: delete it, with its fallback and that one's tests"
+            );
+            assert!(feature.since <= PROTOCOL.highest, "no release has {name}");
+        }
+    }
+
+    #[test]
+    fn only_the_previous_release_is_admitted() {
+        let changelog = include_str!("../../../CHANGELOG.md");
+        let headings = changelog.lines().filter_map(|line| line.strip_prefix("## "));
+        let previous = headings.filter_map(|heading| heading.split(' ').next()).nth(1);
+        assert_eq!(previous, Some(PREVIOUS_RELEASE));
+
+        let manual = include_str!("../../../manual/src/upgrade.md");
+        let row = format!("| {PREVIOUS_RELEASE} | its version | {}, ", PROTOCOL.lowest);
+        assert!(manual.contains(&row), "the lowest version is not that of {PREVIOUS_RELEASE}");
+    }
+
+    #[test]
+    fn the_remedy_for_an_old_node_names_the_release_in_between() {
+        let old = Versions::new(PROTOCOL.lowest - 3, PROTOCOL.lowest - 1);
+        assert_eq!(PROTOCOL.common(old), None);
+        assert!(old.remedy().contains(&format!("upgrade all nodes to {PREVIOUS_RELEASE} first")));
+
+        let new = Versions::new(PROTOCOL.highest + 1, PROTOCOL.highest + 2);
+        assert!(!new.remedy().contains(PREVIOUS_RELEASE));
+    }
 
     #[test]
     fn negotiates_highest_common_version() {

@@ -30,9 +30,6 @@ use crate::config::Config;
 /// Timeout for a member to validate its file.
 pub const CHECK_MAX: Duration = Duration::from_secs(10);
 
-/// The protocol version that added [`Message::Stored`].
-const STORED_SINCE: u8 = 13;
-
 /// Error for a proposal made while another is in progress.
 pub const BUSY: &str = "another change of the configuration is in progress; try again";
 /// Error for a proposal aborted by a new view.
@@ -243,8 +240,6 @@ pub struct Agreement {
     me: NodeId,
     view: u64,
     members: Vec<NodeId>,
-    /// The protocol version of the view.
-    version: u8,
     adoptions: u64,
     /// Proposal counter, used to discard late results of earlier checks.
     number: u64,
@@ -262,7 +257,6 @@ impl Agreement {
             me,
             view: 0,
             members: Vec::new(),
-            version: 0,
             adoptions: 0,
             number: 0,
             proposing: false,
@@ -300,10 +294,9 @@ impl Agreement {
     }
 
     /// Installs a new view, aborting any agreement in progress.
-    pub fn view(&mut self, id: u64, members: &[NodeId], version: u8) {
+    pub fn view(&mut self, id: u64, members: &[NodeId]) {
         self.view = id;
         self.members = members.to_vec();
-        self.version = version;
         self.adoptions = 0;
 
         // A wait for stored files goes on, because a changed node list itself causes a new view.
@@ -348,11 +341,7 @@ impl Agreement {
 
     /// Reports that this node has stored the files of an [`Effect::Adopt`], or why it could not.
     pub fn stored(&mut self, adoption: Adoption, problem: Option<String>) {
-        if self.version >= STORED_SINCE {
-            self.effects.push_back(Effect::Send(Message::Stored { adoption, problem }));
-        } else {
-            self.confirm(adoption, self.me, problem);
-        }
+        self.effects.push_back(Effect::Send(Message::Stored { adoption, problem }));
     }
 
     fn confirm(&mut self, adoption: Adoption, member: NodeId, problem: Option<String>) {
@@ -423,9 +412,7 @@ impl Agreement {
         self.effects.push_back(Effect::Adopt(adoption));
 
         if is_own && awaits_files {
-            // Members of an older release do not confirm.
-            let awaited = if self.version >= STORED_SINCE { &self.members[..] } else { &[self.me] };
-            self.storing = Some(Storing::new(adoption, awaited, now));
+            self.storing = Some(Storing::new(adoption, &self.members, now));
         } else if is_own {
             self.effects.push_back(Effect::Answer(Ok(())));
         }

@@ -100,7 +100,7 @@ impl Members {
         let ids: Vec<NodeId> = (1..=3).map(NodeId).collect();
         let member = |id: &NodeId| {
             let mut agreement = Agreement::new(*id);
-            agreement.view(7, &ids, 13);
+            agreement.view(7, &ids);
             (*id, agreement)
         };
         let all = ids.iter().map(member).collect();
@@ -119,18 +119,18 @@ impl Members {
         self.all.get_mut(&NodeId(id)).expect("a member").propose(proposal)
     }
 
-    /// Members of this protocol version that have adopted a file from the first one.
-    fn storing(version: u8) -> Members {
+    /// Members that have adopted a file from the first one.
+    fn storing() -> Members {
         let mut members = Members { text: Some("file".to_owned()), ..Members::new() };
-        members.install_view(8, version);
+        members.install_view(8);
         assert!(members.propose(1));
         members.run(&[]);
         members
     }
 
-    fn install_view(&mut self, id: u64, version: u8) {
+    fn install_view(&mut self, id: u64) {
         for agreement in self.all.values_mut() {
-            agreement.view(id, &[1, 2, 3].map(NodeId), version);
+            agreement.view(id, &[1, 2, 3].map(NodeId));
         }
     }
 
@@ -200,9 +200,9 @@ fn all_members_adopt_a_configuration_or_none_does() {
 
 #[test]
 fn new_files_are_acknowledged_only_once_all_members_have_stored_them() {
-    let mut members = Members::storing(13);
+    let mut members = Members::storing();
     members.store(1, None);
-    members.install_view(9, 13);
+    members.install_view(9);
     members.store(2, None);
     assert_eq!(members.answer, None);
 
@@ -212,7 +212,7 @@ fn new_files_are_acknowledged_only_once_all_members_have_stored_them() {
 
 #[test]
 fn members_that_fail_to_store_files_or_stay_silent_are_named() {
-    let mut members = Members::storing(13);
+    let mut members = Members::storing();
     members.store(1, None);
     members.store(2, Some("I/O error"));
 
@@ -220,15 +220,6 @@ fn members_that_fail_to_store_files_or_stay_silent_are_named() {
     proposer.handle_timeout(proposer.poll_timeout().expect("a deadline"));
     members.run(&[]);
     assert_eq!(members.answer, Some(Err("not stored on [2, 3]".to_owned())));
-}
-
-#[test]
-fn beside_an_older_release_only_the_proposer_is_awaited() {
-    let mut members = Members::storing(12);
-    assert_eq!(members.answer, None);
-
-    members.store(1, None);
-    assert_eq!(members.answer, Some(Ok(())));
 }
 
 #[test]
@@ -252,7 +243,7 @@ fn membership_change_aborts_agreement() {
     assert!(members.propose(1));
     members.run(&[2]);
     for agreement in members.all.values_mut() {
-        agreement.view(8, &[NodeId(1), NodeId(2)], 13);
+        agreement.view(8, &[NodeId(1), NodeId(2)]);
         assert!(!agreement.checked(1, None));
     }
     members.run(&[]);

@@ -232,7 +232,7 @@ impl World {
                 false => alike.map(|m| (*m, attachments[m].counter.clone())).collect(),
             };
             (node.seen, node.newest) = (0, verdict.generation);
-            node.agreement.view(self.number, &members, membership_base::PROTOCOL.highest);
+            node.agreement.view(self.number, &members);
             node.counter.set_outdated(verdict.outdated);
             node.counter.set_newer(verdict.newer);
             if verdict.newer {

@@ -43,10 +43,6 @@ const BEATS_MISSED_MAX: u32 = 5;
 /// Multiplier from a Corosync ring number to its first view id. This leaves room for further views below the
 /// next ring's ids, which the store relies on when a term has not reached all disks.
 const VIEWS_PER_RING: u64 = 256;
-/// First protocol version that uses [`VIEWS_PER_RING`].
-const VIEWS_PER_RING_SINCE: u8 = 11;
-/// First protocol version that acknowledges all payloads, not only safe ones.
-const CONFIRMS_ALL_SINCE: u8 = 11;
 
 /// A member of the group: one run of a daemon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -129,7 +125,7 @@ enum Message {
         #[serde(with = "serde_bytes")]
         bytes: Vec<u8>,
     },
-    /// Cumulative acknowledgement: the sender has received `count` of the view's numbered payloads.
+    /// Cumulative acknowledgement: the sender has received `count` of the view's payloads.
     Received { view: u64, count: u64 },
     /// Heartbeat.
     Beat,
@@ -137,12 +133,11 @@ enum Message {
     Exclude(Process),
     /// Corosync's configuration has changed.
     Reloaded,
-    /// The operator cancelled the wait. Never sent while a member is limited to version 10, which does not
-    /// wait.
+    /// The operator cancelled the wait.
     GoOn,
 }
 
-/// Trailer byte after the state of a member that would wait. Version 10 ignores it.
+/// Trailer byte after the state of a member that would wait.
 const WAITS: u8 = 1;
 
 impl Message {
@@ -185,8 +180,8 @@ struct State {
 /// A payload that is held back.
 struct Held {
     delivered: Delivered,
-    /// Sequence number in this view, if the payload needs acknowledgement.
-    number: Option<u64>,
+    /// Sequence number in this view.
+    number: u64,
     safe: bool,
 }
 
@@ -527,8 +522,7 @@ impl Group {
                  until it is started on a majority"
             );
         }
-        let step = if version >= VIEWS_PER_RING_SINCE { VIEWS_PER_RING } else { 1 };
-        let first = self.now.ring.seq.saturating_mul(step);
+        let first = self.now.ring.seq.saturating_mul(VIEWS_PER_RING);
         let met = std::mem::take(&mut self.met).into_iter();
         let met = met.filter(|node| !members.contains(node)).collect();
         self.forming = false;
@@ -605,8 +599,11 @@ impl Group {
         if self.versions.common(state.versions).is_none() {
             let reason = format!(
                 "node {} supports {} of the cluster protocol, but this node supports {}: this node cannot \
-                 join the cluster until both run the same release or consecutive releases",
-                oldest.node, state.versions, self.versions
+                 join the cluster until both run the same release or consecutive releases. {}",
+                oldest.node,
+                state.versions,
+                self.versions,
+                state.versions.remedy()
             );
             self.effects.push_back(Effect::Excluded(reason));
             return None;
@@ -640,14 +637,9 @@ impl Group {
 
     /// Handles a payload delivered in total order.
     fn accept(&mut self, delivered: Delivered, safe: bool) {
-        let needs_confirmation = safe || self.view.version >= CONFIRMS_ALL_SINCE;
-        self.numbered += u64::from(needs_confirmation);
+        self.numbered += 1;
         self.held_bytes += delivered.bytes.len();
-        self.held.push_back(Held {
-            delivered,
-            number: needs_confirmation.then_some(self.numbered),
-            safe,
-        });
+        self.held.push_back(Held { delivered, number: self.numbered, safe });
         self.release();
         self.confirm();
     }
@@ -671,8 +663,7 @@ impl Group {
     }
 
     fn may_deliver(&self, held: &Held) -> bool {
-        let Some(number) = held.number else { return true };
-        let have = self.received.iter().filter(|(_, count)| **count >= number);
+        let have = self.received.iter().filter(|(_, count)| **count >= held.number);
         let have: Vec<NodeId> = have.map(|(process, _)| process.node).collect();
         have.len() == self.now.members.len() || (!held.safe && self.votes.is_exclusive(&have))
     }

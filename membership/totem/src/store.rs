@@ -32,8 +32,6 @@ pub(crate) struct Ring {
     pub(crate) members: Vec<NodeId>,
     /// Each member's gather generation that led to this ring; joins up to it are stale.
     pub(crate) generations: BTreeMap<NodeId, u64>,
-    /// The ring's protocol version; set in recovery, before the first message.
-    pub(crate) version: u8,
     messages: VecDeque<Option<Data>>,
     /// The sequence number of `messages[0]`.
     base: u64,
@@ -67,7 +65,6 @@ impl Ring {
             id,
             members,
             generations: BTreeMap::new(),
-            version: 0,
             messages: VecDeque::new(),
             base: 1,
             digest: 0,
@@ -136,7 +133,7 @@ impl Ring {
         self.messages[at] = Some(data);
         while let Some(next) = self.get(self.aru + 1) {
             let before = self.digests.back().copied().unwrap_or(self.digest);
-            let digest = digest::extend(before, next, self.version);
+            let digest = digest::extend(before, next);
             self.digests.push_back(digest);
             self.aru += 1;
         }

@@ -172,21 +172,23 @@ fn a_database_of_an_earlier_version_is_upgraded_by_reboots() {
     assert_ne!(db.wait_redundant(), primary);
 }
 
-/// Node protocol 12 has no procedures, so the commands take the steps themselves.
 #[test]
-fn planned_work_needs_no_procedures_in_a_mixed_cluster() {
-    let cluster = Cluster::start_lab(lab("mixed-work").build().unwrap());
-    let _watch = put_to_use(&cluster);
-    cluster.must("node1", "resource create web ocf:systole:dummy --clone --wait=60");
-    install(&cluster, "node3", 11);
-    cluster.wait_formed();
-    cluster.must("node1", "resource meta web-clone disruption-min-running=2 --wait=60");
+fn a_node_that_skips_a_release_stays_out_and_names_the_remedy() {
+    let cluster = Cluster::start_lab(lab("too-old").build().unwrap());
+    cluster.make_fence_devices();
+    let since = Instant::now();
 
-    cluster.must("node1", "resource restart vip");
-    let steps = cluster.must("node1", "resource restart web --rolling");
-    assert_eq!(steps.matches("was restarted").count(), 3, "{steps}");
-    assert!(cluster.must("node1", "stonith drill node2 --yes").contains("The drill passed"));
-    assert!(cluster.must("node1", "procedure list").contains("No procedure"));
+    install(&cluster, "node3", PROTOCOL.lowest - 2);
+    cluster.wait("the members name the remedy", || {
+        cluster.consoles().contains("That node or a member of its cluster runs a release before")
+    });
+    let seen = cluster.must("node1", "membership");
+    assert!(seen.contains("its release is incompatible with this node's"), "{seen}");
+    cluster.must("node1", "resource create web ocf:systole:dummy --wait=60");
+
+    install(&cluster, "node3", PROTOCOL.lowest - 1);
+    cluster.wait_formed();
+    assert!(cluster.fenced(since).is_empty());
 }
 
 /// The earlier version writes the record, and each node finishes its turn with this one.

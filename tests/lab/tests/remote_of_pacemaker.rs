@@ -287,6 +287,11 @@ fn a_pacemaker_cluster_uses_a_remote_node_of_systole() {
     field.pacemaker("crm_resource -U -r app && crm_resource --wait");
     field.wait_on("app", REMOTE);
 
+    // Pacemaker has no procedures, so the command takes the steps itself.
+    let before = field.ledger();
+    field.remote("systole resource restart app");
+    assert_eq!(field.ledger(), format!("{before}stop start "));
+
     field.is_managed();
 
     // The daemon exits once the cluster has stopped the resource, which then waits for its node.

@@ -1,4 +1,4 @@
-//! Takes the DC's place while a node runs a release without procedures.
+//! Takes the DC's place on a remote node of a Pacemaker cluster, whose DC has no procedures.
 //!
 //! The decisions and checks are the same, but the record is only in memory. So the procedure takes no claim, and
 //! ends with this process.

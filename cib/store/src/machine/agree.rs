@@ -45,11 +45,7 @@ impl Store {
             lived: self.lived,
             met: self.met.iter().copied().collect(),
         };
-        let message = if self.exchanges_evidence() {
-            Message::StateWithEvidence(state, Box::new(self.own_evidence()))
-        } else {
-            Message::State(state)
-        };
+        let message = Message::StateWithEvidence(state, Box::new(self.own_evidence()));
         self.emit(Effect::Broadcast(message));
     }
 
@@ -69,16 +65,14 @@ impl Store {
         disk::config_digest(&self.doc)
     }
 
-    pub(super) fn on_state(&mut self, sender: NodeId, state: State, evidence: Option<Evidence>) {
+    pub(super) fn on_state(&mut self, sender: NodeId, state: State, evidence: Evidence) {
         if state.view != self.view.id || !self.view.members.contains(&sender) {
             return;
         }
         let Phase::Comparing { states } = &mut self.phase else { return };
 
         states.insert(sender, state);
-        if let Some(evidence) = evidence {
-            self.evidence.insert(sender, evidence);
-        }
+        self.evidence.insert(sender, evidence);
 
         // Any member may be the only one with an acknowledged change, so a majority of states is not enough.
         if states.len() < self.view.members.len() {
@@ -388,10 +382,6 @@ impl Store {
             // A view without quorum gains no rank over the partitions that have it.
             self.term = self.view_term;
             self.committed = self.view_committed;
-        }
-
-        if !self.exchanges_evidence() {
-            self.forget_ancestry();
         }
     }
 }

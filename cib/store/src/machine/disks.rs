@@ -96,7 +96,7 @@ impl Store {
             let next = last.saturating_add(1);
 
             // With one member, a generation cannot reach only some of the disks.
-            if self.view.members.len() == 1 || self.view.version < Message::RESERVED_SINCE {
+            if self.view.members.len() == 1 {
                 self.begin_generation(next);
             } else {
                 self.reserve_generation(next);
@@ -138,9 +138,9 @@ impl Store {
         self.persist();
     }
 
-    /// Whether a later generation has been reserved and all members can know of it.
+    /// Whether a later generation has been reserved.
     pub(super) fn has_reservation(&self) -> bool {
-        self.reserved > self.term.generation && self.view.version >= Message::RESERVED_SINCE
+        self.reserved > self.term.generation
     }
 
     fn standing(&self) -> Standing {

@@ -5,24 +5,17 @@
 
 use std::collections::BTreeMap;
 
-use membership_base::NodeId;
 use membership_base::mutant::{Mutant, mutant};
+use membership_base::{Feature, NodeId};
 
 use super::{Effect, REQUESTS_MAX, Store};
 use crate::message::{Evidence, Message, State};
 use crate::provenance::{Ancestry, ChangeId, Loss, branch_of};
 
-/// The first node protocol in which all members apply [`Store::member_with_newer_changes`].
-const NEWER_CHANGES_SINCE: u8 = 14;
-
 impl Store {
     /// The losses that no operator has dismissed.
     pub fn losses(&self) -> impl Iterator<Item = &Loss> {
         self.provenance.losses.iter().filter(|loss| !loss.is_dismissed)
-    }
-
-    pub(super) fn exchanges_evidence(&self) -> bool {
-        self.view.version >= Message::EVIDENCE_SINCE
     }
 
     pub(super) fn own_evidence(&mut self) -> Evidence {
@@ -50,11 +43,9 @@ impl Store {
         self.unused_since = None;
         self.changed_at_s = now_seconds;
 
-        if self.exchanges_evidence() {
-            // The acknowledgement of this change implies that of the one that it replaces in a full queue.
-            self.unacknowledged.truncate(REQUESTS_MAX);
-            self.unacknowledged.push_back(change);
-        }
+        // The acknowledgement of this change implies that of the one that it replaces in a full queue.
+        self.unacknowledged.truncate(REQUESTS_MAX);
+        self.unacknowledged.push_back(change);
     }
 
     /// A member that wins in spite of its rank, because all members before it in `ranking` [yield](yields_to)
@@ -92,7 +83,7 @@ impl Store {
         ranking: &[NodeId],
         states: &BTreeMap<NodeId, State>,
     ) -> Option<NodeId> {
-        if self.view.version < NEWER_CHANGES_SINCE {
+        if !self.view.supports(Feature::NEWER_CHANGES_WIN) {
             return None;
         }
 
@@ -182,23 +173,14 @@ impl Store {
         }
     }
 
-    /// In a view with an earlier release, the members do not learn which changes the winner's CIB contains.
-    pub(super) fn forget_ancestry(&mut self) {
-        self.provenance.ancestry =
-            Ancestry::unknown(self.term, self.version, &self.config_digest());
-        self.provenance.acknowledged = None;
-        self.unused_since = None;
-        self.unsaved.changes = None;
-    }
-
     /// Passes on an operator's dismissal of the losses that this node reports.
     pub(super) fn dismiss_losses(&mut self) {
         let losses = self.losses().copied().collect();
-        if self.exchanges_evidence() {
-            self.emit(Effect::Broadcast(Message::Dismiss(losses)));
-        } else {
-            // The other members learn of it in the first view without an earlier release.
+        if self.view.members.is_empty() {
+            // The other members learn of it in the first view.
             self.on_dismiss(losses);
+        } else {
+            self.emit(Effect::Broadcast(Message::Dismiss(losses)));
         }
     }
 

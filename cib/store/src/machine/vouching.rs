@@ -140,9 +140,7 @@ impl Store {
 
     /// Passes on an operator's order to continue without the absent nodes.
     pub(super) fn stop_waiting(&mut self) {
-        if self.exchanges_evidence() {
-            self.emit(Effect::Broadcast(Message::StopWaiting { view: self.view.id }));
-        }
+        self.emit(Effect::Broadcast(Message::StopWaiting { view: self.view.id }));
     }
 
     /// Gives the view its quorum, if an operator has ordered that.

@@ -36,11 +36,6 @@ pub enum Message {
     Entry(String, String),
 }
 
-impl Message {
-    /// The first version of the node protocol that has these messages.
-    pub const SINCE: u8 = 12;
-}
-
 #[derive(Clone, Debug, Default)]
 pub struct View {
     pub id: u64,

@@ -33,11 +33,6 @@ pub(crate) enum BarrierMessage {
     Quiet { view: u64, asker: NodeId },
 }
 
-impl BarrierMessage {
-    /// The first version of the node protocol that supports these messages.
-    pub(crate) const SINCE: u8 = 12;
-}
-
 /// The waiters of this node, and the rounds of all members.
 #[derive(Default)]
 pub(super) struct Barrier {
@@ -125,9 +120,6 @@ impl Node {
             return;
         }
         let view = self.view.id;
-        if self.view.version < BarrierMessage::SINCE {
-            return self.release_waiters(&Idle::Unsupported, |_| true);
-        }
         if !self.barrier.probing && !self.barrier.waiters.is_empty() {
             self.barrier.probing = true;
             self.barrier.waiters.iter_mut().for_each(|waiter| waiter.probed = true);

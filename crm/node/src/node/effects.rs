@@ -203,8 +203,7 @@ impl Node {
     pub(super) fn fencer_effect(&mut self, now: Instant, effect: crm_fencer::Effect) {
         use crm_fencer::Effect as E;
         match effect {
-            E::Broadcast(message)
-                if message.is_optional() && message.since() > self.view.version => {}
+            E::Broadcast(message) if message.is_optional() && self.view.members.is_empty() => {}
             E::Broadcast(message) => self.send(Message::Fencer(message)),
             E::Run { run, agent, options, timeout_ms, .. }
                 if agent == cib_model::WATCHDOG_AGENT =>

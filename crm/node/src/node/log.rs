@@ -2,7 +2,7 @@
 //!
 //! Each driver keeps its most recent log lines in memory. A query is broadcast over the ring, and each member
 //! replies with a bounded excerpt. Nothing else depends on the replies: a member that does not reply in time,
-//! because it is stuck or runs an older release, is listed as missing.
+//! because it is stuck, is listed as missing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,16 +19,12 @@ use crate::{Effect, Message};
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for the logs of resources, which other programs have to read.
 const RESOURCE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The first protocol version that has queries for the logs of resources.
-const RESOURCES_SINCE: u8 = 12;
-/// The first protocol version that has the logs of remote nodes.
-const REMOTE_SINCE: u8 = 13;
 /// Rate limit: maximum number of queries per `RESPONSE_TIMEOUT`. Replies are large and must not delay the
 /// cluster's own ring traffic.
 const QUERIES_MAX: usize = 8;
 
 /// Time range in milliseconds since the epoch.
-pub(super) type Span = (u64, u64);
+type Span = (u64, u64);
 
 /// Log query messages between members.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -48,8 +44,8 @@ impl LogMessage {
     pub(crate) fn since(&self) -> u8 {
         match self {
             LogMessage::Ask(_) | LogMessage::Tell(..) => 10,
-            LogMessage::AskResources(_) | LogMessage::TellResources(..) => RESOURCES_SINCE,
-            LogMessage::TellRemote(..) => REMOTE_SINCE,
+            LogMessage::AskResources(_) | LogMessage::TellResources(..) => 12,
+            LogMessage::TellRemote(..) => 13,
         }
     }
 }
@@ -109,11 +105,6 @@ impl Node {
         client: u64,
         selection: LogSelection,
     ) {
-        if self.view.members.len() > 1 && self.view.version < RESOURCES_SINCE {
-            let reason =
-                "a member runs an older release; upgrade all nodes to read the logs of resources";
-            return self.fail(client, exit::ERROR, reason);
-        }
         let max = LogSelection::RESOURCES_MAX;
         if selection.resources.len() > max {
             let reason = format!(
@@ -163,7 +154,7 @@ impl Node {
             self.log_read(asker, Topic::Resources(selection), log);
         } else if asker == self.setup.local {
             self.remote_log_received(selection, log);
-        } else if self.view.version >= REMOTE_SINCE {
+        } else {
             self.send(Message::Log(LogMessage::TellRemote(selection, log)));
         }
     }

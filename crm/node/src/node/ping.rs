@@ -3,9 +3,6 @@
 //! Scripts take a reply as proof that a node is alive, so a reply counts only if its ping was broadcast after
 //! the request arrived. At most one ping per member is in flight, regardless of the number of waiters. A new
 //! view fails all requests, and the tools retry.
-//!
-//! Members of release 0.1.0 do not support these messages. They are sent a log query with an empty range
-//! instead, which proves liveness but does not report their state.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +14,6 @@ use membership_base::{Instant, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::Node;
-use super::log::{LogMessage, Span};
 use crate::Message;
 
 /// Maximum number of waiting requests per node; further ones are rejected.
@@ -31,22 +27,10 @@ pub(crate) struct PingId {
     number: u32,
 }
 
-impl PingId {
-    /// A time range that is unique to this ping, and empty because it ends before it starts.
-    fn as_span(self) -> Span {
-        (1 << 63 | u64::from(self.number) << 32 | u64::from(self.asker.0), self.view)
-    }
-}
-
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum PingMessage {
     Ask { id: PingId, to: NodeId },
     Answer { id: PingId, state: String },
-}
-
-impl PingMessage {
-    /// The first version of the node protocol that supports these messages.
-    pub(crate) const SINCE: u8 = 12;
 }
 
 /// The requests that wait on this node.
@@ -121,10 +105,7 @@ impl Node {
         let id = PingId { view: self.view.id, asker: self.setup.local, number: pings.count };
         pings.open.insert(to, id);
         pings.waiters.iter_mut().filter(|w| w.node == to).for_each(|waiter| waiter.asked = true);
-        self.send(match self.view.version >= PingMessage::SINCE {
-            true => Message::Ping(PingMessage::Ask { id, to }),
-            false => Message::Log(LogMessage::Ask(id.as_span())),
-        });
+        self.send(Message::Ping(PingMessage::Ask { id, to }));
     }
 
     pub(super) fn ping_delivered(&mut self, sender: NodeId, message: PingMessage) {
@@ -133,31 +114,21 @@ impl Node {
                 self.send(Message::Ping(PingMessage::Answer { id, state: self.reported_state() }));
             }
             PingMessage::Answer { id, state } if self.pings.open.get(&sender) == Some(&id) => {
-                self.ping_answered(sender, Some(state));
+                self.ping_answered(sender, &state);
             }
             PingMessage::Ask { .. } | PingMessage::Answer { .. } => {}
         }
     }
 
-    /// Handles a member's log reply, which may be an older release's answer to a ping.
-    pub(super) fn ping_echoed(&mut self, sender: NodeId, message: &LogMessage) {
-        if let LogMessage::Tell(span, _) = message
-            && self.pings.open.get(&sender).is_some_and(|id| id.as_span() == *span)
-        {
-            let state = match self.dc() {
-                Some(dc) if dc == sender => None,
-                Some(_) => Some(Phase::Member),
-                None => Some(Phase::Joining),
-            };
-            self.ping_answered(sender, state.map(|phase| phase.name().to_owned()));
-        }
-    }
-
-    fn ping_answered(&mut self, node: NodeId, state: Option<String>) {
+    fn ping_answered(&mut self, node: NodeId, state: &str) {
         self.pings.open.remove(&node);
         let answered = self.pings.waiters.extract_if(.., |w| w.node == node && w.asked);
         for Waiter { client, who, name, .. } in answered.collect::<Vec<_>>() {
-            self.show(client, who, Response::Pong(Pong { node: name, state: state.clone() }));
+            self.show(
+                client,
+                who,
+                Response::Pong(Pong { node: name, state: Some(state.to_owned()) }),
+            );
         }
         self.ping_if_due(node);
     }

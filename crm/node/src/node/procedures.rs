@@ -19,8 +19,6 @@ use crate::{Effect, cib};
 /// The client id of the requests that procedures make. Their replies are dropped.
 pub(super) const OWN_CLIENT: u64 = u64::MAX;
 
-/// The first node protocol in which every possible DC advances procedures.
-const SINCE: u8 = 13;
 /// The least interval between rounds, and the interval while nothing changes.
 const TICK: Duration = Duration::from_millis(100);
 const ROUND_EVERY: Duration = Duration::from_secs(1);
@@ -225,11 +223,6 @@ impl Node {
                 exit::QUORUM,
                 "this partition has no quorum; see 'systole quorum status'",
             );
-        }
-        if self.view.version < SINCE
-            && matches!(order, ProcedureOrder::Begin(_) | ProcedureOrder::Check)
-        {
-            return self.fail(client, exit::PROTOCOL, "a node runs a release without procedures");
         }
         if *order == ProcedureOrder::Check {
             return self.reply(client, Response::Procedures(Vec::new()));

@@ -18,8 +18,6 @@ const TICK: Duration = Duration::from_millis(250);
 const REPORT_AGE_MAX: Duration = Duration::from_secs(5);
 /// Interval between additional monitors of the current instance.
 const CHECK_EVERY: Duration = Duration::from_secs(3);
-/// The first node protocol whose schedulers know rolling updates.
-const SINCE: u8 = 12;
 
 #[derive(Default)]
 pub(super) struct Updates {
@@ -185,9 +183,7 @@ impl Node {
             service.eligible.retain(|node| !absent.contains(node));
             service.instances.retain(|one| one.node.as_ref().is_none_or(|n| !absent.contains(n)));
         }
-        let too_old = (self.view.version < SINCE)
-            .then(|| "a node runs a release without rolling updates; upgrade it first".to_owned());
-        let conflict = too_old.or(active.refusal.clone()).or_else(|| stored::conflict(self.cib()));
+        let conflict = active.refusal.clone().or_else(|| stored::conflict(self.cib()));
         Some(Observation {
             record: basis.record.clone(),
             services,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crm_api::watchdog::State;
 use crm_api::{Response, exit};
-use membership_base::{Instant, NodeId, timers};
+use membership_base::{Feature, Instant, NodeId, timers};
 use serde::{Deserialize, Serialize};
 
 use super::Node;
@@ -20,11 +20,6 @@ const SURVEYS_MAX: usize = 64;
 pub(crate) enum SurveyMessage {
     Ask { client: u64, test: Option<String> },
     Answer { asker: NodeId, client: u64, state: State },
-}
-
-impl SurveyMessage {
-    /// The first version of the node protocol that supports these messages.
-    pub(crate) const SINCE: u8 = 14;
 }
 
 struct Survey {
@@ -48,7 +43,7 @@ impl Node {
         if self.view.members.is_empty() {
             return self.fail(client, exit::BUSY, "this node is not a member yet; try again");
         }
-        if self.view.version < SurveyMessage::SINCE {
+        if !self.view.supports(Feature::WATCHDOG_SURVEY) {
             let reason = "a node runs an earlier release, which cannot arm or report a watchdog on request: \
                 upgrade all nodes first";
             return self.fail(client, exit::PROTOCOL, reason);

@@ -149,19 +149,6 @@ fn a_partition_without_quorum_can_be_idle() {
 }
 
 #[test]
-fn is_unsupported_once_an_older_member_joins() {
-    let mut cluster = empty();
-    cluster.holds_plans = true;
-    cluster.load(2, RESOURCES);
-    cluster.await_idle(2);
-    assert_eq!(cluster.answers_within(100), []);
-    cluster.version = 11;
-    cluster.view(&[1, 2, 3]);
-    cluster.await_idle(3);
-    assert_eq!(cluster.answers_within(0), vec![Idle::Unsupported; 2]);
-}
-
-#[test]
 fn waiters_are_limited_and_share_a_probe() {
     let mut cluster = started();
     cluster.replies.clear();

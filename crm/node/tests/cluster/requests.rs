@@ -27,9 +27,8 @@ impl Cluster {
     }
 }
 
-fn with_version(version: u8) -> Cluster {
+fn with_resources() -> Cluster {
     let mut cluster = Cluster::new(planner);
-    cluster.version = version;
     cluster.view(&[1, 2, 3]);
     cluster.run(100);
     cluster.load(2, RESOURCES);
@@ -47,18 +46,18 @@ fn failed(code: i32, reason: &str) -> Response {
 
 #[test]
 fn a_ping_returns_the_state_that_the_node_reports() {
-    for (version, of_dc) in [(PROTOCOL.highest, Some("S_IDLE")), (11, None)] {
-        let mut cluster = with_version(version);
-        for (node, state) in [("n1", of_dc), ("n2", Some("S_NOT_DC")), ("n3", Some("S_NOT_DC"))] {
-            cluster.ping(node);
-            assert_eq!(cluster.replies_within(0), [pong(node, state)]);
-        }
+    let mut cluster = with_resources();
+    for (node, state) in
+        [("n1", Some("S_IDLE")), ("n2", Some("S_NOT_DC")), ("n3", Some("S_NOT_DC"))]
+    {
+        cluster.ping(node);
+        assert_eq!(cluster.replies_within(0), [pong(node, state)]);
     }
 }
 
 #[test]
 fn the_dc_is_not_idle_while_it_plans() {
-    let mut cluster = with_version(PROTOCOL.highest);
+    let mut cluster = with_resources();
     cluster.holds_plans = true;
     cluster.submit(Request::UpdateAttributes(vec![Update::set("n3", "a", "1")]));
     cluster.ping("n1");
@@ -67,36 +66,32 @@ fn the_dc_is_not_idle_while_it_plans() {
 
 #[test]
 fn a_silent_member_does_not_answer_a_ping() {
-    for version in [PROTOCOL.highest, 11] {
-        let mut cluster = with_version(version);
-        cluster.crash(3);
-        cluster.ping("n3");
-        assert_eq!(cluster.replies_within(2990), []);
-        assert_eq!(cluster.replies_within(20), [failed(exit::TIMEOUT, "n3 did not respond")]);
-        cluster.ping("n3");
-        cluster.view(&[1, 2]);
-        cluster.ping("n3");
-        let reasons = ["n3 did not respond", "n3 is not a member"];
-        assert_eq!(cluster.replies_within(0), reasons.map(|reason| failed(exit::TIMEOUT, reason)));
-    }
+    let mut cluster = with_resources();
+    cluster.crash(3);
+    cluster.ping("n3");
+    assert_eq!(cluster.replies_within(2990), []);
+    assert_eq!(cluster.replies_within(20), [failed(exit::TIMEOUT, "n3 did not respond")]);
+    cluster.ping("n3");
+    cluster.view(&[1, 2]);
+    cluster.ping("n3");
+    let reasons = ["n3 did not respond", "n3 is not a member"];
+    assert_eq!(cluster.replies_within(0), reasons.map(|reason| failed(exit::TIMEOUT, reason)));
 }
 
 #[test]
 fn an_answer_to_an_earlier_ping_does_not_count_for_a_later_one() {
-    for version in [PROTOCOL.highest, 11] {
-        let mut cluster = with_version(version);
-        cluster.ping("n3");
-        cluster.deliver_to(3);
-        cluster.crash(3);
-        cluster.ping("n3");
-        let expected = [pong("n3", Some("S_NOT_DC")), failed(exit::TIMEOUT, "n3 did not respond")];
-        assert_eq!(cluster.replies_within(4000), expected);
-    }
+    let mut cluster = with_resources();
+    cluster.ping("n3");
+    cluster.deliver_to(3);
+    cluster.crash(3);
+    cluster.ping("n3");
+    let expected = [pong("n3", Some("S_NOT_DC")), failed(exit::TIMEOUT, "n3 did not respond")];
+    assert_eq!(cluster.replies_within(4000), expected);
 }
 
 #[test]
 fn node_names_are_not_case_sensitive() {
-    let mut cluster = with_version(PROTOCOL.highest);
+    let mut cluster = with_resources();
     cluster.ping("N3");
     assert_eq!(cluster.replies_within(0), [pong("n3", Some("S_NOT_DC"))]);
     cluster.submit(Request::UpdateAttributes(vec![Update::set("N3", "a", "1")]));
@@ -107,7 +102,7 @@ fn node_names_are_not_case_sensitive() {
 
 #[test]
 fn fencing_confirmation_ignores_case_and_rejects_unknown_nodes() {
-    let mut cluster = with_version(PROTOCOL.highest);
+    let mut cluster = with_resources();
     cluster.fence_works = false;
     cluster.crash(1);
     cluster.view(&[2, 3]);
@@ -124,7 +119,7 @@ fn fencing_confirmation_ignores_case_and_rejects_unknown_nodes() {
 
 #[test]
 fn a_node_without_a_value_for_an_existing_attribute_has_an_empty_one() {
-    let mut cluster = with_version(PROTOCOL.highest);
+    let mut cluster = with_resources();
     cluster.submit(Request::UpdateAttributes(vec![Update::set("n3", "a", "1")]));
     cluster.replies_within(0);
     let mut query = |name: &str, node: &str| {

@@ -263,13 +263,3 @@ fn a_joining_node_gets_a_secret_that_the_cib_does_not_name_yet() {
     rejoin_wiped(&mut cluster);
     assert_eq!(cluster.kept[&NodeId(3)].secrets.len(), 1);
 }
-
-#[test]
-fn several_lines_are_refused_while_older_nodes_are_members() {
-    let mut cluster = Cluster::new(|_, _| plan(vec![]));
-    cluster.version = 12;
-    cluster.view(&[1, 2, 3]);
-    cluster.run(200);
-    cluster.set_secret_to("root", "a\nb");
-    assert!(failure(&cluster.replies[0].1).contains("upgrade them"));
-}

@@ -187,9 +187,7 @@ impl Totem {
         self.enter(Phase::Recovery);
         // No member installs the ring before all have reached this point.
         self.met.extend(infos.iter().map(|info| info.node));
-        let version = self.common_versions(infos).highest;
         let Some(forming) = &mut self.forming else { return };
-        forming.ring.version = version;
         forming.infos = infos.to_vec();
         let mut came: Vec<(NodeId, OldRing)> = Vec::new();
         for info in infos {

@@ -33,9 +33,6 @@ const MISSED: u32 = 4;
 /// link stays below it.
 const LOSES_MUCH_PER_MILLE: u32 = 200;
 
-/// Before this protocol version, a restarted node answers no ping while it is kept out.
-const EARLY_PONG_SINCE: u8 = 13;
-
 /// How long a missed probe counts against a peer in a dispute.
 const PROBE_MEMORY: Duration = Duration::from_secs(2);
 
@@ -519,7 +516,7 @@ impl Totem {
         peer.last_beat = None;
         peer.phase = Phase::Idle;
         peer.pieces = Reassembly::default();
-        if peer.versions.highest < EARLY_PONG_SINCE || peer.conduct.quarantined_for().is_none() {
+        if peer.conduct.quarantined_for().is_none() {
             peer.loss = LossMeter::default();
         }
         peer.conduct.restarted();

@@ -10,8 +10,6 @@ use membership_base::NodeId;
 use super::{Effect, Totem};
 use crate::wire::{Frame, Piece};
 
-/// First cluster protocol version with [`Frame::Piece`].
-const PIECES_SINCE: u8 = 13;
 /// With all headers, a piece fits into a packet of 576 bytes.
 const PIECE_BYTES: usize = 448;
 /// Incomplete frames kept per peer. The oldest is dropped, and its sender retransmits it.
@@ -45,23 +43,18 @@ impl Reassembly {
 }
 
 impl Totem {
-    fn accepts_pieces(&self, node: NodeId) -> bool {
-        let common = self.peers.get(&node).and_then(|peer| peer.versions.common(self.versions));
-        common.is_some_and(|versions| versions.highest >= PIECES_SINCE)
-    }
-
     /// Whether the link is known to drop a frame of this size, and pieces would help.
     pub(super) fn needs_pieces(&self, to: NodeId, link: u8, size: usize) -> bool {
         let Some(peer) = self.peers.get(&to) else { return false };
         let datagram = size + self.keyring.overhead();
         let drops =
             peer.links.iter().any(|known| known.number == link && known.path.drops(datagram));
-        drops && size > PIECE_BYTES && self.accepts_pieces(to)
+        drops && size > PIECE_BYTES
     }
 
     /// Repeats a frame that keeps getting lost, in case its size is the cause.
     pub(super) fn repeat_in_pieces(&mut self, to: NodeId, frame: &[u8]) {
-        if frame.len() <= PIECE_BYTES || !self.accepts_pieces(to) {
+        if frame.len() <= PIECE_BYTES {
             return;
         }
         let Some(peer) = self.peers.get_mut(&to) else { return };

@@ -95,7 +95,7 @@ impl Totem {
 
         self.stalled_at = Some(now);
 
-        // Members with protocol 12 blame the receiver after a whole token timeout, so decide before them.
+        // A member that holds the message can name the cause, so it decides before those that cannot.
         let waited = now.since(stall.since);
         let timeout = self.settings.timing.token;
         match held_size {

@@ -1,32 +1,10 @@
 //! Several links between the same nodes, and links that lose large datagrams.
 
-use membership_base::{Instant, NodeId, Versions};
+use membership_base::{Instant, NodeId};
 use membership_totem::{Guarantee, LinkMode};
 
 use crate::ids;
 use crate::world::{Entry, World, ms};
-
-/// A route starts dropping large datagrams: heartbeats pass but messages do not. With protocol 12, frames
-/// already sent cannot shrink, but later ones do.
-#[test]
-fn mtu_black_hole_evicts_node_until_datagrams_shrink() {
-    let mut world = World::new(15, 3);
-    world.tune = |s| {
-        s.timing.token = ms(1000);
-        s.versions = Versions::new(10, 12);
-    };
-    world.start_all();
-    assert!(world.run_until(ms(500), |w| w.is_one_ring(&ids(1..=3))));
-    // Wait for path MTU discovery.
-    world.run_for(ms(500));
-    world.black_hole = Some((NodeId(3), 700));
-    world.submit(NodeId(1), Guarantee::Agreed, 1000);
-    assert!(world.run_until(ms(3000), |w| w.is_one_ring(&ids(1..=2))));
-    assert!(world.run_until(ms(10_000), |w| w.is_one_ring(&ids(1..=3))), "it is back");
-    // With this short token timeout, the node may rejoin before the new size is known.
-    world.run_for(ms(1000));
-    large_messages_arrive(&mut world);
-}
 
 /// Asserts that messages much larger than a datagram reach all three nodes without a new ring.
 fn large_messages_arrive(world: &mut World) {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use membership_base::{Instant, NodeId, Versions};
+use membership_base::{Instant, NodeId};
 use membership_totem::{Fault, Guarantee, Settings};
 
 use crate::world::{Entry, World, ms};
@@ -23,12 +23,8 @@ struct Trial {
 }
 
 /// Clusters of several sizes, each with its lowest and its highest node as the faulty one.
-fn trials(protocol: u8) -> impl Iterator<Item = Trial> {
-    println!("protocol {protocol}");
-    trials_with(match protocol {
-        12 => |settings| settings.versions = Versions::new(10, 12),
-        _ => |_| {},
-    })
+fn trials() -> impl Iterator<Item = Trial> {
+    trials_with(|_| {})
 }
 
 fn trials_with(tune: fn(&mut Settings)) -> impl Iterator<Item = Trial> {
@@ -157,7 +153,7 @@ impl Trial {
 fn an_mtu_black_hole_evicts_nobody() {
     for limit in [1372, 972, 548] {
         for direction in DIRECTIONS {
-            for mut trial in trials(13) {
+            for mut trial in trials() {
                 trial.drop_packets(direction, limit, 1000);
                 trial.work(ms(4000));
                 assert_eq!(trial.views(), 0);
@@ -170,39 +166,22 @@ fn an_mtu_black_hole_evicts_nobody() {
 
 #[test]
 fn a_smaller_mtu_is_reported() {
-    let mut trial = trials(13).next().unwrap();
+    let mut trial = trials().next().unwrap();
     trial.drop_packets((true, true), 972, 1000);
     trial.work(ms(15_000));
     assert_eq!(trial.reported(), [Fault::SmallMtu { link: 0, datagram: 972 }; 2]);
 }
 
 #[test]
-fn with_protocol_12_a_black_hole_evicts_only_its_node() {
-    for direction in DIRECTIONS {
-        for mut trial in trials(12) {
-            trial.drop_packets(direction, 972, 1000);
-            trial.work(ms(8000));
-            assert!(
-                trial.world.is_one_ring(&trial.world.up()),
-                "it is back with smaller datagrams"
-            );
-            trial.heal();
-        }
-    }
-}
-
-#[test]
 fn recovery_ends_although_old_messages_no_longer_fit() {
-    for protocol in [12, 13] {
-        for mut trial in trials(protocol).skip(2) {
-            trial.drop_packets((true, true), 972, 1000);
-            trial.world.submit(trial.faulty, Guarantee::Agreed, 4000);
-            trial.world.run_for(ms(2));
-            let leaving = trial.healthy.pop().unwrap();
-            trial.world.leave(leaving);
-            trial.work(ms(5000));
-            trial.heal();
-        }
+    for mut trial in trials().skip(2) {
+        trial.drop_packets((true, true), 972, 1000);
+        trial.world.submit(trial.faulty, Guarantee::Agreed, 4000);
+        trial.world.run_for(ms(2));
+        let leaving = trial.healthy.pop().unwrap();
+        trial.world.leave(leaving);
+        trial.work(ms(5000));
+        trial.heal();
     }
 }
 
@@ -210,7 +189,7 @@ fn recovery_ends_although_old_messages_no_longer_fit() {
 #[test]
 fn a_node_that_passes_only_tiny_packets_is_kept_out() {
     for direction in DIRECTIONS {
-        for mut trial in trials(13) {
+        for mut trial in trials() {
             trial.drop_packets(direction, 300, 1000);
             trial.work(ms(40_000));
             assert!(trial.views() <= 16, "{} views", trial.views());
@@ -222,7 +201,7 @@ fn a_node_that_passes_only_tiny_packets_is_kept_out() {
 #[test]
 fn a_node_with_heavy_loss_is_kept_out() {
     for (direction, per_mille) in DIRECTIONS.into_iter().zip([750, 900, 900]) {
-        for mut trial in trials(13) {
+        for mut trial in trials() {
             trial.drop_packets(direction, 0, per_mille);
             trial.work(ms(25_000));
             let views = trial.views();
@@ -237,7 +216,7 @@ fn a_node_with_heavy_loss_is_kept_out() {
 
 #[test]
 fn moderate_loss_is_tolerated() {
-    for mut trial in trials(13) {
+    for mut trial in trials() {
         trial.drop_packets((true, true), 0, 250);
         trial.work(ms(30_000));
         assert_eq!(trial.views(), 0);
@@ -255,7 +234,7 @@ fn long_token_timeout(settings: &mut Settings) {
 fn a_fault_shorter_than_the_token_timeout_keeps_nobody_out() {
     for (above, per_mille) in [(0, 600), (0, 750), (0, 900), (300, 1000)] {
         for direction in DIRECTIONS {
-            for mut trial in trials(13) {
+            for mut trial in trials() {
                 for _ in 0..3 {
                     trial.drop_packets(direction, above, per_mille);
                     trial.ends_without_consequence(ms(2500));
@@ -271,7 +250,7 @@ fn a_fault_shorter_than_the_token_timeout_keeps_nobody_out() {
 
 #[test]
 fn moderate_loss_and_a_pause_keep_nobody_out() {
-    for mut trial in trials(13) {
+    for mut trial in trials() {
         trial.drop_packets((true, true), 0, 330);
         for _ in 0..6 {
             trial.world.run_for(ms(8000));
@@ -285,7 +264,7 @@ fn moderate_loss_and_a_pause_keep_nobody_out() {
 
 #[test]
 fn a_flapping_node_is_kept_out_until_it_is_stable() {
-    for mut trial in trials(13) {
+    for mut trial in trials() {
         for _ in 0..25 {
             trial.flap(ms(2000), ms(700));
         }
@@ -297,7 +276,7 @@ fn a_flapping_node_is_kept_out_until_it_is_stable() {
 
 #[test]
 fn a_node_is_not_kept_out_while_it_has_grace_left() {
-    for mut trial in trials(13) {
+    for mut trial in trials() {
         for (down, count) in [(2500, 1), (500, 5), (1500, 1), (1200, 2)].repeat(2) {
             for _ in 0..count {
                 trial.flap(ms(down), ms(500));
@@ -310,7 +289,7 @@ fn a_node_is_not_kept_out_while_it_has_grace_left() {
 
 #[test]
 fn brief_cuts_never_keep_a_node_out() {
-    for mut trial in trials(13) {
+    for mut trial in trials() {
         for _ in 0..20 {
             trial.flap(ms(1000), ms(1500));
             assert!(trial.world.is_one_ring(&trial.world.up()));
@@ -320,7 +299,7 @@ fn brief_cuts_never_keep_a_node_out() {
 
 #[test]
 fn a_quarantine_ends_when_the_majority_needs_the_node() {
-    let mut trial = trials(13).next().unwrap();
+    let mut trial = trials().next().unwrap();
     for _ in 0..10 {
         trial.flap(ms(2000), ms(700));
     }

@@ -87,12 +87,11 @@ fn larger_compatible_group_forms_ring_at_startup() {
     }
 }
 
-/// Versions 10 and 11 have different digests of messages, and members compare these.
 #[test]
 fn messages_pass_while_the_version_of_the_ring_changes() {
     for seed in seeds() {
         let mut world = World::new(seed, 3);
-        world.tune = |s| s.versions = Versions::new(10, if s.me.0 == 3 { 10 } else { 11 });
+        world.tune = |s| s.versions = Versions::new(1, if s.me.0 == 3 { 1 } else { 2 });
         world.start_all();
         let talk = |world: &mut World, members: u32, version: u8| {
             for sender in ids(1..=2).into_iter().cycle().take(100) {
@@ -101,11 +100,11 @@ fn messages_pass_while_the_version_of_the_ring_changes() {
             }
             assert_eq!(ring_of(world, 1), Some((ids(1..=members), version)));
         };
-        talk(&mut world, 3, 10);
+        talk(&mut world, 3, 1);
         world.crash(NodeId(3));
-        talk(&mut world, 2, 11);
+        talk(&mut world, 2, 2);
         world.start(NodeId(3));
-        talk(&mut world, 3, 10);
+        talk(&mut world, 3, 1);
         assert_eq!(world.diverged, 0);
         world.check();
     }

@@ -70,7 +70,8 @@ impl Driver {
                     };
                     tracing::error!(
                         "node {name} supports {theirs} of the cluster protocol, but this node supports \
-                         {ours}: {who} until both run the same release or consecutive releases"
+                         {ours}: {who} until both run the same release or consecutive releases. {}",
+                        theirs.remedy()
                     );
                 }
                 Effect::Outage { node, link, failed } => {
@@ -156,7 +157,7 @@ impl Driver {
     }
 
     fn new_view(&mut self, mut view: RingView) {
-        self.agreement.view(view.id, &view.members, view.version);
+        self.agreement.view(view.id, &view.members);
         self.agree();
         let aligns = self.extract_summaries(view.id, &mut view.attachments);
         let RingView { id, ring, members, transitional_members, met, attachments, .. } = view;
