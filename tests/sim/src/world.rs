@@ -71,7 +71,7 @@ pub use forgetting::forgetful_node;
 use host::Host;
 pub use procedures::{procedure_pairs, verdicts};
 pub use recorder::play_recorded;
-pub use releases::{incompatible_release, rolling_upgrade};
+pub use releases::{incompatible_release, rolling_upgrade, upgrade_from_previous};
 use resources::PROMOTED;
 pub use scenario::{Told, play};
 pub use script::{

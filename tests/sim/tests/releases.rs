@@ -1,6 +1,6 @@
 //! Nodes of different releases.
 
-use tests_sim::{Report, Scenario, incompatible_release, rolling_upgrade};
+use tests_sim::{Report, Scenario, incompatible_release, rolling_upgrade, upgrade_from_previous};
 
 fn holds(script: fn(&Scenario) -> Report) {
     for nodes in [2, 3, 5] {
@@ -14,6 +14,11 @@ fn holds(script: fn(&Scenario) -> Report) {
 #[test]
 fn a_cluster_is_upgraded_node_by_node_under_load() {
     holds(rolling_upgrade);
+}
+
+#[test]
+fn a_cluster_of_the_previous_release_is_upgraded_under_load() {
+    holds(upgrade_from_previous);
 }
 
 #[test]

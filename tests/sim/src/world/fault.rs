@@ -228,7 +228,7 @@ impl Fault {
                 | Fault::WitnessReached(_)
                 | Fault::LiveDevice(_)
                 | Fault::DiskFree(_)
-                | Fault::Install(_, Release::Same)
+                | Fault::Install(_, Release::Previous | Release::Same)
                 | Fault::FastBoots(_)
                 | Fault::Often(_, 0)
                 | Fault::Snapshot(_)

@@ -8,7 +8,7 @@ use membership_base::{NodeId, Rng};
 use super::bmc::{BmcAgent, POWER_WAIT, Quirk};
 use super::fault::{Fault, Often};
 use super::recorded::{Addition, allows};
-use super::releases::Release;
+use super::releases::{Release, begin_with_previous};
 use super::resources::Workload;
 use super::{Network, Scenario, WALL_MS, corosync, ms, votes};
 use crate::disk::Forgetting;
@@ -28,10 +28,16 @@ pub struct Planned {
 pub fn draw(scenario: &Scenario) -> Vec<Planned> {
     let forgets =
         allows(scenario.seed, Addition::LostData) && Rng::new(scenario.seed).below(3) == 0;
-    draw_with(scenario, forgets)
+    let mut faults = draw_with(scenario, forgets);
+
+    if allows(scenario.seed, Addition::PreviousRelease) {
+        begin_with_previous(scenario, ms(CALM_MS + scenario.chaos_ms), &mut faults);
+        faults.sort_by_key(|planned| planned.at);
+    }
+    faults
 }
 
-/// Like [`draw`]; `forgets` determines whether a node loses stored data.
+/// Like [`draw`], but without the previous release; `forgets` determines whether a node loses stored data.
 pub(super) fn draw_with(scenario: &Scenario, forgets: bool) -> Vec<Planned> {
     let mut draw = Draw {
         rng: Rng::new(scenario.seed ^ 0x6661_756c_7473),

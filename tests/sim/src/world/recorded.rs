@@ -20,6 +20,7 @@ pub(super) enum Addition {
     HangingDisks,
     CrashDumps,
     GraceExtension,
+    PreviousRelease,
     /// A remote node in a cluster with watchdogs or SBD.
     RemoteWithSelfFencing,
 }

@@ -1,9 +1,13 @@
 //! Simulated releases of the daemon, including features of future ones.
 
-use crm_node::Input;
-use membership_base::{Guarantee, NodeId, PROTOCOL, Versions, View};
+use std::time::Duration;
 
-use super::{Report, Scenario, What, World};
+use crm_node::Input;
+use membership_base::{Guarantee, NodeId, PROTOCOL, Rng, Versions, View};
+
+use super::fault::Fault;
+use super::fault_plan::Planned;
+use super::{Report, Scenario, What, World, ms};
 
 /// The first protocol version that this release does not support.
 const NEXT: u8 = PROTOCOL.highest + 1;
@@ -14,6 +18,8 @@ const NEWS: [u8; 2] = [NEXT, 255];
 /// A release of the daemon. Each is compatible with the previous and the next release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Release {
+    /// The previous release's protocol. The code is this release's, so the members use their fallbacks.
+    Previous,
     /// The current release.
     Same,
     /// The next release.
@@ -22,8 +28,12 @@ pub enum Release {
     SecondNext,
 }
 
-const RELEASES: [(Release, &str); 3] =
-    [(Release::Same, "same"), (Release::Next, "next"), (Release::SecondNext, "second-next")];
+const RELEASES: [(Release, &str); 4] = [
+    (Release::Previous, "previous"),
+    (Release::Same, "same"),
+    (Release::Next, "next"),
+    (Release::SecondNext, "second-next"),
+];
 
 impl Release {
     /// The name in text scenarios.
@@ -38,6 +48,7 @@ impl Release {
     /// The supported versions of the inter-node protocol.
     pub(super) fn versions(self) -> Versions {
         match self {
+            Release::Previous => Versions::new(PROTOCOL.lowest - 1, PROTOCOL.lowest),
             Release::Same => PROTOCOL,
             Release::Next => Versions::new(NEXT - 1, NEXT),
             Release::SecondNext => Versions::new(NEXT, NEXT + 1),
@@ -46,9 +57,10 @@ impl Release {
 }
 
 impl World {
-    /// An operator installs the same release on all hosts.
+    /// An operator replaces the future releases. The previous one stays, so a mixed cluster has to recover too.
     pub(super) fn install_same_release(&mut self) {
-        let others = self.hosts.values().filter(|host| host.release != Release::Same);
+        let is_future = |release| matches!(release, Release::Next | Release::SecondNext);
+        let others = self.hosts.values().filter(|host| is_future(host.release));
         let others: Vec<NodeId> = others.map(|host| host.id).collect();
         for id in others {
             self.trace(|| format!("{id} gets the same release as the others"));
@@ -78,21 +90,69 @@ impl World {
     }
 }
 
+/// Lets some hosts begin a run with the previous release. Half of them get this one for a later start.
+pub(super) fn begin_with_previous(scenario: &Scenario, end: Duration, faults: &mut Vec<Planned>) {
+    // With a generator of its own, the other faults of the seed stay the same.
+    let mut rng = Rng::new(scenario.seed ^ 0x7072_6576_696f_7573);
+    if !rng.chance(250) {
+        return;
+    }
+
+    // No cluster has three releases.
+    for planned in faults.iter_mut() {
+        if let Fault::Install(_, release @ Release::Next) = &mut planned.fault {
+            *release = Release::Previous;
+        }
+    }
+
+    let first = 1 + rng.below(scenario.nodes.into()) as u32;
+    for id in 1..=scenario.nodes {
+        if id != first && rng.chance(500) {
+            continue;
+        }
+        let id = NodeId(id);
+        faults.push(Planned { at: Duration::ZERO, fault: Fault::Install(id, Release::Previous) });
+        if rng.chance(500) {
+            let at = ms(rng.below(end.as_millis() as u64));
+            faults.push(Planned { at, fault: Fault::Install(id, Release::Same) });
+        }
+    }
+}
+
+/// A rolling upgrade from the previous release.
+pub fn upgrade_from_previous(scenario: &Scenario) -> Report {
+    let mut world = World::new(scenario.clone());
+    for host in world.hosts.values_mut() {
+        host.release = Release::Previous;
+    }
+    world.boot_all();
+    world.until(10_000);
+
+    let version = world.lowest_version();
+    world.checker.require(version == Some(PROTOCOL.lowest), || format!("they use {version:?}"));
+    upgrade_all(world, Release::Same)
+}
+
+/// A rolling upgrade to the next release.
+pub fn rolling_upgrade(scenario: &Scenario) -> Report {
+    upgrade_all(World::started(scenario), Release::Next)
+}
+
 /// Upgrades the nodes one by one while clients change the configuration. All resources must run after each
 /// step, and no node may be fenced.
-pub fn rolling_upgrade(scenario: &Scenario) -> Report {
-    let mut world = World::started(scenario);
+fn upgrade_all(mut world: World, release: Release) -> Report {
     for id in world.names.keys().copied().collect::<Vec<_>>() {
-        world.upgrade(id, Release::Next);
+        world.upgrade(id, release);
         world.run_for(20_000);
         let (well, places) = (world.is_well(), world.places());
         world.checker.require(well, || format!("after {id} was upgraded: {}", places.join(", ")));
     }
     let fences = world.counts[2];
     world.checker.require(fences == 0, || format!("{fences} fences"));
-    let all = world.hosts.values().filter_map(|host| host.daemon.as_ref());
-    let version = all.map(|daemon| daemon.view.version).min();
-    world.checker.require(version == Some(NEXT), || format!("they use version {version:?}"));
+
+    let version = world.lowest_version();
+    let expected = release.versions().highest;
+    world.checker.require(version == Some(expected), || format!("they use version {version:?}"));
     world.report()
 }
 
@@ -126,6 +186,11 @@ pub fn incompatible_release(scenario: &Scenario) -> Report {
 }
 
 impl World {
+    fn lowest_version(&self) -> Option<u8> {
+        let daemons = self.hosts.values().filter_map(|host| host.daemon.as_ref());
+        daemons.map(|daemon| daemon.view.version).min()
+    }
+
     /// Shuts a daemon down cleanly and starts another release.
     fn upgrade(&mut self, id: NodeId, release: Release) {
         self.input(id, Input::Shutdown);
