@@ -1,4 +1,4 @@
-//! Reads a Compose file: each service becomes a bundle; see [`crm_procedures::application`].
+//! Reads a Compose file: each service becomes a bundle; see [`application_workload::application`].
 //!
 //! Compose runs all services on one host. Here they can run on several, so the reader also decides which must stay
 //! with their data (`storage`), and which must stay together to find each other (`names`).
@@ -29,10 +29,10 @@ use std::path::{Path, PathBuf};
 use admin_ops::application::Source;
 use admin_ops::edit::xml_id;
 use anyhow::{Context, bail, ensure};
+use application_workload::application::history::History;
+use application_workload::application::{self, Definition};
 use cib_model::container::APPLICATION;
 use cib_xml::Doc;
-use crm_procedures::application::history::History;
-use crm_procedures::application::{self, Definition};
 use service::Service;
 use variables::{Values, Variables};
 

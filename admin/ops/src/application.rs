@@ -1,5 +1,5 @@
 //! Applications: deploys, rolls back and removes them, and describes their state. The DC makes the changes; see
-//! [`crm_procedures::kinds::deployment`].
+//! [`application_workload::deployment`].
 
 mod plan;
 mod preview;
@@ -10,13 +10,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Context;
+use application_workload::Deployment;
+use application_workload::application::history::History;
+use application_workload::application::{self, Definition};
 use cib_model::container::{COMPLETION, JOB};
 use cib_xml::Doc;
 use crm_api::LogLine;
 use crm_api::secret::Change;
-use crm_procedures::application::history::History;
-use crm_procedures::application::{self, Definition};
-use crm_procedures::kinds::{Deployment, Work};
+use crm_procedures::kinds::Work;
 use crm_procedures::{Progress, State};
 
 pub use self::plan::{Plan, Settings};
@@ -186,7 +187,7 @@ pub fn run(
 ) -> anyhow::Result<Deployed> {
     cluster.ensure_live()?;
     ensure_supported(cluster)?;
-    let work = Work::Deployment(Box::new(Deployment::new(plan.order.clone())));
+    let work = Work::new(Deployment::new(plan.order.clone()));
     let began_ms = now_ms();
 
     let stored = Stored::store(cluster, &plan.source)?;

@@ -153,9 +153,13 @@ impl Backup {
                 self.cluster, info.cluster
             ));
         }
-        if let Some(conflict) =
-            registry::conflict(live, Date::now().time(), &Claims::exclusive(), None)
-        {
+        if let Some(conflict) = registry::conflict(
+            workloads_list::ALL,
+            live,
+            Date::now().time(),
+            &Claims::exclusive(),
+            None,
+        ) {
             return Some(conflict.reason);
         }
         let (_, offline, _) = info.nodes.iter().find(|(_, _, is_member)| !is_member)?;
@@ -211,14 +215,14 @@ pub fn secrets_in(cib: &Doc) -> BTreeSet<Place> {
 /// The secrets that a configuration needs, or that a rollback of one of its applications would.
 pub fn secrets_with_revisions(cib: &Doc) -> BTreeSet<Place> {
     let mut places = secrets_in(cib);
-    places.extend(crm_procedures::deployments::secrets(cib));
+    places.extend(crm_procedures::demands::secrets(workloads_list::ALL, cib));
     places
 }
 
 /// Takes the revisions of applications from a backup. Those of other applications stay, because they tell which
 /// nodes have their data.
 fn adopt_applications(after: &mut Doc, saved: &Doc) {
-    use crm_procedures::application::history::blocks;
+    use application_workload::application::history::blocks;
 
     let Some(options) = section(after.root(), "crm_config").map(Node::id) else { return };
     for (name, block) in blocks(saved) {

@@ -81,7 +81,7 @@ fn procedure(path: &str, change: Node<'_>) -> Option<&'static str> {
     let place = Place::of(path);
     let id = place.entry.map_or_else(|| result(change)?.attr("id"), |(_, id)| id);
     match (place.section, id?) {
-        ("crm_config", block) => crm_procedures::registry::recorded_in(block),
+        ("crm_config", block) => crm_procedures::registry::recorded_in(workloads_list::ALL, block),
         _ => None,
     }
 }

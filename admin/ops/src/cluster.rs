@@ -12,8 +12,9 @@ use cib_xml::Doc;
 use crm_api::{CibProblems, Idle, Info, Membership, Request, Response, exit};
 use crm_fencer::{Readiness, Record};
 use crm_ipc::{Client, Error};
+use crm_procedures::replicated::Reports;
+use crm_procedures::workload::Replication;
 use crm_readiness::Results;
-use database_replication::{Report, Reports, names};
 
 /// The payload of a response that must be this variant.
 macro_rules! payload {
@@ -273,9 +274,14 @@ impl Cluster {
     }
 
     /// The reports of a database's instances.
-    pub(crate) fn database_reports(&mut self, id: &str) -> anyhow::Result<Reports> {
-        let values = self.attributes(Some(names::report(id)), None)?.into_iter();
-        Ok(values.filter_map(|(_, node, text)| Some((node, Report::decode(&text)?))).collect())
+    pub(crate) fn reports(
+        &mut self,
+        workload: &dyn Replication,
+        id: &str,
+    ) -> anyhow::Result<Reports> {
+        let name = format!("{}{id}", workload.report_prefix());
+        let values = self.attributes(Some(name), None)?.into_iter();
+        Ok(values.map(|(_, node, text)| (node, text)).collect())
     }
 
     /// The whole CIB, filtered by the user's permissions.

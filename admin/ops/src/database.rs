@@ -22,19 +22,19 @@ use admin_base::dates::Date;
 use anyhow::bail;
 use cib_xml::{Doc, Node};
 use crm_failover::promotion::{self, Occasion};
-use crm_health::{ClusterState, workloads};
+use crm_health::ClusterState;
 use crm_procedures::claims::Claims;
-use crm_procedures::database::Database;
-use crm_procedures::kinds::Refusals;
 use crm_procedures::registry;
 use database_replication::{Record, Report, names};
+use database_workload::database::Database;
+use database_workload::{Postgresql, Refusals};
 
 use crate::edit::{pairs_of, unknown};
 use crate::{Cluster, ErrorKind, facts, procedure, resource};
 
 pub use create::{Created, New, create, delete};
-pub use crm_procedures::kinds::Selection;
 pub use database_replication::State as Activity;
+pub use database_workload::Selection;
 pub use operate::{
     Promotion, check_switchover, plan_promotion, promote, rebuild, switchover, switchover_target,
 };
@@ -65,7 +65,7 @@ fn parameter(primitive: Node<'_>, name: &str) -> Option<String> {
 
 /// The names of all databases.
 pub fn all(cib: &Doc) -> Vec<&str> {
-    cib_model::database::databases(cib).map(|(id, _)| id).collect()
+    database_workload::databases(cib).map(|(id, _)| id).collect()
 }
 
 /// The primitive of the database with this name.
@@ -111,12 +111,12 @@ impl Snapshot {
         }
 
         // The facts would omit reports that the user may not read, and the database would seem to be stopped.
-        let reports = cluster.database_reports(id)?;
+        let reports = cluster.reports(&Postgresql, id)?;
         let mut facts = facts::with_cib(cluster, cib)?;
         facts.reports.insert(id.to_owned(), reports);
 
-        let cluster = ClusterState::of(facts);
-        let database = workloads::database(&cluster, &cluster.view, id);
+        let cluster = ClusterState::of(workloads_list::ALL, facts);
+        let database = database_workload::database::read(&cluster.cib, &cluster.replicated(id));
         Ok(Snapshot { id: id.to_owned(), cib: Arc::clone(&cluster.cib), cluster, database })
     }
 
@@ -130,7 +130,8 @@ impl Snapshot {
 
     fn ensure_unclaimed(&self) -> anyhow::Result<()> {
         let claims = Claims::on_resources([&self.id]);
-        match registry::conflict(&self.cib, Date::now().time(), &claims, None) {
+        match registry::conflict(workloads_list::ALL, &self.cib, Date::now().time(), &claims, None)
+        {
             Some(conflict) => Err(unsafe_refusal(conflict.reason)),
             None => Ok(()),
         }
@@ -188,7 +189,7 @@ fn request_on_member(
     node: &str,
     request: database_replication::Request,
 ) -> anyhow::Result<()> {
-    cluster.ask(crm_procedures::database::request(id, node, request)).map(drop)
+    cluster.ask(database_workload::database::request(id, node, request)).map(drop)
 }
 
 /// Polls a database until `is_done`. The error of a timeout begins with `what`.

@@ -101,10 +101,15 @@ pub fn objections(
 
 pub(crate) fn check(cluster: &mut Cluster, before: &Doc, after: &Doc) -> anyhow::Result<Verdict> {
     // A user who sees only part of the CIB, and thus no version, cannot plan.
-    if before.root().attr("epoch").is_none() || !crm_guard::may_object(before) {
+    if before.root().attr("epoch").is_none() || !crm_guard::may_object(workloads_list::ALL, before)
+    {
         return Ok(Verdict::default());
     }
-    Ok(crm_guard::check_change(facts::with_cib(cluster, before.clone())?, after))
+    Ok(crm_guard::check_change(
+        workloads_list::ALL,
+        facts::with_cib(cluster, before.clone())?,
+        after,
+    ))
 }
 
 /// Whether there are holds or limits, and this user can check them.
@@ -215,7 +220,7 @@ mod tests {
             let operation = node::set(&before, &info, node, "standby", "on").unwrap();
             let after = after(&before, &operation).unwrap();
             let facts = facts::Facts::new(info.clone(), before.into(), Date::now().time());
-            let found = crm_guard::check_change(facts, &after).objections;
+            let found = crm_guard::check_change(workloads_list::ALL, facts, &after).objections;
             if found.is_empty() { Ok(()) } else { Err(refusal(&found)) }
         };
         let refused = standby(&text, "a").unwrap_err();

@@ -91,7 +91,7 @@ pub fn check(cluster: &mut Cluster, node: &str) -> anyhow::Result<()> {
     ensure!(is_member, "{node} is not a member of the cluster: see 'systole node list'");
     ensure!(info.name != node, "{node} is the local node: run the drill on another node");
 
-    let work = Work::Drill(Drill::new(node, DEFAULT_TIMEOUT.as_secs()));
+    let work = Work::new(Drill::new(node, DEFAULT_TIMEOUT.as_secs()));
     let obstacles = procedure::objections(cluster, &work, DisruptionPolicy::Forced)?;
     if obstacles.iter().any(|obstacle| obstacle.rule == Rule::Claim) {
         return Err(disruption::refusal(&obstacles));
@@ -114,7 +114,7 @@ pub fn execute(
 ) -> anyhow::Result<DrillTimings> {
     check(cluster, node)?;
 
-    let work = Work::Drill(Drill::new(node, max_wait.as_secs()));
+    let work = Work::new(Drill::new(node, max_wait.as_secs()));
     let follower = Follower { timeout: max_wait, ..Follower::to_the_end(&mut on_step) };
     let result = procedure::run(cluster, work, consent, follower)?;
 

@@ -16,7 +16,7 @@ pub use crm_health::Facts;
 /// # Errors
 /// As [`Cluster::ask`].
 pub fn state(cluster: &mut Cluster) -> anyhow::Result<ClusterState> {
-    Ok(ClusterState::of(read(cluster)?))
+    Ok(ClusterState::of(workloads_list::ALL, read(cluster)?))
 }
 
 /// Facts that the user may not see, or that a remote node of a Pacemaker cluster cannot get, are left out.
@@ -50,7 +50,7 @@ pub(crate) fn with_cib(cluster: &mut Cluster, cib: Doc) -> anyhow::Result<Facts>
 /// As [`Cluster::ask`].
 pub fn for_load_balancers(cluster: &mut Cluster) -> anyhow::Result<ClusterState> {
     let cib = cluster.cib()?;
-    Ok(ClusterState::of(of_services(cluster, cib)?))
+    Ok(ClusterState::of(workloads_list::ALL, of_services(cluster, cib)?))
 }
 
 /// The members, and the reports of the replicated services.
@@ -59,8 +59,8 @@ fn of_services(cluster: &mut Cluster, cib: Doc) -> anyhow::Result<Facts> {
     facts.is_live = cluster.is_live();
     facts.now_ms = now_ms();
 
-    for (id, _) in cib_model::database::databases(&facts.cib) {
-        let reports = if_available(cluster.database_reports(id))?.unwrap_or_default();
+    for (id, workload) in workloads_list::ALL.services(&facts.cib) {
+        let reports = if_available(cluster.reports(workload, id))?.unwrap_or_default();
         facts.reports.insert(id.to_owned(), reports);
     }
     Ok(facts)

@@ -98,11 +98,13 @@ pub(crate) fn objections(
     policy: DisruptionPolicy,
 ) -> anyhow::Result<Vec<Objection>> {
     let facts = facts::read(cluster)?;
-    if let Some(conflict) = registry::conflict(&facts.cib, facts.now, &work.claims(), None) {
+    if let Some(conflict) =
+        registry::conflict(workloads_list::ALL, &facts.cib, facts.now, &work.claims(), None)
+    {
         return Ok(vec![conflict]);
     }
 
-    let seen = crm_guard::observe(&facts);
+    let seen = crm_guard::observe(workloads_list::ALL, &facts);
     let mut found =
         engine::first_objections(&intent(work.clone(), policy), &seen).map_err(error)?;
     found.retain(|objection| !objection.is_brief());
@@ -231,8 +233,14 @@ pub(crate) fn ensure_may_disrupt(
     let began = Instant::now();
     loop {
         let facts = facts::read(cluster)?;
-        let mut found = Vec::from_iter(registry::conflict(&facts.cib, facts.now, claims, None));
-        found.extend(crm_guard::observe(&facts).guard.objections(disruption));
+        let mut found = Vec::from_iter(registry::conflict(
+            workloads_list::ALL,
+            &facts.cib,
+            facts.now,
+            claims,
+            None,
+        ));
+        found.extend(crm_guard::observe(workloads_list::ALL, &facts).guard.objections(disruption));
         if policy.is_forced() {
             found.retain(|objection| !objection.yields_to_force());
         }
@@ -258,7 +266,7 @@ impl RestoreClaim {
     /// # Errors
     /// If another procedure is in progress.
     pub fn take(cluster: &mut Cluster, force: bool) -> anyhow::Result<RestoreClaim> {
-        match begin(cluster, &Work::Restore(Restore::default()), DisruptionPolicy::NOW) {
+        match begin(cluster, &Work::new(Restore::default()), DisruptionPolicy::NOW) {
             Err(error) if force && ErrorKind::of(&error) == Some(ErrorKind::Refused) => {
                 Ok(RestoreClaim(None))
             }

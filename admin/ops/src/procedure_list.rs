@@ -12,7 +12,7 @@ pub use crm_health::procedure::{Procedure, ProcedureState};
 pub(crate) fn all(cluster: &mut Cluster) -> anyhow::Result<Vec<Progress>> {
     match cluster.procedures()? {
         Some(all) => Ok(all.iter().filter_map(|json| Progress::decode(json)).collect()),
-        None => Ok(registry::all(&cluster.cib()?, Date::now().time())),
+        None => Ok(registry::all(workloads_list::ALL, &cluster.cib()?, Date::now().time())),
     }
 }
 

@@ -19,7 +19,9 @@ pub fn list(cib: &Doc) -> Vec<(String, String)> {
     let section = cib_model::section(cib.root(), "crm_config");
     let blocks = section.into_iter().flat_map(|s| s.children_named("cluster_property_set"));
     let blocks = blocks.filter(|block| {
-        !unconfirmed::is_holder(*block) && !marks::is_block(*block) && !registry::is_record(*block)
+        !unconfirmed::is_holder(*block)
+            && !marks::is_block(*block)
+            && !registry::is_record(workloads_list::ALL, *block)
     });
     let pairs = blocks.flat_map(|block| block.children_named("nvpair"));
     pairs.filter_map(|p| Some((p.attr("name")?.to_owned(), p.attr("value")?.to_owned()))).collect()

@@ -68,7 +68,11 @@ pub fn has_same_configuration(one: &Doc, other: &Doc) -> bool {
 /// Replaces the records of procedures with those in `source`, in the same places.
 pub(crate) fn copy_records(doc: &mut Doc, source: &Doc) {
     let Some(options) = cib_model::section(doc.root(), "crm_config").map(Node::id) else { return };
-    let old = doc.node(options).children().filter(|block| is_record(*block)).map(Node::id);
+    let old = doc
+        .node(options)
+        .children()
+        .filter(|block| is_record(workloads_list::ALL, *block))
+        .map(Node::id);
     for block in old.collect::<Vec<_>>() {
         doc.detach(block);
     }
@@ -76,7 +80,8 @@ pub(crate) fn copy_records(doc: &mut Doc, source: &Doc) {
     // From the last to the first, so that each finds its successor.
     let blocks =
         cib_model::section(source.root(), "crm_config").into_iter().flat_map(Node::children);
-    let records: Vec<Node<'_>> = blocks.filter(|block| is_record(*block)).collect();
+    let records: Vec<Node<'_>> =
+        blocks.filter(|block| is_record(workloads_list::ALL, *block)).collect();
     for record in records.into_iter().rev() {
         let next = record.next_sibling().and_then(|next| next.attr("id"));
         let next =

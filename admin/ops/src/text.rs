@@ -134,7 +134,7 @@ fn is_maintained(element: Node<'_>) -> bool {
     is_own
         || unconfirmed::is_holder(element)
         || marks::is_block(element)
-        || crm_procedures::registry::is_record(element)
+        || crm_procedures::registry::is_record(workloads_list::ALL, element)
 }
 
 /// Whether this kind of entry is a constraint.

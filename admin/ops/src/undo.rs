@@ -23,7 +23,7 @@ pub fn undone(now: &Doc, change: &Change) -> anyhow::Result<Doc> {
         )?;
         let mut patchset = Doc::parse(xml).context("the change's history entry is damaged")?;
         unconfirmed::leave_out(&mut patchset);
-        crm_procedures::registry::leave_out(&mut patchset);
+        crm_procedures::registry::leave_out(workloads_list::ALL, &mut patchset);
         Ok(patchset)
     };
     let undone = patch::undo(now, &read(&change.patch)?, &read(&change.reverse)?);

@@ -88,7 +88,10 @@ fn seconds(ms: u32) -> f64 {
 }
 
 fn observe(cib: &Doc) -> Vec<Service> {
-    crm_guard::observe_update(&Facts::hypothetical(Arc::new(cib.clone()), Date::now().time()))
+    crm_guard::observe_update(
+        workloads_list::ALL,
+        &Facts::hypothetical(Arc::new(cib.clone()), Date::now().time()),
+    )
 }
 
 /// The ids of the clones, bundles and resources in them.
@@ -169,7 +172,9 @@ pub fn plan(before: &Doc, after: &Doc, policy: &Policy) -> anyhow::Result<Planne
         let effects = change::effects(after);
         return Ok(Planned { staged: after.clone(), id: None, effects, warnings: Vec::new() });
     };
-    if let Some(conflict) = registry::conflict(before, Date::now().time(), &record.claims(), None) {
+    if let Some(conflict) =
+        registry::conflict(workloads_list::ALL, before, Date::now().time(), &record.claims(), None)
+    {
         return Err(crate::disruption::refusal(&[conflict]));
     }
     ensure_no_restart(before, &staged)?;

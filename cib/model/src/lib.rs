@@ -18,7 +18,6 @@ mod bans;
 mod cache;
 mod constraint;
 pub mod container;
-pub mod database;
 mod duration;
 pub mod exit;
 mod fence_agent;

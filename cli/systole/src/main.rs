@@ -168,7 +168,7 @@ fn with_log<E: Display>(
 fn daemon(args: cli_verbs::DaemonArgs) -> i32 {
     release_freed_memory();
 
-    let defaults = crm_daemon::Options::default();
+    let defaults = crm_daemon::Options::new(workloads_list::ALL);
     let options = crm_daemon::Options {
         config: args.config,
         state_dir: args.state_dir,
@@ -183,7 +183,7 @@ fn daemon(args: cli_verbs::DaemonArgs) -> i32 {
 
 /// Runs one of Pacemaker's daemons stand-alone.
 fn standalone_daemon(daemon: &cli_tools::Standalone) -> i32 {
-    let run_dir = crm_daemon::Options::default().run_dir;
+    let run_dir = crm_daemon::Options::new(workloads_list::ALL).run_dir;
     with_log(daemon.name, daemon.log.as_deref(), |log| {
         crm_daemon::run_standalone(daemon.name, &run_dir, log)
     })
@@ -191,7 +191,7 @@ fn standalone_daemon(daemon: &cli_tools::Standalone) -> i32 {
 
 /// The daemon of a remote node.
 fn remote(run_dir: Option<PathBuf>, port: Option<u16>, log_file: Option<&str>) -> i32 {
-    let defaults = crm_daemon::Options::default();
+    let defaults = crm_daemon::Options::new(workloads_list::ALL);
     let options = crm_daemon::Options { run_dir: run_dir.unwrap_or(defaults.run_dir), ..defaults };
     // In a container, this may be PID 1.
     if let Err(error) = crm_daemon::fork_if_init() {

@@ -13,13 +13,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
+use application_workload::application::history::History;
+use application_workload::application::{self, Definition};
 use cib_model::container::{NETWORKS, PAYLOAD, VOLUMES};
 use cib_store::disk::{self, Change, Tail};
 use cib_xml::{Doc, Style};
 use common_fs::format::{RUN, STATE};
 use crm_daemon::CibFiles;
-use crm_procedures::application::history::History;
-use crm_procedures::application::{self, Definition};
 use crm_procedures::record;
 use resource_agents_agents::container_spec::{Network, Payload, Volume};
 use serde_json::Value;
@@ -430,7 +430,8 @@ fn procedures_and_their_results_open_whole() {
         println!("{}", recorded.display());
         let cib = Doc::parse(&read(recorded.join("procedures.xml"))).unwrap();
 
-        let records: Vec<_> = record::read(&cib).map(|(_, record)| record.unwrap()).collect();
+        let records: Vec<_> =
+            record::read(workloads_list::ALL, &cib).map(|(_, record)| record.unwrap()).collect();
         let stored = stored_values(&cib, "-secret-state");
         assert_eq!(stored.len(), 1);
         assert!(contains(&serde_json::to_value(records).unwrap(), &stored.into()));

@@ -1,6 +1,5 @@
 //! The main loop.
 
-mod database_preflight;
 mod effects;
 mod feeding;
 mod full_disk;
@@ -8,6 +7,7 @@ mod ignored_settings;
 mod library_clients;
 mod load;
 mod own_bmc;
+mod preflight;
 mod readiness;
 mod reboot_worker;
 mod requests;
@@ -49,9 +49,9 @@ use crate::storage::attributes::AttributeFile;
 use crate::storage::cib::CibFiles;
 use crate::storage::incidents::Incidents;
 use crate::{Options, ipc};
-use database_preflight::Preflight;
 use ignored_settings::IgnoredSettings;
 use load::LoadMeter;
+use preflight::Preflight;
 use reboot_worker::RebootWorker;
 use vip_watcher::Vips;
 
@@ -98,7 +98,7 @@ struct Daemon {
     incidents: Incidents,
     agents: Agents,
     vips: Vips,
-    preflight: Preflight,
+    preflights: Vec<Preflight>,
     readiness: readiness::ReadinessJobs,
     remote_nodes: RemoteNodes,
     clock: Clock,
@@ -150,7 +150,9 @@ impl Daemon {
             }
             self.reboot_worker.update(&self.node);
             self.check_health();
-            self.preflight.update(&self.node);
+            for preflight in &mut self.preflights {
+                preflight.update(&self.node);
+            }
             let beat = self.beat_interval();
             let wait =
                 self.node.poll_timeout().map_or(beat, |at| at.since(self.clock.now()).min(beat));

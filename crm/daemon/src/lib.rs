@@ -24,6 +24,7 @@ mod storage;
 
 use std::path::PathBuf;
 
+use crm_procedures::Workloads;
 use membership_base::{PROTOCOL, Versions};
 
 pub use crm_logging::Log;
@@ -52,10 +53,12 @@ pub struct Options {
     pub versions: Versions,
     /// The version that the daemon reports to tools.
     pub build: &'static str,
+    pub workloads: Workloads,
 }
 
-impl Default for Options {
-    fn default() -> Options {
+impl Options {
+    /// The default paths.
+    pub fn new(workloads: Workloads) -> Options {
         let run_dir = std::env::var_os("SYSTOLE_RUN_DIR").unwrap_or_else(|| "/run/systole".into());
         Options {
             config: "/etc/corosync/corosync.conf".into(),
@@ -65,6 +68,7 @@ impl Default for Options {
             on_corosync: false,
             versions: PROTOCOL,
             build: env!("CARGO_PKG_VERSION"),
+            workloads,
         }
     }
 }

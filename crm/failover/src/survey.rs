@@ -6,7 +6,7 @@ use cib_model::reachability::{self, Unreachable};
 use cib_model::{INFINITY, ResourceKind, Role, exit_status_text};
 use crm_readiness::{Check, Requirement, Results, Verdict};
 use crm_scheduler::overview::{NodeSort, Overview};
-use database_replication::names;
+use crm_service::UNREADY;
 
 use crate::prerequisites::{PREREQUISITES_MAX, Prerequisites, may_provide};
 use crate::requirements::{self, Mode};
@@ -176,7 +176,7 @@ impl<'a> Survey<'a> {
         let id = &*self.view.resources[service.placed[0]].def.id;
         if service.nodes.contains(&node) {
             // The standby of a database is active, and may still be unable to take over.
-            let attribute = names::unready(id);
+            let attribute = format!("{UNREADY}{id}");
             let verdict = host.attrs.iter().find(|(name, _)| **name == *attribute);
             return verdict.map_or(Candidate::Active, |(_, reason)| unready_standby(reason));
         }
@@ -319,10 +319,9 @@ pub(crate) fn recorded(view: &Overview) -> BTreeMap<(&str, usize), Candidate> {
             }
         }
     }
-    let unready = names::unready("");
     for (node, host) in view.nodes.iter().enumerate() {
         for (name, value) in &host.attrs {
-            if let Some(id) = name.strip_prefix(&unready) {
+            if let Some(id) = name.strip_prefix(UNREADY) {
                 found.insert((id, node), unready_standby(value));
             }
             if let Some(id) = name.strip_prefix(cib_model::not_ready::ATTRIBUTE) {

@@ -12,7 +12,7 @@ use crm_health::ClusterState;
 use crm_procedures::guard::{Disruption, Guard, Interruption, Objection, Rule};
 use crm_procedures::kinds::NEVER;
 use crm_procedures::pause::Pause;
-use crm_procedures::{Facts, edit};
+use crm_procedures::{Facts, Workloads, edit};
 use crm_scheduler::{Change, PlanFlags, disruption, schedule_model};
 use crm_service::{Mode, Service};
 use membership_base::mutant::{Mutant, mutant};
@@ -26,17 +26,17 @@ pub struct Verdict {
 }
 
 /// Whether a change of this CIB can meet an objection. If not, the facts need not be collected.
-pub fn may_object(cib: &Doc) -> bool {
-    disruption::is_guarded(cib) || crm_health::workloads::has_services(cib)
+pub fn may_object(workloads: Workloads, cib: &Doc) -> bool {
+    disruption::is_guarded(cib) || !workloads.services(cib).is_empty()
 }
 
 /// Checks an operator's change from the CIB in `facts` to `after`.
-pub fn check_change(mut facts: Facts, after: &Doc) -> Verdict {
+pub fn check_change(workloads: Workloads, mut facts: Facts, after: &Doc) -> Verdict {
     if mutant(Mutant::BlindGuard) {
         facts.reports.clear();
     }
     let after = Arc::new(Model::from_doc(&Arc::new(after.clone()), facts.now));
-    Checker::new(facts).check_model(&after)
+    Checker::new(workloads, facts).check_model(&after)
 }
 
 /// The guard of one state of the cluster.
@@ -61,8 +61,8 @@ impl Guard for Checker {
             Disruption::Change(change) => self.check_model(&self.model_after(change)).objections,
             Disruption::Drain { node } => self.check_drain(node),
             Disruption::TakeDown { node } => Vec::from_iter(self.check_node(node)),
-            Disruption::Server { database, node, interruption } => {
-                self.check_server(database, node, *interruption)
+            Disruption::Server { service, node, interruption } => {
+                self.check_server(service, node, *interruption)
             }
         }
     }
@@ -74,8 +74,8 @@ impl Guard for Checker {
 }
 
 impl Checker {
-    pub(crate) fn new(facts: Facts) -> Checker {
-        Checker(ClusterState::of(facts))
+    pub(crate) fn new(workloads: Workloads, facts: Facts) -> Checker {
+        Checker(ClusterState::of(workloads, facts))
     }
 
     /// A change that cannot be made disrupts nothing.

@@ -11,7 +11,7 @@ mod observe;
 use cib_model::update::Service;
 use crm_procedures::guard::{self, Disruption, Guard, Objection};
 use crm_procedures::job::{Job, Round};
-use crm_procedures::{Facts, record, update};
+use crm_procedures::{Facts, Workloads, record, update};
 
 use self::check::Checker;
 
@@ -22,22 +22,22 @@ pub use observe::observe;
 pub fn run(job: &Job) -> Round {
     let mut round = Round::default();
     if record::blocks(&job.facts.cib).next().is_some() {
-        round = job.decide(&observe(&job.facts));
+        round = job.decide(&observe(job.workloads, &job.facts));
     }
     if cib_model::update::is_in_progress(job.facts.cib.root()) {
-        round.services = observe_update(&job.facts);
+        round.services = observe_update(job.workloads, &job.facts);
     }
     round
 }
 
 /// The state of the resources in a rolling update. The objections to switching the next instance are its hold.
-pub fn observe_update(facts: &Facts) -> Vec<Service> {
+pub fn observe_update(workloads: Workloads, facts: &Facts) -> Vec<Service> {
     let mut services = crm_scheduler::update::observe(&facts.cib, facts.now);
     let mut cluster = None;
 
     // An instance with a hold is left for later, so each objection may bring up another one.
     while let Some((name, change)) = update::next_switch(&facts.cib, &services) {
-        let cluster = cluster.get_or_insert_with(|| Checker::new(facts.clone()));
+        let cluster = cluster.get_or_insert_with(|| Checker::new(workloads, facts.clone()));
         let mut objections = cluster.objections(&Disruption::Change(change));
         objections.retain(Objection::yields_to_force);
 

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use cib_model::{ResourceKind, Role, base_name, parse_op_key, parse_score};
 use crm_failover::promotion::{self, Occasion};
 use crm_failover::services;
-use crm_health::{ClusterState, workloads};
-use crm_procedures::Facts;
-use crm_procedures::database::Database;
+use crm_health::ClusterState;
 use crm_procedures::observation::{FailedOperation, Instance, Observation};
 use crm_procedures::redundancy::{Measure, Redundancy};
+use crm_procedures::replicated::Replicated;
+use crm_procedures::{Facts, Workloads};
 use crm_scheduler::overview::{NodeSort, NodeView, Overview, RscView};
 use crm_scheduler::{PlanFlags, schedule_model};
 
@@ -18,8 +18,8 @@ use crate::check::Checker;
 /// The id of each primitive, with its own and those of the resources that contain it.
 type Lineages<'a> = BTreeMap<&'a str, Vec<String>>;
 
-pub fn observe(facts: &Facts) -> Observation<'_> {
-    let cluster = Checker::new(facts.clone());
+pub fn observe(workloads: Workloads, facts: &Facts) -> Observation<'_> {
+    let cluster = Checker::new(workloads, facts.clone());
     let view = &cluster.view;
     let lineages = primitives(view).map(|(ix, rsc)| (&*rsc.def.id, lineage(view, ix))).collect();
     let name = |node: &NodeView| node.name.to_string();
@@ -33,20 +33,19 @@ pub fn observe(facts: &Facts) -> Observation<'_> {
         instances: instances(&cluster),
         busy: busy(&cluster, &lineages),
         failures: failures(view, &lineages),
-        databases: databases(&cluster),
+        replicated: replicated(&cluster),
         services: cluster.services.clone(),
         redundancy: redundancy(&cluster),
         guard: Box::new(cluster),
     }
 }
 
-/// The databases, for the procedures that work on their servers.
-fn databases(cluster: &ClusterState) -> BTreeMap<String, Database> {
+fn replicated(cluster: &ClusterState) -> BTreeMap<String, Replicated> {
     let mut found = BTreeMap::new();
-    for (id, _) in cib_model::database::databases(&cluster.cib) {
-        let mut database = workloads::database(cluster, &cluster.view, id);
-        database.barred.extend(promotion::barred(&cluster.view, id, Occasion::Switchover));
-        found.insert(id.to_owned(), database);
+    for service in &cluster.services {
+        let id = &service.id;
+        let barred = promotion::barred(&cluster.view, id, Occasion::Switchover);
+        found.insert(id.clone(), Replicated { barred, ..cluster.replicated(id) });
     }
     found
 }

@@ -10,13 +10,14 @@ use std::sync::Arc;
 use cib_model::Time;
 use cib_xml::{Doc, Style};
 use crm_api::{Info, Membership, ProcedureOrder, exit};
-use crm_procedures::database::best_standby;
 use crm_procedures::guard::{Disruption, Interruption, Rule};
 use crm_procedures::job::{Job, Timers};
-use crm_procedures::kinds::{NEVER, Restart, Settings, Switchover, Work};
+use crm_procedures::kinds::{NEVER, Restart, Work};
 use crm_procedures::pause::Pause;
 use crm_procedures::{Facts, Intent, State, edit, orders, record, registry};
 use database_replication::{Position, Report};
+use database_workload::database::best_standby;
+use database_workload::{Settings, Switchover};
 use membership_base::{Instant, NodeId};
 
 const NOW: Time = Time { seconds: 1_700_000_000, offset: 0 };
@@ -71,17 +72,22 @@ fn database(copies: u32, attributes: &str) -> Facts {
             is_candidate: true,
             ..Report::default()
         };
-        facts.reports.entry("pg".to_owned()).or_default().insert(node.to_owned(), report);
+        facts.reports.entry("pg".to_owned()).or_default().insert(node.to_owned(), report.encode());
     }
     facts
 }
 
 fn rules(facts: &Facts, disruption: &Disruption) -> Vec<Rule> {
-    crm_guard::observe(facts).guard.objections(disruption).iter().map(|one| one.rule).collect()
+    crm_guard::observe(workloads_list::ALL, facts)
+        .guard
+        .objections(disruption)
+        .iter()
+        .map(|one| one.rule)
+        .collect()
 }
 
 fn server(node: &str, interruption: Interruption) -> Disruption {
-    Disruption::Server { database: "pg".to_owned(), node: node.to_owned(), interruption }
+    Disruption::Server { service: "pg".to_owned(), node: node.to_owned(), interruption }
 }
 
 /// A reboot or drill, `node standby`, a rolling restart, and a rebuild.
@@ -108,7 +114,7 @@ fn a_standby_that_commits_need_is_not_stopped_in_any_way() {
 #[test]
 fn the_only_streaming_standby_is_not_restarted() {
     let mut facts = database(1, "");
-    facts.reports.get_mut("pg").unwrap().insert("b".to_owned(), Report::default());
+    facts.reports.get_mut("pg").unwrap().insert("b".to_owned(), Report::default().encode());
     assert_eq!(rules(&facts, &server("c", Interruption::Restart)), [Rule::Replication]);
     assert_eq!(rules(&facts, &server("b", Interruption::Restart)), []);
 }
@@ -116,9 +122,9 @@ fn the_only_streaming_standby_is_not_restarted() {
 #[test]
 fn a_plain_command_does_not_stop_the_only_streaming_standby() {
     let standby = |facts: &Facts, node: &str| -> Vec<Rule> {
-        assert!(crm_guard::may_object(&facts.cib));
+        assert!(crm_guard::may_object(workloads_list::ALL, &facts.cib));
         let after = edit::after(&facts.cib, &edit::standby(&facts.cib, node, true)).unwrap();
-        crm_guard::check_change(facts.clone(), &after)
+        crm_guard::check_change(workloads_list::ALL, facts.clone(), &after)
             .objections
             .iter()
             .map(|one| one.rule)
@@ -127,14 +133,13 @@ fn a_plain_command_does_not_stop_the_only_streaming_standby() {
     assert_eq!(standby(&database(1, ""), "c"), []);
 
     let mut broken = database(1, "");
-    broken.reports.get_mut("pg").unwrap().insert("b".to_owned(), Report::default());
+    broken.reports.get_mut("pg").unwrap().insert("b".to_owned(), Report::default().encode());
     assert_eq!(standby(&broken, "c"), [Rule::Replication]);
     assert_eq!(standby(&broken, "b"), []);
 
     let mut cut_off = database(1, "");
     for node in ["b", "c"] {
-        let report = cut_off.reports.get_mut("pg").unwrap().get_mut(node).unwrap();
-        report.state = database_replication::State::Detached;
+        databases::report(&mut cut_off, node).state = database_replication::State::Detached;
     }
     assert_eq!(standby(&cut_off, "a"), [], "its commits are blocked, and a standby can take over");
 
@@ -165,7 +170,8 @@ fn a_node_stays_up_if_quorum_needs_it_or_another_is_missing() {
 }
 
 fn order(facts: &mut Facts, order: &ProcedureOrder) -> Result<(), orders::Refusal> {
-    let (operation, _) = orders::execute(&facts.cib, facts.now, "root", order)?;
+    let (operation, _) =
+        orders::execute(workloads_list::ALL, &facts.cib, facts.now, "root", order)?;
     facts.cib = Arc::new(edit::after(&facts.cib, &operation).unwrap());
     Ok(())
 }
@@ -177,7 +183,12 @@ fn begin(facts: &mut Facts, work: Work) -> Result<(), orders::Refusal> {
 /// Each round is made by a new DC.
 fn run_rounds(facts: &mut Facts, count: usize) {
     for _ in 0..count {
-        let job = Job { facts: facts.clone(), now: Instant(0), timers: Timers::new() };
+        let job = Job {
+            workloads: workloads_list::ALL,
+            facts: facts.clone(),
+            now: Instant(0),
+            timers: Timers::new(),
+        };
         for write in crm_guard::run(&job).writes {
             facts.cib = Arc::new(edit::after(&facts.cib, &write.operation).unwrap());
             assert!(
@@ -195,9 +206,8 @@ fn configuration(facts: &Facts) -> String {
 #[test]
 fn a_conflicting_procedure_is_refused_with_the_name_of_the_first() {
     let mut facts = database(1, "");
-    begin(&mut facts, Work::Restart(Restart::new("pg-clone", true, 60))).unwrap();
-    let (code, reason) =
-        begin(&mut facts, Work::Switchover(Switchover::new("pg", "b"))).unwrap_err();
+    begin(&mut facts, Work::new(Restart::new("pg-clone", true, 60))).unwrap();
+    let (code, reason) = begin(&mut facts, Work::new(Switchover::new("pg", "b"))).unwrap_err();
     assert_eq!(code, exit::UNSAFE);
     assert!(reason.contains("a rolling restart of pg-clone is in progress"), "{reason}");
 }
@@ -207,7 +217,7 @@ fn an_old_record_is_undone_and_leaves_only_a_bounded_result() {
     let mut facts = database(1, "");
     let before = configuration(&facts);
     for _ in 0..20 {
-        begin(&mut facts, Work::Restart(Restart::new("pg", false, 60))).unwrap();
+        begin(&mut facts, Work::new(Restart::new("pg", false, 60))).unwrap();
         run_rounds(&mut facts, 1);
         assert!(configuration(&facts).contains("pg-restart"));
 
@@ -223,15 +233,15 @@ fn an_old_record_is_undone_and_leaves_only_a_bounded_result() {
 fn a_record_is_masked_and_can_be_removed_if_it_is_damaged() {
     let mut facts = database(1, "");
     let settings = vec![("app.key".to_owned(), Some("hunter2".to_owned()))];
-    begin(&mut facts, Work::Settings(Settings::new("pg", [].into(), settings, true))).unwrap();
+    begin(&mut facts, Work::new(Settings::new("pg", [].into(), settings, true))).unwrap();
 
     cib_model::redaction::document(Arc::make_mut(&mut facts.cib), &cib_model::is_secret_name);
     assert!(!configuration(&facts).contains("hunter2"));
-    let damaged = registry::in_progress(&facts.cib, NOW).remove(0);
+    let damaged = registry::in_progress(workloads_list::ALL, &facts.cib, NOW).remove(0);
     assert!(damaged.summary.contains("damaged") && damaged.claims.is_exclusive, "{damaged:?}");
 
     order(&mut facts, &ProcedureOrder::Cancel(damaged.id)).unwrap();
-    assert_eq!(registry::in_progress(&facts.cib, NOW), []);
+    assert_eq!(registry::in_progress(workloads_list::ALL, &facts.cib, NOW), []);
 }
 
 #[test]
@@ -246,10 +256,14 @@ fn a_switchover_that_a_constraint_prevents_is_refused_at_once() {
         let xml = facts.cib.root().to_xml(Style::Compact).replace("<constraints/>", &constraints);
         facts.cib = Arc::new(Doc::parse(&xml).unwrap());
 
-        let pg = crm_guard::observe(&facts).databases["pg"].clone();
+        let pg = database_workload::database::find(
+            &crm_guard::observe(workloads_list::ALL, &facts),
+            "pg",
+        )
+        .unwrap();
         assert_eq!(best_standby(&pg.reports["a"], &pg.reports, &pg.barred), best);
 
-        begin(&mut facts, Work::Switchover(Switchover::new("pg", "b"))).unwrap();
+        begin(&mut facts, Work::new(Switchover::new("pg", "b"))).unwrap();
         run_rounds(&mut facts, 3);
         let result = record::results(&facts.cib).next().unwrap();
         assert_eq!(result.state, State::Failed);
@@ -260,7 +274,7 @@ fn a_switchover_that_a_constraint_prevents_is_refused_at_once() {
 #[test]
 fn a_new_dc_continues_a_step_that_has_taken_hours() {
     let mut facts = database(1, "");
-    begin(&mut facts, Work::Restart(Restart::new("pg", false, 86_400))).unwrap();
+    begin(&mut facts, Work::new(Restart::new("pg", false, 86_400))).unwrap();
     run_rounds(&mut facts, 1);
 
     for _ in 0..9 {
@@ -268,6 +282,7 @@ fn a_new_dc_continues_a_step_that_has_taken_hours() {
         run_rounds(&mut facts, 1);
     }
 
-    let (_, record) = record::read(&facts.cib).next().expect("it is still in progress");
+    let (_, record) =
+        record::read(workloads_list::ALL, &facts.cib).next().expect("it is still in progress");
     assert_eq!(record.unwrap().failure, None);
 }

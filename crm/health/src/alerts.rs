@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 
 use cib_model::UnresolvedProblem;
 use crm_alerts::Findings;
-use crm_procedures::Facts;
+use crm_procedures::{Facts, Workloads};
 use crm_scheduler::overview::{Overview, reported_problems};
 use crm_service::{Code, Problem, Severity};
 
 use crate::state::ClusterState;
 use crate::status::{Note, Resource, Status};
 
-pub fn findings(facts: Facts) -> Findings {
-    let cluster = ClusterState::of(facts);
+pub fn findings(workloads: Workloads, facts: Facts) -> Findings {
+    let cluster = ClusterState::of(workloads, facts);
     let status = Status::of(&cluster);
     let unresolved = unresolved(&cluster, &status);
 

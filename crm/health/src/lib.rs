@@ -18,12 +18,12 @@ pub mod failover;
 pub mod outage;
 pub mod procedure;
 pub mod readiness;
+mod replicated;
 pub mod risks;
 pub mod serving;
 mod state;
 pub mod status;
 mod time;
-pub mod workloads;
 
 pub use crm_procedures::Facts;
 pub use state::ClusterState;

@@ -1,8 +1,10 @@
 //! Procedures of all kinds, as users see them.
 
-use crm_procedures::{Facts, Progress, State, registry};
+use crm_procedures::{Progress, State, registry};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+use crate::state::ClusterState;
 
 /// Planned work of several steps.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -90,9 +92,9 @@ impl From<Progress> for Procedure {
 }
 
 /// The procedures in progress that the CIB shows, and the user's own.
-pub(crate) fn in_progress(facts: &Facts) -> Vec<Procedure> {
-    let mut found = registry::in_progress(&facts.cib, facts.now);
-    for progress in facts.own_procedures.iter().filter_map(|json| Progress::decode(json)) {
+pub(crate) fn in_progress(cluster: &ClusterState) -> Vec<Procedure> {
+    let mut found = registry::in_progress(cluster.workloads, &cluster.cib, cluster.now);
+    for progress in cluster.own_procedures.iter().filter_map(|json| Progress::decode(json)) {
         let is_known = found.iter().any(|known| known.id == progress.id);
         if !is_known && !progress.state.has_ended() {
             found.push(progress);

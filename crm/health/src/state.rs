@@ -5,15 +5,17 @@ use std::sync::Arc;
 
 use cib_model::Model;
 use crm_failover::services;
-use crm_procedures::{Facts, takeover};
+use crm_procedures::replicated::Replicated;
+use crm_procedures::{Facts, Workloads, takeover};
 use crm_scheduler::overview::{NodeSort, NodeView, Overview, RscView, overview};
 use crm_service::Service;
 
 use crate::outage::{self, Outage};
-use crate::workloads;
+use crate::replicated;
 
 /// The input of every verdict.
 pub struct ClusterState {
+    pub workloads: Workloads,
     pub facts: Facts,
     pub model: Arc<Model>,
     pub view: Overview,
@@ -32,17 +34,22 @@ impl Deref for ClusterState {
 }
 
 impl ClusterState {
-    pub fn of(facts: Facts) -> ClusterState {
+    pub fn of(workloads: Workloads, facts: Facts) -> ClusterState {
         let model = Arc::new(Model::from_doc(&facts.cib, facts.now));
         let view = overview(Arc::clone(&model), facts.now);
-        let services = workloads::summaries(&facts, &view);
+        let services = replicated::summaries(workloads, &facts, &view);
         let outages = outage::present(&facts);
-        ClusterState { facts, model, view, services, outages }
+        ClusterState { workloads, facts, model, view, services, outages }
     }
 
     /// The replicated service whose primitive has this id.
     pub fn service(&self, id: &str) -> Option<&Service> {
         self.services.iter().find(|service| service.id == id)
+    }
+
+    /// What the workload of a replicated service reads its state from.
+    pub fn replicated(&self, id: &str) -> Replicated {
+        replicated::read(&self.facts, &self.view, id)
     }
 
     /// The instances of a primitive.

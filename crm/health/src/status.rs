@@ -511,7 +511,10 @@ mod tests {
     use super::*;
 
     fn state_of(info: Info, cib: Doc) -> ClusterState {
-        ClusterState::of(Facts::new(info, Arc::new(cib), Time::from_epoch(1_700_000_000)))
+        ClusterState::of(
+            crm_procedures::Workloads::NONE,
+            Facts::new(info, Arc::new(cib), Time::from_epoch(1_700_000_000)),
+        )
     }
 
     fn view_of(cib: Doc) -> Overview {

@@ -3,13 +3,12 @@
 use cib_store::acl::AclView;
 use crm_api::{Response, exit};
 use crm_fencer::{Record, State};
-
-use crate::database_access::DatabaseAccess;
+use crm_procedures::workload::Access;
 
 /// Removes the parts of a response that the user may not see.
 pub(crate) fn readable_part(
     view: &AclView,
-    databases: &DatabaseAccess<'_>,
+    rules: &[Box<dyn Access + '_>],
     response: Response,
 ) -> Response {
     if matches!(view, AclView::All) {
@@ -21,7 +20,9 @@ pub(crate) fn readable_part(
             for (name, node, value) in all {
                 if view.sees_attribute(&node, &name) {
                     visible.push((name, node, value));
-                } else if let Some(value) = databases.visible(&name, value) {
+                } else if let Some(value) =
+                    rules.iter().find_map(|access| access.visible(&name, &value))
+                {
                     visible.push((name, node, value));
                 }
             }

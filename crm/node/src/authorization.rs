@@ -5,8 +5,7 @@ use cib_store::acl::{self, StatePart};
 use cib_xml::Doc;
 use crm_api::{Request, Response, exit};
 use crm_attributes::Dampening;
-
-use crate::database_access::{DatabaseAccess, is_report, is_unusable_password, is_unused_password};
+use crm_procedures::Workloads;
 
 /// Whether a user may make a request.
 #[derive(Debug)]
@@ -25,7 +24,12 @@ pub(crate) fn is_restricted(cib: &Doc, who: &Requester) -> bool {
 }
 
 /// Authorizes any request, whether the node or its driver answers it.
-pub(crate) fn authorize(cib: &Doc, who: &Requester, request: &Request) -> Authorization {
+pub(crate) fn authorize(
+    workloads: Workloads,
+    cib: &Doc,
+    who: &Requester,
+    request: &Request,
+) -> Authorization {
     use Authorization::{Allowed, Denied, SubjectToAcls};
     let require =
         |is_met: bool, what: &str| if is_met { Allowed } else { Denied(denial(who, what)) };
@@ -37,8 +41,10 @@ pub(crate) fn authorize(cib: &Doc, who: &Requester, request: &Request) -> Author
     match request {
         // Even without `enable-acl`, other users' requests have a cost limit, which a dry run checks.
         Request::Cib { .. } => acls_if(acl::required(who)),
-        // With its reports filtered out, a running database would look stopped.
-        Request::QueryAttributes { name: Some(name), .. } if is_report(name) => {
+        // With its reports filtered out, a replicated service would look stopped.
+        Request::QueryAttributes { name: Some(name), .. }
+            if workloads.reported_in(name).is_some() =>
+        {
             acls_if(is_restricted(cib, who))
         }
         // ACLs filter the responses and events.
@@ -84,29 +90,38 @@ pub(crate) fn authorize(cib: &Doc, who: &Requester, request: &Request) -> Author
         | Request::StopWaitingForCib
         | Request::DismissCibLosses
         | Request::Reload { .. } => require(is_root, "make this request: it is restricted to root"),
-        Request::KeepSecret(change) if is_unused_password(cib, &change.place) => {
+        Request::KeepSecret(change) if workloads.is_unused_secret(cib, &change.place) => {
             acls_if(is_restricted(cib, who))
         }
-        Request::KeepSecret(change) if is_root && is_unusable_password(cib, change) => {
-            let reason = format!("{} must be one line without control characters", change.place);
-            Denied(Response::Failed { code: exit::DATAERR, reason })
+        Request::KeepSecret(change) if is_root => {
+            match workloads.iter().find_map(|workload| workload.objection_to_secret(cib, change)) {
+                Some(reason) => Denied(Response::Failed { code: exit::DATAERR, reason }),
+                None => Allowed,
+            }
         }
-        Request::KeepSecret(_) => require(is_root, "change secrets: root is required"),
+        Request::KeepSecret(_) => Denied(denial(who, "change secrets: root is required")),
     }
 }
 
 /// Evaluates the ACLs for a request that is not itself a CIB change. The user needs write access to the
 /// parts of the status that it affects.
-pub(crate) fn check_acls(cib: &Doc, who: &Requester, request: &Request) -> Result<(), Response> {
+pub(crate) fn check_acls(
+    workloads: Workloads,
+    cib: &Doc,
+    who: &Requester,
+    request: &Request,
+) -> Result<(), Response> {
     let may = |node: Option<&str>, part| acl::may_write_state(cib, who, node, part);
-    let databases = DatabaseAccess::of(cib, who);
-    check_database_acls(&databases, request).map_err(|what| denial(who, what))?;
+    let rules = workloads.access(cib, who);
+    for access in &rules {
+        access.check(request).map_err(|what| denial(who, what))?;
+    }
 
     let is_permitted = match request {
         Request::QueryAttributes { .. } => true,
-        Request::KeepSecret(change) => is_unused_password(cib, &change.place),
+        Request::KeepSecret(change) => workloads.is_unused_secret(cib, &change.place),
         Request::UpdateAttributes(updates) => updates.iter().all(|update| {
-            if databases.may_write(&update.name) == Some(true) {
+            if rules.iter().any(|access| access.grants_attribute(&update.name)) {
                 return true;
             }
             // These properties apply to the attribute on all nodes.
@@ -129,34 +144,6 @@ pub(crate) fn check_acls(cib: &Doc, who: &Requester, request: &Request) -> Resul
     let what = "make this request: it requires an ACL (acl_permission) that grants write access to the \
         affected part of the status section";
     if is_permitted { Ok(()) } else { Err(denial(who, what)) }
-}
-
-/// The error says what the user may not do.
-fn check_database_acls(
-    databases: &DatabaseAccess<'_>,
-    request: &Request,
-) -> Result<(), &'static str> {
-    const READ: &str = "view the state of this database: it requires read access to its primitive, to \
-        crm_config and to the status section";
-    const WRITE: &str = "manage this database: it requires write access to its primitive, or to the \
-        resources section for a new one";
-
-    let is_denied = |name: &str| databases.may_write(name) == Some(false);
-    match request {
-        Request::QueryAttributes { name: Some(name), .. }
-            if databases.readable_database(name).is_none() =>
-        {
-            Err(READ)
-        }
-        Request::UpdateAttributes(updates)
-            if updates.iter().any(|update| is_denied(&update.name)) =>
-        {
-            Err(WRITE)
-        }
-        Request::ClearAttributes { prefix, .. } if !databases.may_clear(prefix) => Err(WRITE),
-        Request::KeepSecret(_) if !databases.may_create() => Err(WRITE),
-        _ => Ok(()),
-    }
 }
 
 fn denial(who: &Requester, what: &str) -> Response {

@@ -13,7 +13,6 @@
 mod acl_filter;
 mod authorization;
 mod cib;
-mod database_access;
 mod driver;
 mod history;
 mod host_waits;
@@ -54,6 +53,8 @@ pub use watchdog::lease::WatchdogOrder;
 
 /// A node's startup parameters.
 pub struct Setup {
+    /// The workloads whose procedures and services the node can read.
+    pub workloads: crm_procedures::Workloads,
     /// This node.
     pub local: NodeId,
     /// All configured nodes with their names; contains the local one.

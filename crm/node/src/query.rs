@@ -15,13 +15,14 @@ use cib_store::acl::AclView;
 use cib_store::{Context, Operation, Requester, StoreError};
 use cib_xml::{Doc, Style};
 use crm_api::{Request, Response};
+use crm_procedures::Workloads;
 
 use crate::acl_filter::readable_part;
 use crate::authorization::check_acls;
-use crate::database_access::DatabaseAccess;
 
 /// A query from a tool.
 pub struct Query {
+    pub(crate) workloads: Workloads,
     pub(crate) who: Requester,
     pub(crate) asked: Asked,
 }
@@ -62,11 +63,11 @@ impl Query {
     /// Evaluates the query against a CIB. Takes at most a fraction of a second for a user who is subject to
     /// ACLs, and up to several seconds for others.
     pub fn answer(self, cib: &Doc) -> Answer {
-        let Query { who, asked } = self;
+        let Query { workloads, who, asked } = self;
         Answer(match asked {
             Asked::PartOf(response) => {
-                let databases = DatabaseAccess::of(cib, &who);
-                Outcome::Reply(readable_part(&AclView::of(cib, &who), &databases, response))
+                let rules = workloads.access(cib, &who);
+                Outcome::Reply(readable_part(&AclView::of(cib, &who), &rules, response))
             }
             Asked::Cib { operation: Operation::Query { target, no_children, paths }, .. } => {
                 let found = cib_store::query(cib, &who, &target, no_children, paths);
@@ -77,7 +78,7 @@ impl Query {
                 Ok(()) => Outcome::Change { who, operation, force },
                 Err(error) => Outcome::Reply(refusal(error)),
             },
-            Asked::Act(request) => match check_rights(cib, &who, &request) {
+            Asked::Act(request) => match check_rights(workloads, cib, &who, &request) {
                 Ok(()) => Outcome::Act { who, request },
                 Err(denial) => Outcome::Reply(denial),
             },
@@ -86,13 +87,20 @@ impl Query {
 }
 
 /// The DC takes the steps of a procedure with its own rights, so the user must be allowed to take them too.
-fn check_rights(cib: &Doc, who: &Requester, request: &Request) -> Result<(), Response> {
-    let Request::OrderProcedure(order) = request else { return check_acls(cib, who, request) };
-    let steps = crm_procedures::orders::rights(cib, &who.user, order);
+fn check_rights(
+    workloads: Workloads,
+    cib: &Doc,
+    who: &Requester,
+    request: &Request,
+) -> Result<(), Response> {
+    let Request::OrderProcedure(order) = request else {
+        return check_acls(workloads, cib, who, request);
+    };
+    let steps = crm_procedures::orders::rights(workloads, cib, &who.user, order);
     for step in steps.map_err(|(code, reason)| Response::Failed { code, reason })? {
         match &step {
             Request::Cib { operation, .. } => attempt(cib, who, operation).map_err(refusal)?,
-            other => check_acls(cib, who, other)?,
+            other => check_acls(workloads, cib, who, other)?,
         }
     }
     Ok(())

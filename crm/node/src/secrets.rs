@@ -237,7 +237,7 @@ impl Secrets {
         self.synced = Some(seen);
 
         let mut places = marked(cx.store.doc(), cx.time);
-        places.extend(crm_procedures::deployments::secrets(cx.store.doc()));
+        places.extend(crm_procedures::demands::secrets(cx.setup.workloads, cx.store.doc()));
         self.recent.retain(|_, until| *until > cx.now);
         places.extend(self.recent.keys().cloned());
         places.sort();

@@ -137,6 +137,7 @@ impl Cluster {
             nodes.insert(NodeId(n), hosts[n as usize - 1].to_owned());
         }
         let setup = Setup {
+            workloads: workloads_list::ALL,
             local: NodeId(n),
             nodes,
             unnamed,

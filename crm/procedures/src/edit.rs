@@ -50,7 +50,7 @@ pub(crate) fn only_if(predicate: &str, operation: Operation) -> Operation {
 }
 
 /// Merges an element into the one with the same id in a section.
-pub(crate) fn modify(section: &str, element: &Doc, allow_create: bool) -> Operation {
+pub fn modify(section: &str, element: &Doc, allow_create: bool) -> Operation {
     let target = Target::Section(section.to_owned());
     Operation::Modify { target, xml: element.to_compact_xml(), allow_create, score: false }
 }
@@ -67,7 +67,7 @@ pub fn free_id(cib: &Doc, stem: &str) -> String {
     names.find(|name| cib.root().find_id(name).is_none()).unwrap_or_default()
 }
 
-pub(crate) fn resource<'a>(cib: &'a Doc, id: &str) -> Option<Node<'a>> {
+pub fn resource<'a>(cib: &'a Doc, id: &str) -> Option<Node<'a>> {
     cib_model::section(cib.root(), "resources")?.find_id(id)
 }
 

@@ -7,7 +7,8 @@ use cib_model::Time;
 use cib_xml::Doc;
 use crm_api::{CibProblems, Info, Membership};
 use crm_history::Absence;
-use database_replication::Reports;
+
+use crate::replicated::Reports;
 
 /// The results of the pulls of container images, by node and key.
 pub type Pulls = BTreeMap<(String, String), String>;
@@ -31,7 +32,7 @@ pub struct Facts {
     pub membership: Option<Membership>,
     /// The latest outages of nodes, oldest first.
     pub absences: Vec<Absence>,
-    /// The reports of each database's servers.
+    /// The reports of each replicated service's servers.
     pub reports: BTreeMap<String, Reports>,
     /// The results of the failover readiness checks; `None` if ACLs restrict the user.
     pub checks: Option<crm_readiness::Results>,

@@ -20,8 +20,8 @@ pub enum Disruption {
     Drain { node: String },
     /// A drained node goes down.
     TakeDown { node: String },
-    /// A database's supervisor interrupts its server, without an action of the cluster.
-    Server { database: String, node: String, interruption: Interruption },
+    /// The agent of a replicated service interrupts its server, without an action of the cluster.
+    Server { service: String, node: String, interruption: Interruption },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +52,7 @@ pub enum Rule {
     Limit {
         may_pass: bool,
     },
-    /// Too few servers of a database would run for it to commit.
+    /// Too few servers of a replicated service would run for it to commit.
     Copies {
         may_pass: bool,
     },

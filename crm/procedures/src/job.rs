@@ -11,6 +11,7 @@ use crate::engine::{self, Decision, Timer};
 use crate::facts::Facts;
 use crate::observation::Observation;
 use crate::progress::Progress;
+use crate::workload::Workloads;
 use crate::{edit, record};
 
 /// By the id of the procedure.
@@ -18,6 +19,7 @@ pub type Timers = BTreeMap<String, Timer>;
 
 #[derive(Clone, Debug)]
 pub struct Job {
+    pub workloads: Workloads,
     /// The driver adds [`Facts::membership`].
     pub facts: Facts,
     pub now: Instant,
@@ -47,7 +49,8 @@ impl Job {
     /// Advances each procedure by at most one step.
     pub fn decide(&self, seen: &Observation<'_>) -> Round {
         let mut round = Round::default();
-        for record in record::read(&self.facts.cib).filter_map(|(_, record)| record) {
+        for record in record::read(self.workloads, &self.facts.cib).filter_map(|(_, record)| record)
+        {
             let mut timer = self.timers.get(&record.id).copied().unwrap_or(Timer::NEW);
             let decision = engine::advance(&record, seen, &mut timer, self.now);
             round.timers.insert(record.id.clone(), timer);

@@ -2,7 +2,8 @@
 //!
 //! A client [orders] a procedure, and its node stores a [`Record`] in the CIB. From then on, the DC
 //! [advances](engine) it, so it depends on neither the client nor any one node. Each of the [`kinds`] only
-//! chooses its next step, and how to undo it. Claims, checks, time limits and storage are common.
+//! chooses its next step, and how to undo it. Claims, checks, time limits and storage are common. A
+//! [`workload`] supplies its own kinds.
 //!
 //! An [`update`], a [`reboot`] and a [`takeover`] have records of their own, because nodes with another release,
 //! or with Pacemaker, take part in them. The [`registry`] gives them the same claims and the same progress.
@@ -16,10 +17,8 @@
 
 #![forbid(unsafe_code)]
 
-pub mod application;
 pub mod claims;
-pub mod database;
-pub mod deployments;
+pub mod demands;
 pub mod edit;
 pub mod engine;
 mod facts;
@@ -34,10 +33,13 @@ pub mod reboot;
 pub mod record;
 pub mod redundancy;
 pub mod registry;
+pub mod replicated;
 pub mod step;
 pub mod takeover;
 pub mod update;
+pub mod workload;
 
 pub use facts::Facts;
 pub use progress::{Progress, State};
 pub use record::{Intent, Record};
+pub use workload::Workloads;

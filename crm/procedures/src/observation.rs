@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use crm_api::Request;
 use crm_service::Service;
 
-use crate::database::Database;
 use crate::facts::Facts;
 use crate::guard::Guard;
 use crate::redundancy::Redundancy;
+use crate::replicated::Replicated;
 
 pub struct Observation<'a> {
     pub facts: &'a Facts,
@@ -22,7 +22,8 @@ pub struct Observation<'a> {
     /// The resources with an action that is planned or in flight, and those that contain them.
     pub busy: BTreeSet<String>,
     pub failures: Vec<FailedOperation>,
-    pub databases: BTreeMap<String, Database>,
+    /// The replicated services by id, for the procedures of their workloads.
+    pub replicated: BTreeMap<String, Replicated>,
     /// The summaries of all replicated services.
     pub services: Vec<Service>,
     pub redundancy: Redundancy,
@@ -78,16 +79,16 @@ impl Observation<'_> {
         !self.is_in_flux && self.busy.is_empty()
     }
 
-    pub(crate) fn failures_of(&self, id: &str) -> impl Iterator<Item = &FailedOperation> {
+    pub fn failures_of(&self, id: &str) -> impl Iterator<Item = &FailedOperation> {
         self.failures.iter().filter(move |failure| failure.lineage.iter().any(|own| own == id))
     }
 
-    pub(crate) fn failure_ids(&self, id: &str) -> BTreeSet<String> {
+    pub fn failure_ids(&self, id: &str) -> BTreeSet<String> {
         self.failures_of(id).map(|failure| failure.id.clone()).collect()
     }
 
     /// Describes a failure in a resource that is not among the `earlier` ones.
-    pub(crate) fn new_failure(&self, id: &str, earlier: &BTreeSet<String>) -> Option<String> {
+    pub fn new_failure(&self, id: &str, earlier: &BTreeSet<String>) -> Option<String> {
         let new = self.failures_of(id).find(|failure| !earlier.contains(&failure.id))?;
         Some(new.description.clone())
     }

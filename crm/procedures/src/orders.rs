@@ -5,10 +5,11 @@ use cib_store::{Operation, Version};
 use cib_xml::Doc;
 use crm_api::{ProcedureOrder, Request, exit};
 
-use crate::kinds::Work;
+use crate::kinds::{RawWork, Restore};
 use crate::progress::Progress;
 use crate::record::{self, Intent, PROCEDURES_MAX, Record};
 use crate::step::Cause;
+use crate::workload::Workloads;
 use crate::{edit, registry};
 
 /// Maximum size of an intent, in bytes of JSON. The record is rewritten with each step.
@@ -22,16 +23,18 @@ pub fn begin(intent: &Intent) -> ProcedureOrder {
     ProcedureOrder::Begin(serde_json::to_string(intent).expect("all keys are strings"))
 }
 
-fn parse(json: &str) -> Result<Intent, Refusal> {
+fn parse(workloads: Workloads, json: &str) -> Result<Intent, Refusal> {
     if json.len() > INTENT_MAX {
         let reason =
             format!("the procedure has {} bytes, but the limit is {INTENT_MAX}", json.len());
         return Err((exit::DATAERR, reason));
     }
-    match serde_json::from_str::<Intent>(json) {
-        Ok(intent) if intent.work.kind().is_new() => Ok(intent),
-        Ok(_) => Err((exit::DATAERR, "a procedure must begin with its first step".to_owned())),
-        Err(_) => {
+
+    let raw = serde_json::from_str::<Intent<RawWork>>(json).ok();
+    match raw.and_then(|raw| raw.resolve(workloads)) {
+        Some(intent) if intent.work.kind().is_new() => Ok(intent),
+        Some(_) => Err((exit::DATAERR, "a procedure must begin with its first step".to_owned())),
+        None => {
             let reason = "the daemon does not know this procedure; restart it if it was upgraded";
             Err((exit::DATAERR, reason.to_owned()))
         }
@@ -39,8 +42,8 @@ fn parse(json: &str) -> Result<Intent, Refusal> {
 }
 
 /// The record with an id; `None` if it cannot be read.
-fn find(cib: &Doc, id: &str) -> Result<Option<Record>, Refusal> {
-    let found = record::read(cib).find(|(known, _)| *known == id);
+fn find(workloads: Workloads, cib: &Doc, id: &str) -> Result<Option<Record>, Refusal> {
+    let found = record::read(workloads, cib).find(|(known, _)| *known == id);
     let missing = || format!("procedure {id} is not in progress; see 'systole procedure list'");
     found.map(|(_, record)| record).ok_or_else(|| (exit::NOSUCH, missing()))
 }
@@ -49,19 +52,28 @@ fn find(cib: &Doc, id: &str) -> Result<Option<Record>, Refusal> {
 ///
 /// # Errors
 /// If the order is invalid, or concerns another user's procedure.
-pub fn rights(cib: &Doc, user: &str, order: &ProcedureOrder) -> Result<Vec<Request>, Refusal> {
+pub fn rights(
+    workloads: Workloads,
+    cib: &Doc,
+    user: &str,
+    order: &ProcedureOrder,
+) -> Result<Vec<Request>, Refusal> {
     let denied =
         |what| (exit::INSUFFICIENT_PRIVILEGES, format!("user {user} is not permitted to {what}"));
     match order {
         // The reason could reveal a part of the configuration.
-        ProcedureOrder::Begin(json) => {
-            parse(json)?.work.kind().rights(cib).map_err(|_| denied("begin this procedure"))
-        }
+        ProcedureOrder::Begin(json) => parse(workloads, json)?
+            .work
+            .kind()
+            .rights(cib)
+            .map_err(|_| denied("begin this procedure")),
         ProcedureOrder::Check => Ok(Vec::new()),
-        ProcedureOrder::Cancel(id) | ProcedureOrder::Complete(id) => match find(cib, id)? {
-            Some(record) if record.user == user => Ok(Vec::new()),
-            _ => Err(denied("end another user's procedure")),
-        },
+        ProcedureOrder::Cancel(id) | ProcedureOrder::Complete(id) => {
+            match find(workloads, cib, id)? {
+                Some(record) if record.user == user => Ok(Vec::new()),
+                _ => Err(denied("end another user's procedure")),
+            }
+        }
     }
 }
 
@@ -71,6 +83,7 @@ pub fn rights(cib: &Doc, user: &str, order: &ProcedureOrder) -> Result<Vec<Reque
 /// # Errors
 /// If the order is invalid, or conflicts with another procedure.
 pub fn execute(
+    workloads: Workloads,
     cib: &Doc,
     now: Time,
     user: &str,
@@ -78,7 +91,7 @@ pub fn execute(
 ) -> Result<(Operation, Option<Progress>), Refusal> {
     let record = match order {
         ProcedureOrder::Begin(json) => {
-            let record = admit(cib, now, user, parse(json)?)?;
+            let record = admit(workloads, cib, now, user, parse(workloads, json)?)?;
             return Ok((
                 edit::if_same_configuration(cib, record.create()),
                 Some(record.progress()),
@@ -86,14 +99,16 @@ pub fn execute(
         }
         ProcedureOrder::Check => return Ok((edit::NOTHING, None)),
         ProcedureOrder::Cancel(id) => {
-            let Some(mut record) = find(cib, id)? else { return Ok((record::delete(id), None)) };
+            let Some(mut record) = find(workloads, cib, id)? else {
+                return Ok((record::delete(id), None));
+            };
             record.failure.get_or_insert(Cause::Cancelled.because(format!("{user} cancelled it")));
             record
         }
         ProcedureOrder::Complete(id) => {
             let refusal = || (exit::USAGE, format!("only the cluster can complete procedure {id}"));
-            let mut record = find(cib, id)?.ok_or_else(refusal)?;
-            let Work::Restore(restore) = &mut record.intent.work else { return Err(refusal()) };
+            let mut record = find(workloads, cib, id)?.ok_or_else(refusal)?;
+            let restore = record.intent.work.downcast_mut::<Restore>().ok_or_else(refusal)?;
             restore.is_complete = true;
             record
         }
@@ -101,7 +116,13 @@ pub fn execute(
     Ok((record.replace(now.seconds), Some(record.progress())))
 }
 
-fn admit(cib: &Doc, now: Time, user: &str, intent: Intent) -> Result<Record, Refusal> {
+fn admit(
+    workloads: Workloads,
+    cib: &Doc,
+    now: Time,
+    user: &str,
+    intent: Intent,
+) -> Result<Record, Refusal> {
     if record::blocks(cib).count() >= PROCEDURES_MAX {
         let reason =
             format!("{PROCEDURES_MAX} procedures are in progress; see 'systole procedure list'");
@@ -110,7 +131,7 @@ fn admit(cib: &Doc, now: Time, user: &str, intent: Intent) -> Result<Record, Ref
 
     let (admin_epoch, epoch) = Version::of(cib).config();
     let record = Record::new(&format!("{admin_epoch}.{epoch}"), user, now.seconds, intent);
-    match registry::conflict(cib, now, &record.claims, None) {
+    match registry::conflict(workloads, cib, now, &record.claims, None) {
         Some(conflict) => Err((exit::UNSAFE, conflict.reason)),
         None => Ok(record),
     }

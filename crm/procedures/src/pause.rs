@@ -1,4 +1,4 @@
-//! Keeps a resource stopped during a restart, or unpromoted during the restore of a database.
+//! Keeps a resource stopped during a restart, or unpromoted while its data is restored.
 //!
 //! A pause uses its own elements, so user settings are untouched. It also expires, so the resource starts
 //! again even if nobody is left to end the pause.

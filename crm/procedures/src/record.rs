@@ -11,9 +11,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::claims::Claims;
 use crate::edit;
-use crate::kinds::Work;
+use crate::kinds::{RawWork, Work};
 use crate::progress::{Progress, State};
 use crate::step::Failure;
+use crate::workload::Workloads;
 
 const RESULTS: &str = "procedure_results";
 /// As many as can be in progress, so that each client finds its result.
@@ -22,16 +23,24 @@ const NOTES_MAX: usize = 16;
 
 /// What a client asks for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Intent {
-    pub work: Work,
+pub struct Intent<W = Work> {
+    pub work: W,
     /// Ignore the objections that an operator may override.
     pub is_forced: bool,
     /// How long each step waits for objections that may pass.
     pub max_wait_s: u64,
 }
 
+impl Intent<RawWork> {
+    /// `None` if the work is damaged, or of an unknown kind.
+    pub(crate) fn resolve(&self, workloads: Workloads) -> Option<Intent> {
+        let work = workloads.read(&self.work)?;
+        Some(Intent { work, is_forced: self.is_forced, max_wait_s: self.max_wait_s })
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Record {
+pub struct Record<W = Work> {
     /// The configuration version that the procedure was ordered for.
     pub id: String,
     /// Increases with each write, which is conditional on it.
@@ -42,7 +51,7 @@ pub struct Record {
     pub written_s: i64,
     pub claims: Claims,
     /// Its work includes the phase.
-    pub intent: Intent,
+    pub intent: Intent<W>,
     /// The number of actions taken, and the notes of the latest ones.
     pub steps: usize,
     pub notes: Vec<String>,
@@ -119,14 +128,27 @@ impl Record {
         doc
     }
 
-    fn from_block(id: &str, block: Node<'_>) -> Option<Record> {
+    fn from_block(workloads: Workloads, id: &str, block: Node<'_>) -> Option<Record> {
         let value =
             |suffix| block.find_id(&format!("{PROCEDURE_PREFIX}{id}-{suffix}"))?.attr("value");
-        let record: Record = serde_json::from_str(value("secret-state")?).ok()?;
+        let record: Record<RawWork> = serde_json::from_str(value("secret-state")?).ok()?;
         if record.id != id || record.revision.to_string() != value("revision")? {
             return None;
         }
-        Some(record)
+
+        Some(Record {
+            intent: record.intent.resolve(workloads)?,
+            id: record.id,
+            revision: record.revision,
+            user: record.user,
+            started_s: record.started_s,
+            written_s: record.written_s,
+            claims: record.claims,
+            steps: record.steps,
+            notes: record.notes,
+            waiting: record.waiting,
+            failure: record.failure,
+        })
     }
 
     pub(crate) fn create(&self) -> Operation {
@@ -179,8 +201,8 @@ pub fn blocks(cib: &Doc) -> impl Iterator<Item = (&str, Node<'_>)> {
 }
 
 /// The procedures in progress by id, with `None` for a record that is damaged or from a later release.
-pub fn read(cib: &Doc) -> impl Iterator<Item = (&str, Option<Record>)> {
-    blocks(cib).map(|(id, block)| (id, Record::from_block(id, block)))
+pub fn read(workloads: Workloads, cib: &Doc) -> impl Iterator<Item = (&str, Option<Record>)> {
+    blocks(cib).map(move |(id, block)| (id, Record::from_block(workloads, id, block)))
 }
 
 /// The results of the latest procedures, oldest first.

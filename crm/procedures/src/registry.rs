@@ -10,7 +10,8 @@ use membership_base::mutant::{Mutant, mutant};
 use crate::claims::Claims;
 use crate::guard::{Objection, Rule};
 use crate::progress::{Progress, State};
-use crate::{application, reboot, record, takeover, update};
+use crate::workload::Workloads;
+use crate::{reboot, record, takeover, update};
 
 /// The ids and kinds of the procedures of which there is at most one.
 pub const UPDATE: &str = "update";
@@ -18,28 +19,29 @@ pub const REBOOT: &str = "reboot";
 pub const TAKEOVER: &str = "takeover";
 
 /// If the cluster records a procedure in the option block with this id: a noun for it.
-pub fn recorded_in(block: &str) -> Option<&'static str> {
+pub fn recorded_in(workloads: Workloads, block: &str) -> Option<&'static str> {
     match block {
         cib_model::update::BLOCK => Some("rolling update"),
         reboot::record::BLOCK => Some("rolling reboot"),
         _ if block.starts_with(PROCEDURE_PREFIX) => Some("procedure"),
-        _ if block.starts_with(application::history::PREFIX) => Some("application"),
-        _ => None,
+        _ => workloads.iter().find_map(|workload| workload.recorded_in(block)),
     }
 }
 
 /// Whether an element is such a block. These are not part of the user's configuration.
-pub fn is_record(element: Node<'_>) -> bool {
-    element.name() == "cluster_property_set" && element.attr("id").and_then(recorded_in).is_some()
+pub fn is_record(workloads: Workloads, element: Node<'_>) -> bool {
+    element.name() == "cluster_property_set"
+        && element.attr("id").is_some_and(|id| recorded_in(workloads, id).is_some())
 }
 
 /// Removes the changes of records from a patchset.
-pub fn leave_out(patchset: &mut Doc) {
+pub fn leave_out(workloads: Workloads, patchset: &mut Doc) {
     const PATH: &str = "/cib/configuration/crm_config/cluster_property_set[@id='";
     let is_own = |change: &Node<'_>| {
         let rest = change.attr("path").and_then(|path| path.strip_prefix(PATH));
         let block = rest.and_then(|rest| rest.split('\'').next());
-        block.and_then(recorded_in).is_some() || change.children().any(is_record)
+        block.is_some_and(|id| recorded_in(workloads, id).is_some())
+            || change.children().any(|child| is_record(workloads, child))
     };
 
     let changes = patchset.root().children_named("change").filter(is_own).map(Node::id);
@@ -49,19 +51,19 @@ pub fn leave_out(patchset: &mut Doc) {
 }
 
 /// The latest procedures that have ended, and then those in progress.
-pub fn all(cib: &Doc, now: Time) -> Vec<Progress> {
+pub fn all(workloads: Workloads, cib: &Doc, now: Time) -> Vec<Progress> {
     let mut all: Vec<Progress> = record::results(cib).collect();
     all.extend(of_update(cib).filter(|update| update.state.has_ended()));
     all.sort_by_key(|result| result.started_s);
-    all.extend(in_progress(cib, now));
+    all.extend(in_progress(workloads, cib, now));
     all
 }
 
-pub fn in_progress(cib: &Doc, now: Time) -> Vec<Progress> {
+pub fn in_progress(workloads: Workloads, cib: &Doc, now: Time) -> Vec<Progress> {
     let mut all = Vec::from_iter(of_takeover(cib, now));
     all.extend(of_reboot(cib, now));
     all.extend(of_update(cib).filter(|update| !update.state.has_ended()));
-    for (id, record) in record::read(cib) {
+    for (id, record) in record::read(workloads, cib) {
         all.push(record.map_or_else(|| unreadable(id), |record| record.progress()));
     }
     all
@@ -69,8 +71,14 @@ pub fn in_progress(cib: &Doc, now: Time) -> Vec<Progress> {
 
 /// Names a procedure, other than the one with the id `own`, that prevents these claims. A write that takes them
 /// must be conditional on this configuration.
-pub fn conflict(cib: &Doc, now: Time, claims: &Claims, own: Option<&str>) -> Option<Objection> {
-    let mut others = in_progress(cib, now);
+pub fn conflict(
+    workloads: Workloads,
+    cib: &Doc,
+    now: Time,
+    claims: &Claims,
+    own: Option<&str>,
+) -> Option<Objection> {
+    let mut others = in_progress(workloads, cib, now);
     others.retain(|other| Some(other.id.as_str()) != own);
     if others.is_empty() || mutant(Mutant::NoClaims) {
         return None;

@@ -6,19 +6,21 @@ use std::time::Duration;
 use cib_store::Operation;
 use cib_xml::Doc;
 use crm_api::Request;
+use crm_api::secret::Place;
 use serde::{Deserialize, Serialize};
 
 use crate::claims::Claims;
 use crate::edit::NOTHING;
 use crate::guard::Disruption;
 use crate::observation::Observation;
+use crate::update::image::Image;
 
 const RESEND_AFTER: Duration = Duration::from_secs(10);
 const RESENDS_MAX: u32 = 5;
 
 /// What a kind of procedure decides. Its changes to `self` are kept only along with a [`Step::Act`] that is
 /// taken.
-pub(crate) trait Kind {
+pub trait Kind {
     /// The name in JSON output.
     fn name(&self) -> &'static str;
 
@@ -53,31 +55,46 @@ pub(crate) trait Kind {
     fn figures(&self) -> BTreeMap<String, u64> {
         BTreeMap::new()
     }
+
+    /// The pulls that it waits for: by key, each with its timeout in milliseconds.
+    fn pulls(&self) -> Vec<(String, (Image, u32))> {
+        Vec::new()
+    }
+
+    /// A bundle that it is stopping, and whose starts in flight are to be aborted.
+    fn stopping(&self) -> Option<&str> {
+        None
+    }
+
+    /// The secrets that it refers to. The resources may no longer, or not yet.
+    fn secrets(&self) -> Vec<Place> {
+        Vec::new()
+    }
 }
 
 /// How long ago the last action was taken.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Age {
+pub struct Age {
     /// A new DC counts from zero, so time without quorum does not count.
-    pub(crate) elapsed: Duration,
+    pub elapsed: Duration,
     /// The DC that recorded the action may have failed before it sent the request.
-    pub(crate) is_inherited: bool,
+    pub is_inherited: bool,
 }
 
 impl Age {
     /// Whether a request without any visible effect should be considered lost.
-    pub(crate) fn suggests_lost_request(self) -> bool {
+    pub fn suggests_lost_request(self) -> bool {
         self.is_inherited && self.elapsed >= RESEND_AFTER
     }
 
     /// Whether to repeat an idempotent request that has had no visible effect. It is lost if its node briefly
     /// leaves the ring.
-    pub(crate) fn calls_for_resend(self, resends: u32) -> bool {
+    pub fn calls_for_resend(self, resends: u32) -> bool {
         resends < RESENDS_MAX && self.elapsed >= RESEND_AFTER
     }
 }
 
-pub(crate) enum Step {
+pub enum Step {
     Act(Box<Action>),
     /// The cluster is at work. Fail if the last action is older than the limit.
     Wait {
@@ -95,45 +112,45 @@ pub(crate) enum Step {
 
 impl Step {
     /// Waits, and fails with "`what` within N s".
-    pub(crate) fn wait(limit_s: u64, what: &str) -> Step {
+    pub fn wait(limit_s: u64, what: &str) -> Step {
         let failure = Cause::Timeout.because(format!("{what} within {limit_s} s"));
         Step::Wait { limit_s, failure }
     }
 
-    pub(crate) fn stalled(reason: String) -> Step {
+    pub fn stalled(reason: String) -> Step {
         Step::Stalled { limit_s: 3, failure: Cause::Failed.because(reason) }
     }
 }
 
-pub(crate) struct Action {
+pub struct Action {
     /// Tells the user what is being done.
-    pub(crate) note: String,
+    pub note: String,
     /// What the guard must allow first.
-    pub(crate) disruption: Option<Disruption>,
+    pub disruption: Option<Disruption>,
     /// Written together with the record.
-    pub(crate) edit: Operation,
+    pub edit: Operation,
     /// Sent at most once, after that write. Its response is ignored: the next step observes the effect.
-    pub(crate) request: Option<Request>,
+    pub request: Option<Request>,
 }
 
 impl Action {
-    pub(crate) fn new(note: impl Into<String>) -> Action {
+    pub fn new(note: impl Into<String>) -> Action {
         Action { note: note.into(), disruption: None, edit: NOTHING, request: None }
     }
 
-    pub(crate) fn edit(self, edit: Operation) -> Action {
+    pub fn edit(self, edit: Operation) -> Action {
         Action { edit, ..self }
     }
 
-    pub(crate) fn disruptive_edit(self, edit: Operation) -> Action {
+    pub fn disruptive_edit(self, edit: Operation) -> Action {
         self.disrupts(Disruption::Change(edit.clone())).edit(edit)
     }
 
-    pub(crate) fn request(self, request: Request) -> Action {
+    pub fn request(self, request: Request) -> Action {
         Action { request: Some(request), ..self }
     }
 
-    pub(crate) fn disrupts(self, disruption: Disruption) -> Action {
+    pub fn disrupts(self, disruption: Disruption) -> Action {
         Action { disruption: Some(disruption), ..self }
     }
 }

@@ -10,11 +10,12 @@
 //! - no instance gets a new image before every eligible node has it;
 //! - every wait ends at the deadline, with a rollback or a pause.
 
-pub(crate) mod definition;
+mod definition;
 pub mod image;
 mod machine;
 mod record;
 pub mod stored;
 
+pub use definition::{adopt, differ};
 pub use machine::{Effect, Machine, Observation, next_switch, obstacle};
 pub use record::{AWAITS_APPROVAL, Policy, Record, State, Target, label};

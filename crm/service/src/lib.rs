@@ -11,4 +11,4 @@ mod service;
 
 pub use code::{Code, Severity};
 pub use problem::{Problem, Subject, sentence};
-pub use service::{Freshness, Member, Mode, Service, Writes};
+pub use service::{Freshness, Member, Mode, Service, UNREADY, Writes};

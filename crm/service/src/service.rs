@@ -5,6 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::code::Code;
 use crate::problem::Problem;
 
+/// A standby that could not serve the primary's clients gives the reason in the node attribute with this prefix and
+/// the id of its service.
+pub const UNREADY: &str = "#database-unready-";
+
 /// A service that keeps copies of its data on several nodes, at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Service {

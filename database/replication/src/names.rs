@@ -11,9 +11,12 @@ pub fn record(id: &str) -> String {
 /// The start of the names of all node attributes here, except the score.
 pub const PREFIX: &str = "#database-";
 
+/// The start of the names of all [`report`] attributes.
+pub const REPORT: &str = "#database-report-";
+
 /// The private node attribute with a [`Report`](crate::Report).
 pub fn report(id: &str) -> String {
-    format!("#database-report-{id}")
+    format!("{REPORT}{id}")
 }
 
 /// The node attribute with a [`Request`](crate::Request). The member deletes it when it accepts the request.
@@ -28,7 +31,7 @@ pub fn restore_order(id: &str) -> String {
 
 /// The node attribute with [`Report::unready`](crate::Report::unready).
 pub fn unready(id: &str) -> String {
-    format!("#database-unready-{id}")
+    format!("{}{id}", crm_service::UNREADY)
 }
 
 /// The id of the block of meta-attributes that puts a paused database into maintenance.

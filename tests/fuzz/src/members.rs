@@ -38,6 +38,7 @@ impl Pair {
             [(US, "n1"), (PEER, "n2")].map(|(id, name)| (id, name.to_owned())).into();
         let node = |local| {
             Node::new(Setup {
+                workloads: workloads_list::ALL,
                 local,
                 nodes: names.clone(),
                 unnamed: BTreeMap::new(),

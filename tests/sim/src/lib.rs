@@ -41,7 +41,8 @@ pub use world::{
     cut_off_migration, deployment, draw, fence_that_does_nothing, forgetful_node,
     incompatible_release, one_stop_fails_everywhere, play, play_recorded, procedure_pairs,
     refused_everywhere, rolling_update, rolling_upgrade, run, run_with_readiness,
-    short_disturbances, short_outages, slow_start, two_nodes_apart, upgrade_from_previous, verdicts,
+    short_disturbances, short_outages, slow_start, two_nodes_apart, upgrade_from_previous,
+    verdicts,
 };
 
 /// A run with predefined events.

@@ -7,7 +7,8 @@ use std::process::Command;
 use serde_json::Value;
 
 /// Crates without clock, socket, file, environment or randomness of their own.
-const PURE: [&str; 32] = [
+const PURE: [&str; 35] = [
+    "application-workload",
     "cib-model",
     "cib-schema",
     "cib-store",
@@ -32,6 +33,7 @@ const PURE: [&str; 32] = [
     "crm-service",
     "crm-settings",
     "database-replication",
+    "database-workload",
     "membership-api",
     "membership-base",
     "membership-conf",
@@ -40,6 +42,7 @@ const PURE: [&str; 32] = [
     "membership-quorum",
     "membership-synchrony",
     "membership-totem",
+    "workloads-list",
 ];
 
 /// External crates that pure crates may use: data and computation only.
@@ -134,6 +137,46 @@ fn membership_does_not_depend_on_cib_or_crm() {
 #[test]
 fn cib_does_not_depend_on_crm() {
     check("rule 2", |name, used| !name.starts_with("cib-") || !used.starts_with("crm-"));
+}
+
+/// Whether a crate is in the directory of a workload, or is the list of them.
+fn belongs_to_workloads(name: &str) -> bool {
+    let (house, _) = name.split_once('-').unwrap_or_default();
+    house == "workloads" || directory(&format!("{house}-workload")).exists()
+}
+
+#[test]
+fn the_core_does_not_depend_on_a_workload() {
+    assert!(belongs_to_workloads("database-replication"));
+    check("rule 13", |name, used| {
+        let is_core = ["membership-", "cib-", "crm-"].iter().any(|house| name.starts_with(house));
+        !is_core || !belongs_to_workloads(used)
+    });
+}
+
+#[test]
+fn every_workload_is_in_the_list() {
+    let all = dependencies();
+    for name in all.keys().filter(|name| name.ends_with("-workload")) {
+        assert!(all["workloads-list"].contains(name), "add {name} to workloads/list");
+    }
+}
+
+#[test]
+fn the_core_does_not_use_the_terms_of_a_workload() {
+    let core =
+        ["crm-daemon", "crm-guard", "crm-health", "crm-node", "crm-procedures", "crm-scheduler"];
+    for file in core.into_iter().flat_map(sources) {
+        let text = std::fs::read_to_string(&file).expect("sources are text").to_lowercase();
+        for word in text.split(|c: char| !c.is_alphanumeric()) {
+            let is_foreign = matches!(word, "postgres" | "postgresql" | "hba" | "wal" | "compose");
+            assert!(
+                !is_foreign,
+                "{}: '{word}' belongs in the directory of its workload",
+                file.display()
+            );
+        }
+    }
 }
 
 #[test]

@@ -219,11 +219,10 @@ mod tests {
     #[test]
     fn reports_role_of_local_instance() {
         let now = admin_base::dates::Date::now().time();
-        let facts = ClusterState::of(admin_ops::facts::Facts::new(
-            Info::default(),
-            recorded::cib().into(),
-            now,
-        ));
+        let facts = ClusterState::of(
+            workloads_list::ALL,
+            admin_ops::facts::Facts::new(Info::default(), recorded::cib().into(), now),
+        );
         let role = |id: &str, node: &str| serving(&facts, id, node).map(|found| found.role);
         assert_eq!(role("db-clone", "node1"), Some(Some(Role::Promoted)));
         assert_eq!(role("db", "node2"), Some(Some(Role::Unpromoted)));

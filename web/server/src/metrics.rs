@@ -493,7 +493,7 @@ mod tests {
             Date::now().time(),
         );
         facts.fence_readiness = vec![readiness(1, Ready::Yes), readiness(2, Ready::No)];
-        let facts = ClusterState::of(facts);
+        let facts = ClusterState::of(workloads_list::ALL, facts);
         let all = Collected {
             ring,
             health: Status::of(&facts).health,

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use admin_ops::application::{Source, stored_secret};
 use admin_ops::edit::xml_id;
 use anyhow::Context;
+use application_workload::application::{CONSTRAINT_PREFIX, Definition, address_id, host_port};
 use cib_model::container::{
     APPLICATION, COMPLETION, DRAIN_PERIOD, INTERVAL, JOB, MAY_COMPLETE, MAY_COMPLETE_EARLY,
     NETWORKS, REGISTRY_CREDENTIALS, START_TIMEOUT, STOP_TIMEOUT, TIMEOUT, VOLUMES,
@@ -12,7 +13,6 @@ use cib_model::container::{
 use cib_xml::{Doc, Node, NodeId};
 use common_text::words::joined;
 use crm_api::secret::{Change, MARK, Place, Secret};
-use crm_procedures::application::{CONSTRAINT_PREFIX, Definition, address_id, host_port};
 use crm_procedures::update::image::without_digest;
 use resource_agents_agents::container_spec::registry_of;
 
@@ -266,7 +266,8 @@ impl Writer<'_> {
         }
 
         let Some(earlier) = earlier else { return };
-        let has = |name: &str| crm_procedures::application::parameter(earlier, name).is_some();
+        let has =
+            |name: &str| application_workload::application::parameter(earlier, name).is_some();
         let obsolete = match (has(APPLICATION), has("health_port")) {
             (true, _) => &[],
             (false, true) => &OF_EARLIER_IMPORT[..1],

@@ -7,9 +7,9 @@ use std::path::Path;
 
 use admin_ops::application::Source;
 use anyhow::{Context, bail, ensure};
+use application_workload::application::parameter;
 use cib_model::container::VOLUMES;
 use cib_xml::Node;
-use crm_procedures::application::parameter;
 use resource_agents_agents::container_spec::Volume;
 
 use super::extension::{self, Home};

@@ -1,6 +1,6 @@
+use application_workload::application::Service;
 use cib_xml::Style;
 use crm_api::Info;
-use crm_procedures::application::Service;
 use resource_agents_agents::container_spec::Payload;
 
 use super::*;

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use application_workload::application::history::History;
+use application_workload::application::{self, Definition, Service, address_id};
+use application_workload::deployment::{self, Order, Purpose};
 use cib_model::INFINITY;
 use cib_model::container::{START_TIMEOUT, bundle_of};
 use cib_xml::Doc;
-use crm_procedures::application::history::History;
-use crm_procedures::application::{self, Definition, Service, address_id};
-use crm_procedures::kinds::deployment::{self, Order, Purpose};
 use crm_procedures::update::Policy;
 use crm_procedures::update::image::{Image, without_digest};
 use crm_scheduler::overview::{NodeSort, Overview};

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use application_workload::application::history::History;
+use application_workload::application::{Definition, Service};
+use application_workload::deployment::{Goal, Order, Task};
 use cib_model::container::{PAYLOAD, SECRET_PREFIX, VOLUMES};
 use cib_model::redaction;
 use cib_xml::{Doc, Node};
 use common_text::words::{Dialect, split};
-use crm_procedures::application::history::History;
-use crm_procedures::application::{Definition, Service};
-use crm_procedures::kinds::deployment::{Goal, Order, Task};
 use crm_procedures::update::image::without_digest;
 
 use super::Source;

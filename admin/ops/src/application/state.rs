@@ -1,10 +1,10 @@
 //! The state of applications and bundles, for all front ends.
 
+use application_workload::application::history::{self, History};
+use application_workload::application::{Definition, Service, address_id};
 use cib_model::redaction;
 use cib_xml::Doc;
 use crm_api::{LogLine, LogSelection, Request, Response};
-use crm_procedures::application::history::{self, History};
-use crm_procedures::application::{Definition, Service, address_id};
 use crm_procedures::update::image::without_digest;
 use crm_scheduler::overview::{Overview, RscView};
 use serde::Serialize;

@@ -9,9 +9,10 @@ use anyhow::Context;
 use cib_xml::{Doc, Node};
 use crm_api::Request;
 use crm_api::secret::{Change, MARK, Place, Secret};
-use crm_procedures::database::forget_record;
-use crm_procedures::kinds::{Adoption, Work};
+use crm_procedures::kinds::Work;
 use database_replication::{list, names};
+use database_workload::Adoption;
+use database_workload::database::forget_record;
 
 use super::adopt::AdoptedResource;
 use super::parameters::{self, default, get};
@@ -159,7 +160,7 @@ pub fn create(
     }
 
     let former = former.as_ref().map(|former| former.top.as_str());
-    let work = Work::Adoption(Adoption::new(former, id, &cib, &after));
+    let work = Work::new(Adoption::new(former, id, &cib, &after));
     let policy = if new.force { DisruptionPolicy::Forced } else { DisruptionPolicy::NOW };
     procedure::run(cluster, work, policy, Follower::to_the_end(on_progress))?;
     Ok(created)

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use crm_failover::promotion::Occasion;
 use crm_procedures::claims::Claims;
-use crm_procedures::database::best_standby;
 use crm_procedures::guard::{Disruption, Interruption};
-use crm_procedures::kinds::{Switchover, Work};
+use crm_procedures::kinds::Work;
 use database_replication::{OUTSIDE, Request, State, election};
+use database_workload::Switchover;
+use database_workload::database::best_standby;
 
 use super::{ProgressFn, Snapshot, follow, no_primary, request_on_member, unsafe_refusal, wait};
 use crate::disruption::DisruptionPolicy;
@@ -63,7 +64,7 @@ pub fn switchover_target(
 }
 
 fn switchover_work(id: &str, node: &str, policy: DisruptionPolicy) -> Work {
-    Work::Switchover(Switchover::new(id, node).accepting_unready(policy.is_forced()))
+    Work::new(Switchover::new(id, node).accepting_unready(policy.is_forced()))
 }
 
 /// Has `node` take over from the running primary, and waits until it accepts writes at the address.
@@ -217,7 +218,7 @@ pub fn rebuild(
     // A standby that does not stream is of no use to anyone, and a reboot may be waiting for its repair.
     if before.report(node)?.state == State::Streaming {
         let disruption = Disruption::Server {
-            database: id.to_owned(),
+            service: id.to_owned(),
             node: node.to_owned(),
             interruption: Interruption::Rebuild,
         };

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crm_procedures::kinds::{DatabaseRestore, Work};
+use crm_procedures::kinds::Work;
 use database_replication::Request;
+use database_workload::DatabaseRestore;
 
 use super::{ProgressFn, Snapshot, no_primary, request_on_member, unsafe_refusal, wait};
 use crate::disruption::{self, DisruptionPolicy};
@@ -44,7 +45,7 @@ impl Restore {
         };
         snapshot.report(&node)?;
 
-        let work = Work::DatabaseRestore(DatabaseRestore::new(id, &node, command));
+        let work = Work::new(DatabaseRestore::new(id, &node, command));
         let objections = procedure::objections(cluster, &work, policy)?;
         if !objections.is_empty() {
             return Err(disruption::refusal(&objections));

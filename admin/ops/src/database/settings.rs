@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use admin_base::checks::{Agents, new_problems};
 use anyhow::ensure;
 use cib_xml::Doc;
-use crm_procedures::kinds::{Selection, Settings, Work};
+use crm_procedures::kinds::Work;
 use database_replication::list;
+use database_workload::{Selection, Settings};
 
 use super::{ProgressFn, Snapshot, find, nodes_of, parameters, unsafe_refusal};
 use crate::disruption::DisruptionPolicy;
@@ -41,7 +42,7 @@ pub fn set(
     let problems = new_problems(cib, &after, agents);
     ensure!(problems.is_empty(), "nothing was changed: {}", problems.join("; "));
 
-    procedure::run(cluster, Work::Settings(settings), policy, Follower::to_the_end(on_progress))
+    procedure::run(cluster, Work::new(settings), policy, Follower::to_the_end(on_progress))
         .map(drop)
 }
 
@@ -61,7 +62,7 @@ pub fn restart(
         snapshot.report(node)?;
     }
 
-    let work = Work::Settings(Settings::restart_of(id, selection));
+    let work = Work::new(Settings::restart_of(id, selection));
     Ok(procedure::run(cluster, work, policy, Follower::to_the_end(on_progress))?.summary)
 }
 

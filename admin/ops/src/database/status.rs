@@ -3,9 +3,9 @@
 use cib_model::redaction;
 use cib_xml::Node;
 use crm_health::failover::{self, Kind, Takeover};
-use crm_procedures::database::Database;
 use crm_service::Service;
 use database_replication::{Durability, OUTSIDE, Record, Report, State, election};
+use database_workload::database::Database;
 use serde::Serialize;
 use utoipa::ToSchema;
 

@@ -35,15 +35,19 @@ pub(super) fn run(
 
         let facts = facts::read(cluster)?;
         let now = membership_base::Instant(0) + began.elapsed();
-        let (next, edit, request) =
-            match engine::advance(&record, &crm_guard::observe(&facts), &mut timer, now) {
-                Decision::Continue { record, edit, request } => (*record, edit, request),
-                Decision::End(result) => return Ok(*result),
-                Decision::Wait => {
-                    std::thread::sleep(POLL_INTERVAL);
-                    continue;
-                }
-            };
+        let (next, edit, request) = match engine::advance(
+            &record,
+            &crm_guard::observe(workloads_list::ALL, &facts),
+            &mut timer,
+            now,
+        ) {
+            Decision::Continue { record, edit, request } => (*record, edit, request),
+            Decision::End(result) => return Ok(*result),
+            Decision::Wait => {
+                std::thread::sleep(POLL_INTERVAL);
+                continue;
+            }
+        };
 
         // The write may have raced with another one, and giving up could leave a resource stopped.
         if let Err(error) = cluster.write(edit) {

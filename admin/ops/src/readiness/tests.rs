@@ -22,7 +22,10 @@ fn view_of(cib: Doc) -> Overview {
 /// The readiness if only the nodes' checks matter.
 fn assessed(cib: Doc, results: Results, effort: Effort) -> Report {
     let facts = facts::Facts::hypothetical(Arc::new(cib), admin_base::dates::Date::now().time());
-    Report::of(&ClusterState::of(facts::Facts { checks: Some(results), ..facts }), effort)
+    Report::of(
+        &ClusterState::of(workloads_list::ALL, facts::Facts { checks: Some(results), ..facts }),
+        effort,
+    )
 }
 
 /// A settled cluster with fencing, and these entries in the text syntax.

@@ -137,9 +137,14 @@ impl Worker<'_> {
         };
 
         // Another procedure may have begun while this one was stopped by a failure.
-        let conflict =
-            registry::conflict(&facts.cib, facts.now, &reboot.claims(), Some(registry::REBOOT));
-        let seen = reboot.observe(&crm_guard::observe(facts), conflict);
+        let conflict = registry::conflict(
+            workloads_list::ALL,
+            &facts.cib,
+            facts.now,
+            &reboot.claims(),
+            Some(registry::REBOOT),
+        );
+        let seen = reboot.observe(&crm_guard::observe(workloads_list::ALL, facts), conflict);
         Observation { boot_id: self.boot_id.to_owned(), outcome, ..seen }
     }
 }

@@ -29,7 +29,7 @@ pub fn restart(
         progress.is_applied && progress.cause.is_none() && began.elapsed() >= timeout
     };
     let follower = Follower { on_step: &mut |_| {}, is_enough: &is_enough, timeout };
-    let work = Work::Restart(Restart::new(id, false, timeout.as_secs()));
+    let work = Work::new(Restart::new(id, false, timeout.as_secs()));
     procedure::run(cluster, work, policy, follower).map(drop)
 }
 
@@ -42,7 +42,7 @@ pub(crate) fn restart_to_the_end(
 ) -> anyhow::Result<()> {
     let mut ignore = |_: &str| {};
     let follower = Follower { timeout, ..Follower::to_the_end(&mut ignore) };
-    let work = Work::Restart(Restart::new(id, false, timeout.as_secs()));
+    let work = Work::new(Restart::new(id, false, timeout.as_secs()));
     procedure::run(cluster, work, policy, follower).map(drop)
 }
 
@@ -65,6 +65,6 @@ pub fn restart_rolling(
     let clone = clone.with_context(|| format!("{id} is not a clone: omit --rolling"))?;
 
     let follower = Follower { timeout, ..Follower::to_the_end(on_step) };
-    let work = Work::Restart(Restart::new(clone, true, timeout.as_secs()));
+    let work = Work::new(Restart::new(clone, true, timeout.as_secs()));
     procedure::run(cluster, work, policy, follower).map(drop)
 }

@@ -8,8 +8,8 @@ use cib_xml::{Doc, Style};
 use crm_api::{Info, Membership};
 use crm_failover::promotion::{Occasion, barred};
 use crm_fencer::{Readiness, Ready};
-use crm_health::{Facts, alerts, failover, workloads};
-use database_replication::{Position, Report, State as ServerState, best_standby, names};
+use crm_health::{Facts, alerts, failover};
+use database_replication::{Position, Report, State as ServerState, best_standby};
 use membership_base::NodeId;
 
 use super::health::{Health, Problem, Severity, State};
@@ -25,14 +25,14 @@ const NONE: [&str; 0] = [];
 fn facts(cib: Doc) -> ClusterState {
     let nodes = (1..).zip(NODES).map(|(id, name)| (NodeId(id), name.to_owned(), true)).collect();
     let info = Info { nodes, dc: Some("n1".to_owned()), quorate: true, ..Info::default() };
-    ClusterState::of(Facts::new(info, Arc::new(cib), Date::now().time()))
+    ClusterState::of(workloads_list::ALL, Facts::new(info, Arc::new(cib), Date::now().time()))
 }
 
 /// The state after a change of the facts.
 fn changed(state: ClusterState, change: impl FnOnce(&mut Facts)) -> ClusterState {
     let mut facts = state.facts;
     change(&mut facts);
-    ClusterState::of(facts)
+    ClusterState::of(workloads_list::ALL, facts)
 }
 
 /// The CIB once the cluster has reacted to these events, if these operations fail at first.
@@ -280,7 +280,7 @@ fn database(entries: &str) -> ClusterState {
         is_candidate: true,
         ..Report::default()
     };
-    let reports = NODES.map(|node| (node.to_owned(), standby.clone()));
+    let reports = NODES.map(|node| (node.to_owned(), standby.encode()));
     let state =
         changed(facts(cib), |facts| facts.reports = [("pg".to_owned(), reports.into())].into());
 
@@ -292,7 +292,16 @@ fn database(entries: &str) -> ClusterState {
 
 /// The state after a change of one report.
 fn reported(state: ClusterState, node: &str, change: impl FnOnce(&mut Report)) -> ClusterState {
-    changed(state, |facts| change(facts.reports.get_mut("pg").unwrap().get_mut(node).unwrap()))
+    changed(state, |facts| {
+        let text = facts.reports.get_mut("pg").unwrap().get_mut(node).unwrap();
+        let mut report = Report::decode(text).unwrap();
+        change(&mut report);
+        *text = report.encode();
+    })
+}
+
+fn pg(state: &ClusterState) -> database_replication::Database {
+    database_workload::database::read(&state.cib, &state.replicated("pg"))
 }
 
 fn lagging(state: ClusterState) -> ClusterState {
@@ -322,7 +331,7 @@ fn lag_includes_replay() {
     assert_eq!(found(&facts), ["standby-lagging pg n2"]);
     assert_eq!(serving(&facts, "pgs", "n2").unwrap().lag_bytes, Some(76 << 20));
 
-    let reports = &facts.reports["pg"];
+    let reports = &pg(&facts).reports;
     assert_eq!(best_standby(&reports["n1"], reports, &BTreeMap::new()), Some("n3"));
 }
 
@@ -339,7 +348,7 @@ fn a_delayed_standby_lags_only_if_its_replay_is_paused() {
 fn a_template_defines_a_database_for_all_commands() {
     let facts = templated(database(""), "durability=async");
     assert_eq!(crate::database::all(&facts.cib), ["pg"]);
-    assert_eq!(workloads::database(&facts, &facts.view, "pg").durability.name(), "async");
+    assert_eq!(pg(&facts).durability.name(), "async");
     assert_eq!((facts.services[0].needed, database("").services[0].needed), (1, 2));
 }
 
@@ -505,7 +514,9 @@ fn what_is_not_monitored_is_not_healthy() {
 
 #[test]
 fn urgent_alerts_name_the_problems_that_need_an_operator() {
-    let unresolved = |cib: Doc| Vec::from_iter(alerts::findings(facts(cib).facts).unresolved);
+    let unresolved = |cib: Doc| {
+        Vec::from_iter(alerts::findings(workloads_list::ALL, facts(cib).facts).unresolved)
+    };
     assert_eq!(unresolved(cluster(3, WEB)), []);
 
     assert_eq!(unresolved(failed_everywhere()), [UnresolvedProblem::GivenUp("web".into())]);

@@ -147,8 +147,8 @@ impl Live {
 
     fn unsettled(&self, stack: Stack) -> anyhow::Result<Option<String>> {
         // It may have begun after the checks. No other can begin once maintenance mode is on.
-        let mut procedures =
-            crm_procedures::record::read(&self.cib).filter_map(|(_, record)| record);
+        let mut procedures = crm_procedures::record::read(workloads_list::ALL, &self.cib)
+            .filter_map(|(_, record)| record);
         if stack == Stack::Systole
             && let Some(other) = procedures.next()
         {

@@ -48,12 +48,15 @@ impl Daemon {
     /// Begins a check of the health for the alert agents, if one is due.
     pub(super) fn check_health(&mut self) {
         let Some(mut facts) = self.node.begin_health_check(self.clock.now()) else { return };
+        let workloads = self.node.workloads();
         let membership = self.membership();
         let sender = self.sender.clone();
         tasks::spawn(async move {
             facts.membership = membership.await;
-            let findings =
-                planner::on_thread("systole-health", || crm_health::alerts::findings(facts)).await;
+            let findings = planner::on_thread("systole-health", move || {
+                crm_health::alerts::findings(workloads, facts)
+            })
+            .await;
             sender.send(Input::HealthChecked(findings).into()).await;
         });
     }

@@ -12,10 +12,10 @@ use membership_base::timers;
 use membership_conf::Config;
 use tracing::{info, warn};
 
-use super::database_preflight::Preflight;
 use super::full_disk::Storage;
 use super::ignored_settings::IgnoredSettings;
 use super::load::LoadMeter;
+use super::preflight::Preflight;
 use super::readiness::ReadinessJobs;
 use super::reboot_worker::RebootWorker;
 use super::vip_watcher::Vips;
@@ -91,6 +91,7 @@ impl Daemon {
         super::own_bmc::watch(sender.inputs()).context("cannot start a thread")?;
         let vips = Vips::start(sender.inputs(), started.values());
         let node = Node::new(crm_node::Setup {
+            workloads: options.workloads,
             local: prepared.local,
             nodes: prepared.nodes.clone(),
             unnamed: config.unnamed(),
@@ -164,7 +165,12 @@ impl Daemon {
             reboot_worker: RebootWorker::new(options.run_dir.clone(), options.state_dir.clone()),
             readiness: ReadinessJobs::new(agents.clone(), sender.inputs()),
             incidents,
-            preflight: Preflight::new(agents.clone(), sender.inputs()),
+            preflights: options
+                .workloads
+                .iter()
+                .filter_map(|workload| workload.preflight())
+                .map(|protocol| Preflight::new(protocol, agents.clone(), sender.inputs()))
+                .collect(),
             agents,
             vips,
             remote_nodes,

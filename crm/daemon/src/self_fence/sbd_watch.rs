@@ -18,7 +18,7 @@ use crate::{Options, environment, runtime};
 /// If the disks cannot protect the host.
 pub fn watch_disks(paths: &[PathBuf], node: Option<String>) -> anyhow::Result<()> {
     let node = node.map_or_else(environment::host_name, Ok)?;
-    let directory = Options::default().run_dir;
+    let directory = Options::new(crm_procedures::Workloads::NONE).run_dir;
     // The cluster daemon also watches the disks, and each would consume the other's messages.
     let _lock = lock::share(&directory)?;
     // This file does not survive a reboot. If it exists, messages that arrived since the last watch have not

@@ -39,7 +39,8 @@ pub(super) struct StandaloneExecutor {
 
 impl StandaloneExecutor {
     pub(super) fn new(inputs: Inputs, log: Log) -> anyhow::Result<StandaloneExecutor> {
-        let agents = Agents::new(inputs, &Options::default().state_dir, log);
+        let agents =
+            Agents::new(inputs, &Options::new(crm_procedures::Workloads::NONE).state_dir, log);
         Ok(StandaloneExecutor {
             executor: Executor::default(),
             agents: agents.context("cannot start the file reader thread")?,

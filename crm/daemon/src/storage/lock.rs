@@ -85,7 +85,7 @@ mod tests {
 
     fn options(dir: &Path) -> Options {
         let (state_dir, run_dir) = (dir.join("state"), dir.join("run"));
-        Options { state_dir, run_dir, ..Options::default() }
+        Options { state_dir, run_dir, ..Options::new(crm_procedures::Workloads::NONE) }
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Special members, and the procedures that work on a database's servers.
 
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,13 +9,14 @@ use cib_xml::{Doc, Style};
 use crm_api::Request;
 use crm_attributes::Change;
 use crm_failover::{Candidate, Effort, Survey, assess};
-use crm_procedures::database::{Database, best_standby};
 use crm_procedures::guard::{Interruption, Rule};
 use crm_procedures::job::{Job, Timers};
-use crm_procedures::kinds::{DatabaseRestore, Selection, Settings, Switchover, Work};
+use crm_procedures::kinds::Work;
 use crm_procedures::step::Cause;
 use crm_procedures::{Facts, Progress, edit, registry};
 use database_replication::{Outcome, Report, State, names};
+use database_workload::database::{Database, best_standby};
+use database_workload::{DatabaseRestore, Selection, Settings, Switchover};
 use membership_base::Instant;
 
 use super::{NOW, begin, configuration, database, rules, server, ways_to_stop};
@@ -57,12 +59,40 @@ fn replace(facts: &mut Facts, old: &str, new: &str) {
     facts.cib = Arc::new(Doc::parse(&xml.replace(old, new)).unwrap());
 }
 
-fn report<'a>(facts: &'a mut Facts, node: &str) -> &'a mut Report {
-    facts.reports.get_mut("pg").unwrap().get_mut(node).unwrap()
+/// A report that is stored again when it is dropped.
+pub(super) struct Edited<'a> {
+    report: Report,
+    stored: &'a mut String,
+}
+
+impl Deref for Edited<'_> {
+    type Target = Report;
+
+    fn deref(&self) -> &Report {
+        &self.report
+    }
+}
+
+impl DerefMut for Edited<'_> {
+    fn deref_mut(&mut self) -> &mut Report {
+        &mut self.report
+    }
+}
+
+impl Drop for Edited<'_> {
+    fn drop(&mut self) {
+        *self.stored = self.report.encode();
+    }
+}
+
+pub(super) fn report<'a>(facts: &'a mut Facts, node: &str) -> Edited<'a> {
+    let stored = facts.reports.get_mut("pg").unwrap().get_mut(node).unwrap();
+    Edited { report: Report::decode(stored).unwrap(), stored }
 }
 
 fn pg(facts: &Facts) -> Database {
-    crm_guard::observe(facts).databases["pg"].clone()
+    database_workload::database::find(&crm_guard::observe(workloads_list::ALL, facts), "pg")
+        .unwrap()
 }
 
 /// A DC with one procedure. It makes a round each second.
@@ -84,7 +114,12 @@ impl Dc {
     fn run(&mut self, seconds: u64) -> Progress {
         for _ in 0..seconds {
             self.now = self.now + Duration::from_secs(1);
-            let job = Job { facts: self.facts.clone(), now: self.now, timers: self.timers.clone() };
+            let job = Job {
+                workloads: workloads_list::ALL,
+                facts: self.facts.clone(),
+                now: self.now,
+                timers: self.timers.clone(),
+            };
             let round = crm_guard::run(&job);
             self.timers = round.timers;
             for write in round.writes {
@@ -93,7 +128,7 @@ impl Dc {
                 self.requests.extend(write.request);
             }
         }
-        registry::all(&self.facts.cib, NOW).remove(0)
+        registry::all(workloads_list::ALL, &self.facts.cib, NOW).remove(0)
     }
 
     /// The requests to supervisors, as `NODE REQUEST`.
@@ -170,9 +205,9 @@ fn a_switchover_to_an_unready_standby_needs_consent() {
     report(&mut facts, "b").unready = Some("it lacks a locale".to_owned());
     let switchover = Switchover::new("pg", "b");
 
-    let result = Dc::begin(facts.clone(), Work::Switchover(switchover.clone())).run(1);
+    let result = Dc::begin(facts.clone(), Work::new(switchover.clone())).run(1);
     assert!(result.summary.contains("it lacks a locale"), "{result:?}");
-    let dc = Dc::begin(facts, Work::Switchover(switchover.accepting_unready(true)));
+    let dc = Dc::begin(facts, Work::new(switchover.accepting_unready(true)));
     assert_eq!(dc.asked(), ["b switchover"]);
 }
 
@@ -193,11 +228,11 @@ fn an_unready_standby_is_no_failover_candidate() {
 
 fn restart(node: Option<&str>, is_pending_only: bool) -> Work {
     let selection = Selection { node: node.map(str::to_owned), is_pending_only };
-    Work::Settings(Settings::restart_of("pg", selection))
+    Work::new(Settings::restart_of("pg", selection))
 }
 
 fn restore() -> Work {
-    Work::DatabaseRestore(DatabaseRestore::new("pg", "a", "true"))
+    Work::new(DatabaseRestore::new("pg", "a", "true"))
 }
 
 #[test]
@@ -205,7 +240,7 @@ fn a_paused_database_refuses_procedures() {
     let mut facts = with(&[]);
     replace(&mut facts, "</clone>", "<meta_attributes id='pg-hands-off'/></clone>");
 
-    for work in [restart(None, false), restore(), Work::Switchover(Switchover::new("pg", "b"))] {
+    for work in [restart(None, false), restore(), Work::new(Switchover::new("pg", "b"))] {
         let result = Dc::begin(facts.clone(), work).run(1);
         assert_eq!(result.cause, Some(Cause::Refused));
         assert!(result.summary.contains("systole database resume pg"), "{result:?}");
@@ -237,12 +272,12 @@ fn the_primary_restarts_in_place_if_no_standby_is_ready() {
 fn a_setting_that_is_overridden_or_locks_clients_out_is_undone() {
     let check = |harm: fn(&mut Report), expected: &str| {
         let settings = vec![("work_mem".to_owned(), Some("8MB".to_owned()))];
-        let work = Work::Settings(Settings::new("pg", [].into(), settings, true));
+        let work = Work::new(Settings::new("pg", [].into(), settings, true));
         let mut dc = Dc::begin(with(&[]), work);
         for node in ["a", "b", "c"] {
             report(&mut dc.facts, node).details.settings = "work_mem=8MB".to_owned();
         }
-        harm(report(&mut dc.facts, "b"));
+        harm(&mut report(&mut dc.facts, "b"));
 
         let progress = dc.run(2);
         assert_eq!(progress.cause, Some(Cause::Invalid));
@@ -260,8 +295,7 @@ fn a_change_of_hba_waits_for_its_digest() {
     let mut facts = with(&[]);
     report(&mut facts, "b").details.hba_digest = Some(md5_hex(b""));
 
-    let mut dc =
-        Dc::begin(facts, Work::Settings(Settings::new("pg", parameters, Vec::new(), true)));
+    let mut dc = Dc::begin(facts, Work::new(Settings::new("pg", parameters, Vec::new(), true)));
     assert!(!dc.run(5).state.has_ended());
     report(&mut dc.facts, "b").details.hba_digest = Some(md5_hex(HBA.as_bytes()));
     assert_eq!(dc.run(1).state, crm_procedures::State::Succeeded);
@@ -308,9 +342,8 @@ fn a_restore_keeps_its_record_fresh_and_adopts_the_restored_version() {
 #[test]
 fn a_restore_is_cancelled_if_its_instance_restarts() {
     let mut dc = restoring();
-    let own = report(&mut dc.facts, "a");
-    own.restore = None;
-    own.state = State::Restoring;
+    report(&mut dc.facts, "a").restore = None;
+    report(&mut dc.facts, "a").state = State::Restoring;
 
     assert!(dc.run(5).summary.contains("its instance has restarted"));
     assert_eq!(dc.asked(), ["a restore", "a cancel-restore"]);

@@ -172,7 +172,7 @@ fn summary(problems: &[Problem], status: &Status) -> String {
         (&[Code::ResourceBlocked], "blocked"),
         (&[Code::PrimaryRefusesConnections], "refusing connections"),
         (&[Code::WritesBlocked], "not accepting writes"),
-        (&[Code::ArchiveFailing], "not archiving all WAL"),
+        (&[Code::ArchiveFailing], "not archiving completely"),
         (&[Code::InstancesMissing, Code::AgentProblem, Code::StandbyLagging], "degraded"),
     ];
     if problems.iter().any(|problem| problem.code == Code::NoQuorum) {

@@ -48,13 +48,16 @@ impl Node {
             }
             (Authorization::Allowed, request) => return self.permitted(now, id, who, request),
         };
-        self.effects.push_back(Effect::Ask { id, query: Query { who, asked } });
+        self.effects.push_back(Effect::Ask {
+            id,
+            query: Query { workloads: self.setup.workloads, who, asked },
+        });
     }
 
     /// Decides whether a user may make a request. The node applies this to every [`crate::Input::Client`]; a
     /// driver may answer a request itself only if it is [`Authorization::Allowed`].
     pub fn authorize(&self, who: &Requester, request: &Request) -> Authorization {
-        authorization::authorize(self.cib(), who, request)
+        authorization::authorize(self.setup.workloads, self.cib(), who, request)
     }
 
     /// Filters an event for a subscriber; `None` if it is hidden entirely.
@@ -81,7 +84,8 @@ impl Node {
     /// Sends the part of `response` that the user may see.
     pub(super) fn show(&mut self, id: u64, who: Requester, response: Response) {
         if is_restricted(self.cib(), &who) {
-            let query = Query { who, asked: Asked::PartOf(response) };
+            let query =
+                Query { workloads: self.setup.workloads, who, asked: Asked::PartOf(response) };
             self.effects.push_back(Effect::Ask { id, query });
         } else {
             self.reply(id, response);

@@ -1,11 +1,11 @@
-//! Pulls the images of rolling updates and deployments, and connects [`crate::preparations`] to the executors.
+//! Pulls the images of rolling updates and procedures, and connects [`crate::preparations`] to the executors.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::container::bundle_of;
 use crm_executor::environment::NATIVE_PROVIDER;
 use crm_executor::{Agent, Input, Operation, Report, Status, code};
-use crm_procedures::deployments;
+use crm_procedures::demands;
 use crm_procedures::update::image::{self, Image, Pulls};
 use membership_base::Instant;
 
@@ -26,7 +26,7 @@ pub(super) struct Images {
     wanted: BTreeMap<String, (Image, u32)>,
     /// Those that have begun, with their results once they have ended.
     pulls: BTreeMap<String, Option<String>>,
-    /// The bundles whose starts have been aborted for a deployment.
+    /// The bundles whose starts have been aborted for a procedure.
     withdrawn: BTreeSet<String>,
     pub(super) preparations: Preparations,
 }
@@ -39,7 +39,8 @@ pub(super) fn is_own(operation: &Operation) -> bool {
 impl Node {
     /// Call when the records of updates or procedures may have changed.
     pub(super) fn note_images(&mut self, now: Instant) {
-        let deployments::Requests { mut pulls, withdrawn } = deployments::requests(self.cib());
+        let demands::Requests { mut pulls, withdrawn } =
+            demands::requests(self.setup.workloads, self.cib());
         if let Some(record) = self.active_update().filter(|record| !record.state.has_failed()) {
             for (index, image) in record.images.iter().enumerate() {
                 pulls.insert(

@@ -9,9 +9,9 @@ use crm_history::incident::{
     Active, Failure, Finding, HOST, Input, Kind, Operation, View, active_on, monitored,
 };
 use crm_history::{Absence, Fact, Note, Outcome, TransitionId, finding};
-use crm_procedures::database::{self, Definition};
+use crm_procedures::replicated::Replicated;
+use crm_procedures::workload::Replication;
 use crm_service::Writes;
-use database_replication::{Report, Request, names};
 use membership_base::Instant;
 
 use super::Node;
@@ -100,21 +100,26 @@ impl Node {
             if is_confirmed && active_on(self.cib().root(), &update.node).iter().any(is_it) {
                 return Some((id, Finding::Unreachable(reason.to_owned())));
             }
-        } else if let Some(id) = update.name.strip_prefix(&names::report("")) {
-            let report = Report::decode(value).unwrap_or_default();
-            return Some((id, self.database_finding(id, &update.node, report)));
-        } else if let Some(id) = update.name.strip_prefix(&names::request(""))
-            && value.parse() == Ok(Request::Restart)
-        {
-            return Some((id, Finding::Withdrawn));
+        } else if let Some((id, workload)) = self.setup.workloads.reported_in(&update.name) {
+            return Some((id, self.reported_finding(workload, id, &update.node, value)));
         }
-        None
+
+        let mut workloads = self.setup.workloads.replicating();
+        let id = workloads.find_map(|workload| workload.interrupted_by(&update.name, value))?;
+        Some((id, Finding::Withdrawn))
     }
 
-    fn database_finding(&self, id: &str, node: &str, report: Report) -> Finding {
+    fn reported_finding(
+        &self,
+        workload: &dyn Replication,
+        id: &str,
+        node: &str,
+        report: &str,
+    ) -> Finding {
         // Whether a server commits depends on the record and its own report, and not on the parameters.
-        let reports = [(node.to_owned(), report)].into();
-        let service = database::read(self.cib(), id, &Definition::default(), reports).summarize(0);
+        let reports = [(node.to_owned(), report.to_owned())].into();
+        let service = Replicated { id: id.to_owned(), reports, ..Replicated::default() };
+        let service = workload.summarize(self.cib(), &service, 0);
 
         match service.members.get(node).map(|member| member.writes).unwrap_or_default() {
             Writes::NotPrimary => {

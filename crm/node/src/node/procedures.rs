@@ -7,8 +7,8 @@ use cib_store::{ErrorKind, Requester, StoreError, Version, acl};
 use crm_api::{ProcedureOrder, Request, Response, exit};
 use crm_controller::Level;
 use crm_procedures::job::{Job, Round, Timers, Write};
-use crm_procedures::{Facts, Progress, orders, record, registry};
-use database_replication::{Report, Reports, names};
+use crm_procedures::replicated::Reports;
+use crm_procedures::{Facts, Progress, Workloads, orders, record, registry};
 use membership_base::Instant;
 
 use super::{Node, Originator};
@@ -84,7 +84,7 @@ impl Node {
         let is_unchanged = self.procedures.latest.as_ref().is_some_and(|(version, reports, at)| {
             *version == self.store.version()
                 && now.since(*at) < ROUND_EVERY
-                && *reports == self.database_reports()
+                && *reports == self.reports()
         });
         if !is_unchanged {
             self.begin_round(now);
@@ -102,8 +102,17 @@ impl Node {
         self.procedures.asked_in = Some(self.view.id);
         self.procedures.latest = Some((self.store.version(), facts.reports.clone(), now));
         self.note_update_round(now);
-        let job = Job { facts, now, timers: self.procedures.timers.clone() };
+        let job = Job {
+            workloads: self.setup.workloads,
+            facts,
+            now,
+            timers: self.procedures.timers.clone(),
+        };
         self.effects.push_back(Effect::DecideProcedures(Box::new(job)));
+    }
+
+    pub fn workloads(&self) -> Workloads {
+        self.setup.workloads
     }
 
     /// What this node knows about the cluster. Only the driver can add the votes and links.
@@ -113,7 +122,7 @@ impl Node {
             now_ms: self.wall_ms(now),
             ring: self.view.id,
             absences: self.controller.absences().to_vec(),
-            reports: self.database_reports(),
+            reports: self.reports(),
             checks: Some(self.readiness_results()),
             fences: self.fencer.history().cloned().collect(),
             fence_readiness: self.fencer.readiness(),
@@ -123,14 +132,11 @@ impl Node {
         }
     }
 
-    fn database_reports(&self) -> BTreeMap<String, Reports> {
-        let prefix = names::report("");
+    fn reports(&self) -> BTreeMap<String, Reports> {
         let mut all: BTreeMap<String, Reports> = BTreeMap::new();
         for (name, node, value) in self.attributes.all() {
-            if let Some(database) = name.strip_prefix(&prefix)
-                && let Some(report) = Report::decode(value)
-            {
-                all.entry(database.to_owned()).or_default().insert(node.to_owned(), report);
+            if let Some((id, _)) = self.setup.workloads.reported_in(name) {
+                all.entry(id.to_owned()).or_default().insert(node.to_owned(), value.to_owned());
             }
         }
         all
@@ -202,7 +208,7 @@ impl Node {
 
     /// A user whom ACLs restrict sees only that user's own procedures.
     pub(super) fn list_procedures(&mut self, now: Instant, client: u64, who: &Requester) {
-        let mut all = registry::all(self.cib(), self.local_time(now));
+        let mut all = registry::all(self.setup.workloads, self.cib(), self.local_time(now));
         if is_restricted(self.cib(), who) {
             all.retain(|progress| progress.user.as_ref() == Some(&who.user));
         }
@@ -228,7 +234,13 @@ impl Node {
             return self.reply(client, Response::Procedures(Vec::new()));
         }
 
-        match orders::execute(self.cib(), self.local_time(now), &who.user, order) {
+        match orders::execute(
+            self.setup.workloads,
+            self.cib(),
+            self.local_time(now),
+            &who.user,
+            order,
+        ) {
             Ok((operation, progress)) => {
                 // No ACL grants access to a record.
                 let who = Requester { internal: acl::required(&who), ..who };

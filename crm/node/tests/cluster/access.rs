@@ -234,7 +234,7 @@ fn user_without_acl_permissions_is_refused_everything_that_is_not_allowed_to_all
 fn begin_drill() -> Request {
     use crm_procedures::kinds::{Drill, Work};
     let intent = crm_procedures::Intent {
-        work: Work::Drill(Drill::new("n2", 60)),
+        work: Work::new(Drill::new("n2", 60)),
         is_forced: false,
         max_wait_s: 0,
     };

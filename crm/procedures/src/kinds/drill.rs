@@ -9,7 +9,7 @@ use crm_api::Request;
 use crm_fencer::{Ready, State};
 use serde::{Deserialize, Serialize};
 
-use super::write;
+use super::{Stored, write};
 use crate::claims::Claims;
 use crate::edit::{self, NOTHING};
 use crate::guard::Disruption;
@@ -228,6 +228,10 @@ impl Drill {
             .edit(edit::all(edits));
         Action { request: seen.cleanup_after_drain(&self.baseline), ..action }.into()
     }
+}
+
+impl Stored for Drill {
+    const TAG: &'static str = "drill";
 }
 
 impl Kind for Drill {

@@ -7,7 +7,7 @@ use cib_xml::Doc;
 use crm_api::Request;
 use serde::{Deserialize, Serialize};
 
-use super::{NEVER, expiry, find_resource, write};
+use super::{NEVER, Stored, expiry, find_resource, write};
 use crate::claims::Claims;
 use crate::edit;
 use crate::observation::Observation;
@@ -192,6 +192,10 @@ impl Restart {
         let reason = format!("{id} did not start again; see 'systole explain {id}'");
         Step::Stalled { limit_s: ATTRIBUTE_S, failure: self.failure(Cause::Failed, &reason) }
     }
+}
+
+impl Stored for Restart {
+    const TAG: &'static str = "restart";
 }
 
 impl Kind for Restart {

@@ -4,6 +4,7 @@ use cib_xml::Doc;
 use crm_api::Request;
 use serde::{Deserialize, Serialize};
 
+use super::Stored;
 use crate::claims::Claims;
 use crate::observation::Observation;
 use crate::step::{Age, Cause, Failure, Kind, Step};
@@ -14,6 +15,10 @@ const CLAIM_S: u64 = 120;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restore {
     pub(crate) is_complete: bool,
+}
+
+impl Stored for Restore {
+    const TAG: &'static str = "restore";
 }
 
 impl Kind for Restore {

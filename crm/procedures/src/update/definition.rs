@@ -32,7 +32,7 @@ pub(crate) fn excerpt<'a>(resources: impl Iterator<Item = Node<'a>>) -> Doc {
 }
 
 /// Whether two versions of a resource have different parameters. Members that only one has do not count.
-pub(crate) fn differ(one: Node<'_>, other: Node<'_>) -> bool {
+pub fn differ(one: Node<'_>, other: Node<'_>) -> bool {
     let mut copy = Doc::from_node(one);
     let root = copy.root_id();
     copy_parameters(&mut copy, root, other);
@@ -51,7 +51,7 @@ fn content(top: Node<'_>) -> Vec<(&str, Vec<(&str, &str)>)> {
 }
 
 /// Gives the resources in `cib` the parameters that they have in `source`.
-pub(crate) fn adopt(cib: &mut Doc, source: &Doc) {
+pub fn adopt(cib: &mut Doc, source: &Doc) {
     for from in targets(source) {
         if let Some(to) = counterpart(cib, from).map(Node::id) {
             copy_parameters(cib, to, from);

@@ -54,7 +54,7 @@ pub fn without_digest(image: &str) -> &str {
 
 /// The progress of an image's pulls.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Progress {
+pub enum Progress {
     /// With a node that has no result yet.
     Waiting(String),
     Failed(String),
@@ -87,7 +87,7 @@ impl Image {
     }
 
     /// The warnings in the nodes' results, each with the nodes that have it.
-    pub(crate) fn warnings(&self, key: &str, pulls: &Pulls) -> Vec<String> {
+    pub fn warnings(&self, key: &str, pulls: &Pulls) -> Vec<String> {
         let mut nodes: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for node in &self.nodes {
             let Some(result) = pulls.get(&(node.clone(), key.to_owned())) else { continue };
@@ -101,7 +101,7 @@ impl Image {
             .collect()
     }
 
-    pub(crate) fn progress(&self, key: &str, pulls: &Pulls) -> Progress {
+    pub fn progress(&self, key: &str, pulls: &Pulls) -> Progress {
         let (name, mut found, mut missing) = (&self.name, Vec::new(), None);
         for node in &self.nodes {
             let Some(result) = pulls.get(&(node.clone(), key.to_owned())) else {

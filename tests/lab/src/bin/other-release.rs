@@ -11,7 +11,7 @@ fn main() -> anyhow::Result<()> {
     let [lowest, highest] = numbers[..] else { anyhow::bail!("two versions are needed") };
     let versions = Versions::new(lowest, highest);
     let log = crm_daemon::Log::start();
-    let options = crm_daemon::Options { versions, ..Default::default() };
+    let options = crm_daemon::Options { versions, ..crm_daemon::Options::new(workloads_list::ALL) };
     let status = crm_daemon::run(options, &log)?;
     log.finish();
     std::process::exit(status)

@@ -1,14 +1,15 @@
 //! Deployments of an application with a database, a job, and replicas with an address. The parameter `at` stands for
 //! a service's version; see [`super::updates`] for the values that fail.
 
+use application_workload::Deployment;
+use application_workload::application::Definition;
+use application_workload::application::history::History;
+use application_workload::deployment::Order;
 use cib_model::Time;
 use cib_xml::Doc;
 use crm_api::Request;
 use crm_node::Input;
-use crm_procedures::application::Definition;
-use crm_procedures::application::history::History;
-use crm_procedures::kinds::deployment::Order;
-use crm_procedures::kinds::{Deployment, Work};
+use crm_procedures::kinds::Work;
 use crm_procedures::update::Policy;
 use crm_procedures::update::image::Image;
 use crm_procedures::{Intent, orders, registry};
@@ -163,7 +164,7 @@ impl Trial {
             ..Order::default()
         };
 
-        let work = Work::Deployment(Box::new(Deployment::new(order)));
+        let work = Work::new(Deployment::new(order));
         let request = Request::OrderProcedure(orders::begin(&Intent {
             work,
             is_forced: false,
@@ -223,7 +224,7 @@ impl Trial {
     fn is_complete(&self) -> bool {
         let now = Time::from_epoch((WALL_MS / 1000) as i64);
         let count = |resource: &str| self.world.checker.active(resource).len();
-        registry::in_progress(&self.cib(), now).is_empty()
+        registry::in_progress(workloads_list::ALL, &self.cib(), now).is_empty()
             && self.world.is_well()
             && REPLICAS.iter().chain(&[DATABASE, ADDRESS]).all(|resource| count(resource) == 1)
             && count(JOB) == 0

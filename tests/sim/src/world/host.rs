@@ -238,6 +238,7 @@ impl Host {
             nodes.extend(unnamed.clone().into_iter().filter(|(id, _)| *id != self.id));
         }
         let node = Node::new(Setup {
+            workloads: workloads_list::ALL,
             local: self.id,
             nodes,
             unnamed,

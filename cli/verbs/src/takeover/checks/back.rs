@@ -56,7 +56,9 @@ pub(super) fn configuration(facts: &Facts, found: &mut Findings<'_>) {
             "run 'systole confirm'",
         );
     }
-    for other in registry::in_progress(cib, admin_base::dates::Date::now().time()) {
+    for other in
+        registry::in_progress(workloads_list::ALL, cib, admin_base::dates::Date::now().time())
+    {
         if other.id != registry::TAKEOVER {
             found.cluster(Error, format!("a {} is in progress", other.title), &other.remedy);
         }

@@ -47,7 +47,7 @@ impl Trial {
     }
 
     pub(super) fn in_progress(&self) -> Option<Vec<Progress>> {
-        self.cib().map(|(cib, now)| registry::in_progress(cib, now))
+        self.cib().map(|(cib, now)| registry::in_progress(workloads_list::ALL, cib, now))
     }
 
     /// Whether something in this run gives a procedure a reason to fail.
@@ -82,7 +82,7 @@ impl Trial {
         if self.ordered.is_empty() {
             return;
         }
-        let all = registry::all(cib, now);
+        let all = registry::all(workloads_list::ALL, cib, now);
         self.check_exclusion(&all);
         if !self.has_had_fault {
             self.check_availability();

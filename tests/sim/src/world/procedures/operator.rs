@@ -5,11 +5,10 @@ use crm_api::{ProcedureOrder, Request};
 use crm_attributes::Update;
 use crm_procedures::claims::Claims;
 use crm_procedures::guard::Disruption;
-use crm_procedures::kinds::{
-    Adoption, DatabaseRestore, Drill, Restart, Restore, Selection, Settings, Switchover, Work,
-};
+use crm_procedures::kinds::{Drill, Restart, Restore, Work};
 use crm_procedures::reboot::{self, Phase, Reboot, Step};
 use crm_procedures::{Facts, Intent, State, edit, orders, registry};
+use database_workload::{Adoption, DatabaseRestore, Selection, Settings, Switchover};
 use membership_base::NodeId;
 
 use super::Trial;
@@ -92,29 +91,24 @@ impl Trial {
 
         let name = |id| &self.world.names[&id];
         let work = match task {
-            Task::Restart(id) => Work::Restart(Restart::new(id, false, TIMEOUT_S)),
+            Task::Restart(id) => Work::new(Restart::new(id, false, TIMEOUT_S)),
             Task::RollingRestart => {
-                Work::Restart(Restart::new(&format!("{}-clone", self.clone), true, TIMEOUT_S))
+                Work::new(Restart::new(&format!("{}-clone", self.clone), true, TIMEOUT_S))
             }
-            Task::Drill(node) => Work::Drill(Drill::new(name(node), TIMEOUT_S)),
-            Task::Switchover(node) => Work::Switchover(Switchover::new("pg", name(node))),
+            Task::Drill(node) => Work::new(Drill::new(name(node), TIMEOUT_S)),
+            Task::Switchover(node) => Work::new(Switchover::new("pg", name(node))),
             Task::Set(value) => {
                 let settings = vec![("buffers".to_owned(), Some(value.to_owned()))];
-                Work::Settings(Settings::new("pg", [].into(), settings, true))
+                Work::new(Settings::new("pg", [].into(), settings, true))
             }
-            Task::RestartServers => {
-                Work::Settings(Settings::restart_of("pg", Selection::default()))
-            }
+            Task::RestartServers => Work::new(Settings::restart_of("pg", Selection::default())),
             Task::RestoreDatabase(node, command) => {
-                Work::DatabaseRestore(DatabaseRestore::new("pg", name(node), command))
+                Work::new(DatabaseRestore::new("pg", name(node), command))
             }
-            Task::Adopt => Work::Adoption(Adoption::new(
-                Some("temp"),
-                "pg",
-                &facts.cib,
-                &self.adopted(&facts.cib),
-            )),
-            Task::Restore => Work::Restore(Restore::default()),
+            Task::Adopt => {
+                Work::new(Adoption::new(Some("temp"), "pg", &facts.cib, &self.adopted(&facts.cib)))
+            }
+            Task::Restore => Work::new(Restore::default()),
             Task::Update(pair) => return self.begin_update(pair),
             Task::Reboot(node) => return self.begin_reboot(at, &facts, node),
         };
@@ -142,7 +136,10 @@ impl Trial {
         let claims = Claims::on_resources([&self.clone.to_owned()]);
         let is_first = cib_model::update::holder(facts.cib.root()).is_none();
         let all_run = self.world.checker.active(self.clone).len() == self.world.names.len();
-        if is_first && all_run && registry::conflict(&facts.cib, facts.now, &claims, None).is_none()
+        if is_first
+            && all_run
+            && registry::conflict(workloads_list::ALL, &facts.cib, facts.now, &claims, None)
+                .is_none()
         {
             self.world.operate_update(&["begin", self.clone, pair, "quickly"]);
         }
@@ -150,9 +147,15 @@ impl Trial {
 
     fn begin_reboot(&mut self, at: NodeId, facts: &Facts, node: NodeId) {
         let node = self.world.names[&node].clone();
-        let seen = crm_guard::observe(facts);
+        let seen = crm_guard::observe(workloads_list::ALL, facts);
         let mut objections = seen.guard.objections(&Disruption::Drain { node: node.clone() });
-        objections.extend(registry::conflict(&facts.cib, facts.now, &Claims::exclusive(), None));
+        objections.extend(registry::conflict(
+            workloads_list::ALL,
+            &facts.cib,
+            facts.now,
+            &Claims::exclusive(),
+            None,
+        ));
         if !objections.is_empty() {
             return self.world.trace(|| format!("the reboot is refused: {objections:?}"));
         }
@@ -222,9 +225,14 @@ impl Trial {
     }
 
     fn step_reboot(&mut self, id: NodeId, facts: &Facts, reboot: &Reboot) {
-        let conflict =
-            registry::conflict(&facts.cib, facts.now, &reboot.claims(), Some(registry::REBOOT));
-        let mut seen = reboot.observe(&crm_guard::observe(facts), conflict);
+        let conflict = registry::conflict(
+            workloads_list::ALL,
+            &facts.cib,
+            facts.now,
+            &reboot.claims(),
+            Some(registry::REBOOT),
+        );
+        let mut seen = reboot.observe(&crm_guard::observe(workloads_list::ALL, facts), conflict);
         seen.boot_id = self.world.hosts[&id].outages.to_string();
 
         match reboot.step(&seen) {

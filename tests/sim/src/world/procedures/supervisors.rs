@@ -68,7 +68,7 @@ pub(super) fn as_database(configuration: &str) -> String {
 
 pub(super) fn configured_settings(cib: &cib_xml::Doc) -> &str {
     let resources = cib_model::section(cib.root(), "resources");
-    let pair = resources.and_then(|all| cib_model::database::settings_of(all).next());
+    let pair = resources.and_then(|all| database_workload::settings_of(all).next());
     pair.and_then(|pair| pair.attr("value")).unwrap_or_default()
 }
 

@@ -148,7 +148,7 @@ impl Run {
         let operation = edit::standby(&facts.cib, &self.trial.world.names[&id], true);
         let after = edit::after(&facts.cib, &operation).expect("the node is configured");
 
-        let objections = crm_guard::check_change(facts, &after).objections;
+        let objections = crm_guard::check_change(workloads_list::ALL, facts, &after).objections;
         if !objections.is_empty() {
             return self.trial.world.trace(|| format!("the standby is refused: {objections:?}"));
         }
@@ -225,7 +225,7 @@ impl Run {
         let now = world.now;
         let mut facts = world.host(id).daemon.as_mut()?.node.facts(now);
         world.count_votes(&mut facts);
-        Some(ClusterState::of(facts))
+        Some(ClusterState::of(workloads_list::ALL, facts))
     }
 
     /// Whether a client would be served, according to what the agents have done.

@@ -7,16 +7,15 @@ use cib_store::Operation;
 use cib_store::unconfirmed::patchset;
 use crm_api::Request;
 use crm_attributes::Update;
+use crm_procedures::edit;
+use crm_procedures::observation::Observation;
+use crm_procedures::step::{Action, Age, Failure, Step};
 use database_replication::{Outcome, names};
 use serde::{Deserialize, Serialize};
 
 use super::STOP_S;
-use crate::database::{Database, forget_record};
-use crate::edit;
-use crate::kinds::Refusals;
-use crate::kinds::find_database;
-use crate::observation::Observation;
-use crate::step::{Action, Age, Failure, Step};
+use crate::database::{self, Database, forget_record};
+use crate::refusals::Refusals;
 
 const HAND_BACK_S: u64 = 60;
 
@@ -59,10 +58,10 @@ impl HandBack {
         let id = &self.database;
         Ok(match self.phase {
             Phase::New | Phase::AskingSource { .. } => {
-                self.await_source(seen, find_database(seen, id)?, age)
+                self.await_source(seen, &database::find(seen, id)?, age)
             }
             Phase::AskingOthers { resends } => {
-                self.await_others(find_database(seen, id)?, age, resends)
+                self.await_others(&database::find(seen, id)?, age, resends)
             }
             Phase::Removing => self.await_stop(seen),
             Phase::Removed if self.leftovers.is_empty() => Step::Done(as_before.to_owned()),

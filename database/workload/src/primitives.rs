@@ -1,8 +1,7 @@
 //! The resources of `ocf:systole:postgresql`.
 
+use cib_model::section;
 use cib_xml::{Doc, Node};
-
-use crate::section;
 
 /// The ids and primitives of all databases.
 pub fn databases(cib: &Doc) -> impl Iterator<Item = (&str, Node<'_>)> {

@@ -8,17 +8,17 @@ use cib_store::Operation;
 use cib_store::unconfirmed::patchset;
 use cib_xml::Doc;
 use crm_api::Request;
+use crm_procedures::claims::Claims;
+use crm_procedures::edit::{self, NOTHING};
+use crm_procedures::kinds::{NEVER, Stored, expiry, find_resource, write};
+use crm_procedures::observation::Observation;
+use crm_procedures::pause::Pause;
+use crm_procedures::step::{Action, Age, Cause, Failure, Kind, Step};
 use database_replication::State;
 use serde::{Deserialize, Serialize};
 
 use self::hand_back::HandBack;
-use super::{NEVER, expiry, find_database, find_resource, write};
-use crate::claims::Claims;
-use crate::database::{Database, forget_record};
-use crate::edit::{self, NOTHING};
-use crate::observation::Observation;
-use crate::pause::Pause;
-use crate::step::{Action, Age, Cause, Failure, Kind, Step};
+use crate::database::{self, Database, forget_record};
 
 const STOP_S: u64 = 600;
 const START_S: u64 = 600;
@@ -95,7 +95,7 @@ impl Adoption {
     }
 
     fn await_primary(&self, seen: &Observation<'_>) -> Result<Step, Failure> {
-        let database = find_database(seen, &self.database)?;
+        let database = &database::find(seen, &self.database)?;
         if let Some((primary, _)) = database.primary() {
             return Ok(Step::Done(format!("{primary} is the primary")));
         }
@@ -131,6 +131,10 @@ fn outermost_resources(cib: &Doc) -> BTreeSet<String> {
         return BTreeSet::new();
     };
     section.children().filter_map(|resource| resource.attr("id")).map(str::to_owned).collect()
+}
+
+impl Stored for Adoption {
+    const TAG: &'static str = "adoption";
 }
 
 impl Kind for Adoption {

@@ -7,15 +7,15 @@ use std::time::Duration;
 use cib_model::container::{START_TIMEOUT, VOLUMES};
 use cib_xml::Doc;
 use crm_api::Request;
+use crm_procedures::edit::{resource, set_in_resource};
+use crm_procedures::observation::Observation;
+use crm_procedures::step::{Action, Age};
+use crm_procedures::update::{self, Policy, stored};
 use serde::{Deserialize, Serialize};
 
 use super::edit;
 use super::plan::{Goal, Task};
 use crate::application::{self, Service, address_id};
-use crate::edit::{resource, set_in_resource};
-use crate::observation::Observation;
-use crate::step::{Action, Age};
-use crate::update::{self, Policy, stored};
 
 /// How long the cluster may be at rest without the result. A cleanup may be on its way.
 const AT_REST_MAX: Duration = Duration::from_secs(15);
@@ -144,14 +144,14 @@ impl Context<'_> {
 
     fn disable(&self) -> cib_store::Operation {
         let bundle = resource(self.cib(), self.id());
-        bundle.map_or(crate::edit::NOTHING, |bundle| {
+        bundle.map_or(crm_procedures::edit::NOTHING, |bundle| {
             set_in_resource(bundle, "meta_attributes", "target-role", "Stopped")
         })
     }
 }
 
 /// A replica of a bundle may also have an address.
-fn is_main_part(instance: &crate::observation::Instance, id: &str) -> bool {
+fn is_main_part(instance: &crm_procedures::observation::Instance, id: &str) -> bool {
     let own = instance.lineage.first().map(String::as_str).unwrap_or_default();
     own == id || cib_model::container::bundle_of(own) == Some(id)
 }
@@ -287,7 +287,7 @@ impl Work {
         service.put_constraints(&mut after, None, |_| true);
         let mut source = cib_store::empty_cib();
         service.put(&mut source, &[]);
-        update::definition::adopt(&mut after, &source);
+        update::adopt(&mut after, &source);
 
         let staged = stored::stage(cx.cib(), &after, cx.policy.clone(), cx.seen.facts.now.seconds)?;
         let Some((staged, mut record)) = staged else {

@@ -5,10 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use cib_model::container::{COMPLETION, JOB, VOLUMES, host_paths, option_values};
 use cib_xml::{Doc, Node, NodeId};
 use crm_api::secret::{MARK, Place};
+use crm_procedures::edit::{self, set_in_resource};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-
-use crate::edit::{self, set_in_resource};
 
 /// The beginning of the ids of an application's constraints.
 pub const CONSTRAINT_PREFIX: &str = "app-";
@@ -273,7 +272,7 @@ impl Service {
         let others = other.doc();
         let bundles = own.root().child("bundle").zip(others.root().child("bundle"));
         self.runtime() != other.runtime()
-            || bundles.is_some_and(|(one, other)| crate::update::definition::differ(one, other))
+            || bundles.is_some_and(|(one, other)| crm_procedures::update::differ(one, other))
     }
 
     /// The secrets that the service refers to.

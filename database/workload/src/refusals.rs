@@ -1,7 +1,8 @@
 //! The states of a database in which procedures refuse to work on it.
 
+use crm_procedures::step::{Cause, Failure};
+
 use crate::database::Database;
-use crate::step::{Cause, Failure};
 
 pub trait Refusals {
     /// # Errors

@@ -2,15 +2,15 @@
 
 use cib_xml::Doc;
 use crm_api::Request;
+use crm_procedures::claims::Claims;
+use crm_procedures::guard::{Disruption, Interruption};
+use crm_procedures::kinds::Stored;
+use crm_procedures::observation::Observation;
+use crm_procedures::step::{Action, Age, Cause, Failure, Kind, Step};
 use serde::{Deserialize, Serialize};
 
-use super::find_database;
-use crate::claims::Claims;
 use crate::database;
-use crate::guard::{Disruption, Interruption};
-use crate::kinds::Refusals;
-use crate::observation::Observation;
-use crate::step::{Action, Age, Cause, Failure, Kind, Step};
+use crate::refusals::Refusals;
 
 /// A supervisor bids for the promotion for a minute, and its bid cannot be withdrawn.
 const BID_S: u64 = 65;
@@ -48,7 +48,7 @@ impl Switchover {
     fn request(&mut self, seen: &Observation<'_>) -> Result<Step, Failure> {
         let id = &self.database;
         let to = &self.to;
-        let database = find_database(seen, id)?;
+        let database = &database::find(seen, id)?;
         database.ensure_not_paused()?;
         let refused = |reason: String| Cause::Refused.because(database.explain(&reason));
 
@@ -75,13 +75,17 @@ impl Switchover {
         let action =
             Action::new(format!("Switching over from {primary} to {to}")).request(self.bid());
         let action = action.disrupts(Disruption::Server {
-            database: id.clone(),
+            service: id.clone(),
             node: primary.to_owned(),
             interruption: Interruption::Switchover,
         });
         self.from = Some(primary.to_owned());
         Ok(action.into())
     }
+}
+
+impl Stored for Switchover {
+    const TAG: &'static str = "switchover";
 }
 
 impl Kind for Switchover {
@@ -109,7 +113,7 @@ impl Kind for Switchover {
         let Switchover { database: id, to, from: Some(from), .. } = &*self else {
             return self.request(seen);
         };
-        let database = find_database(seen, id)?;
+        let database = &database::find(seen, id)?;
         if database.commits_on(to) && !seen.busy.contains(id) {
             return Ok(Step::Done(format!("{to} is the primary")));
         }
@@ -145,7 +149,7 @@ impl Kind for Switchover {
         age: Age,
         failure: &Failure,
     ) -> Result<Step, Failure> {
-        let database = find_database(seen, &self.database)?;
+        let database = &database::find(seen, &self.database)?;
         let may_bid = failure.cause == Cause::Cancelled && age.elapsed.as_secs() < BID_S;
         match database.primary() {
             Some((primary, _))

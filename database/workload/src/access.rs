@@ -3,13 +3,16 @@
 //! Their reports and commands travel as node attributes, but belong to the resource: the user's access to its
 //! primitive decides, not the access to the node's attributes.
 
-use cib_model::database::{databases, settings_of};
 use cib_model::{PROBLEM_PREFIX, section};
 use cib_store::Requester;
 use cib_store::acl::{self, Access};
 use cib_xml::{Doc, Node};
+use crm_api::Request;
 use crm_api::secret::{Change, Place};
+use crm_procedures::workload;
 use database_replication::{Report, names};
+
+use crate::primitives::{databases, settings_of};
 
 const PASSWORDS: [&str; 3] = ["password", "follow_password", "pooler_password"];
 
@@ -24,8 +27,8 @@ fn attributes_of(id: &str) -> [String; 6] {
     ]
 }
 
-pub(crate) fn is_report(name: &str) -> bool {
-    name.starts_with(&names::report(""))
+fn is_report(name: &str) -> bool {
+    name.starts_with(names::REPORT)
 }
 
 fn is_password_of(place: &Place, id: &str) -> bool {
@@ -66,12 +69,12 @@ impl<'a> DatabaseAccess<'a> {
         self.access(element) != Access::Denied
     }
 
-    pub(crate) fn may_create(&self) -> bool {
+    fn may_create(&self) -> bool {
         section(self.cib.root(), "resources").is_some_and(|all| self.access(all) == Access::Write)
     }
 
     /// `None` if the attribute has nothing to do with databases.
-    pub(crate) fn may_write(&self, name: &str) -> Option<bool> {
+    fn may_write(&self, name: &str) -> Option<bool> {
         // The scheduler also reads the score of a single clone instance.
         let name = name.split(':').next().unwrap_or(name);
         for (id, primitive) in databases(self.cib) {
@@ -83,7 +86,7 @@ impl<'a> DatabaseAccess<'a> {
         name.starts_with(names::PREFIX).then(|| self.may_create())
     }
 
-    pub(crate) fn may_clear(&self, prefix: &str) -> bool {
+    fn may_clear(&self, prefix: &str) -> bool {
         databases(self.cib).all(|(id, primitive)| {
             let is_affected = attributes_of(id).iter().any(|name| name.starts_with(prefix));
             !is_affected || self.access(primitive) == Access::Write
@@ -91,7 +94,7 @@ impl<'a> DatabaseAccess<'a> {
     }
 
     /// The primitive that a report is about, if the user may read all that its status is derived from.
-    pub(crate) fn readable_database(&self, report: &str) -> Option<Node<'a>> {
+    fn readable_database(&self, report: &str) -> Option<Node<'a>> {
         let root = self.cib.root();
         let (id, primitive) = databases(self.cib).find(|(id, _)| names::report(id) == report)?;
         let record = root.find_id(&names::record(id)).or_else(|| section(root, "crm_config"))?;
@@ -100,11 +103,40 @@ impl<'a> DatabaseAccess<'a> {
         let mut sources = states.chain([primitive, record]);
         sources.all(|element| self.reads(element)).then_some(primitive)
     }
+}
 
-    /// The part of a private attribute's value that the user may see.
-    pub(crate) fn visible(&self, name: &str, value: String) -> Option<String> {
+impl workload::Access for DatabaseAccess<'_> {
+    fn check(&self, request: &Request) -> Result<(), &'static str> {
+        const READ: &str = "view the state of this database: it requires read access to its primitive, to \
+            crm_config and to the status section";
+        const WRITE: &str = "manage this database: it requires write access to its primitive, or to the \
+            resources section for a new one";
+
+        let is_denied = |name: &str| self.may_write(name) == Some(false);
+        match request {
+            Request::QueryAttributes { name: Some(name), .. }
+                if is_report(name) && self.readable_database(name).is_none() =>
+            {
+                Err(READ)
+            }
+            Request::UpdateAttributes(updates)
+                if updates.iter().any(|update| is_denied(&update.name)) =>
+            {
+                Err(WRITE)
+            }
+            Request::ClearAttributes { prefix, .. } if !self.may_clear(prefix) => Err(WRITE),
+            Request::KeepSecret(_) if !self.may_create() => Err(WRITE),
+            _ => Ok(()),
+        }
+    }
+
+    fn grants_attribute(&self, name: &str) -> bool {
+        self.may_write(name) == Some(true)
+    }
+
+    fn visible(&self, name: &str, value: &str) -> Option<String> {
         if name.starts_with(names::SURVEYED) {
-            return self.may_create().then_some(value);
+            return self.may_create().then(|| value.to_owned());
         }
         if !is_report(name) {
             return None;
@@ -113,9 +145,9 @@ impl<'a> DatabaseAccess<'a> {
         let primitive = self.readable_database(name)?;
         let mut settings = settings_of(primitive).peekable();
         if settings.peek().is_some() && settings.all(|pair| self.reads(pair)) {
-            return Some(value);
+            return Some(value.to_owned());
         }
-        let mut report = Report::decode(&value)?;
+        let mut report = Report::decode(value)?;
         report.details.settings.clear();
         report.details.settings_error = None;
         report.details.hba_digest = None;

@@ -13,17 +13,19 @@ use std::collections::BTreeSet;
 
 use cib_xml::Doc;
 use crm_api::Request;
+use crm_api::secret::Place;
+use crm_procedures::claims::Claims;
+use crm_procedures::kinds::Stored;
+use crm_procedures::observation::Observation;
+use crm_procedures::step::{Action, Age, Cause, Failure, Kind, Step};
+use crm_procedures::update::image::{self, Image};
+use crm_procedures::update::{Policy, stored};
 use serde::{Deserialize, Serialize};
 
 pub use self::plan::{Goal, Task, plan};
 use self::task::{Context, Outcome, Work};
 use crate::application::history::{self, History};
 use crate::application::{self, Definition, Service};
-use crate::claims::Claims;
-use crate::observation::Observation;
-use crate::step::{Action, Age, Cause, Failure, Kind, Step};
-use crate::update::image::{self, Image};
-use crate::update::{Policy, stored};
 
 /// The limit of a wait that a task ends by itself.
 const UNLIMITED_S: u64 = u64::MAX;
@@ -81,7 +83,7 @@ fn edit(cib: &Doc, change: impl FnOnce(&mut Doc)) -> cib_store::Operation {
     let mut next = cib.clone();
     change(&mut next);
     if next.root().is_written_as(cib.root()) {
-        crate::edit::NOTHING
+        crm_procedures::edit::NOTHING
     } else {
         stored::operation(cib, &next)
     }
@@ -97,27 +99,6 @@ impl Deployment {
             work: Work::default(),
             problems: Vec::new(),
         }
-    }
-
-    /// The pulls that it waits for: by key, each with its timeout in milliseconds.
-    pub(crate) fn pulls(&self) -> Vec<(String, (Image, u32))> {
-        let Phase::Pulling(id) = &self.phase else { return Vec::new() };
-        let images = self.order.images.iter().enumerate();
-        images
-            .map(|(index, image)| {
-                (image::key(id, index), (image.clone(), self.order.policy.deadline_ms))
-            })
-            .collect()
-    }
-
-    /// The service that it is stopping.
-    pub(crate) fn stopping(&self) -> Option<&str> {
-        let task = self.tasks.get(self.position).filter(|_| self.work.is_stopping())?;
-        Some(&task.service)
-    }
-
-    pub(crate) fn into_definitions(self) -> [Definition; 2] {
-        [self.order.previous, self.order.wanted]
     }
 
     fn ensure_unchanged(&self, cib: &Doc) -> Result<(), Failure> {
@@ -319,7 +300,11 @@ fn delete_surplus(cib: &mut Doc, all: &Definition, kept: &Definition) {
     }
 }
 
-impl Kind for Box<Deployment> {
+impl Stored for Deployment {
+    const TAG: &'static str = "deployment";
+}
+
+impl Kind for Deployment {
     fn name(&self) -> &'static str {
         "deployment"
     }
@@ -420,6 +405,26 @@ impl Kind for Box<Deployment> {
 
     fn is_applied(&self) -> bool {
         self.phase == Phase::Committed
+    }
+
+    fn pulls(&self) -> Vec<(String, (Image, u32))> {
+        let Phase::Pulling(id) = &self.phase else { return Vec::new() };
+        let images = self.order.images.iter().enumerate();
+        images
+            .map(|(index, image)| {
+                (image::key(id, index), (image.clone(), self.order.policy.deadline_ms))
+            })
+            .collect()
+    }
+
+    fn stopping(&self) -> Option<&str> {
+        let task = self.tasks.get(self.position).filter(|_| self.work.is_stopping())?;
+        Some(&task.service)
+    }
+
+    fn secrets(&self) -> Vec<Place> {
+        let services = self.order.previous.services.iter().chain(&self.order.wanted.services);
+        services.flat_map(Service::secrets).collect()
     }
 }
 

@@ -8,17 +8,17 @@ use cib_store::Operation;
 use cib_xml::Doc;
 use crm_api::Request;
 use crm_attributes::{Change, Update};
+use crm_procedures::claims::Claims;
+use crm_procedures::edit;
+use crm_procedures::kinds::{NEVER, Stored, expiry, find_resource, write};
+use crm_procedures::observation::Observation;
+use crm_procedures::pause::Pause;
+use crm_procedures::step::{Action, Age, Cause, Failure, Kind, Step};
 use database_replication::{Outcome, RestoreOrder, State, names};
 use serde::{Deserialize, Serialize};
 
-use super::{NEVER, expiry, find_database, find_resource, write};
-use crate::claims::Claims;
 use crate::database::{self, Database};
-use crate::edit;
-use crate::kinds::Refusals;
-use crate::observation::Observation;
-use crate::pause::Pause;
-use crate::step::{Action, Age, Cause, Failure, Kind, Step};
+use crate::refusals::Refusals;
 
 const DEMOTION_S: u64 = 600;
 const ACCEPT_S: u64 = 60;
@@ -285,6 +285,10 @@ impl DatabaseRestore {
     }
 }
 
+impl Stored for DatabaseRestore {
+    const TAG: &'static str = "database-restore";
+}
+
 impl Kind for DatabaseRestore {
     fn name(&self) -> &'static str {
         "database-restore"
@@ -308,7 +312,7 @@ impl Kind for DatabaseRestore {
     }
 
     fn step(&mut self, seen: &Observation<'_>, age: Age) -> Result<Step, Failure> {
-        let database = find_database(seen, &self.database)?;
+        let database = &database::find(seen, &self.database)?;
         match self.phase {
             Phase::New => self.begin(seen, database),
             Phase::Demoting => Ok(self.await_demotion(seen, database)),
@@ -320,7 +324,7 @@ impl Kind for DatabaseRestore {
     }
 
     fn undo(&mut self, seen: &Observation<'_>, age: Age, _: &Failure) -> Result<Step, Failure> {
-        let database = find_database(seen, &self.database)?;
+        let database = &database::find(seen, &self.database)?;
         match self.phase {
             Phase::Promoting => Ok(self.await_primary(seen, database)),
             Phase::New | Phase::Demoting => self.release(seen, database),

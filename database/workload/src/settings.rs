@@ -10,17 +10,18 @@ use cib_store::Operation;
 use cib_xml::Doc;
 use cib_xml::digest::md5_hex;
 use crm_api::Request;
+use crm_procedures::claims::Claims;
+use crm_procedures::edit;
+use crm_procedures::guard::{Disruption, Interruption};
+use crm_procedures::kinds::{Stored, find_resource, write};
+use crm_procedures::observation::Observation;
+use crm_procedures::step::{Action, Age, Cause, Failure, Kind, Step};
 use database_replication::{Position, Report, State, list};
 use serde::{Deserialize, Serialize};
 
-use super::{Switchover, find_database, find_resource, write};
-use crate::claims::Claims;
 use crate::database::{self, Database, best_standby};
-use crate::edit;
-use crate::guard::{Disruption, Interruption};
-use crate::kinds::Refusals;
-use crate::observation::Observation;
-use crate::step::{Action, Age, Cause, Failure, Kind, Step};
+use crate::refusals::Refusals;
+use crate::switchover::Switchover;
 
 /// The agent's parameter with the list of the server's settings.
 const SETTINGS: &str = "settings";
@@ -363,7 +364,7 @@ impl Settings {
             note += &format!(" for {}", report.details.pending_restart.join(", "));
         }
         let disruption = Disruption::Server {
-            database: self.database.clone(),
+            service: self.database.clone(),
             node: node.to_owned(),
             interruption: Interruption::Restart,
         };
@@ -377,7 +378,7 @@ impl Settings {
         restarting: Restarting,
     ) -> Result<Step, Failure> {
         let Restarting { node, former_state, former_start_ms, resends } = restarting;
-        let database = find_database(seen, &self.database)?;
+        let database = &database::find(seen, &self.database)?;
         let waiting = wait(database, RESTART_S, &format!("{node} did not restart"));
         let Some(report) = database.reports.get(&node) else {
             if seen.is_at_rest(&self.database) {
@@ -420,7 +421,7 @@ impl Settings {
     ) -> Result<Step, Failure> {
         let step = switchover.step(seen, age)?;
         if let Step::Done(_) = step {
-            return Ok(self.let_standbys_catch_up(find_database(seen, &self.database)?));
+            return Ok(self.let_standbys_catch_up(&database::find(seen, &self.database)?));
         }
         self.phase = Phase::SwitchingOver(switchover);
         Ok(step)
@@ -480,6 +481,10 @@ impl Settings {
     }
 }
 
+impl Stored for Settings {
+    const TAG: &'static str = "settings";
+}
+
 impl Kind for Settings {
     fn name(&self) -> &'static str {
         if self.selection.is_some() { "database-restart" } else { "settings" }
@@ -510,7 +515,7 @@ impl Kind for Settings {
     }
 
     fn step(&mut self, seen: &Observation<'_>, age: Age) -> Result<Step, Failure> {
-        let database = find_database(seen, &self.database)?;
+        let database = &database::find(seen, &self.database)?;
         if !self.is_new() {
             self.ensure_unharmed(seen)?;
         }
@@ -526,7 +531,7 @@ impl Kind for Settings {
 
     fn undo(&mut self, seen: &Observation<'_>, _: Age, _: &Failure) -> Result<Step, Failure> {
         const RESTORED: &str = "the previous settings were restored";
-        let database = find_database(seen, &self.database)?;
+        let database = &database::find(seen, &self.database)?;
         if self.selection.is_some() {
             return Ok(self.await_recovery(seen, database, "no further server was restarted"));
         }

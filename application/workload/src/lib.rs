@@ -1,0 +1,42 @@
+//! Applications from Compose files as a [`Workload`]: their definitions and revisions, and their deployment.
+//!
+//! `admin/import` reads the files, and the agent `container` runs the services.
+
+#![forbid(unsafe_code)]
+
+pub mod application;
+pub mod deployment;
+
+use cib_xml::Doc;
+use crm_api::secret::Place;
+use crm_procedures::kinds::Reader;
+use crm_procedures::workload::Workload;
+
+use self::application::Service;
+use self::application::history::{self, History};
+pub use self::deployment::Deployment;
+
+const KINDS: &[Reader] = &[Reader::of::<Deployment>()];
+
+pub struct Applications;
+
+impl Workload for Applications {
+    fn kinds(&self) -> &'static [Reader] {
+        KINDS
+    }
+
+    fn recorded_in(&self, block: &str) -> Option<&'static str> {
+        block.starts_with(history::PREFIX).then_some("application")
+    }
+
+    /// A rollback needs the secrets of the earlier revisions.
+    fn recorded_secrets(&self, cib: &Doc) -> Vec<Place> {
+        let mut places = Vec::new();
+        for (application, _) in history::blocks(cib) {
+            for revision in History::read(cib, application).revisions {
+                places.extend(revision.definition.services.iter().flat_map(Service::secrets));
+            }
+        }
+        places
+    }
+}

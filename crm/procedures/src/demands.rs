@@ -1,0 +1,44 @@
+//! What the procedures and records in a CIB ask of each node.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cib_xml::Doc;
+use crm_api::secret::Place;
+
+use crate::kinds::Work;
+use crate::record;
+use crate::update::image::Image;
+use crate::workload::Workloads;
+
+fn in_progress(workloads: Workloads, cib: &Doc) -> impl Iterator<Item = Work> {
+    record::read(workloads, cib).filter_map(|(_, record)| Some(record?.intent.work))
+}
+
+#[derive(Debug, Default)]
+pub struct Requests {
+    /// By key, each with its timeout in milliseconds.
+    pub pulls: BTreeMap<String, (Image, u32)>,
+    /// The bundles whose starts are no longer wanted.
+    pub withdrawn: BTreeSet<String>,
+}
+
+pub fn requests(workloads: Workloads, cib: &Doc) -> Requests {
+    let mut requests = Requests::default();
+    for work in in_progress(workloads, cib) {
+        requests.pulls.extend(work.kind().pulls());
+        requests.withdrawn.extend(work.kind().stopping().map(str::to_owned));
+    }
+    requests
+}
+
+/// The secrets that records refer to. The resources may no longer, or not yet.
+pub fn secrets(workloads: Workloads, cib: &Doc) -> BTreeSet<Place> {
+    let mut places = BTreeSet::new();
+    for workload in workloads.iter() {
+        places.extend(workload.recorded_secrets(cib));
+    }
+    for work in in_progress(workloads, cib) {
+        places.extend(work.kind().secrets());
+    }
+    places
+}

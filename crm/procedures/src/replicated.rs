@@ -1,0 +1,23 @@
+//! What the cluster knows about a replicated service. Only its workload can read the reports.
+
+use std::collections::BTreeMap;
+
+use cib_model::Attrs;
+
+/// The values of the attribute in which the servers of a service report their state, by node.
+pub type Reports = BTreeMap<String, String>;
+
+#[derive(Clone, Debug, Default)]
+pub struct Replicated {
+    /// The id of the primitive.
+    pub id: String,
+    /// The configured number of instances, as far as ACLs reveal the nodes.
+    pub instances: usize,
+    /// With templates and rules applied.
+    pub parameters: Attrs,
+    /// Without those of lost nodes.
+    pub reports: Reports,
+    /// The nodes that the scheduler would not promote in a switchover, each with the reason. Only procedures are
+    /// told these.
+    pub barred: BTreeMap<String, String>,
+}

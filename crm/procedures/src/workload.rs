@@ -1,0 +1,153 @@
+//! What the core asks of a workload, such as a database.
+//!
+//! A workload depends on the core, and not the reverse. So the programs pass the list of all [`Workloads`] to
+//! whatever reads a record or summarizes a service.
+
+use std::fmt;
+
+use cib_store::Requester;
+use cib_xml::Doc;
+use crm_api::Request;
+use crm_api::secret::{Change, Place};
+use crm_service::Service;
+
+use crate::kinds::{self, RawWork, Reader, Work};
+use crate::replicated::Replicated;
+
+/// A kind of service with its own commands and state. One that only needs an agent is not a workload.
+pub trait Workload: Sync {
+    /// Its kinds of procedures.
+    fn kinds(&self) -> &'static [Reader];
+
+    /// If it keeps a record in the block of cluster options with this id: a noun for that record.
+    fn recorded_in(&self, _block: &str) -> Option<&'static str> {
+        None
+    }
+
+    /// The secrets that its records refer to. A joining node gets them even if no resource does.
+    fn recorded_secrets(&self, _cib: &Doc) -> Vec<Place> {
+        Vec::new()
+    }
+
+    /// Whether a secret is for one of its services that does not exist, so that [`Access`] decides on a change.
+    fn is_unused_secret(&self, _cib: &Doc, _place: &Place) -> bool {
+        false
+    }
+
+    /// Why one of its services could not work with a secret.
+    fn objection_to_secret(&self, _cib: &Doc, _change: &Change) -> Option<String> {
+        None
+    }
+
+    /// The rights of a user, if its node attributes have rules of their own.
+    fn access<'a>(&self, _cib: &'a Doc, _who: &'a Requester) -> Option<Box<dyn Access + 'a>> {
+        None
+    }
+
+    fn replication(&self) -> Option<&dyn Replication> {
+        None
+    }
+
+    fn preflight(&self) -> Option<Preflight> {
+        None
+    }
+}
+
+/// A workload whose services replicate their data. The core judges only their summaries.
+pub trait Replication {
+    /// The ids of its services' primitives.
+    fn services<'a>(&self, cib: &'a Doc) -> Vec<&'a str>;
+
+    /// Each server reports its state in the private node attribute with this prefix and the id of its service.
+    fn report_prefix(&self) -> &'static str;
+
+    /// `now_s` is in seconds since the epoch.
+    fn summarize(&self, cib: &Doc, service: &Replicated, now_s: i64) -> Service;
+
+    /// The id of the service whose server a node attribute interrupts on purpose.
+    fn interrupted_by<'a>(&self, attribute: &'a str, value: &str) -> Option<&'a str>;
+}
+
+/// The rights of a user whom ACLs restrict, with regard to one workload.
+pub trait Access {
+    /// Denies a request, whatever the ACLs of the status section allow. The error says what the user may not do.
+    fn check(&self, request: &Request) -> Result<(), &'static str>;
+
+    /// Whether the user may set a node attribute without access to the status section.
+    fn grants_attribute(&self, name: &str) -> bool;
+
+    /// The part of a private attribute's value that the user may see.
+    fn visible(&self, name: &str, value: &str) -> Option<String>;
+}
+
+/// How a client asks a node whether it could run a service. The action `survey` of a built-in agent answers.
+#[derive(Clone, Copy)]
+pub struct Preflight {
+    pub agent: &'static str,
+    /// The private node attribute with the question.
+    pub question: &'static str,
+    /// The private node attribute with the answer has this prefix and the number of the question.
+    pub answer_prefix: &'static str,
+    pub read_question: fn(&str) -> Option<Question>,
+    /// The answer for an agent that has failed with this error.
+    pub failure: fn(String) -> String,
+}
+
+/// Its number, the id of the resource, and the agent's parameters.
+pub type Question = (u64, String, Vec<(String, String)>);
+
+/// The workloads of a program.
+#[derive(Clone, Copy)]
+pub struct Workloads(pub &'static [&'static dyn Workload]);
+
+impl Workloads {
+    pub const NONE: Workloads = Workloads(&[]);
+
+    pub fn iter(self) -> impl Iterator<Item = &'static dyn Workload> {
+        self.0.iter().copied()
+    }
+
+    /// The general kinds of procedures, and those of the workloads.
+    pub fn kinds(self) -> impl Iterator<Item = &'static Reader> {
+        kinds::GENERAL.iter().chain(self.iter().flat_map(|workload| workload.kinds()))
+    }
+
+    /// The id of each replicated service, with its workload.
+    pub fn services(self, cib: &Doc) -> Vec<(&str, &'static dyn Replication)> {
+        let mut all = Vec::new();
+        for workload in self.replicating() {
+            all.extend(workload.services(cib).into_iter().map(|id| (id, workload)));
+        }
+        all
+    }
+
+    pub fn replicating(self) -> impl Iterator<Item = &'static dyn Replication> {
+        self.iter().filter_map(|workload| workload.replication())
+    }
+
+    /// If a node attribute is a server's report: the id of its service, with its workload.
+    pub fn reported_in(self, attribute: &str) -> Option<(&str, &'static dyn Replication)> {
+        self.replicating().find_map(|workload| {
+            Some((attribute.strip_prefix(workload.report_prefix())?, workload))
+        })
+    }
+
+    pub fn access<'a>(self, cib: &'a Doc, who: &'a Requester) -> Vec<Box<dyn Access + 'a>> {
+        self.iter().filter_map(|workload| workload.access(cib, who)).collect()
+    }
+
+    pub fn is_unused_secret(self, cib: &Doc, place: &Place) -> bool {
+        self.iter().any(|workload| workload.is_unused_secret(cib, place))
+    }
+
+    /// `None` if the work is damaged, or of an unknown kind.
+    pub(crate) fn read(self, work: &RawWork) -> Option<Work> {
+        self.kinds().find_map(|kind| kind.read(work))
+    }
+}
+
+impl fmt::Debug for Workloads {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} workloads", self.0.len())
+    }
+}

@@ -1,0 +1,96 @@
+//! PostgreSQL as a [`Workload`]: its procedures, its summary, and who may see and command it.
+//!
+//! This runs in the daemon and the tools. The servers' own decisions are in `database/replication`.
+
+#![forbid(unsafe_code)]
+
+mod access;
+mod adoption;
+pub mod database;
+mod database_restore;
+mod primitives;
+mod refusals;
+mod settings;
+mod switchover;
+
+use cib_store::Requester;
+use cib_xml::Doc;
+use crm_api::secret::{Change, Place};
+use crm_procedures::kinds::Reader;
+use crm_procedures::replicated::Replicated;
+use crm_procedures::workload::{Access, Preflight, Replication, Workload};
+use crm_service::Service;
+use database_replication::{Request, Survey, names};
+
+pub use self::adoption::Adoption;
+pub use self::database_restore::DatabaseRestore;
+pub use self::primitives::{databases, settings_of};
+pub use self::refusals::Refusals;
+pub use self::settings::{Selection, Settings};
+pub use self::switchover::Switchover;
+
+const KINDS: &[Reader] = &[
+    Reader::of::<Adoption>(),
+    Reader::of::<DatabaseRestore>(),
+    Reader::of::<Settings>(),
+    Reader::of::<Switchover>(),
+];
+
+/// The resources of `ocf:systole:postgresql`.
+pub struct Postgresql;
+
+impl Workload for Postgresql {
+    fn kinds(&self) -> &'static [Reader] {
+        KINDS
+    }
+
+    fn is_unused_secret(&self, cib: &Doc, place: &Place) -> bool {
+        access::is_unused_password(cib, place)
+    }
+
+    fn objection_to_secret(&self, cib: &Doc, change: &Change) -> Option<String> {
+        if !access::is_unusable_password(cib, change) {
+            return None;
+        }
+        Some(format!("{} must be one line without control characters", change.place))
+    }
+
+    fn access<'a>(&self, cib: &'a Doc, who: &'a Requester) -> Option<Box<dyn Access + 'a>> {
+        Some(Box::new(access::DatabaseAccess::of(cib, who)))
+    }
+
+    fn replication(&self) -> Option<&dyn Replication> {
+        Some(self)
+    }
+
+    fn preflight(&self) -> Option<Preflight> {
+        Some(Preflight {
+            agent: "postgresql",
+            question: names::SURVEY,
+            answer_prefix: names::SURVEYED,
+            read_question: Survey::read_question,
+            failure: |error| Survey { error: Some(error), ..Survey::default() }.encode(),
+        })
+    }
+}
+
+impl Replication for Postgresql {
+    fn services<'a>(&self, cib: &'a Doc) -> Vec<&'a str> {
+        databases(cib).map(|(id, _)| id).collect()
+    }
+
+    fn report_prefix(&self) -> &'static str {
+        names::REPORT
+    }
+
+    fn summarize(&self, cib: &Doc, service: &Replicated, now_s: i64) -> Service {
+        database::read(cib, service).summarize(now_s)
+    }
+
+    fn interrupted_by<'a>(&self, attribute: &'a str, value: &str) -> Option<&'a str> {
+        if value.parse() != Ok(Request::Restart) {
+            return None;
+        }
+        attribute.strip_prefix(&names::request(""))
+    }
+}

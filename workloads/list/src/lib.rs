@@ -1,0 +1,27 @@
+//! The one list of all workloads. The programs pass it to the core, which names none of them.
+
+#![forbid(unsafe_code)]
+
+use crm_procedures::Workloads;
+
+pub const ALL: Workloads =
+    Workloads(&[&application_workload::Applications, &database_workload::Postgresql]);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_kinds_have_unique_tags_and_keep_the_released_ones() {
+        let tags: Vec<&str> = ALL.kinds().map(|kind| kind.tag).collect();
+        for (place, tag) in tags.iter().enumerate() {
+            assert!(!tags[..place].contains(tag), "two kinds have the tag {tag}");
+        }
+
+        let released =
+            "adoption database-restore deployment drill restart restore settings switchover";
+        for tag in released.split(' ') {
+            assert!(tags.contains(&tag), "the records of a {tag} could not be read");
+        }
+    }
+}
