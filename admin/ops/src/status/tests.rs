@@ -9,7 +9,7 @@ use crm_api::{Info, Membership};
 use crm_failover::promotion::{Occasion, barred};
 use crm_fencer::{Readiness, Ready};
 use crm_health::{Facts, alerts, failover};
-use database_replication::{Position, Report, State as ServerState, best_standby};
+use database_replication::{Position, Report, State as ServerState, best_standby, names};
 use membership_base::NodeId;
 
 use super::health::{Health, Problem, Severity, State};
