@@ -55,6 +55,8 @@ pub mod ticket;
 pub mod transaction;
 pub mod undo;
 pub mod update;
+#[cfg(test)]
+mod verdict_tests;
 pub mod verify;
 pub mod watchdog;
 

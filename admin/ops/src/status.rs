@@ -1,8 +1,5 @@
 //! The state of a cluster: nodes, resources, failures, and what needs attention. [`crm_health`] judges it.
 
-#[cfg(test)]
-mod tests;
-
 use cib_xml::Doc;
 use crm_scheduler::overview::{Overview, overview};
 

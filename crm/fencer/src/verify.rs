@@ -343,8 +343,9 @@ impl Fencer {
             _ => true,
         };
         let free = tasks.iter().filter(|(key, _)| is_free(&key.0) && is_useful(key));
-        let due = |(device, _): &Key, task: &Task| match rests.get(device) {
-            Some(until) if !task.is_first => task.due.max(*until),
+        let is_first = |key: &Key, task: &Task| task.is_first && self.is_first_to_check(key);
+        let due = |key: &Key, task: &Task| match rests.get(&key.0) {
+            Some(until) if !is_first(key, task) => task.due.max(*until),
             _ => task.due,
         };
         free.map(|(key, task)| (due(key, task), key)).min()

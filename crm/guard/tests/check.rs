@@ -146,7 +146,7 @@ fn a_plain_command_does_not_stop_the_only_streaming_standby() {
     // The CIB and the last report still show a missing node as online.
     let mut missing = database(1, "");
     missing.info.nodes[1].2 = false;
-    assert_eq!(standby(&missing, "c"), [Rule::Replication]);
+    assert_eq!(standby(&missing, "c"), [Rule::Copies { may_pass: true }]);
 }
 
 #[test]

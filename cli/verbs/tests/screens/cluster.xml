@@ -12,13 +12,21 @@
       <node id="3" uname="gamma"/>
     </nodes>
     <resources>
-      <primitive id="vip" class="ocf" provider="lab" type="address"></primitive>
+      <primitive id="vip" class="ocf" provider="lab" type="address">
+        <operations><op id="vip-monitor" name="monitor" interval="10s"/></operations>
+      </primitive>
       <group id="web">
-        <primitive id="disk" class="ocf" provider="lab" type="disk"></primitive>
-        <primitive id="site" class="ocf" provider="lab" type="server"></primitive>
+        <primitive id="disk" class="ocf" provider="lab" type="disk">
+          <operations><op id="disk-monitor" name="monitor" interval="10s"/></operations>
+        </primitive>
+        <primitive id="site" class="ocf" provider="lab" type="server">
+          <operations><op id="site-monitor" name="monitor" interval="10s"/></operations>
+        </primitive>
       </group>
       <clone id="ping-clone">
-        <primitive id="ping" class="ocf" provider="lab" type="ping"></primitive>
+        <primitive id="ping" class="ocf" provider="lab" type="ping">
+          <operations><op id="ping-monitor" name="monitor" interval="10s"/></operations>
+        </primitive>
       </clone>
       <primitive id="batch" class="ocf" provider="lab" type="job">
         <meta_attributes id="batch-meta">

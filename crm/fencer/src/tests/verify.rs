@@ -261,7 +261,16 @@ fn two_members_do_not_use_a_device_at_the_same_time() {
     };
     let fencer = &mut bench.fencers[0];
     let released = EVERY_MS + 500;
-    fencer.handle(at(released), Input::Delivered("b".to_owned(), Message::Verified(vec![])));
+    // Only a check that no member has made yet does without the rest.
+    let result = |target: Option<&str>| Check {
+        device: "pdu".to_owned(),
+        target: target.map(str::to_owned),
+        lists: Vec::new(),
+        problem: None,
+        at_s: 0,
+    };
+    let results = [None, Some("a"), Some("b"), Some("c")].map(result).to_vec();
+    fencer.handle(at(released), Input::Delivered("b".to_owned(), Message::Verified(results)));
     assert!(!claims(fencer), "it was in use for half a second, and has a rest");
     let next = fencer.poll_timeout().unwrap();
     assert!(next >= at(released + 2500) && next <= at(released + 5000), "{next:?}");

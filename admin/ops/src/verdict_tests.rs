@@ -1,3 +1,5 @@
+//! The verdicts of status, health, readiness and `check` on the same states.
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -12,11 +14,11 @@ use crm_health::{Facts, alerts, failover};
 use database_replication::{Position, Report, State as ServerState, best_standby, names};
 use membership_base::NodeId;
 
-use super::health::{Health, Problem, Severity, State};
-use super::{ClusterState, Status, serving};
 use crate::check;
 use crate::readiness::tests::{checked, cluster, with};
 use crate::readiness::{self, Effort};
+use crate::status::health::{Health, Problem, Severity, State};
+use crate::status::{ClusterState, Status, serving};
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 const WEB: &str = "primitive web ocf:x:y op monitor interval=10s\n";
@@ -441,7 +443,12 @@ fn the_other_instances_of_a_clone_serve_without_a_fence() {
 
 #[test]
 fn a_failover_needs_a_current_copy_and_enough_standbys() {
-    let broken = |state, node| reported(state, node, |report| *report = Report::default());
+    let broken = |state, node| {
+        reported(state, node, |report| {
+            report.state = ServerState::Detached;
+            report.is_candidate = false;
+        })
+    };
 
     let state = broken(verified(database(""), Ready::Yes, 2), "n3");
     let pg = readiness_of(&state, "pg");
