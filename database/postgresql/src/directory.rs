@@ -120,6 +120,8 @@ pub(super) struct Marker {
     pub(super) is_copied: bool,
     /// This node's copy of the replication record.
     pub(super) record: Option<String>,
+    /// See [`Local::noted_serial`](database_replication::Local::noted_serial).
+    pub(super) noted_serial: u64,
 }
 
 impl Marker {
@@ -157,6 +159,7 @@ impl Marker {
     pub(super) fn about(&self, system: Option<String>) -> Marker {
         let (data, record) = (self.data.clone(), self.record.clone());
         let mut marker = Marker { format: FORMAT, data, system, record, ..Marker::default() };
+        marker.noted_serial = self.noted_serial;
         marker.identify_files();
         marker
     }

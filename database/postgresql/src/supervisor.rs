@@ -34,7 +34,7 @@ use super::observe::{Known, Observer, QUERY_TIME};
 use super::password::PasswordFile;
 use super::peers::Peers;
 use super::poolers::Poolers;
-use super::progress::{self, ProgressWriter};
+use super::progress::{ProgressFiles, ProgressWriter};
 use super::server::Postmaster;
 use super::settings::{self, Replication};
 use super::slots::Slots;
@@ -152,16 +152,17 @@ pub(super) fn run() -> anyhow::Result<()> {
     let context = context_of(environment);
     let config = config_of(&context)?;
     let node = context.node().context("the node has no name")?.to_owned();
+    let node_directory = setup::open_node_directory(&config.place);
     let listener = setup::prepare(&context, &config)?;
     let (events, inbox) = sync_channel(64);
     let (journal, wake) = (Journal::of(&config.place), events.clone());
     let shown =
         Shown { status: Status::Starting, at: Instant::now(), ordered: 0, is_primary: false };
-    let progress = progress::read(&config.place, &journal)?;
+    let progress = ProgressFiles::open(&config.place.home, node_directory, journal.clone())?;
     let mut supervisor = Supervisor {
         installation: Installation::find(&config)?,
-        member: Member::new(&node, config.policy.clone(), progress.clone()),
-        progress: ProgressWriter::start(&config.place, progress, journal.clone())?,
+        member: Member::new(&node, config.policy.clone(), progress.latest().clone()),
+        progress: ProgressWriter::start(progress)?,
         // A full queue wakes the loop as well.
         cluster: Cluster::open(&config.place.id, move || _ = wake.try_send(Event::Wake))?,
         directory: Directory::open(&config.place)?,
@@ -538,6 +539,7 @@ impl Supervisor {
             upstream,
             job,
             stored,
+            noted_serial: self.directory.marker.noted_serial,
             staged: self.directory.staged.clone(),
             has_room: free >= ROOM_MIN,
         }

@@ -231,6 +231,8 @@ pub struct Local {
     pub job: Option<Job>,
     /// The record of the last [`Action::Store`](crate::Action::Store).
     pub stored: Option<Record>,
+    /// The serial of the last [`Action::NoteSerial`](crate::Action::NoteSerial), or 0.
+    pub noted_serial: u64,
     pub staged: Option<Staged>,
     /// The disk has enough free space for a primary.
     pub has_room: bool,

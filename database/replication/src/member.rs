@@ -55,6 +55,8 @@ pub enum Action {
     Write(Record),
     /// Persist a copy of the record on this node.
     Store(Record),
+    /// Persist, together with that copy, the serial of the record that this member is about to write.
+    NoteSerial(u64),
     /// Discard the stored state, which describes other files than those in the data directory.
     Adopt,
     /// Start the server. A standby gets no upstream and [`Quorum::closed`]; a primary keeps its last quorum.
@@ -409,7 +411,7 @@ impl Member {
         let mut action = None;
         let mut problem = None;
         match next {
-            Next::Do(wanted) => action = self.began(now, wanted),
+            Next::Do(wanted) => action = self.began(now, self.signed(wanted, local)),
             Next::Steady => self.waiting_since = None,
             Next::Wait(reason) | Next::Stuck(reason) => problem = self.note_wait(now, reason),
         }

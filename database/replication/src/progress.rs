@@ -30,6 +30,19 @@ pub struct Progress {
 }
 
 impl Progress {
+    /// Whether this only adds positions to `earlier`. Any other change should reach the disk without delay.
+    pub fn only_advances(&self, earlier: &Progress) -> bool {
+        let facts = |progress: &Progress| Progress {
+            reached: Position { offset: 0, ..progress.reached },
+            acknowledged: None,
+            seen: BTreeMap::new(),
+            ..progress.clone()
+        };
+        facts(self) == facts(earlier)
+            && self.reached >= earlier.reached
+            && self.acknowledged >= earlier.acknowledged
+    }
+
     /// A primary's pages may have changes from the log that it lost. Neither replay nor a rewind finds them.
     pub(crate) fn is_inconsistent(&self) -> bool {
         self.has_lost_log && self.led.is_some()

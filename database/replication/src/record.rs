@@ -62,6 +62,8 @@ pub struct Record {
     pub stamps: BTreeMap<u32, u32>,
     /// The databases that restores have replaced with this one, the latest first.
     pub replaces: Vec<String>,
+    /// The serial that the primary last wrote as the primary, or 0. Release 0.2.0 drops it.
+    pub primary_serial: u64,
 }
 
 impl Record {
@@ -148,6 +150,9 @@ impl fmt::Display for Record {
         if !self.replaces.is_empty() {
             write!(f, " replaces={}", self.replaces.join(","))?;
         }
+        if self.primary_serial > 0 {
+            write!(f, " primary_serial={}", self.primary_serial)?;
+        }
 
         let flags =
             [("async", self.is_async), ("restored", self.is_restored), ("sealed", self.is_sealed)];
@@ -168,6 +173,13 @@ impl FromStr for Record {
             let value = all.get(name).and_then(|value| value.parse().ok());
             value.ok_or_else(|| format!("its field '{name}' is missing or invalid"))
         }
+        fn optional<T: FromStr + Default>(
+            all: &BTreeMap<&str, &str>,
+            name: &str,
+        ) -> Result<T, String> {
+            if all.contains_key(name) { field(all, name) } else { Ok(T::default()) }
+        }
+
         let all = &text.split_whitespace().filter_map(|word| word.split_once('=')).collect();
         let format: u32 = field(all, "format")?;
         if format > FORMAT {
@@ -188,7 +200,8 @@ impl FromStr for Record {
             is_async: all.contains_key("async"),
             is_restored: all.contains_key("restored"),
             is_sealed: all.contains_key("sealed"),
-            waived: if all.contains_key("waived") { field(all, "waived")? } else { 0 },
+            waived: optional(all, "waived")?,
+            primary_serial: optional(all, "primary_serial")?,
             stamps: parse_stamps(all.get("stamps").unwrap_or(&""))
                 .ok_or("its field 'stamps' is invalid")?,
         })
@@ -220,8 +233,8 @@ mod tests {
 
     #[test]
     fn optional_fields_round_trip() {
-        let text =
-            TEXT.replace("restored=true", "waived=2 stamps=2:ab,3:cd replaces=7+1,7 sealed=true");
+        let fields = "waived=2 stamps=2:ab,3:cd replaces=7+1,7 primary_serial=6 sealed=true";
+        let text = TEXT.replace("restored=true", fields);
         assert_eq!(text.parse::<Record>().unwrap().to_string(), text);
     }
 

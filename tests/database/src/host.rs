@@ -44,6 +44,7 @@ pub(crate) struct Former {
 pub(crate) struct Snapshot {
     pub(crate) disk: Option<Disk>,
     pub(crate) stored: Option<Record>,
+    pub(crate) noted_serial: u64,
     pub(crate) progress: Progress,
     /// Its replica of the cluster's record.
     pub(crate) record: Option<Record>,
@@ -65,6 +66,7 @@ pub(crate) struct Host {
     pub(crate) disk: Option<Disk>,
     pub(crate) is_unusable: bool,
     pub(crate) stored: Option<Record>,
+    pub(crate) noted_serial: u64,
     pub(crate) progress: Progress,
     pub(crate) staged: Option<Staged>,
     pub(crate) former: Option<Former>,
@@ -159,6 +161,7 @@ impl Host {
             upstream: self.upstream.clone(),
             job: self.instance.as_ref().and_then(|instance| instance.job.clone()),
             stored: self.stored.clone(),
+            noted_serial: self.noted_serial,
             staged: self.staged.clone(),
             has_room: !self.is_full,
             symptoms: self.symptoms(now),

@@ -456,6 +456,7 @@ impl World {
                 host.cib_record = Some(record.clone());
                 host.stored = Some(record);
             }
+            Action::NoteSerial(serial) => host.noted_serial = serial,
             Action::Adopt => host.stored = None,
             Action::Start(role) => {
                 assert!(host.process.is_none());

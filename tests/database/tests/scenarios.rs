@@ -238,6 +238,26 @@ fn a_reverted_standby_is_exposed_by_the_other_one() {
 }
 
 #[test]
+fn a_reverted_primary_waits_for_the_other_copy_and_names_it() {
+    for damage in [Damage::RevertVolume, Damage::RevertAll] {
+        with(3, |world| {
+            world.inject(A, Fault::Snapshot);
+            world.inject(C, Fault::Standby);
+            wait(world, 5);
+            inject_all(world, &[A, B], Fault::PowerOff);
+            world.inject(A, Fault::Forget(damage));
+            inject_all(world, &[A, C], Fault::Heal);
+
+            assert_eq!(wait(world, 60), 0);
+            assert!(problem(world, C).contains("only on b;"), "{}", problem(world, C));
+
+            world.inject(B, Fault::Heal);
+            assert!(wait(world, 30) > 0);
+        });
+    }
+}
+
+#[test]
 fn a_wiped_voter_neither_vouches_nor_blocks_a_restored_record() {
     with(3, |world| {
         world.inject(C, Fault::Snapshot);

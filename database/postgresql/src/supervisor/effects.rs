@@ -38,6 +38,9 @@ impl Supervisor {
             Action::Store(record) => {
                 self.directory.update(|marker| marker.record = Some(record.to_string()))?
             }
+            Action::NoteSerial(serial) => {
+                self.directory.update(|marker| marker.noted_serial = serial)?;
+            }
             Action::Adopt => {
                 self.journal.note("the data directory has been replaced, and is adopted as it is");
                 self.directory.adopt()?;

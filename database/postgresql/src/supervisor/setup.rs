@@ -1,15 +1,17 @@
 //! Prepares the host for an instance.
 
-use std::fs::{self, DirBuilder};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, lchown};
+use std::fs::{self, DirBuilder, File};
+use std::os::unix::fs::{
+    DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown, lchown,
+};
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use common_fs::durable::{self, Access};
 use nix::sys::stat::{Mode, umask};
 
-use crate::config::Config;
+use crate::config::{Config, Place};
 use crate::journal::Journal;
 use crate::{control, processes};
 use resource_agents_agents::ocf::Context;
@@ -17,6 +19,29 @@ use resource_agents_agents::ocf::Context;
 /// Prefix of the line that the agent maintains in `~/.postgresqlrc`.
 const RC_COMMENT: &str =
     "# Written by Systole, so that psql finds its database. Remove this line to keep changes.\n";
+
+/// The daemon's state directory, which has the node's CIB.
+const STATE_DIRECTORY: &str = "/var/lib/pacemaker";
+
+/// Opens the database's directory beside the node's CIB, and gives it to the server's user. That user cannot
+/// enter its parent, so the descriptor is its only access. Call this before [`prepare`].
+pub(super) fn open_node_directory(place: &Place) -> anyhow::Result<File> {
+    let parent = Path::new(STATE_DIRECTORY).join("databases");
+    let directory = parent.join(&place.id);
+
+    let open = || -> anyhow::Result<File> {
+        // The user could redirect root with a link in any directory of its own.
+        let owner = fs::metadata(STATE_DIRECTORY)?.uid();
+        ensure!(owner != place.user.uid.as_raw(), "{STATE_DIRECTORY} belongs to the server's user");
+
+        durable::create_directories(&directory, 0o700)?;
+        let flags = libc::O_DIRECTORY | libc::O_NOFOLLOW;
+        let opened = File::options().read(true).custom_flags(flags).open(&directory)?;
+        fchown(&opened, Some(place.user.uid.as_raw()), Some(place.user.gid.as_raw()))?;
+        Ok(opened)
+    };
+    open().with_context(|| format!("cannot use {}", directory.display()))
+}
 
 /// Performs the privileged setup and switches to the server's user. Returns the control socket, which only
 /// root can use.

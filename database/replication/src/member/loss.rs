@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{Member, Shared};
-use crate::{Link, Local, Position, Progress, Quorum, Record, Report, Reports, Server, election};
+use super::{Action, Member, Shared};
+use crate::{
+    Link, Local, Position, Progress, Quorum, Record, Report, Reports, Role, Server, election,
+};
 
 impl Member {
     /// Updates [`Progress`] from an observation.
@@ -18,6 +20,9 @@ impl Member {
         }
         if !self.is_trusted(local, Some(record)) {
             return;
+        }
+        if self.has_forgotten_own_write(local, record) {
+            self.progress.has_lost_log = true;
         }
 
         let no_reports = Reports::new();
@@ -46,6 +51,28 @@ impl Member {
             }
             _ => {}
         }
+    }
+
+    /// Marks a record that this member writes as its primary. The serial is noted first, so that a crash
+    /// between the write and [`Action::Store`] does not look like a revert.
+    pub(super) fn signed(&self, action: Action, local: &Local) -> Action {
+        let Action::Write(record) = action else { return action };
+        let is_leading = self.wanted == Role::Primary && record.primary == self.name;
+        if !is_leading || record.candidate.is_some() {
+            return Action::Write(record);
+        }
+
+        if local.noted_serial != record.serial {
+            return Action::NoteSerial(record.serial);
+        }
+        Action::Write(Record { primary_serial: record.serial, ..record })
+    }
+
+    /// Whether this member's state is older than a record that it wrote, so that its volume was reverted.
+    /// Missing state says nothing about the data.
+    fn has_forgotten_own_write(&self, local: &Local, record: &Record) -> bool {
+        let Some(stored) = self.stored(local) else { return false };
+        record.primary == self.name && stored.serial.max(local.noted_serial) < record.primary_serial
     }
 
     fn track_peers(&mut self, record: &Record, reports: &Reports) {

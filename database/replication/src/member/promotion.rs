@@ -331,6 +331,7 @@ impl Member {
             waived: if may_lose_commits { timeline } else { record.waived },
             stamps: record.stamps_with(timeline, self.stamp(now)),
             replaces: record.replaces.clone(),
+            primary_serial: 0,
         }
     }
 

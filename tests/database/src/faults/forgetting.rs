@@ -4,11 +4,11 @@
 
 use std::time::Duration;
 
-use database_replication::{Durability, Progress, Request};
+use database_replication::{Durability, Progress, Record, Request};
 use membership_base::Rng;
 
-use crate::host::Snapshot;
-use crate::{Fault, World};
+use crate::host::{Host, Snapshot};
+use crate::{Fault, Mutant, World};
 
 /// What a node forgets. Its state is what the agent stores outside the data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,11 +27,13 @@ pub enum Damage {
     RevertState,
     /// Both are.
     RevertAll,
+    /// Both are, except for the copy of its progress beside the CIB.
+    RevertVolume,
     /// Its replica of the record is that of the snapshot, and the cluster goes on with that one.
     RevertRecord,
 }
 
-const DRAWN: [Damage; 10] = [
+const DRAWN: [Damage; 11] = [
     Damage::LogTail(1),
     Damage::LogTail(3),
     Damage::LogTail(10),
@@ -42,55 +44,85 @@ const DRAWN: [Damage; 10] = [
     Damage::RevertData,
     Damage::RevertState,
     Damage::RevertAll,
+    Damage::RevertVolume,
 ];
 
 const ROUNDS: usize = 4;
 const SECOND: Duration = Duration::from_secs(1);
 
-impl World {
-    pub(crate) fn take_snapshot(&mut self, at: usize) {
-        let host = &mut self.hosts[at];
-        let mut disk = host.disk.clone();
+impl Host {
+    /// `record` is its replica of the cluster's record.
+    pub(crate) fn take_snapshot(&mut self, record: Option<Record>) {
+        let mut disk = self.disk.clone();
         if let Some(disk) = &mut disk {
             disk.is_dirty = true;
         }
-        host.snapshot = Snapshot {
+        self.snapshot = Snapshot {
             disk,
-            stored: host.stored.clone(),
-            progress: host.progress.clone(),
-            record: self.record.clone(),
+            stored: self.stored.clone(),
+            noted_serial: self.noted_serial,
+            progress: self.progress.clone(),
+            record,
         };
+    }
+
+    /// Leaves the cluster's record to the caller.
+    pub(crate) fn forget(&mut self, damage: Damage, mutants: &[Mutant]) {
+        assert!(self.process.is_none(), "a running server has its data in memory");
+        let noted_serial = self.noted_serial;
+
+        match damage {
+            Damage::LogTail(entries) => {
+                if let Some(disk) = &mut self.disk {
+                    disk.lose_tail(entries);
+                }
+            }
+            Damage::WipeData => self.disk = None,
+            Damage::WipeState => {
+                self.stored = None;
+                self.noted_serial = 0;
+                self.progress = Progress::default();
+            }
+            Damage::WipeAll => {
+                self.forget(Damage::WipeData, mutants);
+                self.forget(Damage::WipeState, mutants);
+            }
+            Damage::RevertData => self.disk = self.snapshot.disk.clone(),
+            Damage::RevertState => {
+                self.stored = self.snapshot.stored.clone();
+                self.noted_serial = self.snapshot.noted_serial;
+                self.progress = self.snapshot.progress.clone();
+            }
+            Damage::RevertVolume => {
+                let beside_cib = self.progress.clone();
+                self.forget(Damage::RevertAll, mutants);
+                if !mutants.contains(&Mutant::ProgressOnlyInVolume) {
+                    self.progress = beside_cib;
+                }
+            }
+            Damage::RevertAll => {
+                self.forget(Damage::RevertData, mutants);
+                self.forget(Damage::RevertState, mutants);
+            }
+            Damage::RevertRecord => {}
+        }
+
+        if mutants.contains(&Mutant::OwnSerialIgnored) {
+            self.noted_serial = noted_serial;
+        }
+    }
+}
+
+impl World {
+    pub(crate) fn take_snapshot(&mut self, at: usize) {
+        self.hosts[at].take_snapshot(self.record.clone());
     }
 
     pub(crate) fn forget(&mut self, at: usize, damage: Damage) {
         let host = &mut self.hosts[at];
-        assert!(host.process.is_none(), "a running server has its data in memory");
-
-        match damage {
-            Damage::LogTail(entries) => {
-                if let Some(disk) = &mut host.disk {
-                    disk.lose_tail(entries);
-                }
-            }
-            Damage::WipeData => host.disk = None,
-            Damage::WipeState => {
-                host.stored = None;
-                host.progress = Progress::default();
-            }
-            Damage::WipeAll => {
-                self.forget(at, Damage::WipeData);
-                self.forget(at, Damage::WipeState);
-            }
-            Damage::RevertData => host.disk = host.snapshot.disk.clone(),
-            Damage::RevertState => {
-                host.stored = host.snapshot.stored.clone();
-                host.progress = host.snapshot.progress.clone();
-            }
-            Damage::RevertAll => {
-                self.forget(at, Damage::RevertData);
-                self.forget(at, Damage::RevertState);
-            }
-            Damage::RevertRecord => self.record = host.snapshot.record.clone(),
+        host.forget(damage, self.mutant.as_slice());
+        if damage == Damage::RevertRecord {
+            self.record = host.snapshot.record.clone();
         }
     }
 
@@ -101,6 +133,7 @@ impl World {
         }
 
         self.unwitnessed_revert(rng)?;
+        self.evident_revert(rng)?;
 
         let has_one_copy = self.policy.copies == 1 && self.policy.durability != Durability::Async;
         if self.hosts.len() == 3 && has_one_copy {
@@ -189,6 +222,39 @@ impl World {
         }
         self.run_for(rng.between(Duration::ZERO, 8 * SECOND))?;
         self.inject(primary, Fault::Heal);
+        self.settle()
+    }
+
+    /// The primary commits with one standby. One of them is reverted, and the other one returns long after it.
+    fn evident_revert(&mut self, rng: &mut Rng) -> Result<(), String> {
+        let nodes = self.hosts.len();
+        let primary = self.calm_primary()?;
+        let standby = (primary + 1) % nodes;
+        let (victim, intact) =
+            if rng.chance(700) { (primary, standby) } else { (standby, primary) };
+
+        // The other nodes stay in the cluster, so they have its record.
+        self.inject(victim, Fault::Snapshot);
+        let serial_before = self.hosts[primary].noted_serial;
+        for at in (0..nodes).filter(|at| *at != primary && *at != standby) {
+            self.inject(at, Fault::Standby);
+        }
+        self.run_for(4 * SECOND)?;
+
+        // The revert of a whole node is only evident from a record that it has written since.
+        let has_written =
+            self.record.as_ref().is_some_and(|record| record.primary_serial > serial_before);
+        let is_whole = victim == primary && has_written && rng.chance(500);
+        let damage = if is_whole { Damage::RevertAll } else { Damage::RevertVolume };
+        self.inject(primary, Fault::PowerOff);
+        self.inject(standby, Fault::PowerOff);
+        self.inject(victim, Fault::Forget(damage));
+
+        for at in (0..nodes).filter(|at| *at != intact) {
+            self.inject(at, Fault::Heal);
+        }
+        self.run_for(20 * SECOND)?;
+        self.inject(intact, Fault::Heal);
         self.settle()
     }
 

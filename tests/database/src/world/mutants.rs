@@ -31,11 +31,15 @@ pub enum Mutant {
     AcknowledgedNotRemembered,
     /// Timelines with the same number count as the same.
     NoStamps,
+    /// A member's positions are stored only in the database's volume.
+    ProgressOnlyInVolume,
+    /// A primary does not compare its state with the serial that it last wrote.
+    OwnSerialIgnored,
 }
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Mutant; 12] = [
+    pub const ALL: [Mutant; 14] = [
         Mutant::RecordPromisesMore,
         Mutant::NoFloor,
         Mutant::TimelineNotReserved,
@@ -48,6 +52,8 @@ impl Mutant {
         Mutant::RestartedMembersTrusted,
         Mutant::AcknowledgedNotRemembered,
         Mutant::NoStamps,
+        Mutant::ProgressOnlyInVolume,
+        Mutant::OwnSerialIgnored,
     ];
 
     /// Removes evidence from what a host has published and persisted.

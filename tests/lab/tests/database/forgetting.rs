@@ -5,6 +5,8 @@ use tests_lab::Database;
 use super::{bring_back, lose, problem, start};
 
 const HOME: &str = Database::HOME;
+/// Has the second copy of `progress.json`.
+const BESIDE_CIB: &str = "/var/lib/pacemaker/databases/pg";
 
 /// Overwrites a WAL record of `node` that is followed by acknowledged commits.
 fn damage_wal(db: &Database, primary: &str, node: &str) {
@@ -124,6 +126,8 @@ fn the_only_copy_of_acknowledged_rows_is_kept_and_reported() {
     stop_instance(&db, "node2");
     stop_instance(&db, "node1");
     db.must_sh("node2", &format!("rm -r {HOME}; mv {HOME}.snapshot {HOME}"));
+    // With this file, the node would notice the revert.
+    db.must_sh("node2", &format!("rm {BESIDE_CIB}/progress.json"));
     start_instance(&db, "node2");
     db.until("the reverted node leads", || db.status()["primary"] == "node2");
 
