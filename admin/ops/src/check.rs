@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use admin_base::checks::Mistakes;
 use cib_xml::Doc;
 use crm_health::status::Status;
 use crm_health::{ClusterState, risks};
@@ -104,10 +105,19 @@ fn host(input: &Input<'_>) -> Vec<Problem> {
     input.host.problems.iter().map(|problem| problem.clone().on(&input.cluster.info.name)).collect()
 }
 
-fn configuration(Input { cluster, .. }: &Input<'_>) -> Vec<Problem> {
+fn configuration(Input { cluster, known, .. }: &Input<'_>) -> Vec<Problem> {
     let of_files = if cluster.is_live { settings::without_effect_here() } else { Vec::new() };
     let Findings { errors, mut warnings, .. } = Findings::of(Doc::clone(&cluster.cib), of_files);
     warnings.extend(unreadable(&cluster.view, cluster.now));
+
+    // The health has the running ones among these.
+    let is_known = |id: &str| {
+        known.iter().any(|one| one.code == Code::ResourceUnmonitored && one.is_about(id))
+    };
+    let unmonitored = Mistakes::of(&cluster.cib).unmonitored().into_iter();
+    let repeated: BTreeSet<String> =
+        unmonitored.filter(|(id, _)| is_known(id)).map(|(_, text)| text).collect();
+    warnings.retain(|text| !repeated.contains(text));
 
     let remedy = "Correct or delete it";
     let errors = errors.iter().map(|text| Problem::new(Code::ConfigurationError, text, remedy));

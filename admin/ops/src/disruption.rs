@@ -4,6 +4,7 @@
 
 use std::time::{Duration, Instant};
 
+use cib_store::Operation;
 use cib_xml::Doc;
 use crm_guard::Verdict;
 use crm_procedures::guard::{self, Objection, Rule, listed};
@@ -100,16 +101,53 @@ pub fn objections(
 }
 
 pub(crate) fn check(cluster: &mut Cluster, before: &Doc, after: &Doc) -> anyhow::Result<Verdict> {
-    // A user who sees only part of the CIB, and thus no version, cannot plan.
+    // A user who sees only part of the CIB, and thus no version, cannot plan with it as it is.
     if before.root().attr("epoch").is_none() || !crm_guard::may_object(workloads_list::ALL, before)
     {
         return Ok(Verdict::default());
     }
-    Ok(crm_guard::check_change(
-        workloads_list::ALL,
-        facts::with_cib(cluster, before.clone())?,
-        after,
-    ))
+    let facts = facts::with_cib(cluster, before.clone())?;
+    Ok(crm_guard::check_change(workloads_list::ALL, facts, after))
+}
+
+/// Checks an operation against what a user may read of the CIB, if ACLs hide a part of it. That part may be invalid
+/// by itself, so [`check`] gets no result to judge.
+pub(crate) fn check_partial_view(
+    cluster: &mut Cluster,
+    view: &Doc,
+    operation: &Operation,
+) -> anyhow::Result<Vec<Objection>> {
+    if !crm_guard::may_object(workloads_list::ALL, view) || cluster.failover_checks()?.is_some() {
+        return Ok(Vec::new());
+    }
+
+    let before = plannable(view, cluster.info()?.quorate);
+    let Ok(after) = after(&before, operation) else { return Ok(Vec::new()) };
+    let facts = facts::with_cib(cluster, before)?;
+    Ok(crm_guard::check_change(workloads_list::ALL, facts, &after).objections)
+}
+
+/// A user's partial view of the CIB, for a plan. Without its quorum or its fence devices, the scheduler would stop
+/// everything or nothing, whatever the change.
+fn plannable(view: &Doc, is_quorate: bool) -> Doc {
+    const NO_FENCING: [(&str, &str); 3] =
+        [("id", "unseen-fencing"), ("name", "fencing-enabled"), ("value", "false")];
+
+    let mut cib = view.clone();
+    facts::restore_hidden_quorum(&mut cib, is_quorate);
+    cib.set_attr(cib.root_id(), "validate-with", "none");
+
+    let has_device =
+        view.root().descendants().any(|element| element.attr("class") == Some("stonith"));
+    if !has_device && let Some(options) = cib_model::section(view.root(), "crm_config") {
+        let attributes = [("id", "cib-bootstrap-options"), ("score", "INFINITY")];
+        let block = match view.root().find_id(attributes[0].1) {
+            Some(block) => block.id(),
+            None => cib.append_with(options.id(), "cluster_property_set", &attributes),
+        };
+        cib.append_with(block, "nvpair", &NO_FENCING);
+    }
+    cib
 }
 
 /// Whether there are holds or limits, and this user can check them.

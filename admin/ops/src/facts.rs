@@ -54,8 +54,13 @@ pub fn for_load_balancers(cluster: &mut Cluster) -> anyhow::Result<ClusterState>
 }
 
 /// The members, and the reports of the replicated services.
-fn of_services(cluster: &mut Cluster, cib: Doc) -> anyhow::Result<Facts> {
-    let mut facts = Facts::new(cluster.info()?, Arc::new(cib), Date::now().time());
+fn of_services(cluster: &mut Cluster, mut cib: Doc) -> anyhow::Result<Facts> {
+    let info = cluster.info()?;
+    if cluster.is_live() {
+        restore_hidden_quorum(&mut cib, info.quorate);
+    }
+
+    let mut facts = Facts::new(info, Arc::new(cib), Date::now().time());
     facts.is_live = cluster.is_live();
     facts.now_ms = now_ms();
 
@@ -64,6 +69,13 @@ fn of_services(cluster: &mut Cluster, cib: Doc) -> anyhow::Result<Facts> {
         facts.reports.insert(id.to_owned(), reports);
     }
     Ok(facts)
+}
+
+/// ACLs may hide the attributes of the root element, and the scheduler would then find no quorum.
+pub(crate) fn restore_hidden_quorum(cib: &mut Doc, is_quorate: bool) {
+    if cib.root().attr("epoch").is_none() {
+        cib.set_attr(cib.root_id(), "have-quorum", if is_quorate { "1" } else { "0" });
+    }
 }
 
 fn if_available<T>(result: anyhow::Result<T>) -> anyhow::Result<Option<T>> {

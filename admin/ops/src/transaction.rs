@@ -133,6 +133,15 @@ impl Transaction {
             // An invalid change has no result to check. It is sent anyway, and the daemon reports the error.
             let next = after(&cib, &operation);
             let is_exempt = self.is_exempt(&cib, &next);
+            if !self.policy.is_forced() && cluster.is_live() && !is_exempt {
+                let objections = disruption::check_partial_view(cluster, &cib, &operation)?;
+                if !objections.is_empty() {
+                    waiter.wait_or_refuse(&objections)?;
+                    cib = self.read(cluster)?;
+                    continue;
+                }
+            }
+
             let mut is_conditional = self.is_strict || (is_checked && disruption::is_guarded(&cib));
             if is_exempt {
                 is_conditional = false;

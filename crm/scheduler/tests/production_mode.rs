@@ -784,3 +784,32 @@ fn a_start_waits_for_probes_that_may_find_its_node_full() {
     assert!(!comes_after(&plan, "new_start_0 a", "old_monitor_0 b"), "{plan:?}");
     assert!(!comes_after(&plan, "new_start_0 a", "light_monitor_0 a"), "{plan:?}");
 }
+
+#[test]
+fn a_recovery_within_the_second_of_a_failed_migration_is_not_repeated() {
+    let op = |id: &str, operation: &str, call: u32, code: u32| {
+        format!(
+            "<lrm_rsc_op id='vm_{id}_0' operation_key='vm_{operation}_0' operation='{operation}' \
+             crm_feature_set='3.20.5' transition-key='{call}:1:0:dc' transition-magic='0:{code};{call}:1:0:dc' \
+             call-id='{call}' rc-code='{code}' op-status='0' interval='0' last-rc-change='100' migrate_source='n1' \
+             migrate_target='n2' op-digest='f2317cad3d54cec5d7d7aa7d0bf35cf8'/>"
+        )
+    };
+    let state = |id: u32, ops: String| {
+        format!(
+            "<node_state id='{id}' uname='n{id}' in_ccm='true' crmd='online' join='member' expected='member'>\
+             <lrm id='{id}'><lrm_resources><lrm_resource id='vm' class='ocf' provider='x' type='y'>{ops}\
+             </lrm_resource></lrm_resources></lrm></node_state>"
+        )
+    };
+    let source = state(1, op("last", "stop", 9, 0));
+    let target = state(2, op("last_failure", "migrate_from", 5, 1) + &op("last", "start", 7, 0));
+
+    let plan = plan_of(
+        "<primitive id='vm' class='ocf' provider='x' type='y'/>",
+        "<rsc_location id='l' rsc='vm' node='n2' score='100'/>",
+        "<node id='2' uname='n2'/>",
+        &(source + &target),
+    );
+    assert_eq!(plan, []);
+}

@@ -35,6 +35,8 @@ pub struct Mistakes {
     /// These are impossible too, and [`crate::verify::Verification`] already reports them in its own words.
     invalid: Vec<String>,
     doubtful: Vec<String>,
+    /// Those of `doubtful` that are about a missing monitor, each with its resource.
+    unmonitored: Vec<(String, String)>,
 }
 
 impl Mistakes {
@@ -72,7 +74,13 @@ impl Mistakes {
             impossible: added(&old.impossible, new.impossible),
             invalid: added(&old.invalid, new.invalid),
             doubtful: added(&old.doubtful, new.doubtful),
+            unmonitored: Vec::new(),
         }
+    }
+
+    /// The warnings about a missing monitor, each after the id of its resource.
+    pub fn unmonitored(self) -> Vec<(String, String)> {
+        self.unmonitored
     }
 
     /// The reasons to refuse the configuration.

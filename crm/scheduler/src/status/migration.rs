@@ -178,6 +178,15 @@ impl Status {
         self[h.rsc].orig_role = Role::Started;
         let id = self[h.rsc].id.clone();
         let to = self.find_op(&id, "migrate_to", &source, Some(&target), Some(0));
+
+        // The source's stop has replaced its record of the migration, so it came later. Times cannot show that within
+        // one second.
+        let has_stopped =
+            to.is_none() && self.find_op(&id, "stop", &source, None, Some(0)).is_some();
+        if has_stopped && self.config.production_mode {
+            return;
+        }
+
         if !self.unknown_on(h.rsc, &source)
             && !self.newer_state(&id, &source, to, Some(h.op))
             && let Some(node) = self.find_node(&source).filter(|n| self[*n].online)

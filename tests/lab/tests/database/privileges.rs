@@ -2,7 +2,7 @@
 
 use tests_lab::Database;
 
-use super::{assert_no_failures, bring_back, lose, start};
+use super::{assert_no_failures, bring_back, lose, refusal, start};
 
 fn accepts(db: &Database, node: &str, password: &str) -> bool {
     let login = "psql -h 127.0.0.1 -p 5432 -U systole_replication -wc 'select 1' postgres";
@@ -127,4 +127,27 @@ fn special_files_do_not_make_a_stop_fail() {
     db.must_sh("node2", "! pgrep -x postgres");
     assert!(db.fencing_of("node1", "node2").is_empty());
     assert_no_failures(&db, "node1");
+}
+
+#[test]
+fn a_partial_view_does_not_bypass_the_guard() {
+    let db = start("db-partial-view", 3, "");
+    let primary = db.wait_redundant();
+    let first = db.another(&[&primary]);
+    let last = db.another(&[&primary, first]);
+    db.must(&primary, &format!("node standby {first} --wait=60"));
+
+    let write_nodes = "write xpath=/cib/configuration/nodes";
+    let without_devices = "read xpath=/cib deny xpath=//primitive[@class=\\'stonith\\']";
+    let without_root = "read xpath=/cib/configuration read xpath=/cib/status";
+    for (user, rights) in [("daemon", without_devices), ("nobody", without_root)] {
+        let grant = format!(
+            "systole acl role create as-{user} {rights} {write_nodes}; systole acl user create {user} as-{user}
+             systole acl enable"
+        );
+        db.must_sh(&primary, &grant);
+        let refused =
+            refusal(&db, &primary, &format!("CIB_user={user} systole node standby {last}"));
+        assert!(refused.contains("accepts no writes"), "{refused}");
+    }
 }

@@ -139,10 +139,12 @@ fn monitors(resource: &Resource<'_>, found: &mut Mistakes) {
     let ordinary = if resource.is_promotable { Role::Unpromoted } else { Role::Started };
 
     let mut report = |subject: &str, options: &str| {
-        found.doubtful.push(format!(
+        let text = format!(
             "resource {id}: {subject} not monitored, so a failure goes unnoticed; use 'systole resource \
              op add {id} monitor {options}'"
-        ));
+        );
+        found.unmonitored.push((id.to_string(), text.clone()));
+        found.doubtful.push(text);
     };
     if !is_monitored(ordinary) {
         let subject = if resource.is_promotable { "its unpromoted instances are" } else { "it is" };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cib_model::{
-    CLONE_META, FENCE_DEVICE, META, OPERATION, OPTIONS, OptionDef, parse_bool, scan_int,
+    ALERT_META, CLONE_META, FENCE_DEVICE, META, OPERATION, OPTIONS, OptionDef, parse_bool, scan_int,
 };
 use cib_schema::similar;
 use cib_xml::{Doc, Node};
@@ -20,6 +20,7 @@ enum Section<'a> {
     /// With the class of the agent, if the element names one.
     Parameters(Option<&'a str>),
     AfterOp,
+    AlertParameters,
     Meta,
     Utilization,
     NodeAttributes,
@@ -66,6 +67,7 @@ fn section_of<'a>(block: Node<'a>, owner: Node<'a>) -> Section<'a> {
         (_, "instance_attributes") if is_resource => Section::Parameters(class_of(owner)),
         (_, "meta_attributes") if is_resource => Section::Meta,
         ("op", "instance_attributes") => Section::AfterOp,
+        ("alert" | "recipient", "instance_attributes") => Section::AlertParameters,
         ("node", _) => Section::NodeAttributes,
         ("rsc_defaults", _) => Section::ResourceDefaults,
         ("op_defaults", _) => Section::OperationDefaults,
@@ -156,11 +158,14 @@ fn misplaced(section: Section<'_>, name: &str) -> Option<String> {
         }
         Section::Parameters(class) => is_no_parameter || !takes_parameters(class),
         Section::AfterOp => return misplaced_after_op(name),
+        Section::AlertParameters if is_no_parameter && find(ALERT_META, name).is_some() => {
+            return Some(format!("'{name}' is an option of the alert; write it after 'meta'"));
+        }
         Section::Utilization => true,
         Section::Meta | Section::ResourceDefaults => !is_meta_attribute(name),
         Section::OperationDefaults => find(OPERATION, name).is_none(),
         Section::ClusterOptions => find(OPTIONS, name).is_none(),
-        Section::NodeAttributes | Section::Other => false,
+        Section::AlertParameters | Section::NodeAttributes | Section::Other => false,
     };
     if !is_foreign {
         return None;

@@ -59,6 +59,19 @@ fn a_tag_stands_for_each_of_its_resources() {
 }
 
 #[test]
+fn an_option_of_an_alert_is_no_parameter() {
+    let refusals = |block: &str| {
+        let xml = format!(
+            "<cib><configuration><alerts><alert id='a' path='/a'><{block} id='b'>\
+             <nvpair id='n' name='health-changes' value='true'/></{block}></alert></alerts></configuration></cib>"
+        );
+        Mistakes::of(&Doc::parse(&xml).unwrap()).refusals()
+    };
+    assert_eq!(refusals("meta_attributes"), [""; 0]);
+    assert!(refusals("instance_attributes")[0].contains("write it after 'meta'"));
+}
+
+#[test]
 fn an_existing_mistake_does_not_block_other_changes() {
     let wrong = "<rsc_order id='o' first='db-clone' first-action='promote' then='app'/>";
     let before = with_constraint(wrong);

@@ -63,6 +63,8 @@ pub fn verdicts(scenario: &Scenario) -> Report {
     }
     trial.world.enable_readiness();
     trial.start();
+    // No check can foresee a start that fails without a cause on the host.
+    trial.world.hooks.only_on = None;
 
     let mut run = Run { trial, harms: Vec::new(), truth: BTreeMap::new() };
     // A failed node that came back would hide a recovery that the others cannot make.
